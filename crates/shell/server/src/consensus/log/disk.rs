@@ -118,8 +118,7 @@ impl Disk {
         }
         let frame = log.current.frame(plan.items())?;
         fail::fail_point!("raft-before-commit", |_| Err(io::Error::other("failpoint")));
-        log.current.file.write(log.current.end, &frame)?;
-        log.current.file.sync()?;
+        log.current.write(&frame)?;
         fail::fail_point!("raft-after-commit", |_| Err(io::Error::other("failpoint")));
         let end = log.current.end + frame.len() as u64;
         log.current.appended(plan.entries.len() as u64, (end, log.current.next_frame + 1));
@@ -141,6 +140,7 @@ impl Disk {
     pub(super) fn close(&self) {
         let closed = self.lock().take();
         if let Some(log) = closed {
+            log.current.trim();
             log.folder.release();
         }
     }

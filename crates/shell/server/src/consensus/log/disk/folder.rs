@@ -5,6 +5,7 @@ use std::{
     fmt,
     fs::{self, File, TryLockError},
     io,
+    ops::Range,
     os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -54,6 +55,10 @@ pub(in crate::consensus) trait Bytes: fmt::Debug + Send + Sync {
     fn set_len(&self, length: u64) -> io::Result<()>;
 
     fn sync(&self) -> io::Result<()>;
+
+    /// Lengthens the file by zeros up to the end of `range`, where the system can. Bytes that are
+    /// there stay.
+    fn preallocate(&self, _range: Range<u64>) {}
 
     /// After a failed sync, the system may show bytes that are not on disk and call them synced.
     /// From now on a reader sees what is really there.
@@ -205,6 +210,17 @@ impl Bytes for LogFile {
     fn sync(&self) -> io::Result<()> {
         fail::fail_point!("raft-file-sync", |_| Err(io::ErrorKind::Other.into()));
         self.0.sync_data()
+    }
+
+    #[cfg(target_os = "linux")]
+    fn preallocate(&self, Range { start, end }: Range<u64>) {
+        // Without it writes are only slower. If the disk is full, they say so themselves.
+        let _ = rustix::fs::fallocate(
+            &*self.0,
+            rustix::fs::FallocateFlags::empty(),
+            start,
+            end - start,
+        );
     }
 
     fn distrust_cache(&self) {

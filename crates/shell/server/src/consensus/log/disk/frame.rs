@@ -108,6 +108,9 @@ impl<'f> Frames<'f> {
     /// missing here was on disk once, because each is synced before the next is written.
     pub(super) fn is_followed(&mut self) -> io::Result<bool> {
         let (number, end) = (self.number, self.end);
+        if self.has_only_zeros_left()? {
+            return Ok(false);
+        }
         for at in self.at + 1..end.saturating_sub(HEAD as u64 - 1) {
             // A segment cannot hold more frames than bytes.
             let later = |found: u64| found > number && found - number < end;
@@ -116,6 +119,15 @@ impl<'f> Frames<'f> {
             }
         }
         Ok(false)
+    }
+
+    /// Whether the rest of the file is room that was allocated ahead and never written.
+    fn has_only_zeros_left(&mut self) -> io::Result<bool> {
+        let left = self.end.saturating_sub(self.at);
+        if left > BLOCK {
+            return Ok(false);
+        }
+        Ok(self.bytes(self.at, left)?.is_some_and(|rest| rest == vec![0; rest.len()]))
     }
 
     /// The length of the whole frame at `at`, if there is one whose number is `expected`.

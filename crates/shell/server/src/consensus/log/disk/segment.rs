@@ -21,6 +21,10 @@ const HEADER: usize = 48;
 /// Number of bytes between two places of which the index is remembered.
 const STRIDE: u64 = 64 << 10;
 
+/// Number of bytes by which a file is lengthened ahead of its frames. A sync takes longer when it
+/// has to record a new length too. A start after a crash reads through these bytes.
+const PREALLOCATED: u64 = 64 << 10;
+
 /// The rows about the log.
 pub(super) type Rows = BTreeMap<About, Arc<[u8]>>;
 
@@ -36,6 +40,8 @@ pub(super) struct Segment {
     /// Where the last frame ends, and the number that the next one gets.
     pub(super) end: u64,
     pub(super) next_frame: u64,
+    /// Up to where the file was lengthened by zeros.
+    allocated: u64,
     /// Where to begin reading: the index of the next entry, the offset and the frame's number.
     places: Vec<(u64, u64, u64)>,
 }
@@ -90,6 +96,7 @@ impl Segment {
             entries: first..first,
             end: bytes.len() as u64,
             next_frame: first_frame + 1,
+            allocated: 0,
             places: vec![(first, HEADER as u64, first_frame)],
         })
     }
@@ -125,6 +132,7 @@ impl Segment {
             entries: first..first,
             end: HEADER as u64,
             next_frame: first_frame,
+            allocated: 0,
             places: Vec::new(),
         };
         let mut frames = Frames::new(&*file, salt, (segment.end, first_frame), length);
@@ -161,6 +169,25 @@ impl Segment {
         let mut bytes = Vec::new();
         frame::write(&mut bytes, self.salt, self.next_frame, items)?;
         Ok(bytes)
+    }
+
+    /// Writes a frame after the last one, and syncs it.
+    pub(super) fn write(&mut self, frame: &[u8]) -> io::Result<()> {
+        let length = frame.len() as u64;
+        // Long frames would use the room up at once.
+        if self.end + length > self.allocated && length < PREALLOCATED / 8 {
+            self.allocated = self.end + PREALLOCATED;
+            self.file.preallocate(self.end..self.allocated);
+        }
+        self.file.write(self.end, frame)?;
+        self.file.sync()
+    }
+
+    /// Gives back the room that was not used. Nothing depends on it: zeros are no frame.
+    pub(super) fn trim(&self) {
+        if self.allocated > self.end {
+            let _ = self.file.set_len(self.end);
+        }
     }
 
     /// Remembers a frame with so many entries, which ends at `end`, and the number after it.

@@ -235,5 +235,21 @@ fn a_lone_commit_writes_little_more_than_its_entry() {
     let Change::Append(_, entry) = &change else { unreachable!() };
     let (before, entry) = (length(), entry.len());
     disk.commit(&[change]).unwrap();
+    disk.close();
     assert_eq!(length() - before, entry + 21, "one frame, in one write");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn short_commits_leave_the_length_of_the_file_as_it_is_and_survive_a_crash() {
+    let directory = tempfile::tempdir().unwrap();
+    let (path, copy) = (directory.path().join("raft.db"), directory.path().join("crashed.db"));
+    let disk = Disk::open(&path).unwrap();
+    disk.commit(&[append(0, 1)]).unwrap();
+    let length = path.metadata().unwrap().len();
+    for index in 1..20 {
+        disk.commit(&[append(index, 1)]).unwrap();
+    }
+    assert_eq!(std::fs::copy(&path, &copy).unwrap(), length);
+    assert_eq!(content(&Disk::open(&copy).unwrap()), content(&disk));
 }

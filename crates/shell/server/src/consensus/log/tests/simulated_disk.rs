@@ -285,6 +285,13 @@ impl Bytes for SimulatedFile {
         Ok(())
     }
 
+    fn preallocate(&self, range: std::ops::Range<u64>) {
+        let mut state = self.disk.state();
+        if !state.is_full && state.seen.bytes[self.file].len() < range.end as usize {
+            state.step(Step::Length(self.file, range.end as usize));
+        }
+    }
+
     fn sync(&self) -> io::Result<()> {
         let disk = &self.disk;
         let mut state = disk.state();
