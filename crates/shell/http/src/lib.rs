@@ -4,6 +4,7 @@
 #![warn(missing_docs)]
 
 mod crowd;
+mod repoll;
 mod resets;
 mod serve;
 mod targets;

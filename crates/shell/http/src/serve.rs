@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     HttpApi, ReplyBody, audited::ClientAddress, crowd, error::Failure, reply::Reply,
-    resets::Resets, targets::Targets,
+    repoll::repolled, resets::Resets, targets::Targets,
 };
 
 /// Size of all headers of a request together, in bytes. A filter expression alone may have 64 KiB.
@@ -299,7 +299,7 @@ where
     C: GracefulConnection<Error = hyper::Error>,
 {
     let ended = tokio::select! {
-        ended = connection.as_mut() => ended,
+        ended = repolled(connection.as_mut()) => ended,
         () = shutdown.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await

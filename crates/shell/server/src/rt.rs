@@ -3,6 +3,7 @@
 //! tokio and the machine.
 
 mod pause;
+mod uncancelled;
 mod worker;
 
 use std::{
@@ -16,6 +17,7 @@ pub use tokio::{
     task::{AbortHandle, JoinHandle as Task},
     time::{Instant, error::Elapsed},
 };
+pub use uncancelled::Uncancelled;
 pub use worker::{Closed, Worker};
 
 /// Channels between tasks, and between tasks and [`Worker`]s.

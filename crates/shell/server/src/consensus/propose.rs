@@ -100,12 +100,11 @@ impl Proposer {
             return Err(ProposeError::Failed { reason });
         }
         let room = self.room_for(size).await?;
-        // In a task, because the command takes room until it is decided, even if the caller has
-        // gone.
-        let mut attempt = rt::spawn(self.clone().write(Write(bytes.into()), room));
+        // The command takes room until it is decided, even if the caller has gone.
+        let attempt = rt::Uncancelled::new(self.clone().write(Write(bytes.into()), room));
         tokio::select! {
             biased;
-            result = &mut attempt => result.unwrap_or(Err(ProposeError::Stopped)),
+            result = attempt => result,
             reason = self.failure.refuses() => Err(ProposeError::Unconfirmed { reason }),
         }
     }

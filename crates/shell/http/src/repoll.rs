@@ -1,0 +1,117 @@
+//! Polling a connection again at once when it has woken itself.
+//!
+//! hyper hands a request's body to its handler through a channel, though both are in one task. So
+//! that task wakes itself for each body; tokio takes this for a sign of much work and wakes another
+//! thread, which costs more than a small request does.
+
+use std::{
+    future::poll_fn,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU8, Ordering::SeqCst},
+    },
+    task::{Context, Poll, Wake, Waker},
+};
+
+use futures_util::task::AtomicWaker;
+
+/// Number of polls in a row after which other tasks get their turn.
+const MAX_POLLS: usize = 4;
+
+/// Bit of [`Wakes::state`]: the future is being polled.
+const POLLING: u8 = 1;
+/// Bit of [`Wakes::state`]: the future was woken since that poll began.
+const WOKEN: u8 = 2;
+
+/// Notes wakes that come during a poll, and passes the others on to the task.
+#[derive(Default)]
+struct Wakes {
+    state: AtomicU8,
+    task: AtomicWaker,
+}
+
+impl Wake for Wakes {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        if self.state.fetch_or(WOKEN, SeqCst) & POLLING == 0 {
+            self.task.wake();
+        }
+    }
+}
+
+/// Awaits `future`. When it is woken while it runs, it goes on without the scheduler.
+pub(crate) fn repolled<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = F::Output> {
+    let wakes = Arc::<Wakes>::default();
+    let waker = Waker::from(wakes.clone());
+    poll_fn(move |task| {
+        wakes.task.register(task.waker());
+        for _ in 0..MAX_POLLS {
+            wakes.state.swap(POLLING, SeqCst);
+            let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
+            if wakes.state.swap(0, SeqCst) & WOKEN == 0 || polled.is_ready() {
+                return polled;
+            }
+        }
+        task.waker().wake_by_ref();
+        Poll::Pending
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    /// Counts how often it is woken.
+    #[derive(Default)]
+    struct Task(AtomicU8);
+
+    impl Wake for Task {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, SeqCst);
+        }
+    }
+
+    fn poll<F: Future>(task: &Arc<Task>, future: Pin<&mut F>) -> (Poll<F::Output>, u8) {
+        let polled = future.poll(&mut Context::from_waker(&task.clone().into()));
+        (polled, task.0.load(SeqCst))
+    }
+
+    fn waking_itself(mut times: usize) -> impl Future<Output = ()> {
+        poll_fn(move |cx| {
+            let Some(fewer) = times.checked_sub(1) else { return Poll::Ready(()) };
+            times = fewer;
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        })
+    }
+
+    #[test]
+    fn a_future_that_wakes_itself_goes_on_without_waking_its_task() {
+        let future = pin!(waking_itself(MAX_POLLS - 1));
+        assert_eq!(poll(&Arc::default(), pin!(repolled(future))), (Poll::Ready(()), 0));
+    }
+
+    #[test]
+    fn a_future_that_never_rests_gives_way_and_is_not_forgotten() {
+        let future = pin!(waking_itself(usize::MAX));
+        assert_eq!(poll(&Arc::default(), pin!(repolled(future))), (Poll::Pending, 1));
+    }
+
+    #[test]
+    fn a_wake_between_two_polls_reaches_the_task() {
+        let (task, (give, given)) = (Arc::default(), oneshot::channel());
+        let given = pin!(given);
+        let mut future = pin!(repolled(given));
+        assert_eq!(poll(&task, future.as_mut()), (Poll::Pending, 0));
+        give.send(7).unwrap();
+        assert_eq!(poll(&task, future), (Poll::Ready(Ok(7)), 1));
+    }
+}

@@ -1,0 +1,73 @@
+//! Work that is finished even if nobody waits for it any more.
+
+use std::{
+    fmt,
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
+
+/// Runs a future in the task that awaits it, and in a task of its own once that has gone. A task
+/// from the start would often wake a second thread, which costs more than short work does.
+pub struct Uncancelled<T: Send + 'static>(Option<BoxFuture<'static, T>>);
+
+impl<T: Send + 'static> Uncancelled<T> {
+    /// The work begins when this is awaited or dropped.
+    pub fn new(work: impl Future<Output = T> + Send + 'static) -> Self {
+        Self(Some(Box::pin(work)))
+    }
+}
+
+impl<T: Send + 'static> Future for Uncancelled<T> {
+    type Output = T;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
+        // Taken out, so that work which panics is not continued.
+        let Some(mut work) = self.0.take() else { return Poll::Pending };
+        let polled = work.as_mut().poll(cx);
+        if polled.is_pending() {
+            self.0 = Some(work);
+        }
+        polled
+    }
+}
+
+impl<T: Send + 'static> Drop for Uncancelled<T> {
+    fn drop(&mut self) {
+        if let Some(work) = self.0.take()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            drop(runtime.spawn(work));
+        }
+    }
+}
+
+impl<T: Send + 'static> fmt::Debug for Uncancelled<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Uncancelled").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[test]
+    fn work_that_is_awaited_needs_no_task() {
+        assert_eq!(Uncancelled::new(async { 7 }).now_or_never(), Some(7));
+    }
+
+    #[tokio::test]
+    async fn work_that_is_dropped_halfway_is_finished() {
+        let ((give, given), (finish, finished)) = (oneshot::channel(), oneshot::channel());
+        let work = Uncancelled::new(async move { finish.send(given.await.unwrap()) });
+        assert_eq!(work.now_or_never(), None);
+        give.send(7).unwrap();
+        assert_eq!(finished.await, Ok(7));
+    }
+}
