@@ -54,7 +54,7 @@ fn plain(key: &str) -> impl Iterator<Item = char> + '_ {
 
 /// Whether `written` is a spelling of the official key `name`.
 pub fn is_spelling_of(written: &str, name: &str) -> bool {
-    plain(written).eq(plain(name))
+    written == name || plain(written).eq(plain(name))
 }
 
 /// The official name that `written` is nearly a spelling of.
@@ -66,7 +66,7 @@ fn closest_key(written: &str, names: &[&'static str]) -> Option<&'static str> {
 
 /// The path of a key below the object at `path`.
 fn below(path: &str, key: &str) -> String {
-    if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") }
+    if path.is_empty() { key.to_owned() } else { [path, ".", key].concat() }
 }
 
 impl<'a, 'p> Fields<'a, 'p> {

@@ -128,6 +128,9 @@ impl Key {
 }
 
 fn push_escaped(bytes: &mut Vec<u8>, part: &str) {
+    if !part.as_bytes().contains(&0) {
+        return bytes.extend_from_slice(part.as_bytes());
+    }
     for byte in part.bytes() {
         match byte {
             0 => bytes.extend(ESCAPED_NUL),
