@@ -1,11 +1,11 @@
 //! Archives of all that a cluster knows.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::TcpListener};
 
 use futures_util::future::join_all;
 use http::Request;
 use http_body_util::{BodyExt, Full};
-use product_tests::poll::PATIENCE;
+use product_tests::poll::{self, PATIENCE};
 use serde_json::{Value, json};
 
 use crate::{acl::Guarded, cluster::Cluster};
@@ -261,9 +261,10 @@ fn content(value: &Value) -> Value {
             json!(kept)
         }
         Value::Array(items) => {
-            // The new server is there, and the token that has ended meanwhile is not.
-            let is_kept =
-                |item: &&Value| item["Node"] != "own" && item.get("ExpirationTime").is_none();
+            // The new server is there. Tokens with an end and former roots go by the date.
+            let ends =
+                |item: &Value| item.get("ExpirationTime").is_some() || item["Active"] == false;
+            let is_kept = |item: &&Value| item["Node"] != "own" && !ends(item);
             let mut items: Vec<Value> = items.iter().filter(is_kept).map(content).collect();
             items.sort_by_key(Value::to_string);
             items.into()
@@ -277,6 +278,9 @@ async fn an_official_archive_gives_the_answers_that_its_cluster_gave() {
     let archives = concat!(env!("CARGO_MANIFEST_DIR"), "/../../pure/state/tests/archives");
     let answers = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/archives");
     let mut wrong = Vec::new();
+    // Two of the archives look for their peers at these ports: nobody else is to be called there.
+    let hold = |port: u16| poll::until(PATIENCE, || TcpListener::bind(("127.0.0.1", port)));
+    let _peers = [30_405, 24_505].map(|port| hold(port).unwrap());
     for name in ["1.16-accepts", "1.16-dials", "1.22-accepts", "1.22-dials"] {
         let datacenter = if name.ends_with("accepts") { "amber" } else { "basalt" };
         let cluster = Cluster::with_token(datacenter, TOKEN).await;
@@ -305,6 +309,7 @@ async fn an_official_archive_gives_the_answers_that_its_cluster_gave() {
                 ));
             }
         }
+        cluster.agent.shutdown().await;
     }
     assert!(wrong.is_empty(), "{} answers:\n{}", wrong.len(), wrong.join("\n"));
 }

@@ -30,6 +30,17 @@ fn archives_of_several_releases_are_taken_over() {
     }
 }
 
+/// A running server drops such a root by the date, so that this is seen here only.
+#[test]
+fn a_former_root_comes_along_with_the_time_at_which_it_stopped_signing() {
+    for packed in [ARCHIVES[0], ARCHIVES[2]] {
+        let store = Archive::read(packed).unwrap().restored().unwrap().store;
+        let ca = store.ca_state().unwrap();
+        let former = ca.roots.iter().find(|root| !root.active).unwrap();
+        assert!(ca.retired[&former.id] >= former.not_before);
+    }
+}
+
 #[test]
 fn rows_keep_their_indexes_and_bytes() {
     let store = Archive::read(ARCHIVES[2]).unwrap().restored().unwrap().store;
