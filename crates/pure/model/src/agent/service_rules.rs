@@ -160,13 +160,13 @@ pub fn validate_instance(row: &NodeService) -> Result<(), Several> {
     definition.validate_row()
 }
 
-/// Checks the metadata of an instance that comes into the catalog without an agent.
+/// Checks the metadata of an instance that a transaction writes.
 ///
 /// # Errors
 /// The official words for the first pair that breaks a rule.
 pub fn validate_instance_meta(node: &str, row: &NodeService) -> Result<(), String> {
     validate_service_meta(&row.kind, &row.meta).map_err(|error| {
-        format!("Invalid Service Meta for node {node} and serviceID {}: {error}", row.id)
+        format!("Invalid Service Meta for node {node} and serviceID {}: {error}", row.kept_id())
     })
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use model::{
     HealthCheck, Node, NodeService, Scope, Str, Tenancy,
-    agent::{validate_instance, validate_instance_meta},
+    agent::validate_instance,
     catalog::{Locality, Registration},
     tenancy::default_name,
     tolerant::Fields,
@@ -77,9 +77,8 @@ impl Body {
         }
         if let Some(service) = &mut self.service {
             (service.partition, service.namespace) = (partition.clone(), namespace);
+            // Not its metadata: earlier releases took any, and programs rely on that.
             validate_instance(service).map_err(|broken| Failure::internal(broken.to_string()))?;
-            let refused = |text| Failure::internal(format!("failed inserting service: {text}"));
-            validate_instance_meta(&self.node, service).map_err(refused)?;
         }
         let node = Node {
             id: self.id,

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::Request;
 use http_body_util::Full;
+use serde_json::json;
 
 use crate::cluster::Cluster;
 
@@ -158,4 +159,17 @@ async fn bodies_are_strictly_typed_and_config_entries_are_not() {
         "{answer:?}"
     );
     cluster.agent.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_catalog_takes_any_metadata_of_a_service_and_a_transaction_does_not() {
+    let cluster = Cluster::with("").await;
+    let meta = json!({"app.version": "1", "consul-own": "x".repeat(600)});
+    let service = json!({"Service": "web", "Meta": meta});
+    let node = json!({"Node": "n", "Address": "10.0.0.1", "Service": service});
+    assert_eq!(cluster.put("/v1/catalog/register", &node.to_string()).await.body.trim(), "true");
+    assert_eq!(cluster.get("/v1/catalog/service/web").await.json()[0]["ServiceMeta"], meta);
+    let set = json!([{"Service": {"Verb": "set", "Node": "n", "Service": service}}]);
+    let refused = cluster.put("/v1/txn", &set.to_string()).await;
+    assert!(refused.body.contains("Meta for node n and serviceID web: "), "{refused:?}");
 }
