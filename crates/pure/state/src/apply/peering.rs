@@ -319,7 +319,10 @@ impl Store {
     /// by a server that has just started.
     pub fn had_stream(&self, peering: &Peering) -> bool {
         let key = peering_key(&peering.partition, &peering.name);
-        self.imports.get(&Key::of(&[&peering.id])).is_some()
+        // The roots that a dialer has may be those of a cluster that it dialed before. An
+        // acceptor's are enough: an official archive has no other trace of a stream.
+        let accepts = peering.state == PeeringState::Pending;
+        (accepts || self.imports.get(&Key::of(&[&peering.id])).is_some())
             && self.trust_bundles.get(&key).is_some()
     }
 

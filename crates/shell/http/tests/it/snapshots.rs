@@ -313,3 +313,19 @@ async fn an_official_archive_gives_the_answers_that_its_cluster_gave() {
     }
     assert!(wrong.is_empty(), "{} answers:\n{}", wrong.len(), wrong.join("\n"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_that_dialed_the_official_cluster_is_missed_and_an_unused_token_waits() {
+    let cluster = Cluster::with_token("amber", TOKEN).await;
+    let archive = include_bytes!("../../../../pure/state/tests/archives/1.22-accepts.snap");
+    assert_eq!(restore(&cluster, TOKEN, archive.to_vec()).await.status, 200);
+    for (name, state, verdict) in
+        [("basalt", "FAILING", "broken"), ("unused", "PENDING", "waiting")]
+    {
+        let read = cluster.get(&format!("/v1/peering/{name}?token={TOKEN}")).await;
+        assert_eq!(read.json()["State"], state, "{name}");
+        let told = cluster.get(&format!("/v1/peering/doctor/{name}?token={TOKEN}")).await;
+        assert!(told.body.to_lowercase().contains(&format!("\"{verdict}\"")), "{told:?}");
+    }
+    cluster.agent.shutdown().await;
+}
