@@ -158,6 +158,10 @@ impl Call {
         if self.door().has_partition(&name) {
             return Ok(name);
         }
+        if let Some(named) = named.filter(|_| &*name == ALL_PARTITIONS) {
+            let problem = "\"*\" stands for all partitions; this needs the name of one";
+            return Err(named.place.invalid(problem));
+        }
         let name = model::shown(&name);
         let problem = format!(
             "partition \"{name}\" does not exist; create it with: consul partition create -name {name}"

@@ -133,6 +133,7 @@ async fn who_names_a_place_names_it_once_and_it_must_exist() {
         &header,
         &["Invalid header: \"X-Consul-Namespace\"", "consul namespace create -name a"],
     );
+    refused(&cluster.get("/v1/catalog/nodes?partition=*").await, &["this needs the name of one"]);
     let hint = "consul namespace create -name a -partition team";
     refused(
         &cluster.get("/v1/kv/x?partition=team&ns=a").await,
