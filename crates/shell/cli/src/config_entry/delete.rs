@@ -1,6 +1,6 @@
 //! `consul config delete`.
 
-use super::entry::decode_entry;
+use super::entry::decode_file;
 use super::required;
 use crate::cas::Cas;
 use crate::client_flags::{ClientFlags, Groups};
@@ -79,7 +79,7 @@ impl Delete {
             return Ok((kind.to_owned(), required(&self.name, "name")?.to_owned()));
         }
         let text = input::text(input::path(call.environment, &self.filename));
-        let entry = decode_entry(&text.doing("Failed to load data")?)
+        let entry = decode_file(&self.filename, &text.doing("Failed to load data")?)
             .doing("Failed to decode config entry input")?;
         Ok((entry.kind, entry.name))
     }

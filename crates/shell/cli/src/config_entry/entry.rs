@@ -41,6 +41,21 @@ const LEFT_TO_THE_AGENT: &[&str] = &[
     "SamenessGroup",
 ];
 
+/// Reads the entry in the text of the file at `path`, which is `-` for standard input.
+///
+/// # Errors
+/// In the official words, which name no file. Our own advice about a character names it.
+pub(super) fn decode_file(path: &str, text: &str) -> Result<TypedEntry, String> {
+    decode_entry(text).map_err(|error| match error {
+        EntryError::Syntax(HclError { line, column, message })
+            if path != "-" && message.starts_with("illegal char: ") =>
+        {
+            format!("{path}:{line}:{column}: {message}")
+        }
+        other => other.to_string(),
+    })
+}
+
 /// Reads an entry and refuses keys that nobody knows.
 ///
 /// # Errors

@@ -2,7 +2,7 @@
 
 use model::{Str, Tenancy, tenancy::default_name};
 
-use super::entry::decode_entry;
+use super::entry::decode_file;
 use super::unexported;
 use crate::cas::Cas;
 use crate::client::pick;
@@ -49,7 +49,7 @@ impl Verb for Write {
             return Err(Failure::new(text));
         };
         let text = input::text(input::path(call.environment, path));
-        let entry = decode_entry(&text.doing("Failed to load data")?)
+        let entry = decode_file(path, &text.doing("Failed to load data")?)
             .doing("Failed to decode config entry input")?;
         let which = format!("{}/{}", entry.kind, entry.name);
         let client = call.client(&self.http)?;

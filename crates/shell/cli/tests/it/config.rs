@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::run::{Outcome, Run, success};
+use crate::run::{Outcome, Run, Scratch, failure, success};
 use crate::server::{Answer, Server};
 
 const INTENTION: &str = "Kind = \"service-intentions\"\nName = \"backend-service\"\nSources = [ { \
@@ -39,4 +39,16 @@ fn an_intention_for_a_peer_that_does_not_see_the_service_is_written_with_a_remar
     assert_eq!(write(exports("backend-service", "cluster-03")), other_peer);
     let none = remarked("there is no entry exported-services/default");
     assert_eq!(write(Answer::new("GET", path, 404, "")), none);
+}
+
+#[test]
+fn a_typographic_quote_is_named_with_its_file() {
+    let scratch = Scratch::new("config-quotes");
+    scratch.write("smart.hcl", "Kind = “service-intentions”\n");
+    let server = Server::start(Vec::new());
+    let run = Run::against(&server).directory(scratch.path());
+    let said = "Failed to decode config entry input: smart.hcl:1:8: illegal char: “ is a \
+                typographic quote; write \"\n";
+    assert_eq!(run.consul(&["config", "write", "smart.hcl"]), failure(1, said));
+    assert_eq!(run.consul(&["config", "delete", "-filename=smart.hcl"]), failure(1, said));
 }
