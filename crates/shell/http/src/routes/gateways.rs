@@ -1,8 +1,11 @@
 //! What is behind gateways: services, their instances, and who may call them.
 
+use std::collections::BTreeSet;
+
 use model::{
     GatewayService, Scope, Str, Tenancy,
     intention::{Intention as Written, Service, by_precedence},
+    rights::{Access, Names, Resource, Right},
 };
 use server::{Question, RowSet};
 use state::{Answer, Query};
@@ -32,7 +35,15 @@ pub(super) async fn service_rows(call: Call) -> Result<Reply, Failure> {
     let instances = RowSet::Instances.of(&Scope::local(&partition), &everywhere);
     let question = Question::from_iter([behind(&call)?].into_iter().chain(instances));
     let (answers, meta) = call.read_rows(question, call.read_request()?).await?;
-    let Rows { instances, gateways, .. } = Rows::of(answers)?;
+    let Rows { instances, mut gateways, .. } = Rows::of(answers)?;
+    // Only who sees all nodes can be told that a service has no instance.
+    let (resource, tenancy) = (Resource::Node, Tenancy::of_partition(&partition));
+    let all_nodes = Right { resource, access: Access::Read, names: Names::Every, tenancy };
+    if !call.identity()?.allows(&all_nodes) {
+        let seen: BTreeSet<_> =
+            instances.iter().map(|row| (&row.service.namespace, &row.service.service)).collect();
+        gateways.retain(|link| seen.contains(&(&link.service.namespace, &link.service.name)));
+    }
     let dns = &call.api.agent().config().dns;
     let domains = [Some(&dns.domain), dns.alt_domain.as_ref()].into_iter().flatten();
     let domains = domains.map(|domain| format!("{}.{domain}", call.datacenter()));

@@ -52,10 +52,12 @@ pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
         Query::Node { scope: scope.clone(), namespace: namespace.clone(), node: node.clone() },
         Query::ChecksOfNode { scope, namespace, node },
     ]);
-    let (answers, meta) = call.read_rows(question, call.read_request()?).await?;
+    let (answers, mut meta) = call.read_rows(question, call.read_request()?).await?;
     let Ok([Answer::Node(found), Answer::Checks(checks)]) = <[Answer; 2]>::try_from(answers) else {
         return Err(Failure::mismatch());
     };
+    // The header would tell a hidden node from one that is not there.
+    meta.is_cut &= found.is_some();
     let reply = match found {
         Some((node, services)) => call.json(&NodeRow::new(node, services, checks))?,
         None => Reply::bare(StatusCode::NOT_FOUND),

@@ -233,3 +233,29 @@ async fn pages_have_the_rights_of_the_default_token() {
     }
     closed.agent.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_for_user_interfaces_tell_nothing_of_hidden_nodes() {
+    let (closed, mine) = filled().await;
+    for node in ["alpha-node", "absent"] {
+        let path = format!("/v1/internal/ui/node/{node}");
+        let answer = expect(&closed, 404, ("GET", &path), Value::Null, Some(&mine)).await;
+        assert_eq!(answer.headers.get("x-consul-results-filtered-by-acls"), None, "{node}");
+    }
+    let behind = json!([{"Name": "payments"}, {"Name": "idle"}]);
+    let gateway = json!({"Kind": "terminating-gateway", "Name": "out", "Services": behind});
+    expect(&closed, 200, ("PUT", "/v1/config"), gateway, Some(MANAGEMENT)).await;
+    for (name, nodes, rows) in [
+        ("none", "node \"x\"", 0),
+        ("one", "node \"alpha-node\"", 1),
+        ("all", "node_prefix \"\"", 2),
+    ] {
+        let rules =
+            format!(r#"service_prefix "" {{ policy = "read" }} {nodes} {{ policy = "read" }}"#);
+        let token = closed.token(name, &rules, json!({})).await;
+        let request = ("GET", "/v1/internal/ui/gateway-services-nodes/out");
+        let seen = expect(&closed, 200, request, Value::Null, Some(&token)).await.json();
+        assert_eq!(seen.as_array().unwrap().len(), rows, "{name}: {seen}");
+    }
+    closed.agent.shutdown().await;
+}
