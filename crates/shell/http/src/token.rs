@@ -28,8 +28,8 @@ pub(crate) fn find(params: &Params, headers: &HeaderMap) -> Option<Token> {
         return Some(token(text, false));
     }
     let (scheme, text) = header(AUTHORIZATION.as_str())?.trim().split_once(' ')?;
-    let text = text.trim();
-    (scheme.eq_ignore_ascii_case(SCHEME) && !text.is_empty()).then(|| token(text, false))
+    let text = text.split_whitespace().next()?;
+    scheme.eq_ignore_ascii_case(SCHEME).then(|| token(text, false))
 }
 
 #[cfg(test)]
@@ -52,6 +52,7 @@ mod tests {
         assert_eq!(found("token=", &all), Some(("b".to_owned(), false)));
         assert_eq!(found("", &all[1..]), Some(("c".to_owned(), false)));
         assert_eq!(found("", &[("Authorization", "Basic c")]), None);
+        assert_eq!(found("", &[("Authorization", "bearer  c d")]), Some(("c".to_owned(), false)));
         assert_eq!(found("", &[]), None);
     }
 
