@@ -18,6 +18,7 @@ use crate::{
     consensus::{self, Consensus, NotReady, OpenError, ProposeError, Storage},
     identities::Identities,
     metrics::{Metrics, name_of},
+    provider_keys::ProviderKeys,
     rt::{self, Instant},
     session_timers::SessionTimers,
     signing_pace::Pace,
@@ -46,6 +47,7 @@ struct Shared {
     waiting: AtomicU64,
     metrics: Metrics,
     signing: Pace,
+    provider_keys: ProviderKeys,
     /// Held by the restore that is under way: there is one at a time.
     restoring: rt::channel::Mutex<()>,
     tasks: TaskTracker,
@@ -83,6 +85,7 @@ impl Server {
                 waiting: AtomicU64::default(),
                 metrics: Metrics::default(),
                 signing: Pace::default(),
+                provider_keys: ProviderKeys::default(),
                 restoring: rt::channel::Mutex::default(),
                 tasks: TaskTracker::new(),
                 stopping: CancellationToken::new(),
@@ -230,6 +233,11 @@ impl Server {
     /// Who may have a service's certificate signed now.
     pub(crate) fn signing(&self) -> &Pace {
         &self.shared.signing
+    }
+
+    /// The keys with which providers of auth methods sign.
+    pub(crate) fn provider_keys(&self) -> &ProviderKeys {
+        &self.shared.provider_keys
     }
 
     /// Who holds this restores an archive, or removes what another restore has left.

@@ -22,6 +22,7 @@ mod metrics;
 mod options;
 mod status;
 
+mod provider_keys;
 mod session_timers;
 mod signing_pace;
 mod streams;

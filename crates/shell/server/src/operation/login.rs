@@ -67,14 +67,15 @@ impl Server {
         let (method, provider) = self.provider(&tenancy, &method)?;
         let (caller, meta) = match proof {
             Proof::Bearer { text, meta } => {
-                let caller = ask::identify(&provider, text.expose()).await;
+                let caller = ask::identify(&provider, self.provider_keys(), text.expose()).await;
                 (caller.map_err(DoorError::Invalid)?, meta)
             }
             Proof::Code { code, state, nonce } => {
                 let settings = oidc::settings(&method, &provider)?;
                 let login = settings.login(&method.name, &state, nonce.expose(), ask::now());
                 let Some(login) = login else { return Err(oidc::unknown_state()) };
-                let caller = oidc::redeem(settings, &login, &state, code.expose()).await;
+                let kept = self.provider_keys();
+                let caller = oidc::redeem(settings, kept, &login, &state, code.expose()).await;
                 (caller.map_err(DoorError::Invalid)?, login.meta)
             }
         };
@@ -144,7 +145,7 @@ impl Server {
         }
         let provider = Method::of(&method).map_err(invalid)?;
         let unusable = |reason| DoorError::Invalid(format!("Invalid Auth Method: {reason}"));
-        ask::try_provider(&provider).await.map_err(unusable)?;
+        ask::try_provider(&provider, self.provider_keys()).await.map_err(unusable)?;
         Ok(AclCommand::AuthMethodPut(method))
     }
 

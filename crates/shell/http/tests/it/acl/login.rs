@@ -352,3 +352,39 @@ async fn a_person_logs_in_at_a_provider() {
     assert_eq!(end("mine").await.json()["ServiceIdentities"][0]["ServiceName"], "ann");
     guarded.cluster.agent.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_provider_is_asked_again_only_for_a_key_that_is_not_known() {
+    let guarded = Guarded::start().await;
+    let [old, new] = [(); 2].map(|()| KeyPair::generate_for(&PKCS_ED25519).unwrap());
+    let published = Arc::new(Mutex::new(old.public_key_raw().to_vec()));
+    let shown = published.clone();
+    let provider = StandIn::start(move |own, path| {
+        let x = URL_SAFE_NO_PAD.encode(&*shown.lock().unwrap());
+        let answer = match path {
+            "/keys" => json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": x}]}),
+            _ => json!({"issuer": own, "jwks_uri": format!("{own}/keys")}),
+        };
+        Some(answer.to_string())
+    })
+    .await;
+    let config = json!({"OIDCDiscoveryURL": provider.url, "JWTSupportedAlgs": ["EdDSA"]});
+    let method = json!({"Name": "j", "Type": "jwt", "Config": config});
+    guarded.put("/v1/acl/auth-method", method.clone()).await;
+    let rule = json!({"AuthMethod": "j", "BindType": "service", "BindName": "web"});
+    guarded.put("/v1/acl/binding-rule", rule).await;
+    // The status of a login, and how many requests it took.
+    let log_in = async |key: &KeyPair| {
+        provider.asked.lock().unwrap().clear();
+        let bearer = signed(key, &json!({"iss": provider.url, "iat": now(), "exp": now() + 600}));
+        let answer = guarded.call("POST", "/v1/acl/login", login("j", &bearer)).await;
+        (answer.status, provider.asked.lock().unwrap().len())
+    };
+    assert_eq!([log_in(&old).await, log_in(&old).await], [(200, 2), (200, 0)]);
+    *published.lock().unwrap() = new.public_key_raw().to_vec();
+    assert_eq!([log_in(&new).await, log_in(&new).await], [(200, 2), (200, 0)]);
+    assert_eq!(log_in(&old).await, (500, 2), "it was withdrawn");
+    guarded.put("/v1/acl/auth-method/j", method).await;
+    assert_eq!(log_in(&new).await, (200, 2), "writing the method forgets its keys");
+    guarded.cluster.agent.shutdown().await;
+}

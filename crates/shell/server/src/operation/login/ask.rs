@@ -7,7 +7,7 @@ use model::acl::login::{
 };
 use serde_json::Value;
 
-use crate::{fetch::Fetch, rt};
+use crate::{fetch::Fetch, provider_keys::ProviderKeys, rt};
 
 /// Where OpenID providers say what they offer.
 const DISCOVERY: &str = "/.well-known/openid-configuration";
@@ -16,9 +16,13 @@ const DISCOVERY: &str = "/.well-known/openid-configuration";
 ///
 /// # Errors
 /// Why nobody vouches for them. The token is never in it.
-pub(super) async fn identify(method: &Method, bearer: &str) -> Result<Attributes, String> {
+pub(super) async fn identify(
+    method: &Method,
+    kept: &ProviderKeys,
+    bearer: &str,
+) -> Result<Attributes, String> {
     match method {
-        Method::Jwt(settings) => signed_by_others(settings, bearer).await,
+        Method::Jwt(settings) => signed_by_others(settings, kept, bearer).await,
         Method::Kubernetes(settings) => service_account(settings, bearer).await,
         Method::AwsIam(settings) => aws_identity(settings, bearer).await,
         Method::Oidc(_) => {
@@ -29,12 +33,14 @@ pub(super) async fn identify(method: &Method, bearer: &str) -> Result<Attributes
 
 /// Checks that a method's keys can be read and its URLs answer, as far as this can be known
 /// without a caller.
-pub(super) async fn try_provider(method: &Method) -> Result<(), String> {
+pub(super) async fn try_provider(method: &Method, kept: &ProviderKeys) -> Result<(), String> {
     let settings = match method {
         Method::Jwt(settings) => settings,
         Method::Oidc(settings) => &settings.tokens,
         Method::Kubernetes(_) | Method::AwsIam(_) => return Ok(()),
     };
+    // Writing a method again is how an operator gets rid of a withdrawn key at once.
+    kept.forget(&settings.source);
     match &settings.source {
         KeySource::Static(keys) => {
             let unreadable = keys.iter().position(|key| pki::read_signing_key(key).is_none());
@@ -55,12 +61,16 @@ pub(super) async fn try_provider(method: &Method) -> Result<(), String> {
     }
 }
 
-async fn signed_by_others(settings: &JwtSettings, bearer: &str) -> Result<Attributes, String> {
+async fn signed_by_others(
+    settings: &JwtSettings,
+    kept: &ProviderKeys,
+    bearer: &str,
+) -> Result<Attributes, String> {
     if bearer.is_empty() {
         return Err("missing jwt".to_owned());
     }
     let jwt = Jwt::parse(bearer).map_err(|reason| format!("error parsing token: {reason}"))?;
-    check_signature(settings, &jwt).await?;
+    check_signature(settings, kept, &jwt).await?;
     settings.identify(&jwt, now()).map_err(|error| error.to_string())
 }
 
@@ -70,7 +80,11 @@ pub(super) fn now() -> i64 {
 }
 
 /// Checks that a token was signed by whom the method trusts.
-pub(super) async fn check_signature(settings: &JwtSettings, jwt: &Jwt) -> Result<(), String> {
+pub(super) async fn check_signature(
+    settings: &JwtSettings,
+    kept: &ProviderKeys,
+    jwt: &Jwt,
+) -> Result<(), String> {
     match &settings.source {
         KeySource::Static(keys) => {
             let mut keys = keys.iter().filter_map(|key| pki::read_signing_key(key));
@@ -80,7 +94,8 @@ pub(super) async fn check_signature(settings: &JwtSettings, jwt: &Jwt) -> Result
             }
         }
         KeySource::KeySet { url, ca } => {
-            verify(jwt, url, ca).await.map_err(|error| format!("error verifying token: {error}"))
+            let verified = verify(jwt, &settings.source, kept, Box::pin(key_set(url, ca))).await;
+            verified.map_err(|error| format!("error verifying token: {error}"))
         }
         KeySource::Discovery { url, ca } => {
             let invalid = |error: String| format!("error validating signature: {error}");
@@ -95,8 +110,8 @@ pub(super) async fn check_signature(settings: &JwtSettings, jwt: &Jwt) -> Result
                     "the token is signed with an unsupported algorithm".to_owned(),
                 ));
             }
-            let keys = discover(url, ca).await.map_err(invalid)?;
-            verify(jwt, &keys, ca).await.map_err(invalid)
+            let published = async { key_set(&discover(url, ca).await?, ca).await };
+            verify(jwt, &settings.source, kept, Box::pin(published)).await.map_err(invalid)
         }
     }
 }
@@ -118,9 +133,26 @@ pub(super) async fn facts(url: &str, ca: &str) -> Result<Value, String> {
     Ok(facts)
 }
 
-async fn verify(jwt: &Jwt, url: &str, ca: &str) -> Result<(), String> {
-    let keys = KeySet::read(&fetch_json(Fetch::get(url, ca)).await?);
-    match keys.candidates(jwt).any(|key| pki::is_signed_by(jwt, key)) {
+async fn key_set(url: &str, ca: &str) -> Result<KeySet, String> {
+    Ok(KeySet::read(&fetch_json(Fetch::get(url, ca)).await?))
+}
+
+/// Asks for the `published` keys only when none of the kept ones fits: the provider may have a new
+/// one, also under an old name.
+async fn verify(
+    jwt: &Jwt,
+    source: &KeySource,
+    kept: &ProviderKeys,
+    published: impl Future<Output = Result<KeySet, String>>,
+) -> Result<(), String> {
+    let fits = |keys: &KeySet| keys.candidates(jwt).any(|key| pki::is_signed_by(jwt, key));
+    if kept.get(source, rt::now()).is_some_and(|keys| fits(&keys)) {
+        return Ok(());
+    }
+    let keys = published.await?;
+    let is_signed = fits(&keys);
+    kept.put(source, keys, rt::now());
+    match is_signed {
         true => Ok(()),
         false => Err("failed to verify id token signature".to_owned()),
     }

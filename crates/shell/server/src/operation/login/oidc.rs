@@ -17,7 +17,7 @@ use super::{
     super::acl::invalid,
     ask::{check_signature, facts, fetch_json, now},
 };
-use crate::{DoorError, Server, fetch::Fetch, rt};
+use crate::{DoorError, Server, fetch::Fetch, provider_keys::ProviderKeys, rt};
 
 /// A wish to log in with a browser.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -81,6 +81,7 @@ async fn endpoint(settings: &OidcSettings, name: &str) -> Result<String, String>
 /// Finds out who has logged in, with the provider's code.
 pub(super) async fn redeem(
     settings: &OidcSettings,
+    kept: &ProviderKeys,
     login: &OidcLogin,
     state: &str,
     code: &str,
@@ -96,7 +97,7 @@ pub(super) async fn redeem(
         return Err(unverified("No id_token found in response.".to_owned()));
     };
     let jwt = Jwt::parse(token).map_err(|reason| unverified(reason.to_owned()))?;
-    check_signature(&settings.tokens, &jwt).await.map_err(unverified)?;
+    check_signature(&settings.tokens, kept, &jwt).await.map_err(unverified)?;
     let checked = settings.check(&jwt, state, now());
     checked.map_err(|error| unverified(error.to_string()))?;
     let more = about(settings, &answer).await.unwrap_or_default();
