@@ -135,7 +135,9 @@ impl<'a> Responder<'a> {
             Owner::Zone { labels, spelled, zone } => {
                 let answerer = self.answerer(&request, None);
                 let draft = answerer.answer(&question(&request, &labels, &spelled, zone));
-                if self.is_known.is_some_and(|is_known| !is_known.get()) {
+                // The zone is there whoever asks; only its servers are hidden.
+                let is_of_zone = matches!(request.kind, RecordType::Ns | RecordType::Soa);
+                if !is_of_zone && self.is_known.is_some_and(|is_known| !is_known.get()) {
                     return self.reply(&request, &Draft::foreign(Rcode::ServFail), transport);
                 }
                 let names = answerer.missing.into_inner();

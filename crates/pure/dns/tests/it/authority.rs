@@ -1,9 +1,11 @@
 //! SOA, NS and the zones themselves.
 
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
 use dns::RecordType::{A, Any, Axfr, Ixfr, Ns, Soa};
+use dns::{Step, Transport};
 
+use crate::reply::{Edns, Reply, question};
 use crate::world::{Instance, World};
 
 fn servers(names: &[&str]) -> World {
@@ -89,4 +91,15 @@ fn a_domain_that_is_none_is_refused_with_its_setting() {
     config.alt_domain = Some("a..b.".into());
     let error = dns::Zone::new(config.into(), "dc1", "default", false).unwrap_err().to_string();
     assert!(error.starts_with("alt_domain \"a..b.\" is not a domain name"), "{error}");
+}
+
+#[test]
+fn the_zone_is_answered_for_though_the_agents_token_is_unknown() {
+    let (world, is_known) = (World::new(), Cell::new(false));
+    for (kind, status) in [(Ns, "NOERROR"), (Soa, "NOERROR"), (A, "SERVFAIL")] {
+        let packet = question("consul", kind, Edns::Size(1232));
+        let step = world.with(|all| all.failing_unless(&is_known).respond(&packet, Transport::Udp));
+        let Step::Reply(bytes) = step else { panic!("{step:?}") };
+        assert_eq!(Reply::read(&bytes).status(), status, "{kind:?}");
+    }
 }
