@@ -255,8 +255,13 @@ mod tests {
     #[test]
     fn every_request_has_its_row_in_the_table_of_rights() {
         let table = include_str!("../tests/data/rights.txt");
-        let rows = table.lines().filter(|line| !line.starts_with([' ', '#']));
+        let lines: Vec<&str> =
+            table.lines().filter(|line| !line.starts_with("    first: ")).collect();
+        // A request without outcomes below it only prepares others, and proves nothing.
+        let rows =
+            lines.windows(2).filter(|two| !two[0].starts_with(' ') && two[1].starts_with(' '));
         let known: BTreeSet<(&str, &str)> = rows
+            .map(|two| two[0])
             .filter_map(|row| {
                 let (method, rest) = row.split_once(' ')?;
                 match TABLE.find(rest.split(['?', ' ']).next()?) {

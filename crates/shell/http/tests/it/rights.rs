@@ -21,13 +21,20 @@ use tokio::time::timeout;
 
 const TABLE: &str = include_str!("../data/rights.txt");
 
+/// Names from "What there is" in the table. Who has no right in their partition never reads them.
+const HIDDEN: [&str; 6] =
+    ["\"n2\"", "\"db-1\"", "\"api-1\"", "app/a", "web-ttl", "web-sidecar-proxy"];
+
 /// What somebody was answered, in the words of the table.
 fn outcome(answer: &crate::cluster::Answer) -> String {
     let lacks = |text: &str| {
         let (_, right) = text.split_once(" lacks permission ")?;
         Some(right.split(". The anonymous token").next()?.to_owned())
     };
-    match (answer.status, &*answer.body) {
+    let body = answer.body.split(" (reset index: ").next().unwrap_or_default();
+    match (answer.status, body) {
+        (405, _) => "no such method".to_owned(),
+        _ if body.contains("not a recognized HTTP API endpoint") => "no such route".to_owned(),
         (403, "ACL not found") => "unknown".to_owned(),
         (403, "Permission denied") => "denied".to_owned(),
         (403, text) => lacks(text).unwrap_or_else(|| format!("refused {text}")),
@@ -57,16 +64,18 @@ async fn every_request_needs_the_right_that_it_needs_officially() {
         }
         let mut seen: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for (turn, name) in closed.names().enumerate() {
-            let Some(wanted) = row.outcome_for(name) else { continue };
+            let wanted = row.outcome_for(name);
             if let Some(first) = first {
                 closed.ask(first, number, Some(MANAGEMENT)).await;
             }
             let answer = closed.ask(request, number * 1_000 + turn, closed.secret(name)).await;
-            if answer.body.contains("not a recognized HTTP API endpoint") {
-                break;
+            let is_stranger = name == "nobody" || name.starts_with("wrong-partition");
+            let shows = |word: &&str| answer.status == 200 && answer.body.contains(word);
+            if let Some(word) = HIDDEN.into_iter().find(shows).filter(|_| is_stranger) {
+                seen.entry(format!("shows {word}")).or_default().push(name);
             }
             let got = outcome(&answer);
-            if got != wanted && wanted != "any" {
+            if got != wanted {
                 seen.entry(format!("{got} instead of {wanted}")).or_default().push(name);
             }
         }
@@ -74,6 +83,7 @@ async fn every_request_needs_the_right_that_it_needs_officially() {
             wrong.push(format!("{} {} {}: {seen:#?}", request.method, request.path, request.body));
         }
     }
+    timeout(PATIENCE, closed.agent.left()).await.expect("the last row makes it leave");
     closed.agent.shutdown().await;
     assert!(wrong.is_empty(), "{} rows:\n{}", wrong.len(), wrong.join("\n"));
 }

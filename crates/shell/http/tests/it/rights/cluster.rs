@@ -7,7 +7,6 @@ use bytes::Bytes;
 use http::Request;
 use http_api::{HttpApi, ReplyBody};
 use http_body_util::{BodyExt, Full};
-use model::{Secret, rights::DefaultPolicy};
 use product_tests::{poll::PATIENCE, ports};
 use serde_json::{Value, json};
 use tokio::time::{Instant, interval, timeout};
@@ -36,13 +35,12 @@ impl Closed {
         let (grpc, grpc_tls) = (ports::one(), ports::one());
         let hcl = format!(
             "node_name = \"alpha-node\" bind_addr = \"127.0.0.1\"
-            ports {{ http = -1 https = -1 dns = -1 grpc = {grpc} grpc_tls = {grpc_tls} }}"
+            ports {{ http = -1 https = -1 dns = -1 grpc = {grpc} grpc_tls = {grpc_tls} }}
+            acl {{ enabled = true default_policy = \"deny\"
+                tokens {{ initial_management = \"{MANAGEMENT}\" }} }}"
         );
         let args = config::parse_args(&["-dev", "-hcl", &hcl]).unwrap();
         let (mut config, _) = agent::load(&args).unwrap();
-        config.acl.enabled = true;
-        config.acl.default_policy = DefaultPolicy::Deny;
-        config.acl.initial_management = Some(Secret::new(MANAGEMENT.to_owned()));
         change(&mut config);
         let (agent, _) = Agent::start(args, config).await.unwrap();
         let secrets = [("management", Some(MANAGEMENT)), ("nobody", None), ("unknown", Some("?"))];
@@ -168,5 +166,31 @@ impl Closed {
             let secret = self.token(&name, &rules, links).await;
             self.secrets.insert(name, Some(secret));
         }
+        self.make_tokens_of_another_partition().await;
+    }
+
+    async fn make_tokens_of_another_partition(&mut self) {
+        self.put("/v1/partition", json!({"Name": "other"}), MANAGEMENT).await;
+        let path = "/v1/acl/policy/name/global-management";
+        let all = self.call("GET", path, String::new(), Some(MANAGEMENT)).await.json();
+        let all = all["Rules"].as_str().unwrap();
+        let about = format!("partition \"other\" {{\n{all}\n}}");
+        for (name, home, rules) in [("inside", "other", all), ("about", "default", &*about)] {
+            let policy = json!({"Name": name, "Rules": rules});
+            self.put(&format!("/v1/acl/policy?partition={home}"), policy, MANAGEMENT).await;
+            let links = json!({"Policies": [{"Name": name}]});
+            let token =
+                self.put(&format!("/v1/acl/token?partition={home}"), links, MANAGEMENT).await;
+            let secret = token["SecretID"].as_str().unwrap();
+            // There it has its rights.
+            self.put("/v1/kv/own?partition=other", json!(1), secret).await;
+            self.secrets.insert(format!("wrong-partition:{name}"), Some(secret.to_owned()));
+        }
+    }
+
+    async fn put(&self, path: &str, body: Value, token: &str) -> Value {
+        let answer = self.call("PUT", path, body.to_string(), Some(token)).await;
+        assert_eq!(answer.status, 200, "{path}: {answer:?}");
+        answer.json()
     }
 }

@@ -44,8 +44,8 @@ pub(super) fn rows(text: &'static str) -> Vec<Row> {
 }
 
 impl Row {
-    /// What the holder of a token gets; `None` if it is not to be tried.
-    pub(super) fn outcome_for(&self, name: &str) -> Option<&'static str> {
+    /// What the holder of a token gets.
+    pub(super) fn outcome_for(&self, name: &str) -> &'static str {
         let base = name.split(':').next().unwrap();
         let named = |known: &str| known == name || known == base && name != "node+service:read";
         let of = |wanted: &dyn Fn(&str) -> bool| {
@@ -58,6 +58,6 @@ impl Row {
             "unknown" => Some("unknown"),
             _ => of(&|one| one == "others"),
         });
-        found.filter(|outcome| *outcome != "untried")
+        found.unwrap_or_else(|| panic!("{:?} says nothing of {name}", self.request))
     }
 }
