@@ -2,5 +2,6 @@
 //! nobody.
 
 mod recorded;
+mod rights;
 mod samples;
 mod secrets;

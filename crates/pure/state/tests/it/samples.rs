@@ -7,12 +7,12 @@ use state::{Command, Envelope, FORMAT, Reply, RequestId, Store};
 pub(crate) const SECRET: &str = "hunter2";
 
 const ID: &str = "1b7d6ac2-94b3-4a35-9b34-2a2b2ff9f0c1";
-const SESSION: &str = "6d1f0b52-8c3e-4a17-9d40-5e6f7a8b9c0d";
+pub(crate) const SESSION: &str = "6d1f0b52-8c3e-4a17-9d40-5e6f7a8b9c0d";
 const POLICY: &str = "8d7c6b5a-4938-4271-a06f-5e4d3c2b1a0f";
 /// The index at which the samples begin the stream.
 const EPOCH: u64 = 18;
 
-fn tenancy() -> Value {
+pub(crate) fn tenancy() -> Value {
     json!({"partition": "default", "namespace": "default"})
 }
 
@@ -289,7 +289,7 @@ pub(crate) fn commands() -> Vec<Command> {
     samples.into_iter().map(|sample| command(&sample)).collect()
 }
 
-fn command(sample: &Value) -> Command {
+pub(crate) fn command(sample: &Value) -> Command {
     serde_json::from_value(sample.clone()).unwrap_or_else(|error| panic!("{error}: {sample}"))
 }
 

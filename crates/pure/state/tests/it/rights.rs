@@ -1,0 +1,129 @@
+//! Who may send each command of the log, where the default is to deny.
+
+use std::collections::BTreeSet;
+
+use Senders::{Everybody, Servers, With};
+use model::{
+    Caller, Tenancy,
+    rights::{Authorizer, DefaultPolicy, Rules},
+};
+use serde_json::json;
+use state::{AclCommand, Command, Store};
+
+use super::samples;
+
+#[derive(Clone, Copy)]
+enum Senders {
+    /// No token is needed.
+    Everybody,
+    /// These rules are enough for the samples.
+    With(&'static str),
+    /// No token is enough.
+    Servers,
+}
+
+/// Names of commands, and who may send them. `Acl` is several commands: see [`senders`].
+const TABLE: &[(&str, Senders)] = &[
+    ("Register", With(r#"node "node-1" { policy = "write" } service "web" { policy = "write" }"#)),
+    ("Deregister CoordinatesPut", With(r#"node "node-1" { policy = "write" }"#)),
+    ("KvPut KvDelete KvAcquire KvRelease", With(r#"key_prefix "app/" { policy = "write" }"#)),
+    ("SessionCreate SessionDestroy", With(r#"session "node-1" { policy = "write" }"#)),
+    ("Txn", With(r#"key "app/txn" { policy = "write" } service "web" { policy = "write" }"#)),
+    ("PreparedQueryDelete", With(r#"query_prefix "4f3e" { policy = "write" }"#)),
+    ("ConfigPut", With(r#"mesh = "write" service_prefix "" { policy = "write" }"#)),
+    ("ConfigDelete", With(r#"service_prefix "" { policy = "write" }"#)),
+    ("ServiceExportPut ServiceExportDelete", With(r#"service "shop" { policy = "write" }"#)),
+    ("VirtualAddressesPut", With(r#"mesh = "write""#)),
+    ("PeeringDelete", With(r#"peering = "write""#)),
+    ("PartitionPut PartitionDelete AutopilotPut NodeForceLeave", With(r#"operator = "write""#)),
+    ("NamespacePut NamespaceDelete", With(r#"partition "team-1" { operator = "write" }"#)),
+    ("CaInitialise CaReplace PreparedQueryPut RestorePart Restore RaiseApplyVersion", Servers),
+    ("PeeringGenerate PeeringExchange PeeringPromote PeeringEstablish PeeringTerminate", Servers),
+    ("ImportBegin TrustBundlePut PeeringAddresses ReplaceImported RetainImported", Servers),
+    ("PeeringCleanup TenancyCleanup SessionsExpire NodesExpire ReapGraves", Servers),
+];
+
+fn senders(command: &Command) -> Senders {
+    let Command::Acl(command) = command else {
+        let has = |names: &str| names.split(' ').any(|name| name == command.name());
+        return TABLE.iter().find(|(names, _)| has(names)).expect(command.name()).1;
+    };
+    match command {
+        AclCommand::PolicyDelete { .. }
+        | AclCommand::RoleDelete { .. }
+        | AclCommand::TokenDelete { .. }
+        | AclCommand::AuthMethodDelete { .. }
+        | AclCommand::BindingRuleDelete { .. } => With(r#"acl = "write""#),
+        AclCommand::Logout { .. } => Everybody,
+        AclCommand::PolicyPut { .. }
+        | AclCommand::RolePut { .. }
+        | AclCommand::TokenPut { .. }
+        | AclCommand::AuthMethodPut(_)
+        | AclCommand::BindingRulePut { .. }
+        | AclCommand::Bootstrap { .. }
+        | AclCommand::Expire => Servers,
+    }
+}
+
+/// Every right at this level, in one partition.
+fn all(level: &str, partition: &str) -> Rules {
+    let plain = ["acl", "keyring", "mesh", "operator", "peering"];
+    let plain = plain.map(|noun| format!("{noun} = {level:?}\n"));
+    let named = ["agent", "event", "key", "node", "query", "service", "session"];
+    let named = named.map(|noun| format!("{noun}_prefix \"\" {{ policy = {level:?} }}\n"));
+    let text = [plain.concat(), named.concat()].concat();
+    Rules::parse_in(&text, &Tenancy::of_partition(partition)).unwrap()
+}
+
+fn check(command: &Command, store: &Store) {
+    let (required, senders) = (command.requires(store), senders(command));
+    let (is_open, is_for_clients) = (matches!(senders, Everybody), !matches!(senders, Servers));
+    let mut tokens = vec![
+        ("anonymous", Rules::default(), is_open),
+        ("read-only", all("read", "default").everywhere(), is_open),
+        ("wrong partition", all("write", "other"), is_open),
+        ("management", all("write", "default").everywhere(), is_for_clients),
+    ];
+    if let With(rules) = senders {
+        tokens.push(("right", Rules::parse(rules).unwrap(), true));
+    }
+    for (name, rules, expected) in tokens {
+        let rights = Authorizer::new(rules, DefaultPolicy::Deny);
+        let may = required.is_met(&Caller::ANONYMOUS, &|right| rights.allows(right));
+        assert_eq!(may, expected, "{name}: {command:?}");
+    }
+    assert!(required.is_met(&Caller::Server, &|_| false), "{command:?}");
+}
+
+#[test]
+fn every_command_has_its_row() {
+    let rows = TABLE.iter().flat_map(|(names, _)| names.split(' '));
+    let rows: BTreeSet<&str> = rows.chain(["Acl"]).collect();
+    assert_eq!(rows, Command::NAMES.iter().copied().collect());
+}
+
+#[test]
+fn every_command_is_for_those_whom_its_row_names() {
+    let mut store = Store::default();
+    for (place, command) in samples::commands().into_iter().enumerate() {
+        let mut tried = command.clone();
+        // The sample ends a session that is not there, which everybody may.
+        if let Command::SessionDestroy { id, .. } = &mut tried {
+            *id = samples::SESSION.into();
+        }
+        check(&tried, &store);
+        store.apply(place as u64 + 2, &samples::envelope(place, command));
+    }
+    // Of these there are no samples.
+    let tenancy = samples::tenancy();
+    for command in [
+        json!({"PolicyDelete": {"tenancy": tenancy, "id": "x"}}),
+        json!({"RoleDelete": {"tenancy": tenancy, "id": "x"}}),
+        json!({"TokenDelete": {"tenancy": tenancy, "accessor": "x"}}),
+        json!({"AuthMethodDelete": {"tenancy": tenancy, "name": "x"}}),
+        json!({"BindingRuleDelete": {"tenancy": tenancy, "id": "x"}}),
+        json!({"Logout": {"secret": "x"}}),
+    ] {
+        check(&samples::command(&json!({"Acl": command})), &store);
+    }
+}
