@@ -5,6 +5,7 @@ mod metrics;
 mod partitions;
 mod peering;
 mod reload;
+mod rights;
 mod shared_answers;
 mod silent_clients;
 mod tenancy;

@@ -1,0 +1,67 @@
+//! What tokens are worth at the ports for DNS and gRPC, where the default is to deny.
+
+mod methods;
+mod questions;
+
+use agent::Agent;
+use model::{Caller, Secret, Tenancy, acl::Token};
+use product_tests::poll::PATIENCE;
+use serde_json::{Value, json};
+use state::{AclCommand, AclQuery, Answer, Command, Query};
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::peering::{free_port, start_with};
+
+/// The secrets of the tokens that are tried. The empty one stands for none.
+const TOKENS: [&str; 6] = ["", "unknown", "wrong-partition", "read-only", "right", "management"];
+
+/// Rules for all that DNS and gRPC are about.
+const EVERYTHING: &str = r#"
+    operator = "write" mesh = "write" peering = "write" acl = "write"
+    node_prefix "" { policy = "write" }
+    service_prefix "" { policy = "write" }
+    query_prefix "" { policy = "write" }"#;
+
+/// An agent that knows [`TOKENS`]; `right` has these rules.
+async fn closed(right: &str) -> Agent {
+    let (dns, grpc) = (free_port(), free_port());
+    let acl = "acl { enabled = true default_policy = \"deny\" }";
+    let agent = start_with("dc1", &["-dns-port", &dns, "-grpc-port", &grpc, "-hcl", acl]).await;
+    // The leader writes the two built-in policies a moment after its start.
+    let policies = Query::Acl(AclQuery::Policies(Tenancy::default()));
+    let stored = || agent.server().store().answer(&policies).0;
+    let deadline = Instant::now() + PATIENCE;
+    while !matches!(stored(), Answer::AclPolicies(rows) if rows.len() == 2) {
+        assert!(Instant::now() < deadline, "there are no built-in policies");
+        tokio::task::yield_now().await;
+    }
+    let partition = json!({"Name": "other", "ModifyIndex": 0});
+    write(&agent, json!({"PartitionPut": {"partition": partition, "create": true}})).await;
+    for (name, partition, rules) in
+        [("wrong-partition", "other", EVERYTHING), ("right", "default", right)]
+    {
+        let id = Uuid::new_v4().to_string();
+        let policy = json!({"ID": id, "Name": name, "Description": "", "Rules": rules, "Partition": partition});
+        write(&agent, json!({"Acl": {"PolicyPut": {"policy": policy, "create": true}}})).await;
+        make_token(&agent, name, partition, name).await;
+    }
+    make_token(&agent, "read-only", "default", "builtin/global-read-only").await;
+    make_token(&agent, "management", "default", "global-management").await;
+    agent
+}
+
+async fn make_token(agent: &Agent, secret: &str, partition: &str, policy: &str) {
+    let (accessor, secret) = (Uuid::new_v4().to_string(), Secret::new(secret.to_owned()));
+    let mut token = Token::new(&Tenancy::of_partition(partition), accessor.into(), secret);
+    token.grants =
+        serde_json::from_value(json!({"Policies": [{"ID": "", "Name": policy}]})).unwrap();
+    let command = Command::Acl(AclCommand::TokenPut { token, create: true });
+    agent.door().command(&Caller::Server, command).await.unwrap();
+}
+
+async fn write(agent: &Agent, command: Value) {
+    let read = serde_json::from_value(command.clone());
+    let command = read.unwrap_or_else(|error| panic!("{error}: {command}"));
+    agent.door().command(&Caller::Server, command).await.unwrap();
+}
