@@ -188,3 +188,10 @@ fn templates_may_stand_in_a_file() {
     assert_eq!(shown.exit, 0, "{shown:?}");
     assert_eq!(server.asked()[0].json(), json!({"Name": "api"}));
 }
+
+#[test]
+fn a_missing_flag_is_named_without_the_page_of_help() {
+    let server = Server::start(Vec::new());
+    let said = Run::against(&server).consul(&["acl", "policy", "create"]);
+    assert_eq!((said.exit, &*said.stderr), (1, "Missing required '-name' flag\n"));
+}

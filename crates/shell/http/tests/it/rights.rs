@@ -2,6 +2,7 @@
 
 mod audit;
 mod cluster;
+mod differences;
 mod hidden;
 mod queries;
 mod table;

@@ -188,7 +188,8 @@ impl Closed {
         }
     }
 
-    async fn put(&self, path: &str, body: Value, token: &str) -> Value {
+    /// Writes something, which must succeed.
+    pub(super) async fn put(&self, path: &str, body: Value, token: &str) -> Value {
         let answer = self.call("PUT", path, body.to_string(), Some(token)).await;
         assert_eq!(answer.status, 200, "{path}: {answer:?}");
         answer.json()

@@ -1,0 +1,60 @@
+//! Where access control answers otherwise than officially: rows of docs/differences.md.
+
+use serde_json::json;
+
+use super::cluster::{Closed, MANAGEMENT};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_anybody_may_send_again_stays_as_it_is() {
+    let closed = Closed::start().await;
+    let mut node = json!({"Node": "n2", "Address": "127.0.0.2"});
+    closed.put("/v1/catalog/register", node.clone(), MANAGEMENT).await;
+    let read = || closed.call("GET", "/v1/catalog/node/n2", String::new(), Some(MANAGEMENT));
+    let before = read().await.body;
+    node["NodeMeta"] = json!({});
+    closed.put("/v1/catalog/register", node.clone(), "anonymous").await;
+    assert_eq!(read().await.body, before, "its indexes too");
+
+    let empty = node.to_string();
+    node["NodeMeta"] = json!({"rack": "7"});
+    closed.put("/v1/catalog/register", node, MANAGEMENT).await;
+    assert_eq!(closed.call("PUT", "/v1/catalog/register", empty, None).await.status, 403);
+    closed.agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_services_of_a_node_are_seen_by_their_names_and_not_by_their_ids() {
+    let closed = Closed::start().await;
+    let node =
+        json!({"Node": "n2", "Address": "127.0.0.2", "Service": {"Service": "api", "ID": "api-1"}});
+    closed.put("/v1/catalog/register", node, MANAGEMENT).await;
+    for (label, is_seen) in [("api", true), ("api-1", false)] {
+        let rules =
+            format!(r#"node "n2" {{ policy = "read" }} service "{label}" {{ policy = "read" }}"#);
+        let token = closed.token(label, &rules, json!({})).await;
+        let node = closed.call("GET", "/v1/catalog/node/n2", String::new(), Some(&token)).await;
+        assert_eq!(node.body.contains("api-1"), is_seen, "{label}: {node:?}");
+    }
+    closed.agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn some_refusals_have_words_of_our_own() {
+    let closed = Closed::start().await;
+    let method = r#"{"Name": "x", "Type": "jwt", "Config": {"Nope": 1}}"#;
+    for (verb, path, body, status, text) in [
+        ("GET", "acl/token/nope", "", 403, "token does not exist"),
+        ("DELETE", "acl/token/nope", "", 404, "Cannot find token to delete"),
+        ("PUT", "acl/token", r#"{"Rules": "x"}"#, 400, "did you mean Roles?"),
+        ("PUT", "acl/policy", r#"{"Name": "x", "Rules": "nonsense"}"#, 500, "At 1:9: "),
+        ("PUT", "acl/auth-method", method, 500, "invalid config key \"Nope\""),
+        ("POST", "operator/raft/transfer-leader", "", 500, "this is the only server"),
+        ("PUT", "txn", r#"[{"KV": {"Verb": "check-not-exists", "Key": "a"}}]"#, 409, "lacks"),
+    ] {
+        let token = (path != "txn").then_some(MANAGEMENT);
+        let answer = closed.call(verb, &format!("/v1/{path}"), body.to_owned(), token).await;
+        assert!(answer.status == status && answer.body.contains(text), "{path}: {answer:?}");
+        assert!(status != 409 || answer.json()["KnownLeader"] == true, "{answer:?}");
+    }
+    closed.agent.shutdown().await;
+}
