@@ -50,7 +50,10 @@ pub(crate) fn stats(agent: &Agent, services: usize, checks: usize) -> Stats {
         (
             "consul",
             section(&[
-                ("acl", text("disabled")),
+                (
+                    "acl",
+                    text(if agent.door().has_access_control() { "enabled" } else { "disabled" }),
+                ),
                 ("bootstrap", agent.config().elects_itself().to_string()),
                 ("known_datacenters", text("1")),
                 ("leader", leader.to_string()),

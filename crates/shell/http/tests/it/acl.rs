@@ -224,3 +224,10 @@ async fn templates_and_what_they_stand_for_are_shown() {
     assert_eq!(unknown.error(), (400, "Invalid templated policy Name: nope"));
     guarded.cluster.agent.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_statistics_of_the_agent_say_that_access_control_is_on() {
+    let guarded = Guarded::start().await;
+    assert_eq!(guarded.get("/v1/agent/self").await.json()["Stats"]["consul"]["acl"], "enabled");
+    guarded.cluster.agent.shutdown().await;
+}
