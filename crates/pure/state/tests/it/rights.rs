@@ -46,7 +46,8 @@ const TABLE: &[(&str, Senders)] = &[
 fn senders(command: &Command) -> Senders {
     let Command::Acl(command) = command else {
         let has = |names: &str| names.split(' ').any(|name| name == command.name());
-        return TABLE.iter().find(|(names, _)| has(names)).expect(command.name()).1;
+        let row = TABLE.iter().find(|(names, _)| has(names));
+        return row.unwrap_or_else(|| panic!("{} has no row", command.name())).1;
     };
     match command {
         AclCommand::PolicyDelete { .. }
