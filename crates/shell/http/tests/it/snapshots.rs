@@ -300,7 +300,12 @@ async fn an_official_archive_gives_the_answers_that_its_cluster_gave() {
                 continue;
             }
             let now = ask("GET", path, Vec::new()).await;
-            let body = if now.status == 200 { now.json() } else { json!(now.body) };
+            let mut body = if now.status == 200 { now.json() } else { json!(now.body) };
+            // Dropping a former root counts as a change of the authority.
+            if now.status == 200 && path == "/v1/connect/ca/configuration" {
+                assert!(body["ModifyIndex"].as_u64() >= before["body"]["ModifyIndex"].as_u64());
+                body["ModifyIndex"] = before["body"]["ModifyIndex"].clone();
+            }
             if content(&body) != content(&before["body"]) {
                 wrong.push(format!(
                     "{name} {path}: {} instead of {}",
