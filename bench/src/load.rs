@@ -35,7 +35,7 @@ pub struct Load {
     pub answers: u64,
     /// How long it took.
     pub took: Duration,
-    /// Of each answer, in microseconds.
+    /// The time that each answer took, in microseconds.
     latencies: Vec<u32>,
 }
 

@@ -9,7 +9,7 @@ use flate2::read::GzDecoder;
 use super::executable::Executable;
 use super::*;
 
-/// Of a file: owner, group, mode and content; a folder has no content.
+/// Owner, group, mode and content by path; a folder has no content.
 type Files = BTreeMap<String, (u64, u64, u32, Option<Vec<u8>>)>;
 
 fn release() -> Release {

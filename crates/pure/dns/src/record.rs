@@ -118,7 +118,7 @@ pub struct Record {
 }
 
 impl Data {
-    /// Of which type it is.
+    /// The type of the record.
     pub const fn kind(&self) -> RecordType {
         match self {
             Self::Address(IpAddr::V4(_)) => RecordType::A,

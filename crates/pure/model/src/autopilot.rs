@@ -21,7 +21,7 @@ pub struct AutopilotConfig {
     /// For how long a new server must be healthy before its vote counts.
     #[serde(with = "duration_text")]
     pub server_stabilization_time: GoDuration,
-    /// Of the Enterprise edition, and kept for its clients: metadata with a server's zone.
+    /// Key of the metadata with a server's zone; kept for clients of the Enterprise edition.
     pub redundancy_zone_tag: Str,
     /// The same: whether newer servers wait for an operator.
     pub disable_upgrade_migration: bool,

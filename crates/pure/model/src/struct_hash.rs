@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 /// The running hash of a struct.
 pub(crate) struct Struct {
-    /// Of the fields so far.
+    /// Hash of the fields so far.
     pub(crate) hash: u64,
 }
 

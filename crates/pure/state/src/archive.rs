@@ -31,7 +31,7 @@ const OFFICIAL: u64 = 1;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ArchiveMeta {
-    /// Of the format of `state.bin`.
+    /// Version of the format of `state.bin`.
     pub version: u64,
     /// `<term>-<index>-<milliseconds since 1970>`
     #[serde(rename = "ID")]

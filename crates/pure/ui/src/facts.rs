@@ -80,7 +80,7 @@ pub enum Body {
     },
     /// There is no such thing.
     Absent {
-        /// Of what kind: `peer`.
+        /// The kind of thing, such as `peer`.
         kind: Str,
         /// How it was called.
         name: Str,

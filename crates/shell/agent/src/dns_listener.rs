@@ -3,6 +3,7 @@
 //! answers may be stale.
 
 mod datagrams;
+mod framing;
 mod recursors;
 mod sockets;
 mod tcp;

@@ -24,7 +24,7 @@ entry! {
         key_set: Option<JsonWebKeySet> as "JSONWebKeySet" unless "is_zero",
         /// What `iss` must be in its tokens; empty for anything.
         issuer: Str as "Issuer" unless "is_zero",
-        /// Of what `aud` must name one; empty for anything.
+        /// The audiences of which `aud` must name one; empty for anything.
         audiences: Vec<Str> as "Audiences" unless "is_zero",
         /// Where requests carry tokens; without one, in `Authorization` or `access_token`.
         locations: Vec<JwtLocation> as "Locations" unless "is_zero",

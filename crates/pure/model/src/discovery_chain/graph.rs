@@ -29,7 +29,7 @@ pub struct Chain {
     pub partition: Str,
     /// The datacenter from which it is called.
     pub datacenter: Str,
-    /// Of the overrides that made a difference; empty without such.
+    /// Hash of the overrides that made a difference; empty without such.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub customization_hash: String,
     /// Whether nothing is configured about where calls go.

@@ -20,7 +20,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Sender, Shared, tcp::framed};
+use super::{Sender, Shared, framing::framed};
 
 /// How long a recursor may take when `recursor_timeout` is 0.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);

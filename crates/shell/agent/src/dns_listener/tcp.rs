@@ -16,7 +16,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{Sender, Shared, recursors};
+use super::{Sender, Shared, framing::framed, recursors};
 use crate::Connections;
 
 /// Number of connections to one listener. Further ones wait to be accepted.
@@ -103,10 +103,4 @@ async fn connection(shared: &Shared, mut stream: TcpStream, address: IpAddr) -> 
         let Some(reply) = reply else { return Ok(()) };
         timeout(MESSAGE, stream.write_all(&framed(&reply)?)).await??;
     }
-}
-
-/// A message with its length in front.
-pub(super) fn framed(message: &[u8]) -> io::Result<Vec<u8>> {
-    let length = u16::try_from(message.len()).map_err(io::Error::other)?;
-    Ok([&length.to_be_bytes()[..], message].concat())
 }

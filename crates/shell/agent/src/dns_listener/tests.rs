@@ -210,12 +210,12 @@ async fn answers_by_udp_and_by_tcp() {
     // Two questions at once on one connection, answered in turn.
     let mut stream = TcpStream::connect(running.address).await.unwrap();
     let absent = question("absent.service.consul", RecordType::A);
-    let both = [tcp::framed(&packet).unwrap(), tcp::framed(&absent).unwrap()].concat();
+    let both = [framing::framed(&packet).unwrap(), framing::framed(&absent).unwrap()].concat();
     stream.write_all(&both).await.unwrap();
     assert_eq!(addresses(&tcp(&mut stream).await), ["10.1.0.1"]);
     assert_eq!(rcode(&tcp(&mut stream).await), 3);
     // A message that is no question ends the connection.
-    stream.write_all(&tcp::framed(b"x").unwrap()).await.unwrap();
+    stream.write_all(&framing::framed(b"x").unwrap()).await.unwrap();
     assert_eq!(timeout(PATIENCE, stream.read(&mut [0])).await.unwrap().unwrap(), 0);
     running.stop().await;
 }
@@ -259,11 +259,11 @@ async fn questions_by_tcp_go_on_by_tcp() {
     tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.unwrap();
         let question = tcp(&mut stream).await;
-        stream.write_all(&tcp::framed(&answer(&question, 0)).unwrap()).await.unwrap();
+        stream.write_all(&framing::framed(&answer(&question, 0)).unwrap()).await.unwrap();
     });
     let mut stream = TcpStream::connect(running.address).await.unwrap();
     let packet = question("example.com", RecordType::A);
-    stream.write_all(&tcp::framed(&packet).unwrap()).await.unwrap();
+    stream.write_all(&framing::framed(&packet).unwrap()).await.unwrap();
     assert_eq!(addresses(&timeout(PATIENCE, tcp(&mut stream)).await.unwrap()), ["192.0.2.7"]);
     running.stop().await;
 }
@@ -302,7 +302,7 @@ async fn too_many_recursions_fail_at_once() {
     let packet = question("example.com", RecordType::A);
     assert_eq!(rcode(&udp(running.address, &packet).await), 2);
     let mut stream = TcpStream::connect(running.address).await.unwrap();
-    stream.write_all(&tcp::framed(&packet).unwrap()).await.unwrap();
+    stream.write_all(&framing::framed(&packet).unwrap()).await.unwrap();
     assert_eq!(rcode(&tcp(&mut stream).await), 2);
     running.stop().await;
 }

@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 pub(super) struct Credentials {
     pub(super) key_id: String,
     pub(super) secret: String,
-    /// Of temporary credentials; empty for others.
+    /// Session token of temporary credentials; empty for others.
     pub(super) session: String,
 }
 

@@ -9,6 +9,9 @@ use model::{
 
 use crate::{call::Call, decode::intention::Body, error::Failure, tenancy::Place};
 
+/// The kind of the entries that hold intentions.
+pub(super) const KIND: &str = "service-intentions";
+
 /// The two ends of one intention.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Ends {

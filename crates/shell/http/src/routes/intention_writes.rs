@@ -12,7 +12,10 @@ use serde_json::json;
 use server::ChangeIntention;
 use state::Query;
 
-use super::{ca::require_connect, intention_names::Ends, intentions::KIND};
+use super::{
+    ca::require_connect,
+    intention_names::{Ends, KIND},
+};
 use crate::{
     call::Call,
     decode::{UNDECODABLE, intention},

@@ -15,7 +15,7 @@ use state::Query;
 
 use super::{
     ca::require_connect,
-    intention_names::{caller, service},
+    intention_names::{KIND, caller, service},
     intention_writes::create,
 };
 use crate::{
@@ -28,8 +28,6 @@ use crate::{
     reply::Reply,
     shape::{check_answer::CheckAnswer, intention::Intention},
 };
-
-pub(super) const KIND: &str = "service-intentions";
 
 /// `GET`, `POST /v1/connect/intentions`
 pub(super) async fn all(call: Call) -> Result<Reply, Failure> {

@@ -72,7 +72,7 @@ settings! {
 
     /// A CA: one of the two.
     pub struct TlsCertificates {
-        /// Of a provider that Envoy knows.
+        /// Certificates from a provider that Envoy knows.
         provider: Option<CertificateProvider> as "CaCertificateProviderInstance" unless "is_zero",
         /// Given.
         trusted_ca: Option<TrustedCa> as "TrustedCA" unless "is_zero",

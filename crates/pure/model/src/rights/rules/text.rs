@@ -168,7 +168,7 @@ impl Reading<'_> {
 #[derive(Clone, Copy)]
 struct Levels {
     own: Level,
-    /// Of intentions, where the rule says it.
+    /// Access to intentions, where the rule says it.
     intentions: Option<Level>,
 }
 

@@ -26,7 +26,7 @@ pub(super) struct Followed {
     body: Option<Value>,
     /// Where the service is; empty for what flags and environment say.
     namespace: Str,
-    /// Of the last answer.
+    /// Index of the last answer.
     index: u64,
     /// In a row.
     failures: u32,
