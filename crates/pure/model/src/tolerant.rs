@@ -45,6 +45,9 @@ pub struct Fields<'a, 'p> {
     problems: &'p mut Vec<Problem>,
 }
 
+/// Number of keys that most objects may have.
+const USUAL_KEYS: usize = 16;
+
 /// How many problems of one text get a proposal: a stranger may send a hundred thousand.
 const MOST_PROPOSALS: usize = 20;
 
@@ -96,6 +99,9 @@ impl<'a, 'p> Fields<'a, 'p> {
         if self.left.is_empty() {
             return None;
         }
+        if self.asked.is_empty() {
+            self.asked.reserve(USUAL_KEYS);
+        }
         self.asked.push(name);
         let mut found: Option<(&'a str, &'a Value)> = None;
         let (path, problems) = (&self.path, &mut *self.problems);
@@ -138,7 +144,7 @@ impl<'a, 'p> Fields<'a, 'p> {
 
     /// A string, `""` when absent.
     pub fn text(&mut self, name: &'static str) -> Str {
-        self.take(name).map_or_else(|| Arc::from(""), |(path, value)| self.text_at(&path, value))
+        self.take(name).map_or_else(Str::default, |(path, value)| self.text_at(&path, value))
     }
 
     fn text_at(&mut self, path: &str, value: &Value) -> Str {

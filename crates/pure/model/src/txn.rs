@@ -85,16 +85,15 @@ impl KvVerb {
 
 /// One operation. The `ModifyIndex` of a row is the one that the operation compares with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[allow(clippy::large_enum_variant, reason = "there are few, and they do not live long")]
 pub enum TxnOperation {
     /// About a key. The session in it is that of the operation.
     Kv(KvVerb, KvEntry),
     /// About a node.
-    Node(CatalogVerb, Node),
+    Node(CatalogVerb, Box<Node>),
     /// About an instance on the node of this name.
-    Service(CatalogVerb, Str, NodeService),
+    Service(CatalogVerb, Str, Box<NodeService>),
     /// About a check.
-    Check(CatalogVerb, HealthCheck),
+    Check(CatalogVerb, Box<HealthCheck>),
     /// Ends the session with this id.
     EndSession(Tenancy, Str),
 }

@@ -73,7 +73,7 @@ fn who_writes_a_check_needs_the_right_to_the_one_that_has_its_id() {
         (check.name, check.service_id) = ("alive".into(), "2".into());
         let register =
             Command::Register(Registration { checks: vec![check.clone()], ..own.clone() });
-        let operation = |verb| Command::Txn(vec![TxnOperation::Check(verb, check.clone())]);
+        let operation = |verb| Command::Txn(vec![TxnOperation::Check(verb, check.clone().into())]);
         for command in [register, operation(CatalogVerb::Set), operation(CatalogVerb::Delete)] {
             assert!(!may(&["service mine"], &command, &store), "{command:?}");
             assert!(may(&["service mine", "service web"], &command, &store), "{command:?}");
@@ -90,7 +90,7 @@ fn a_service_without_an_id_has_its_name_as_id() {
     let command = Command::Register(stored.clone());
     store.apply(2, &Envelope { format: FORMAT, now: 1, request_id: RequestId(1, 1), command });
     let service = NodeService::new("".into(), "db".into());
-    let set = TxnOperation::Service(CatalogVerb::Set, "n".into(), service.clone());
+    let set = TxnOperation::Service(CatalogVerb::Set, "n".into(), service.clone().into());
     let register = Command::Register(Registration { service: Some(service), ..stored });
     for command in [register, Command::Txn(vec![set])] {
         assert!(!may(&["service db"], &command, &store), "{command:?}");

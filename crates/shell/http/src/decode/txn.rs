@@ -46,7 +46,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Operation>, Failure> {
 }
 
 fn operation_of(fields: &mut Fields<'_, '_>) -> Operation {
-    let mut parts: Vec<Operation> = [
+    let mut parts = [
         fields.nested("KV", key),
         fields.nested("Node", node),
         fields.nested("Service", service),
@@ -54,9 +54,8 @@ fn operation_of(fields: &mut Fields<'_, '_>) -> Operation {
         fields.nested("Session", session),
     ]
     .into_iter()
-    .flatten()
-    .collect();
-    match (parts.pop(), parts.is_empty()) {
+    .flatten();
+    match (parts.next(), parts.next().is_none()) {
         (Some(operation), true) => operation,
         (None, _) => Err("unknown operation type".to_owned()),
         (Some(_), false) => Err("an operation is about one thing; make two of it".to_owned()),
@@ -120,7 +119,7 @@ fn node(fields: &mut Fields<'_, '_>) -> Operation {
             create_index: 0,
             modify_index: 0,
         };
-        Ok(Node { modify_index: index?, ..node })
+        Ok(Box::new(Node { modify_index: index?, ..node }))
     });
     Ok(TxnOperation::Node(verb?, row.unwrap_or_else(|| Err("Must provide node".to_owned()))?))
 }
@@ -133,7 +132,7 @@ fn service(fields: &mut Fields<'_, '_>) -> Operation {
         row.ignore(&["ContentHash", "Datacenter"]);
         let mut service = node_service::read(row);
         service.modify_index = index?;
-        Ok(service)
+        Ok(Box::new(service))
     });
     let (verb, row) = (verb?, row.unwrap_or_else(|| Err("Must provide service".to_owned()))?);
     if matches!(verb, CatalogVerb::Set | CatalogVerb::Cas) {
@@ -149,7 +148,7 @@ fn check(fields: &mut Fields<'_, '_>) -> Operation {
         let index = index(row);
         let mut check = health_check::read(row);
         check.modify_index = index?;
-        Ok(check)
+        Ok(Box::new(check))
     });
     Ok(TxnOperation::Check(verb?, row.unwrap_or_else(|| Err("Must provide check".to_owned()))?))
 }
@@ -184,7 +183,7 @@ pub(crate) fn settle(
     {
         node.datacenter = datacenter.clone();
     }
-    let mut none: Str = "".into();
+    let mut none = Str::default();
     let (partition, namespace) = match operation {
         TxnOperation::Kv(_, entry) => (&mut entry.partition, &mut entry.namespace),
         TxnOperation::Node(_, node) => (&mut node.partition, &mut none),

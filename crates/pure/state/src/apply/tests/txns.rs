@@ -91,15 +91,20 @@ fn one_wrong_operation_undoes_all_and_every_wrong_one_is_named() {
 fn nodes_instances_and_checks_are_written_together() {
     use CatalogVerb::{Cas, Delete, DeleteCas, Get, Set};
     let mut store = Store::default();
-    let of_node = |verb, index| TxnOperation::Node(verb, Node { modify_index: index, ..node("n") });
+    let of_node =
+        |verb, index| TxnOperation::Node(verb, Box::new(Node { modify_index: index, ..node("n") }));
     let of_service = |verb, index| {
         let service = NodeService::new("web-1".into(), "web".into());
-        TxnOperation::Service(verb, "n".into(), NodeService { modify_index: index, ..service })
+        TxnOperation::Service(
+            verb,
+            "n".into(),
+            Box::new(NodeService { modify_index: index, ..service }),
+        )
     };
     let of_check = |verb, index| {
         let mut check = HealthCheck::new("n".into(), "web-1:http".into());
         check.service_id = "web-1".into();
-        TxnOperation::Check(verb, HealthCheck { modify_index: index, ..check })
+        TxnOperation::Check(verb, Box::new(HealthCheck { modify_index: index, ..check }))
     };
     let missing = txn(&mut store, vec![of_service(Set, 0)]);
     assert_eq!(errors(missing), ["0: Missing node registration"]);

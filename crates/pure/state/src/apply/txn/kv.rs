@@ -15,27 +15,27 @@ impl Transaction<'_> {
     pub(super) fn txn_kv(&mut self, verb: KvVerb, entry: &KvEntry) -> Done {
         let (tenancy, name) = (entry.tenancy(), &entry.key);
         let key = kv_key(&tenancy, name);
-        let stored = self.store.kv.get(&key).cloned();
+        let stored = || self.store.kv.get(&key).cloned();
         match verb {
             KvVerb::Get => {
-                let found = stored.ok_or_else(|| format!("key {name:?} doesn't exist"))?;
+                let found = stored().ok_or_else(|| format!("key {name:?} doesn't exist"))?;
                 return Ok(vec![TxnResult::Kv(found)]);
             }
             KvVerb::GetOrEmpty => {
                 let empty = || Arc::new(KvEntry { value: Vec::new(), ..entry.clone() });
-                return Ok(vec![TxnResult::Kv(stored.unwrap_or_else(empty))]);
+                return Ok(vec![TxnResult::Kv(stored().unwrap_or_else(empty))]);
             }
             KvVerb::GetTree => {
                 let tree = kv_prefix(&tenancy, name);
                 let rows = self.store.kv.range(&tree);
                 return Ok(rows.map(|(_, row)| TxnResult::Kv(row.value.clone())).collect());
             }
-            KvVerb::CheckNotExists if stored.is_some() => {
+            KvVerb::CheckNotExists if stored().is_some() => {
                 return Err(format!("key {name:?} exists"));
             }
             KvVerb::CheckNotExists => return Ok(Vec::new()),
-            KvVerb::CheckIndex => check_index(entry, stored.as_deref())?,
-            KvVerb::CheckSession => check_session(entry, stored.as_deref())?,
+            KvVerb::CheckIndex => check_index(entry, stored().as_deref())?,
+            KvVerb::CheckSession => check_session(entry, stored().as_deref())?,
             KvVerb::Lock if self.is_delayed(&key) => {
                 return Err(format!("failed to lock key {name:?} due to lock delay"));
             }
