@@ -109,6 +109,15 @@ macro_rules! document {
 
 tables!(document);
 
+impl Document {
+    /// Neither generic nor inlined: this is megabytes of code, of which each calling crate would
+    /// get a copy.
+    #[inline(never)]
+    fn read(from: &mut dyn Read) -> Result<Self, DecodeError> {
+        read_one(from)
+    }
+}
+
 impl Default for Document {
     fn default() -> Self {
         Self::of(&Store::default())
@@ -153,7 +162,7 @@ impl Store {
         }
         let damaged = |error: &dyn std::fmt::Display| SnapshotError::Damaged(error.to_string());
         let start = from.stream_position().map_err(|error| damaged(&error))?;
-        let read = read_one::<Document>(from);
+        let read = Document::read(from);
         let format = match &read {
             Ok(document) => document.format,
             Err(_) => {
@@ -177,7 +186,6 @@ impl Store {
     }
 }
 
-/// Reads one value. Not generic over the source: the code for all rows is large, and there once.
 fn read_one<T: DeserializeOwned>(from: &mut dyn Read) -> Result<T, DecodeError> {
     msgpack::read_from(BufReader::with_capacity(BLOCK, from))
 }

@@ -196,7 +196,7 @@ impl Door {
             self.server.ready_soon().await?;
         }
         self.require(caller, &operation.requires(&self.server.store()))?;
-        let outcome = Box::pin(self.server.operate(rt::request_id(), operation)).await?;
+        let outcome = self.server.operate(rt::request_id(), operation).await?;
         let mismatch =
             || DoorError::Failed("the leader did something else; please report it".into());
         O::outcome(outcome).ok_or_else(mismatch)

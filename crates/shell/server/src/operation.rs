@@ -26,6 +26,7 @@ mod sign_leaf;
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use futures_util::future::BoxFuture;
 use model::{
     PeeringToken, Session, Str, Tenancy,
     acl::Token,
@@ -187,8 +188,18 @@ impl Operation {
 }
 
 impl Server {
-    /// Carries out an operation.
-    pub(crate) async fn operate(
+    /// Carries out an operation. Boxed and not inlined, or each calling crate would get a copy of
+    /// the code of all operations.
+    #[inline(never)]
+    pub(crate) fn operate(
+        &self,
+        request: RequestId,
+        operation: Operation,
+    ) -> BoxFuture<'_, Result<Outcome, DoorError>> {
+        Box::pin(self.outcome_of(request, operation))
+    }
+
+    async fn outcome_of(
         &self,
         request: RequestId,
         operation: Operation,
