@@ -35,6 +35,7 @@ mod agent_tls;
 mod listener;
 mod operator;
 mod trusted;
+mod trusted_clients;
 
 // Others who vouch for callers.
 mod https_client;

@@ -7,13 +7,13 @@ use rustls::{
     ServerConfig, SupportedCipherSuite,
     crypto::CryptoProvider,
     server::{NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier},
-    sign::SingleCertAndKey,
     version,
 };
 
 use crate::{
     operator::{ClientAuthority, OperatorIdentity},
     tls::{self, PeeringCertificate, TlsError},
+    trusted_clients::TrustedClients,
 };
 
 /// What the operator says of one listener.
@@ -111,11 +111,14 @@ fn server_config(
         Some(authority) => {
             let roots = Arc::new(authority.roots.clone());
             let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
-            builder.with_client_cert_verifier(verifier.map_err(|_| TlsError::NoRoots)?)
+            builder.with_client_cert_verifier(Arc::new(TrustedClients {
+                signed: verifier.map_err(|_| TlsError::NoRoots)?,
+                shown: authority.certificates.clone(),
+            }))
         }
     };
     let shown: Arc<dyn ResolvesServerCert> = match &rules.identity {
-        Some(identity) => Arc::new(SingleCertAndKey::from(Arc::clone(&identity.certified))),
+        Some(identity) => identity.resolver(),
         None => Arc::<PeeringCertificate>::clone(certificate),
     };
     let mut config = builder.with_cert_resolver(shown);

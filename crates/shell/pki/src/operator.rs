@@ -6,7 +6,7 @@ use model::Timestamp;
 use rustls::{
     Error, InconsistentKeys, RootCertStore,
     crypto::aws_lc_rs,
-    sign::{CertifiedKey, SigningKey},
+    sign::{CertifiedKey, SigningKey, SingleCertAndKey},
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
@@ -61,6 +61,8 @@ pub struct OperatorIdentity {
 #[derive(Clone, Debug)]
 pub struct ClientAuthority {
     pub(crate) roots: RootCertStore,
+    /// The same, as they were given.
+    pub(crate) certificates: Vec<CertificateDer<'static>>,
 }
 
 impl OperatorChain {
@@ -116,10 +118,17 @@ fn keys_match(pair: &CertifiedKey) -> Option<bool> {
     Some(certificate.public_key().raw == &*pair.key.public_key()?)
 }
 
+impl OperatorIdentity {
+    /// What shows it in the handshakes of a server or of a client.
+    pub fn resolver(&self) -> Arc<SingleCertAndKey> {
+        Arc::new(Arc::clone(&self.certified).into())
+    }
+}
+
 impl ClientAuthority {
     /// No authorities yet.
     pub fn new() -> Self {
-        Self { roots: RootCertStore::empty() }
+        Self { roots: RootCertStore::empty(), certificates: Vec::new() }
     }
 
     /// Adds the certificates of a PEM text; returns how many blocks cannot serve and were left out.
@@ -131,6 +140,7 @@ impl ClientAuthority {
         if certificates.is_empty() {
             return Err(OperatorError::NoCertificate);
         }
+        self.certificates.extend_from_slice(&certificates);
         let (added, left_out) = self.roots.add_parsable_certificates(certificates);
         if added == 0 { Err(OperatorError::Authority) } else { Ok(left_out + damaged) }
     }

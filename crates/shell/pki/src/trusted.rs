@@ -70,6 +70,20 @@ pub fn refusal(error: &Error) -> Option<String> {
     Some(format!("failed to verify certificate: x509: {text}"))
 }
 
+/// Refuses a certificate before its beginning and after its end.
+pub(crate) fn valid_at(end_entity: &CertificateDer<'_>, now: UnixTime) -> Result<(), Error> {
+    let wrong = Error::InvalidCertificate;
+    let certificate = facts::parse(end_entity).map_err(|_| wrong(CertificateError::BadEncoding))?;
+    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+    if now < certificate.validity().not_before.timestamp() {
+        return Err(wrong(CertificateError::NotValidYet));
+    }
+    if now > certificate.validity().not_after.timestamp() {
+        return Err(wrong(CertificateError::Expired));
+    }
+    Ok(())
+}
+
 #[derive(Debug)]
 struct Trusted {
     signed: Arc<WebPkiServerVerifier>,
@@ -96,16 +110,7 @@ impl ServerCertVerifier for Trusted {
         if signed.is_ok() || !self.shown.iter().any(|shown| **shown == **end_entity) {
             return signed;
         }
-        let wrong = Error::InvalidCertificate;
-        let certificate =
-            facts::parse(end_entity).map_err(|_| wrong(CertificateError::BadEncoding))?;
-        let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        if now < certificate.validity().not_before.timestamp() {
-            return Err(wrong(CertificateError::NotValidYet));
-        }
-        if now > certificate.validity().not_after.timestamp() {
-            return Err(wrong(CertificateError::Expired));
-        }
+        valid_at(end_entity, now)?;
         verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
         Ok(ServerCertVerified::assertion())
     }

@@ -49,11 +49,21 @@ pub(super) async fn shake_hands<S: AsyncRead + AsyncWrite + Unpin>(
     stream.map_err(|error| format!("TLS handshake with {address}: {}", refusal(&error)))
 }
 
+const UNKNOWN_AUTHORITY: &str = "invalid peer certificate: signed by unknown authority; add its CA to those of this machine, or set tls_skip_verify";
+
 /// Why a handshake failed, without the library's wrapping around its last reasons.
 fn refusal(error: &io::Error) -> String {
-    use rustls::{CertificateError::Other, Error::InvalidCertificate};
+    use rustls::{
+        CertificateError::{Other, UnknownIssuer},
+        Error::InvalidCertificate,
+    };
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     match cause {
+        Some(InvalidCertificate(UnknownIssuer)) => UNKNOWN_AUTHORITY.to_owned(),
+        // The server shows a certificate of `openssl req -x509`.
+        Some(InvalidCertificate(Other(inner))) if inner.to_string() == "CaUsedAsEndEntity" => {
+            UNKNOWN_AUTHORITY.to_owned()
+        }
         Some(InvalidCertificate(Other(inner))) => format!("invalid peer certificate: {}", inner.0),
         _ => reason(error),
     }

@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use pki::{OperatorChain, OperatorError};
 use rustls::client::WantsClientCert;
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ConfigBuilder, WantsVerifier};
 use rustls_platform_verifier::BuilderVerifierExt;
 
@@ -25,14 +26,22 @@ pub(super) fn config(options: &TlsOptions) -> Result<ClientConfig, ClientError> 
         (cert, key) => {
             let cert = cert.as_deref().unwrap_or_else(|| Path::new(""));
             let key = key.as_deref().unwrap_or_else(|| Path::new(""));
-            let chain = certificates(cert, "client certificate")?;
-            let private = PrivateKeyDer::from_pem_file(key)
-                .map_err(|error| pem_error("client key", key, &error))?;
-            builder
-                .with_client_auth_cert(chain, private)
-                .map_err(|error| ClientError::Tls(error.to_string()))
+            let chain = read(cert, "client certificate", OperatorChain::from_pem)?;
+            let identity = read(key, "client key", |pem| chain.with_key(pem))?;
+            Ok(builder.with_client_cert_resolver(identity.resolver()))
         }
     }
+}
+
+/// What `parse` makes of a file. An error names the file, and nothing that is in it.
+fn read<T>(
+    path: &Path,
+    what: &'static str,
+    parse: impl FnOnce(&[u8]) -> Result<T, OperatorError>,
+) -> Result<T, ClientError> {
+    let refused = |reason| ClientError::TlsFile { what, path: path.display().to_string(), reason };
+    let pem = std::fs::read(path).map_err(|error| refused(reason(&error)))?;
+    parse(&pem).map_err(|error| refused(error.to_string()))
 }
 
 fn trust(

@@ -13,6 +13,7 @@ use rcgen::{
 use rustls::{
     AlertDescription, CipherSuite, ClientConfig, ClientConnection, Error, RootCertStore,
     ServerConnection, SupportedProtocolVersion,
+    sign::{CertifiedKey, SingleCertAndKey},
     version::{TLS12, TLS13},
 };
 use rustls_pki_types::{PrivateKeyDer, pem::PemObject};
@@ -80,7 +81,10 @@ fn client(
         Some((certificate, key)) => {
             let chain = vec![PemObject::from_pem_slice(certificate.as_bytes()).unwrap()];
             let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
-            builder.with_client_auth_cert(chain, key).unwrap()
+            // Not checked here: a stranger's key need not be that of the certificate.
+            let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).unwrap();
+            let shown = SingleCertAndKey::from(CertifiedKey::new(chain, key));
+            builder.with_client_cert_resolver(Arc::new(shown))
         }
     })
 }
@@ -129,6 +133,55 @@ fn with_authorities_only_their_clients_are_let_in() {
             assert!(call(&tls, &client(shown)).is_err());
         }
     }
+}
+
+#[test]
+fn a_client_may_show_the_authority_itself_but_only_with_its_key() {
+    let (operator, other) = (Authority::new(), Authority::new());
+    let (identity, clients) = (operator.identity(), operator.clients());
+    let tls = https_of(&ListenerRules { identity, clients, ..Default::default() });
+    for version in [&TLS12, &TLS13] {
+        let shows = |certificate: &Authority, key: &Authority| {
+            let shown = (certificate.0.pem(), key.0.key().serialize_pem());
+            call(&tls, &client(operator.roots(), version, Some(shown)))
+        };
+        shows(&operator, &operator).unwrap();
+        assert!(shows(&operator, &other).is_err());
+        assert!(shows(&other, &other).is_err());
+    }
+}
+
+#[test]
+fn a_client_with_a_certificate_of_the_first_version_is_refused() {
+    let (operator, pair) = (Authority::new(), include_str!("../data/version-1.pem"));
+    let (identity, clients) = (operator.identity(), operator.clients());
+    let tls = https_of(&ListenerRules { identity, clients, ..Default::default() });
+    let shown = Some((pair.to_owned(), pair.to_owned()));
+    let error = call(&tls, &client(operator.roots(), &TLS13, shown)).unwrap_err();
+    assert!(error.to_string().contains("UnsupportedCertVersion"), "{error}");
+}
+
+#[test]
+fn without_verification_a_server_may_show_a_certificate_of_the_first_version() {
+    let pair = include_bytes!("../data/version-1.pem");
+    let identity = Some(OperatorChain::from_pem(pair).unwrap().with_key(pair).unwrap());
+    let tls = https_of(&ListenerRules { identity, ..Default::default() });
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let builder =
+        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let client = pki::unverified::accept_any_server(builder.unwrap()).with_no_client_auth();
+    call(&tls, &Arc::new(client)).unwrap();
+}
+
+#[test]
+fn the_cluster_s_certificate_is_due_when_half_is_over_or_the_clock_was_set_back() {
+    const DAY: u64 = 24 * 3_600;
+    let (root, certificate, now) = (root(), PeeringCertificate::new(), crate::now());
+    certificate.replace(&leaf(&root, "dc1")).unwrap();
+    let at = |time| (certificate.is_due(&root.root, time), certificate.begins_later(time));
+    assert_eq!(at(now + DAY), (false, false));
+    assert_eq!(at(now + 2 * DAY), (true, false));
+    assert_eq!(at(now - 2 * DAY), (true, true));
 }
 
 #[test]
