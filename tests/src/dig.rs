@@ -11,6 +11,8 @@ pub struct Reply {
     pub flags: String,
     /// The OPT record: `version: 0, flags:; udp: 1232`, and the client's subnet; empty without one.
     pub edns: String,
+    /// The extended error (RFC 8914), with its number; empty without one.
+    pub hint: String,
     /// The question section.
     pub question: Vec<String>,
     /// The answer section.
@@ -56,6 +58,8 @@ impl Reply {
                 reply.flags = rest.split(';').next().unwrap_or_default().to_owned();
             } else if let Some(rest) = line.strip_prefix("; EDNS: ") {
                 reply.edns = rest.to_owned();
+            } else if let Some(rest) = line.strip_prefix("; EDE: ") {
+                reply.hint = rest.to_owned();
             } else if let Some(rest) = line.strip_prefix("; CLIENT-SUBNET: ") {
                 reply.edns += &format!(" subnet: {rest}");
             } else if let Some(rest) = line.strip_prefix(";; MSG SIZE  rcvd: ") {

@@ -24,9 +24,10 @@ fn root() -> NewRoot {
 }
 
 /// A leaf of this root that was issued so many days ago, for three days.
-fn leaf(root: &NewRoot, days_ago: u64) -> ServerLeaf {
+fn leaf(root: &NewRoot, days_ago: i64) -> ServerLeaf {
     let (key, pem) = (&root.private_key, &root.root);
-    let (domain, at) = (pki::trust_domain(CLUSTER_ID), now() - days_ago * DAY);
+    let (domain, at) =
+        (pki::trust_domain(CLUSTER_ID), now().saturating_add_signed(-days_ago * DAY.cast_signed()));
     let ttl = Duration::from_secs(3 * DAY);
     pki::issue_server(pem, key, "dc9", &domain, at, ttl).unwrap()
 }
@@ -91,6 +92,26 @@ async fn a_certificate_that_expires_later_is_seen_and_a_new_one_is_taken() {
     session.subscribe(EXPORTED_SERVICE).await;
     guarded.see_trouble("gamma", "ACTIVE", "");
     guarded.assert_untouched(64);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_doctor_names_the_clock_of_a_peer_that_is_days_ahead() {
+    let guarded = Guarded::start("clock");
+    let root = root();
+    let good = leaf(&root, 0);
+    let (mut acceptor, certificate) = acceptor(&good).await;
+    let token = acceptor.token(vec![root.root.root_cert.clone()], &good.server_name);
+    guarded.establish("gamma", &token).unwrap();
+    let opening = acceptor.opening().await;
+    certificate.replace(&leaf(&root, -2)).unwrap();
+    drop(opening);
+    let named = poll::until(PATIENCE, || {
+        let output = guarded.alpha.agent.cli(&["peering", "doctor", "-name", "gamma"])?;
+        let said = String::from_utf8_lossy(&output.stdout).into_owned();
+        if said.contains("the clocks differ by about") { Ok(said) } else { Err(said) }
+    });
+    let said = named.unwrap_or_else(|said| panic!("{said}"));
+    assert!(said.contains("BROKEN") && said.contains("timedatectl"), "{said}");
 }
 
 /// The roots of the peer have changed, and the next dial trusts the new ones only.

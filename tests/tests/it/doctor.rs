@@ -18,7 +18,7 @@ fn read_in_log(cluster: &Cluster, words: &str) {
 }
 
 /// Asks until the command ends with this code and says all of this; its output.
-fn see(cluster: &Cluster, args: &[&str], code: i32, words: &[&str]) -> String {
+pub(crate) fn see(cluster: &Cluster, args: &[&str], code: i32, words: &[&str]) -> String {
     let seen = poll::until(PATIENCE, || {
         let output = cluster.agent.cli(&[&["peering"], args].concat())?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -30,6 +30,14 @@ fn see(cluster: &Cluster, args: &[&str], code: i32, words: &[&str]) -> String {
         Err(format!("{args:?} ends with {:?}:\n{text}\n{errors}", output.status.code()))
     });
     seen.unwrap_or_else(|why| panic!("{why}\nexpected {code} and {words:?}"))
+}
+
+/// Runs a command that the doctor proposes; its output.
+fn paste(cluster: &Cluster, command: &str) -> Vec<u8> {
+    see(cluster, &["doctor"], 1, &[&format!("consul {command}")]);
+    let output = cluster.agent.cli(&command.split(' ').collect::<Vec<_>>()).unwrap();
+    assert!(output.status.success(), "{output:?}");
+    output.stdout
 }
 
 fn restart(scratch: &Scratch, cluster: Cluster) -> Cluster {
@@ -51,8 +59,16 @@ fn each_fault_of_a_peering_is_named_by_one_command() {
     alpha.export(&["weeb"]);
     let words = ["1 of 1 exports has no service", "Did you mean: web?"];
     see(&alpha, &["doctor"], 1, &words);
-    // All is well.
-    alpha.export(&["web"]);
+    // What it proposes makes all well.
+    paste(&alpha, "services export -name web -consumer-peers cluster-b");
+    assert!(!see(&alpha, &["doctor"], 1, &["weeb"]).contains("services export"));
+    let entry = paste(&alpha, "config read -kind exported-services -name default");
+    let mut entry: serde_json::Value = serde_json::from_slice(&entry).unwrap();
+    entry["Services"].as_array_mut().unwrap().retain(|service| service["Name"] != "weeb");
+    let file = scratch.path("exports.json");
+    std::fs::write(&file, entry.to_string()).unwrap();
+    alpha.agent.cli(&["config", "write", file.to_str().unwrap()]).unwrap();
+    see(&alpha, &["doctor"], 0, &["cluster-b  OK"]);
     let well = ["cluster-a  OK  1 service, proved complete", "web.service.cluster-a.peer.consul"];
     see(&beta, &["doctor", "-name", "cluster-a"], 0, &well);
     let json = see(&beta, &["doctor", "-format=json"], 0, &["\"Verdict\":\"OK\""]);
@@ -82,6 +98,12 @@ fn each_fault_of_a_peering_is_named_by_one_command() {
     alpha = restart(&scratch, alpha);
     see(&beta, &["retry", "-name", "cluster-a"], 0, &["cluster-a is connected"]);
     read_in_log(&beta, "peer cluster-a is back after ");
+    // Stopped in good order.
+    alpha.agent.process.signal("TERM").unwrap();
+    alpha.agent.process.wait(PATIENCE).unwrap();
+    see(&beta, &["doctor"], 1, &[&nobody, "consul members"]);
+    alpha = restart(&scratch, alpha);
+    see(&beta, &["retry", "-name", "cluster-a"], 0, &["cluster-a is connected"]);
 
     // The dialer is away, and the peering is deleted meanwhile. It is gone when that is answered.
     beta.agent.process.kill().unwrap();

@@ -70,6 +70,7 @@ pub fn examine(facts: &Facts<'_>) -> Diagnosis {
     let broken_for_ms = missed_since.filter(|_| verdict == Verdict::Broken).map(millis);
     let known = Known {
         peer: &peering.name,
+        partition: &peering.partition,
         own_name: facts.own_name,
         dials: facts.row.is_dialer(),
         broken_for_ms: broken_for_ms.map(i64::cast_unsigned),
@@ -98,6 +99,7 @@ pub fn examine(facts: &Facts<'_>) -> Diagnosis {
 /// What the words are made of, besides the findings.
 struct Known<'a> {
     peer: &'a str,
+    partition: &'a str,
     own_name: &'a str,
     dials: bool,
     broken_for_ms: Option<u64>,
@@ -113,6 +115,7 @@ pub fn unused_name(partition: &Str, name: &Str, exported: Vec<Str>, peerings: &[
     let findings = vec![Finding::NoPeering { exported, meant }];
     let known = Known {
         peer: name,
+        partition,
         own_name: "",
         dials: false,
         broken_for_ms: None,

@@ -65,9 +65,11 @@ pub(crate) fn unreachable_addresses(options: &ServerOptions, addresses: &[String
     let is_loopback = |address: &String| {
         address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
     };
+    // Not `client_addr`, which would open the HTTP API to the network too.
+    let setting = if options.grpc_tls_port.is_some() { "grpc_tls" } else { "grpc" };
     if addresses.iter().all(is_loopback) {
         return vec![format!(
-            "the token names {} only, which no other machine can reach: for clusters elsewhere, start this agent with -bind and -client, or name addresses that lead here with -server-external-addresses",
+            "the token names {} only, which no other machine can reach: for clusters elsewhere, set bind_addr and addresses.{setting} to this machine's address, or name addresses that lead here with -server-external-addresses",
             addresses.join(", ")
         )];
     }
@@ -80,9 +82,8 @@ pub(crate) fn unreachable_addresses(options: &ServerOptions, addresses: &[String
         return Vec::new();
     }
     let heard: Vec<String> = listeners.iter().map(ToString::to_string).collect();
-    let setting = if options.grpc_tls_port.is_some() { "grpc_tls" } else { "grpc" };
     vec![format!(
-        "the token names {own}, but this server listens for peers on {} only: set client_addr or addresses.{setting}, or name addresses that lead here with -server-external-addresses",
+        "the token names {own}, but this server listens for peers on {} only: set addresses.{setting}, or name addresses that lead here with -server-external-addresses",
         if heard.is_empty() { "no address".to_owned() } else { heard.join(", ") }
     )]
 }

@@ -59,3 +59,16 @@ fn a_name_leads_to_this_cluster_or_else_to_the_first_peer_that_is_alive() {
     near.agent.ask("PUT", "/v1/agent/check/fail/service:web", "").unwrap();
     leads_to(&near, &["8082"]);
 }
+
+#[test]
+fn who_guesses_the_name_of_a_peer_s_service_is_told_the_right_one() {
+    if skipped() {
+        return;
+    }
+    let scratch = Scratch::new("dig-guess").unwrap();
+    let near = Resolver::start(&scratch, "near", "dc1", "");
+    let _far = exporter(&scratch, &near, "far", 9001);
+    let reply = near.dig("web.service.far.consul");
+    assert!(reply.hint.contains("did you mean web.service.far.peer.consul?"), "{reply:?}");
+    assert_eq!(near.dig("web.service.far.peer.consul").answer.len(), 1);
+}

@@ -53,6 +53,7 @@ fn story(pair: Pair) {
         assert!(words.contains("Peering to-alpha is FAILING and not synced"), "{words}");
         let older = web(watcher);
         assert!(age(&older) > age(&old), "{:?} {:?}", old.headers, older.headers);
+        crate::doctor::see(watcher, &["doctor"], 1, &["BROKEN  nothing answers at", "nc -vz"]);
     }
     watcher.register("late", 9002);
     watcher.export(&["late"]);

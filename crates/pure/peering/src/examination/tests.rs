@@ -11,6 +11,11 @@ use super::*;
 /// 2026-12-18T15:58:00Z
 const NOW: u64 = 1_797_609_480_000;
 const ADDRESS: &str = "10.9.0.1:8503";
+const EXPORT_WEB_INSTEAD: [&str; 3] = [
+    "consul services export -name web -consumer-peers cluster-b",
+    "consul config read -kind exported-services -name default > exports.json",
+    "consul config write exports.json",
+];
 
 /// This cluster dials `cluster-a`, and is dialed by `cluster-b`.
 struct World {
@@ -225,7 +230,7 @@ fn an_export_that_leads_nowhere_is_compared_with_what_is_there() {
         found.details,
         ["weeb   is exported, but nobody has registered it. Did you mean: web?"]
     );
-    assert_eq!(commands(&found), ["consul services export -name web -consumer-peers cluster-b"]);
+    assert_eq!(commands(&found), EXPORT_WEB_INSTEAD);
 }
 
 #[test]
@@ -298,7 +303,7 @@ fn an_export_to_a_name_that_no_peering_has_is_missing() {
             "web is exported to it, but there is no such peering; did you mean cluster-b?"
         )
     );
-    assert_eq!(commands(&found), ["consul services export -name web -consumer-peers cluster-b"]);
+    assert_eq!(commands(&found), EXPORT_WEB_INSTEAD);
     let found = unused_name(&"default".into(), &"elsewhere".into(), Vec::new(), &peerings);
     assert_eq!(found.summary, "there is no such peering");
 }

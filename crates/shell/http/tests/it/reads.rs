@@ -103,6 +103,7 @@ async fn an_answer_is_compressed_once_for_all_its_readers() {
     let mut text = String::new();
     GzDecoder::new(&*kept).read_to_string(&mut text).unwrap();
     assert_eq!(text, plain.body);
+    assert!(kept.len() * 10 < text.len(), "{} of {} bytes", kept.len(), text.len());
     cluster.agent.shutdown().await;
 }
 

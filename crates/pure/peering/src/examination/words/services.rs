@@ -1,6 +1,7 @@
 //! What is said of the services that cross, or should.
 
 use model::peering::{Finding, Misnamed, ServiceHealth, SickInstance, SickService};
+use model::tenancy::DEFAULT;
 
 use super::{Known, MAX_NAMES, Told, count, fresh, listed};
 
@@ -36,8 +37,8 @@ pub(super) fn words(finding: &Finding, known: &Known<'_>) -> Told {
         Finding::Rejected { reason } => Told::new("something was refused".to_owned())
             .detail(format!("{}.", reason.trim_end_matches('.')))
             .detail("What was refused stays as it was at the other side."),
-        Finding::NoPeering { exported, meant } => no_peering(peer, exported, meant.as_deref()),
-        Finding::ExportsNothing { of, services } => exports_nothing(peer, *of, services),
+        Finding::NoPeering { exported, meant } => no_peering(known, exported, meant.as_deref()),
+        Finding::ExportsNothing { of, services } => exports_nothing(known, *of, services),
         Finding::ExportsCritical { of, services } => {
             let told = Told::new(share(services.len(), *of, "export", "healthy instance"));
             named(services.iter().flat_map(reasons).collect(), told)
@@ -70,7 +71,8 @@ pub(super) fn words(finding: &Finding, known: &Known<'_>) -> Told {
     }
 }
 
-fn no_peering(peer: &str, exported: &[model::Str], meant: Option<&str>) -> Told {
+fn no_peering(known: &Known<'_>, exported: &[model::Str], meant: Option<&str>) -> Told {
+    let Known { peer, partition, .. } = *known;
     let names = listed(exported.iter().map(|name| &**name));
     let hint = meant.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
     let told = Told::new(match exported.len() {
@@ -79,10 +81,7 @@ fn no_peering(peer: &str, exported: &[model::Str], meant: Option<&str>) -> Told 
         _ => format!("{names} are exported to it, but there is no such peering{hint}"),
     });
     match meant {
-        Some(meant) => exported.iter().take(MAX_NAMES).fold(told, |told, name| {
-            let command = format!("consul services export -name {name} -consumer-peers {meant}");
-            told.step("", command, "")
-        }),
+        Some(meant) => export_instead(told, exported.iter(), meant, partition),
         None => told.step(
             "To connect with it:",
             format!("consul peering generate-token -name {peer}"),
@@ -91,7 +90,7 @@ fn no_peering(peer: &str, exported: &[model::Str], meant: Option<&str>) -> Told 
     }
 }
 
-fn exports_nothing(peer: &str, of: usize, services: &[Misnamed]) -> Told {
+fn exports_nothing(known: &Known<'_>, of: usize, services: &[Misnamed]) -> Told {
     let told = Told::new(share(services.len(), of, "export", "service"));
     let rows = services.iter().map(|service| {
         let hint = service.meant.as_ref().map(|meant| format!(" Did you mean: {meant}?"));
@@ -100,11 +99,35 @@ fn exports_nothing(peer: &str, of: usize, services: &[Misnamed]) -> Told {
         [service.name.to_string(), text]
     });
     let told = named(table(&rows.collect::<Vec<_>>()), told);
-    let meant = services.iter().filter_map(|service| service.meant.as_ref()).take(MAX_NAMES);
-    meant.fold(told, |told, name| {
-        let command = format!("consul services export -name {name} -consumer-peers {peer}");
-        told.step("", command, "")
-    })
+    let is_new = |name: &&model::Str| known.exported.iter().all(|there| there.name != **name);
+    let meant = services.iter().filter_map(|service| service.meant.as_ref()).filter(is_new);
+    export_instead(told, meant, known.peer, known.partition)
+}
+
+/// Steps that export these services, and take the wrong export away: `services export` only adds.
+fn export_instead<'n>(
+    told: Told,
+    services: impl Iterator<Item = &'n model::Str>,
+    peer: &str,
+    partition: &str,
+) -> Told {
+    let place =
+        if partition == DEFAULT { String::new() } else { format!(" -partition {partition}") };
+    let told = services.take(MAX_NAMES).fold(told, |told, name| {
+        told.step(
+            "",
+            format!("consul services export{place} -name {name} -consumer-peers {peer}"),
+            "",
+        )
+    });
+    let read = format!(
+        "consul config read{place} -kind exported-services -name {partition} > exports.json"
+    );
+    told.step("To take a wrong name out:", read, "then remove it from that file").step(
+        "",
+        format!("consul config write{place} exports.json"),
+        "",
+    )
 }
 
 /// `1 of 3 exports has no service`.
