@@ -5,6 +5,7 @@ use model::{
     ConfigEntry, Str, Tenancy,
     agent::{CheckDefinition, ServiceDefinition},
     config_entry::DecodeError,
+    stray_space,
     tenancy::DEFAULT,
 };
 use serde_json::Value;
@@ -24,7 +25,7 @@ pub struct FileDefinitions {
     pub checks: Vec<CheckDefinition>,
     /// In source order, normalised.
     pub config_entries: Vec<ConfigEntry>,
-    /// Entries of kinds that nobody writes here.
+    /// Entries of kinds that nobody writes here, and names with stray spaces.
     pub warnings: Vec<Warning>,
 }
 
@@ -51,6 +52,10 @@ impl FileDefinitions {
                     origin: typed.origin.clone(),
                 }),
             }
+        }
+        for typed in typed.services.iter().chain(&typed.config_entries) {
+            let placed = |text| Warning::StraySpace { text, origin: typed.origin.clone() };
+            read.warnings.extend(stray_space::warning(&typed.object).map(placed));
         }
         Ok(read)
     }

@@ -14,6 +14,13 @@ pub enum Warning {
         /// The path to type instead.
         new: &'static str,
     },
+    /// A name or an address in a definition begins or ends with a space.
+    StraySpace {
+        /// The warning, with the key and its value.
+        text: String,
+        /// Where the definition stands.
+        origin: Origin,
+    },
     /// An old flag; its value was used for the new one.
     DeprecatedFlag {
         /// The flag that was typed, without the dash.
@@ -139,6 +146,7 @@ impl fmt::Display for Warning {
                 f,
                 "\"{key}\" ({origin}) has no effect in this version, which lacks: {capability}"
             ),
+            Self::StraySpace { text, origin } => write!(f, "{origin}: {text}"),
             Self::SkippedFile { path } => write!(
                 f,
                 "skipping file {path}, extension must be .hcl or .json, \

@@ -113,7 +113,7 @@ pub enum DecodeError {
     #[error("Kind value in payload is not a string")]
     KindIsNoText,
     /// A kind that nobody knows.
-    #[error("invalid config entry kind: {}{}", shown(.0), proposal(.0, known_kinds()))]
+    #[error("invalid config entry kind: {}{}{}", shown(.0), crate::stray_space::note(.0), proposal(.0, known_kinds()))]
     UnknownKind(String),
     /// A kind that is known and that nobody can write.
     #[error(transparent)]

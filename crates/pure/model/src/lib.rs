@@ -10,6 +10,7 @@ mod label;
 mod shape;
 mod shown;
 mod stored_times;
+pub mod stray_space;
 mod struct_hash;
 
 mod caller;

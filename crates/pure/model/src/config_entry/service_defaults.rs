@@ -22,7 +22,7 @@ use super::{
 use crate::{
     Str,
     catalog::EnvoyExtension,
-    shape,
+    shape, stray_space,
     tolerant::{Fields, Problem},
 };
 
@@ -123,7 +123,8 @@ impl ServiceDefaults {
             problems.push(format!("invalid value for balance_inbound_connections: {given}"));
         }
         if !matches!(&*self.protocol, "" | "http" | "http2" | "grpc" | "tcp") {
-            problems.push(format!("invalid value for protocol: {}", self.protocol));
+            let note = stray_space::note(&self.protocol);
+            problems.push(format!("invalid value for protocol: {}{note}", self.protocol));
         }
         if self.upstream_config.is_some() && self.destination.is_some() {
             problems.push(

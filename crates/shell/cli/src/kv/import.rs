@@ -30,7 +30,13 @@ struct Row {
 impl Row {
     fn read(typed: Map<String, Value>) -> Result<Self, serde_json::Error> {
         let plain = typed.into_iter().map(|(key, value)| (key.to_ascii_lowercase(), value));
-        Self::deserialize(Value::Object(plain.collect()))
+        let plain = Value::Object(plain.collect());
+        if plain["flags"].is_string() {
+            let text =
+                format!("the flags of key {} are text; leave their quotes out", plain["key"]);
+            return Err(serde::de::Error::custom(text));
+        }
+        Self::deserialize(plain)
     }
 
     /// With its value as bytes.
@@ -132,5 +138,7 @@ mod tests {
         assert_eq!((row.key.as_str(), row.flags, row.value), ("app/", Some(0), None));
         let nameless = Row::read(serde_json::from_str(r#"{"value":"eA=="}"#).unwrap());
         assert_eq!(nameless.unwrap_err().to_string(), "missing field `key`");
+        let quoted = Row::read(serde_json::from_str(r#"{"key":"a","Flags":"5"}"#).unwrap());
+        assert!(quoted.unwrap_err().to_string().starts_with("the flags of key \"a\" are text"));
     }
 }

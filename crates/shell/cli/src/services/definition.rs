@@ -69,6 +69,11 @@ pub(super) fn from_files(call: &mut Call<'_>) -> Result<Vec<Definition>, Failure
     if services.is_empty() {
         call.say("Warning: no service is defined there");
     }
+    for warning in
+        services.iter().filter_map(Value::as_object).filter_map(model::stray_space::warning)
+    {
+        call.say(&format!("Warning: {warning}"));
+    }
     Ok(services.into_iter().map(|typed| Definition { body: api_spelling(typed) }).collect())
 }
 

@@ -40,10 +40,11 @@ pub(super) async fn put(call: Call) -> Result<Reply, Failure> {
     let idle = entry.without_effect();
     let command = Command::ConfigPut { tenancy, entry, cas };
     let done = call.command(command).await?.is_done();
-    let warnings = match exports.filter(|_| done) {
+    let mut warnings = match exports.filter(|_| done) {
         Some(exports) => exports::without_effect(&call, &exports).await,
         None => idle.filter(|_| done).into_iter().collect(),
     };
+    warnings.extend(value.as_object().and_then(model::stray_space::warning));
     Ok(warnings.iter().fold(call.json(&done)?, |reply, warning| reply.with_warning(warning)))
 }
 

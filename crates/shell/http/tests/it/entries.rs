@@ -23,6 +23,17 @@ async fn an_entry_without_effect_is_kept_and_its_writer_is_told() {
 }
 
 #[tokio::test]
+async fn a_stray_space_is_named() {
+    let cluster = Cluster::with("").await;
+    let kept = cluster.put("/v1/config", r#"{"Kind": "service-defaults", "Name": "e "}"#).await;
+    assert!(
+        kept.headers["x-consul-warning"].starts_with("Name \"e \" begins or ends with a space")
+    );
+    let entry = r#"{"Kind": "service-defaults", "Name": "e", "Protocol": "http "}"#;
+    assert!(cluster.put("/v1/config", entry).await.body.contains("(with a space at its"));
+}
+
+#[tokio::test]
 async fn kinds_that_nobody_writes_are_refused_as_by_official_agents() {
     let cluster = Cluster::with("").await;
     for (kind, status, text) in [
