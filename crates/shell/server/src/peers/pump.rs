@@ -87,7 +87,7 @@ impl Pump {
         let index = self.server.store().index();
         self.handle(Event::ExportsChanged(ExportsChanged { index, ..ExportsChanged::default() }));
         loop {
-            let blocked = match self.settle(&mut writer).await {
+            let blocked = match self.settle_beside(&mut writer, &mut commit).await {
                 Ok(blocked) => blocked,
                 Err(End::Done { .. }) => return End::Done { heard: !peer_open },
                 Err(end) => return end,
@@ -182,6 +182,26 @@ impl Pump {
             }
         }
         Ok(told)
+    }
+
+    /// Like [`Self::settle`], while `commit` goes on: an effect may wait for the room in the log
+    /// that the commit holds.
+    async fn settle_beside(
+        &mut self,
+        writer: &mut ImportWriter,
+        commit: &mut Option<Commit>,
+    ) -> Result<bool, End> {
+        let (settled, written) = {
+            let mut settling = std::pin::pin!(self.settle(writer));
+            tokio::select! {
+                biased;
+                settled = &mut settling => return settled,
+                written = pending(commit) => (settling.await, written),
+            }
+        };
+        *commit = None;
+        writer.written(written, &self.server.store());
+        settled
     }
 
     /// Carries out effects and sends frames until neither is left, or there is no room (then true).

@@ -11,6 +11,8 @@ use tokio::runtime::Handle;
 
 /// Runs a future in the task that awaits it, and in a task of its own once that has gone. A task
 /// from the start would often wake a second thread, which costs more than short work does.
+///
+/// Await it or drop it: while it is only kept, the work stands still.
 pub struct Uncancelled<T: Send + 'static>(Option<BoxFuture<'static, T>>);
 
 impl<T: Send + 'static> Uncancelled<T> {
