@@ -23,35 +23,40 @@ pub(crate) struct ProviderKeys(Mutex<VecDeque<Kept>>);
 #[derive(Debug)]
 struct Kept {
     source: KeySource,
-    keys: Arc<KeySet>,
-    until: Instant,
+    /// `None`: they were forgotten.
+    keys: Option<Arc<KeySet>>,
+    /// When the provider was asked for them, or when they were forgotten.
+    since: Instant,
 }
 
 impl ProviderKeys {
     /// The keys of a source, unless they are too old.
     pub(crate) fn get(&self, source: &KeySource, now: Instant) -> Option<Arc<KeySet>> {
-        let sets = self.sets();
-        let kept = sets.iter().find(|kept| kept.source == *source && now < kept.until)?;
-        Some(Arc::clone(&kept.keys))
+        let is_good = |kept: &&Kept| kept.source == *source && now < kept.since + LIFETIME;
+        self.sets().iter().find(is_good)?.keys.clone()
     }
 
-    /// Keeps keys in the place of those that the source had before.
-    pub(crate) fn put(&self, source: &KeySource, keys: KeySet, now: Instant) {
-        let mut sets = self.sets();
-        sets.retain(|kept| kept.source != *source);
-        if sets.len() == MAX_SETS {
-            sets.pop_front();
-        }
-        sets.push_back(Kept {
-            source: source.clone(),
-            keys: Arc::new(keys),
-            until: now + LIFETIME,
-        });
+    /// Keeps keys that their provider was `asked` for at that time.
+    pub(crate) fn put(&self, source: &KeySource, keys: KeySet, asked: Instant) {
+        self.keep(Kept { source: source.clone(), keys: Some(Arc::new(keys)), since: asked });
     }
 
     /// Makes the next login ask the provider.
-    pub(crate) fn forget(&self, source: &KeySource) {
-        self.sets().retain(|kept| kept.source != *source);
+    pub(crate) fn forget(&self, source: &KeySource, now: Instant) {
+        self.keep(Kept { source: source.clone(), keys: None, since: now });
+    }
+
+    fn keep(&self, new: Kept) {
+        let mut sets = self.sets();
+        // A slow answer must not bring a withdrawn key back.
+        if sets.iter().any(|kept| kept.source == new.source && kept.since > new.since) {
+            return;
+        }
+        sets.retain(|kept| kept.source != new.source);
+        if sets.len() == MAX_SETS {
+            sets.pop_front();
+        }
+        sets.push_back(new);
     }
 
     fn sets(&self) -> MutexGuard<'_, VecDeque<Kept>> {
@@ -62,6 +67,18 @@ impl ProviderKeys {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keys_that_were_asked_for_before_they_were_forgotten_are_not_kept() {
+        let source = KeySource::KeySet { url: "a".into(), ca: "".into() };
+        let (kept, asked) = (ProviderKeys::default(), crate::rt::now());
+        let now = asked + Duration::from_secs(1);
+        kept.forget(&source, now);
+        kept.put(&source, KeySet::default(), asked);
+        assert!(kept.get(&source, now).is_none());
+        kept.put(&source, KeySet::default(), now);
+        assert!(kept.get(&source, now).is_some());
+    }
 
     #[test]
     fn few_sets_are_kept_and_none_for_long() {

@@ -40,7 +40,7 @@ pub(super) async fn try_provider(method: &Method, kept: &ProviderKeys) -> Result
         Method::Kubernetes(_) | Method::AwsIam(_) => return Ok(()),
     };
     // Writing a method again is how an operator gets rid of a withdrawn key at once.
-    kept.forget(&settings.source);
+    kept.forget(&settings.source, rt::now());
     match &settings.source {
         KeySource::Static(keys) => {
             let unreadable = keys.iter().position(|key| pki::read_signing_key(key).is_none());
@@ -146,12 +146,13 @@ async fn verify(
     published: impl Future<Output = Result<KeySet, String>>,
 ) -> Result<(), String> {
     let fits = |keys: &KeySet| keys.candidates(jwt).any(|key| pki::is_signed_by(jwt, key));
-    if kept.get(source, rt::now()).is_some_and(|keys| fits(&keys)) {
+    let asked = rt::now();
+    if kept.get(source, asked).is_some_and(|keys| fits(&keys)) {
         return Ok(());
     }
     let keys = published.await?;
     let is_signed = fits(&keys);
-    kept.put(source, keys, rt::now());
+    kept.put(source, keys, asked);
     match is_signed {
         true => Ok(()),
         false => Err("failed to verify id token signature".to_owned()),
