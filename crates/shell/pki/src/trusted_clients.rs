@@ -10,7 +10,7 @@ use rustls::{
     server::danger::{ClientCertVerified, ClientCertVerifier},
 };
 
-use crate::trusted::valid_at;
+use crate::{facts, trusted::valid_at};
 
 #[derive(Debug)]
 pub(crate) struct TrustedClients {
@@ -30,7 +30,7 @@ impl ClientCertVerifier for TrustedClients {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if self.shown.iter().any(|shown| **shown == **end_entity) {
+        if self.shown.iter().any(|shown| **shown == **end_entity) && is_for_clients(end_entity) {
             return valid_at(end_entity, now).map(|()| ClientCertVerified::assertion());
         }
         self.signed.verify_client_cert(end_entity, intermediates, now)
@@ -57,4 +57,11 @@ impl ClientCertVerifier for TrustedClients {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.signed.supported_verify_schemes()
     }
+}
+
+/// Whether a certificate names no purposes, or that of a client among them.
+fn is_for_clients(certificate: &CertificateDer<'_>) -> bool {
+    let Ok(certificate) = facts::parse(certificate) else { return false };
+    let usage = certificate.extended_key_usage();
+    usage.is_ok_and(|usage| usage.is_none_or(|usage| usage.value.any || usage.value.client_auth))
 }

@@ -27,7 +27,12 @@ struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
     fn new() -> Self {
+        Self::with(|_| {})
+    }
+
+    fn with(change: fn(&mut CertificateParams)) -> Self {
         let mut params = CertificateParams::default();
+        change(&mut params);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, "operator");
         Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
@@ -148,6 +153,21 @@ fn a_client_may_show_the_authority_itself_but_only_with_its_key() {
         shows(&operator, &operator).unwrap();
         assert!(shows(&operator, &other).is_err());
         assert!(shows(&other, &other).is_err());
+    }
+}
+
+#[test]
+fn an_authority_that_has_expired_or_is_for_servers_only_is_no_client() {
+    let operator = Authority::new();
+    let expired = Authority::with(|params| params.not_after = rcgen::date_time_ymd(2001, 1, 1));
+    let of_servers = Authority::with(|params| {
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]
+    });
+    for own in [expired, of_servers] {
+        let (identity, clients) = (operator.identity(), own.clients());
+        let tls = https_of(&ListenerRules { identity, clients, ..Default::default() });
+        let shown = Some((own.0.pem(), own.0.key().serialize_pem()));
+        assert!(call(&tls, &client(operator.roots(), &TLS13, shown)).is_err());
     }
 }
 
