@@ -280,7 +280,7 @@ async fn an_official_archive_gives_the_answers_that_its_cluster_gave() {
     let mut wrong = Vec::new();
     // Two of the archives look for their peers at these ports: nobody else is to be called there.
     let hold = |port: u16| poll::until(PATIENCE, || TcpListener::bind(("127.0.0.1", port)));
-    let _peers = [30_405, 24_505].map(|port| hold(port).unwrap());
+    let _peers = product_tests::ports::ARCHIVED.map(|port| hold(port).unwrap());
     for name in ["1.16-accepts", "1.16-dials", "1.22-accepts", "1.22-dials"] {
         let datacenter = if name.ends_with("accepts") { "amber" } else { "basalt" };
         let cluster = Cluster::with_token(datacenter, TOKEN).await;

@@ -133,7 +133,7 @@ pub(super) fn words(finding: &Finding, known: &Known<'_>) -> Told {
                 .step("If it is lost:", format!("consul peering generate-token -name {peer}"), "")
         }
         Finding::OwnAddresses { reason } => {
-            Told::default().detail(format!("Unless it was made with external addresses, {reason}."))
+            Told::default().detail(format!("Unless external addresses were given, {reason}."))
         }
         Finding::DeletedHere => {
             Told::new("it was deleted here, and what came from it is being removed".to_owned())

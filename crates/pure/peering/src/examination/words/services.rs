@@ -114,6 +114,7 @@ fn export_instead<'n>(
     let place =
         if partition == DEFAULT { String::new() } else { format!(" -partition {partition}") };
     let told = services.take(MAX_NAMES).fold(told, |told, name| {
+        let name = if &**name == "*" { "'*'" } else { &**name };
         told.step(
             "",
             format!("consul services export{place} -name {name} -consumer-peers {peer}"),
@@ -123,7 +124,7 @@ fn export_instead<'n>(
     let read = format!(
         "consul config read{place} -kind exported-services -name {partition} > exports.json"
     );
-    told.step("To take a wrong name out:", read, "then remove it from that file").step(
+    told.step("If a name is wrong, take it out:", read, "then remove it from that file").step(
         "",
         format!("consul config write{place} exports.json"),
         "",
