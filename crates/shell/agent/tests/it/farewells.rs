@@ -94,13 +94,35 @@ async fn an_acceptor_that_was_away_is_dialed_to_hear_that_its_peering_was_delete
 
     let one = home.start().await;
     ends_with_all_that_came(one.server(), "beta").await;
+    stops_dialing(two.server()).await;
+    one.shutdown().await;
+    two.shutdown().await;
+}
+
+#[tokio::test]
+async fn an_acceptor_that_has_deleted_the_peering_too_is_not_dialed_again() {
+    let (acceptor, dialer) = (Home::new(), Home::new());
+    let (one, two) = (acceptor.start().await, dialer.start().await);
+    peer_up(one.server(), two.server()).await;
+    two.shutdown().await;
+    delete(one.server(), "beta").await;
+    one.shutdown().await;
+    let two = dialer.start().await;
+    delete(two.server(), "alpha").await;
+    assert_eq!(two.server().store().farewells().count(), 1);
+
+    let one = acceptor.start().await;
+    stops_dialing(two.server()).await;
+    one.shutdown().await;
+    two.shutdown().await;
+}
+
+async fn stops_dialing(server: &Server) {
     let deadline = Instant::now() + PATIENCE;
-    while two.server().store().farewells().count() > 0 {
+    while server.store().farewells().count() > 0 {
         assert!(Instant::now() < deadline, "the other side knows, and is dialed still");
         tokio::task::yield_now().await;
     }
-    one.shutdown().await;
-    two.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

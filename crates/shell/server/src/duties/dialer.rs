@@ -329,16 +329,20 @@ impl Server {
         let Opened { mut link, mut inbound, outbound } = opened;
         link.handle(Event::LocalDelete, self.clock().millis());
         let exports = self.exports_to(&dial.partition, &dial.peer_name);
+        let mut is_sent = true;
         while let Some(frame) = link.poll_transmit(self.clock().millis(), &exports) {
             // There is room: nothing but the Open was sent before.
-            outbound
-                .try_send(Ok(frame))
-                .map_err(|_| Status::unavailable("the stream ended before the last message"))?;
+            is_sent &= outbound.try_send(Ok(frame)).is_ok();
         }
         drop(outbound);
         let drained = async {
+            // Read even if nothing could be sent: an acceptor that has deleted the peering too says
+            // so and hangs up.
             while inbound.message().await?.is_some() {}
-            Ok(End::Done { heard: true })
+            match is_sent {
+                true => Ok(End::Done { heard: true }),
+                false => Err(Status::unavailable("the stream ended before the last message")),
+            }
         };
         tokio::select! {
             end = rt::timeout_at(rt::now() + Duration::from_millis(DRAIN_MS), drained) => {
