@@ -21,6 +21,9 @@ pub const RELEASED: Range<u16> = 23_100..23_300;
 /// Ports that are never given to others either: the sample archives of official servers dial them.
 pub const ARCHIVED: [u16; 2] = [30_405, 24_505];
 
+/// Ports that agents in tests name as the recorded ones did, without listening there.
+const RECORDED: [Range<u16>; 2] = [18_300..18_303, 28_300..28_303];
+
 /// Where Linux says from which port on outgoing connections have theirs.
 const OUTGOING: &str = "/proc/sys/net/ipv4/ip_local_port_range";
 
@@ -57,6 +60,7 @@ fn below(outgoing: &str) -> Range<u16> {
 fn is_free(port: u16) -> bool {
     let address = (Ipv4Addr::LOCALHOST, port);
     !RELEASED.contains(&port)
+        && !RECORDED.iter().any(|ports| ports.contains(&port))
         && !ARCHIVED.contains(&port)
         && TcpListener::bind(address).is_ok()
         && UdpSocket::bind(address).is_ok()

@@ -6,7 +6,6 @@ use agent::Agent;
 use futures_util::stream;
 use http::uri::PathAndQuery;
 use model::PeeringToken;
-use product_tests::project;
 use tonic::{
     Code, Request, Status,
     client::Grpc,
@@ -24,7 +23,8 @@ use crate::peering;
 
 /// The names of all methods that code is generated for.
 fn methods() -> Vec<String> {
-    let files = fs::read_dir(project::root().join("crates/pure/wire/proto")).unwrap();
+    let files =
+        fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../pure/wire/proto")).unwrap();
     let text: String =
         files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).collect();
     let declared =
