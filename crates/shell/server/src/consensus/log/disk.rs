@@ -30,7 +30,7 @@ use crate::rt;
 /// [`Disk::segment_bytes`] of every log but those of tests.
 const SEGMENT_BYTES: u64 = 8 << 20;
 
-/// Number of segments that are removed after one commit, at most. Each takes about a millisecond.
+/// Number of segments that are removed after one commit, at most.
 const REMOVED_AT_ONCE: usize = 4;
 
 /// What the log says of itself.
@@ -123,10 +123,11 @@ impl Disk {
         let end = log.current.end + frame.len() as u64;
         log.current.appended(plan.entries.len() as u64, (end, log.current.next_frame + 1));
         log.has_rest = false;
-        log.forget();
+        let removed = log.forget();
         if let Some(there) = &mut *self.lock() {
             *there = log;
         }
+        close_aside(removed);
         Ok(())
     }
 
@@ -171,21 +172,33 @@ impl Log {
     }
 
     /// Removes the oldest segments if all that they hold is purged, but only some at once. The rest
-    /// goes after later commits.
-    fn forget(&mut self) {
-        let Some(purged) = self.purged() else { return };
+    /// goes after later commits. Returns those that were removed; their files are still open.
+    fn forget(&mut self) -> Vec<Arc<Segment>> {
+        let mut removed = Vec::new();
+        let Some(purged) = self.purged() else { return removed };
         for _ in 0..REMOVED_AT_ONCE {
-            let Some(oldest) = self.older.first() else { return };
+            let Some(oldest) = self.older.first() else { break };
             if !oldest.entries.is_empty() && oldest.entries.end > purged.saturating_add(1) {
-                return;
+                break;
             }
             // It only takes room; the next commit tries again.
             if let Err(error) = self.folder.remove(Name::Older(oldest.number)) {
                 tracing::debug!(%error, "a part of the raft log that is not needed is left");
-                return;
+                break;
             }
-            self.older.remove(0);
+            removed.push(self.older.remove(0));
         }
+        removed
+    }
+}
+
+/// Closes removed files on a thread that ends afterwards, or here if there is none to be had. The
+/// system frees their blocks only then, which takes tens of milliseconds for each.
+fn close_aside(removed: Vec<Arc<Segment>>) {
+    if !removed.is_empty()
+        && let Ok(closer) = rt::Worker::start("raft-purge", drop)
+    {
+        let _ = closer.send(removed);
     }
 }
 
