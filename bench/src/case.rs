@@ -37,11 +37,13 @@ pub enum Case {
     Calls,
     /// Single questions and changes beside many rows.
     Growth,
+    /// Single changes and questions beside many services that a peer sees.
+    Exports,
 }
 
 impl Case {
     /// All of them.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -59,6 +61,7 @@ impl Case {
         Self::Peering,
         Self::Calls,
         Self::Growth,
+        Self::Exports,
     ];
 
     /// What the command line calls it.
@@ -81,6 +84,7 @@ impl Case {
             Self::Peering => "peering",
             Self::Calls => "calls",
             Self::Growth => "growth",
+            Self::Exports => "exports",
         }
     }
 

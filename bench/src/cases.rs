@@ -3,6 +3,7 @@
 mod calls;
 mod dns;
 mod expiry;
+mod exports;
 mod growth;
 mod health;
 mod idle;
@@ -51,6 +52,7 @@ pub async fn run(case: Case, bed: &Bed, maker: &Maker) -> Result<Numbers, String
             Case::Readers => readers::run(bed, maker).await,
             Case::Peering => peering::run(bed, maker).await,
             Case::Calls => calls::run(bed, maker).await,
+            Case::Exports => exports::run(bed, maker).await,
             Case::Growth => growth::run(bed, maker).await,
         }
     });

@@ -24,7 +24,7 @@ impl Metric {
             Case::Lock | Case::Expiry | Case::Tokens => false,
             Case::Peering => self.id == "change",
             Case::Calls => ["rate", "p99", "stream"].contains(&self.id),
-            Case::Growth => false,
+            Case::Growth | Case::Exports => false,
             _ => true,
         }
     }
@@ -282,6 +282,36 @@ pub const METRICS: &[Metric] = &[
         Target::AtMost(1.0),
     ),
     metric(Case::Growth, "memory", "growth, memory, MB", Target::AtMost(1.0)),
+    metric(
+        Case::Exports,
+        "comes_out",
+        "exports, a service comes, exporter, CPU, µs",
+        Target::AtMost(1.0),
+    ),
+    metric(
+        Case::Exports,
+        "comes_in",
+        "exports, a service comes, importer, CPU, µs",
+        Target::AtMost(1.0),
+    ),
+    metric(
+        Case::Exports,
+        "goes_out",
+        "exports, a service goes, exporter, CPU, µs",
+        Target::AtMost(1.0),
+    ),
+    metric(
+        Case::Exports,
+        "goes_in",
+        "exports, a service goes, importer, CPU, µs",
+        Target::AtMost(1.0),
+    ),
+    metric(
+        Case::Exports,
+        "read",
+        "exports, health of an imported service, CPU, µs",
+        Target::AtMost(1.0),
+    ),
 ];
 
 #[cfg(test)]
