@@ -5,15 +5,12 @@
 //! of length before it, a commit of what waits, room to send, time that passes, or something that
 //! happens at our end.
 
-use std::{
-    collections::{BTreeSet, VecDeque},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use model::{Secret, Str};
 use peering::{
-    Effect, Event, ExportsChanged, ImportRequest, Link, LinkOptions, Role, StoreExports, Ticket,
-    next_batch,
+    Effect, Event, ExportsChanged, ImportStep, ImportWriter, ImportWriterOptions, Link,
+    LinkOptions, Role, StoreExports,
 };
 use state::{Command, Reply, Store};
 use wire::{Message, peerstream::ReplicationMessage};
@@ -64,9 +61,8 @@ struct Walk {
     link: Link,
     store: Store,
     ours: [state::Answer; 3],
-    epoch: u64,
     now: u64,
-    waiting: VecDeque<(Ticket, ImportRequest)>,
+    writer: ImportWriter,
     over: bool,
 }
 
@@ -79,7 +75,14 @@ impl Walk {
             LinkOptions { role, peer_name: store::PEER.into(), partition: "default".into() };
         let ours = store::local_rows(&store);
         let link = Link::new(options, 0);
-        Self { link, store, ours, epoch, now: 0, waiting: VecDeque::new(), over: false }
+        let writer = ImportWriter::new(ImportWriterOptions {
+            id: store::ACCEPTOR.into(),
+            epoch,
+            partition: "default".into(),
+            peer_name: store::PEER.into(),
+            check_roots: |_| Ok(()),
+        });
+        Self { link, store, ours, now: 0, writer, over: false }
     }
 
     fn take(&mut self, event: u8, input: &mut &[u8]) {
@@ -108,7 +111,7 @@ impl Walk {
         self.link.handle(event, self.now);
         while let Some(effect) = self.link.poll_effect() {
             match effect {
-                Effect::Import(ticket, request) => self.waiting.push_back((ticket, request)),
+                Effect::Import(ticket, request) => self.writer.take(ticket, request),
                 Effect::Fail { message, .. } => {
                     assert!(!message.is_empty() && message.len() < 2_000, "{message}");
                     self.over = true;
@@ -124,19 +127,17 @@ impl Walk {
 
     /// Writes what waits, and says so.
     fn commit(&mut self) {
-        let id = Str::from(store::ACCEPTOR);
-        while let Some(batch) = next_batch(&mut self.waiting, &id, self.epoch) {
-            let commands = batch.commands.into_iter();
-            let refused =
-                commands.map(|command| store::apply(&mut self.store, command)).find_map(|reply| {
-                    match reply {
-                        Reply::Refused(refusal) => Some(refusal.to_string()),
-                        _ => None,
-                    }
-                });
-            for ticket in batch.tickets {
-                let result = refused.clone().map_or(Ok(()), Err);
-                self.hand(Event::Imported { ticket, result });
+        while let Some(step) = self.writer.next_step(&self.store) {
+            match step {
+                ImportStep::Write(attempt) => {
+                    let result = match store::apply(&mut self.store, attempt.command) {
+                        Reply::Refused(refusal) => Err(refusal.into()),
+                        _ => Ok(()),
+                    };
+                    self.writer.written(result, &self.store);
+                }
+                ImportStep::Tell(event) => self.hand(event),
+                ImportStep::End { message, .. } => panic!("a sound store was given up: {message}"),
             }
         }
     }
@@ -176,6 +177,7 @@ fn change(bits: u8) -> ExportsChanged {
     ExportsChanged {
         index: u64::from(bits),
         list: bit(3),
+        relisted: if bit(7) { names.clone() } else { BTreeSet::new() },
         names,
         gateways: bit(4),
         bundle: bit(5),

@@ -1,4 +1,5 @@
-//! The list of services that a peer exports, and which stored services it keeps.
+//! The list of services that a peer exports, and which stored services it keeps: for the
+//! whole lists that logs of earlier releases hold. Streams follow theirs in the crate `peering`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,15 +40,6 @@ impl ServiceList {
             || name
                 .strip_suffix(SIDECAR_SUFFIX)
                 .is_some_and(|service| self.contains_folded(namespace, service))
-    }
-
-    /// The listed names, [folded](QualifiedName::folded).
-    pub fn iter(&self) -> impl Iterator<Item = QualifiedName> {
-        self.names.iter().flat_map(|(namespace, names)| {
-            names
-                .iter()
-                .map(|name| QualifiedName { namespace: namespace.clone(), name: name.clone() })
-        })
     }
 
     fn contains_folded(&self, namespace: &str, name: &str) -> bool {
@@ -112,13 +104,5 @@ mod tests {
         let list = list(&[("default", "web")]);
         assert!(list.contains("default", "WEB"));
         assert!(!list.contains("default", "web-sidecar-proxy"));
-    }
-
-    #[test]
-    fn spellings_of_one_name_are_one_entry() {
-        let names: Vec<QualifiedName> =
-            list(&[("default", "Web"), ("default", "web"), ("team", "web")]).iter().collect();
-        let team = QualifiedName { namespace: "team".into(), name: "web".into() };
-        assert_eq!(names, [QualifiedName::plain("web"), team]);
     }
 }

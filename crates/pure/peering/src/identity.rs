@@ -3,13 +3,18 @@
 
 use std::fmt;
 
-use model::Str;
 use model::catalog::SIDECAR_SUFFIX;
 use model::tenancy::{DEFAULT, default_name};
+use model::{QualifiedName, Str};
 
 /// The resource of the synthetic proxy of `service`.
 pub fn proxy_name(service: &str) -> String {
     format!("{service}{SIDECAR_SUFFIX}")
+}
+
+/// The synthetic proxy of an imported service.
+pub(crate) fn proxy_of(service: &QualifiedName) -> QualifiedName {
+    QualifiedName { namespace: service.namespace.clone(), name: proxy_name(&service.name).into() }
 }
 
 /// A service's name with its tenancy.

@@ -2,8 +2,9 @@
 
 mod error;
 mod instance;
+mod list;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::peering::TrustBundle;
@@ -13,11 +14,12 @@ use wire::fields::fields;
 use wire::peering::{PeeringServerAddresses, PeeringTrustBundle};
 use wire::{Any, Message};
 
-use crate::Resource;
 use crate::clip::clip;
 use crate::identity::ServiceName;
+use crate::{PeerList, Resource, resource::ENTRIES};
 
 pub use error::ImportError;
+pub use list::ListReader;
 
 /// Most bytes of memory that the rows of a service may take besides their texts, roughly. No
 /// message of an official peer, whose limit is 8 MiB, comes near it.
@@ -32,9 +34,6 @@ const MAX_NAME: usize = 1024;
 
 /// Most names on a list.
 const MAX_NAMES: usize = 500_000;
-
-/// Number of the field `Nodes` of an ExportedService, and of `Services` of an ExportedServiceList.
-const ENTRIES: u32 = 1;
 
 /// Under which names imported rows are stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,8 +52,8 @@ pub enum ImportRequest {
     /// of one node share its row.
     Service(ImportedService),
     /// Remove all rows of this peer but those of the listed names and of their
-    /// `<name>-sidecar-proxy`. Sorted, each name once.
-    List(Vec<QualifiedName>),
+    /// `<name>-sidecar-proxy`.
+    List(PeerList),
     /// Remove what an earlier stream left of synthetic proxies: the peer has none for these
     /// services. No response asks for it; it follows from the first list of a stream.
     Unproxied(Vec<QualifiedName>),
@@ -78,6 +77,7 @@ pub fn read(
     id: &str,
     payload: &Any,
     local: &LocalNames,
+    lists: &mut ListReader,
 ) -> Result<ImportRequest, ImportError> {
     if payload.type_url != resource.url() {
         let found = clip(&payload.type_url).to_owned();
@@ -86,7 +86,7 @@ pub fn read(
     let bytes = payload.value.as_slice();
     Ok(match resource {
         Resource::ExportedService => ImportRequest::Service(service(id, bytes, local)?),
-        Resource::ExportedServiceList => ImportRequest::List(list(bytes)?),
+        Resource::ExportedServiceList => ImportRequest::List(lists.read(bytes)?),
         Resource::TrustBundle => ImportRequest::TrustBundle(trust_bundle(decoded(bytes)?, local)?),
         Resource::ServerAddresses => {
             ImportRequest::ServerAddresses(server_addresses(&decoded(bytes)?)?)
@@ -158,30 +158,6 @@ fn entries(payload: &[u8]) -> impl Iterator<Item = Result<&[u8], ImportError>> {
 pub(crate) fn imported_name(text: &str) -> QualifiedName {
     let ServiceName { namespace, name, .. } = ServiceName::parse(text, "");
     QualifiedName { namespace: namespace.to_lowercase().into(), name }
-}
-
-/// The names of an encoded ExportedServiceList, sorted, each once.
-///
-/// # Errors
-/// A name that is empty or no text; more names than anybody has.
-pub fn list(payload: &[u8]) -> Result<Vec<QualifiedName>, ImportError> {
-    let mut names: BTreeSet<QualifiedName> = BTreeSet::new();
-    for (entry, name) in entries(payload).enumerate() {
-        if entry == MAX_NAMES {
-            return Err(ImportError::ManyNames { limit: MAX_NAMES });
-        }
-        let name = std::str::from_utf8(name?).map_err(|_| ImportError::Malformed)?;
-        if name.len() > MAX_NAME {
-            let field = format!("Services[{entry}]");
-            return Err(ImportError::LongName { field, limit: MAX_NAME });
-        }
-        let name = imported_name(name);
-        if name.name.is_empty() {
-            return Err(ImportError::EmptyListedName { entry });
-        }
-        names.insert(name);
-    }
-    Ok(names.into_iter().collect())
 }
 
 /// The peer's roots under our names, each PEM with a final newline. Whether they parse is for the

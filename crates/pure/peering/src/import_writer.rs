@@ -7,7 +7,7 @@
 //! ```
 //!
 //! One command is on its way at a time: a peer's resources are written in its order. What is
-//! written for a resource is decided by the files below: [`batch`] makes commands of resources,
+//! written for a resource is decided by the files below: [`batch`] packs services into entries,
 //! [`list`] removes what a list does not name, [`narrowing`] leaves out what has not changed.
 //! [`rival`] finds roots that are to speak for another cluster, which are refused.
 
@@ -23,10 +23,11 @@ use std::collections::VecDeque;
 use model::Str;
 use state::{Command, Refusal, Store};
 
+use crate::import::qualified_name;
+use crate::pruning::Pruning;
 use crate::write_attempt::ATTEMPT_WAITS_MS;
 use crate::{Code, Event, ImportRequest, Ticket, WriteAttempt, WriteError};
 
-pub use batch::{ImportBatch, next_batch};
 use narrowing::Narrowing;
 
 /// Whose data are written, and for which stream.
@@ -73,6 +74,7 @@ pub struct ImportWriter {
     /// Failed attempts to write it, one after the other.
     failures: usize,
     narrowing: Narrowing,
+    pruning: Pruning,
     /// What follows from the last outcomes, and was not asked for yet.
     steps: VecDeque<ImportStep>,
 }
@@ -102,6 +104,7 @@ impl ImportWriter {
             is_writing: false,
             failures: 0,
             narrowing,
+            pruning: Pruning::default(),
             steps: VecDeque::new(),
         }
     }
@@ -192,11 +195,32 @@ impl ImportWriter {
 
     /// Makes commands of the next requests, as `store` needs them.
     fn plan(&mut self, store: &Store) -> Option<Batch> {
-        let ImportWriterOptions { id, epoch, partition, peer_name, .. } = &self.options;
-        let ImportBatch { tickets, commands } = next_batch(&mut self.requests, id, *epoch)?;
+        let (ticket, request) = self.requests.pop_front()?;
+        let (id, epoch) = (self.options.id.clone(), self.options.epoch);
+        let mut tickets = vec![ticket];
+        let commands = match request {
+            ImportRequest::Service(first) => {
+                let entries = batch::next_entries(first, &mut self.requests, &mut tickets);
+                for service in entries.iter().flatten() {
+                    self.pruning.hold(&qualified_name(service).folded());
+                }
+                let command =
+                    |services| Command::ReplaceImported { id: id.clone(), epoch, services };
+                entries.into_iter().map(command).collect()
+            }
+            ImportRequest::List(list) => {
+                list::without_unlisted(&list, &mut self.pruning, store, &self.options)
+            }
+            ImportRequest::Unproxied(names) => list::without_proxies(&names, store, &self.options),
+            ImportRequest::TrustBundle(bundle) => {
+                vec![Command::TrustBundlePut { id, epoch, bundle }]
+            }
+            ImportRequest::ServerAddresses(addresses) => {
+                vec![Command::PeeringAddresses { id, epoch, addresses }]
+            }
+        };
         let commands = commands
             .into_iter()
-            .flat_map(|command| list::removing(command, store, partition, peer_name))
             .map(|whole| Planned { narrowed: self.narrowing.narrowed(&whole, store), whole })
             .collect();
         Some(Batch { tickets, commands })
@@ -250,9 +274,11 @@ impl ImportWriter {
         self.batches.clear();
     }
 
-    /// Narrowed commands build on what was written before. After a failure nobody knows that here,
-    /// so every service is written as a whole once more.
+    /// Narrowing and pruning build on what was written before. After a failure nobody knows that
+    /// here: every service is written as a whole once more, and the next list is compared with all
+    /// that is stored.
     fn forget_what_is_stored(&mut self) {
+        self.pruning = Pruning::default();
         self.narrowing = Narrowing::new(&self.options.partition, &self.options.peer_name);
     }
 

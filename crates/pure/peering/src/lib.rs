@@ -18,6 +18,9 @@ mod resource;
 pub mod identity;
 pub mod source;
 
+mod peer_list;
+mod pruning;
+
 pub mod export;
 pub mod import;
 
@@ -39,10 +42,11 @@ pub use code::Code;
 pub use examination::{Facts, Line, examine, unused_name};
 pub use identity::{ClusterIdentity, ServiceName};
 pub use import::{ImportError, ImportRequest};
-pub use import_writer::{ImportBatch, ImportStep, ImportWriter, ImportWriterOptions, next_batch};
+pub use import_writer::{ImportStep, ImportWriter, ImportWriterOptions};
 pub use link::{
     Complaint, Effect, Event, ExportsChanged, Link, LinkOptions, LinkStatus, Role, Ticket, Verified,
 };
+pub use peer_list::PeerList;
 pub use reported_state::{Arrival, StreamRecord, reported_state};
 pub use resource::Resource;
 pub use source::{ChainTarget, ExportSource};

@@ -14,6 +14,7 @@
 //! Times are milliseconds of any clock that does not run backwards.
 
 mod event;
+mod export_list;
 mod frame;
 mod intake;
 mod outlet;

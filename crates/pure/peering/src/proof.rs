@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{QualifiedName, ServiceList};
+use model::QualifiedName;
 use sha2::{Digest as _, Sha256};
 use wire::peerstream::replication_message::Proof;
 
-use crate::Resource;
+use crate::{PeerList, Resource, pruning::Pruning};
 
 /// Most services without instances that are remembered. Nothing is stored for them, so nothing else
 /// bounds how many of them a peer may name.
@@ -80,19 +80,6 @@ impl<K: Ord> Ledger<K> {
         old.is_some()
     }
 
-    pub(crate) fn retain(&mut self, keep: impl Fn(&K) -> bool) {
-        let (mut sum, mut unknown) = (NOTHING, 0);
-        self.rows.retain(|key, digest| {
-            let keeps = keep(key);
-            if keeps {
-                sum ^= digest.unwrap_or(NOTHING);
-                unknown += usize::from(digest.is_none());
-            }
-            keeps
-        });
-        (self.sum, self.unknown) = (sum, unknown);
-    }
-
     /// One number over all digests, whatever their order; `None` while one is unknown.
     pub(crate) const fn sum(&self) -> Option<Digest> {
         if self.unknown == 0 { Some(self.sum) } else { None }
@@ -127,9 +114,8 @@ pub(crate) struct Imported {
     digests: Ledger<Held>,
     /// Services that came without instances.
     empty: BTreeSet<QualifiedName>,
-    /// The peer's list, once it came.
-    listed: Option<ServiceList>,
-    /// Names on it whose service has not come.
+    pruning: Pruning,
+    /// Names on the peer's list whose service has not come.
     missing: BTreeSet<QualifiedName>,
 }
 
@@ -139,6 +125,7 @@ impl Imported {
         let Held::Service(name) = &resource else {
             return self.digests.put(resource, Some(digest));
         };
+        self.pruning.hold(name);
         self.missing.remove(name);
         if digest != NOTHING {
             self.empty.remove(name);
@@ -158,34 +145,44 @@ impl Imported {
         match resource {
             Held::Service(name) => {
                 self.empty.remove(name);
-                let listed = self.listed.as_ref();
-                if listed.is_some_and(|list| list.contains(&name.namespace, &name.name)) {
+                if self.pruning.list().is_some_and(|list| list.contains(name)) {
                     self.missing.insert(name.clone());
                 }
             }
-            Held::Only(Resource::ExportedServiceList) => self.listed = None,
+            Held::Only(Resource::ExportedServiceList) => self.pruning = Pruning::default(),
             Held::Only(_) => {}
         }
     }
 
     /// A list was committed: what it does not keep has gone.
-    pub(crate) fn retain(&mut self, list: ServiceList) {
-        let keeps = |name: &QualifiedName| list.keeps(&name.namespace, &name.name);
-        self.digests.retain(|resource| match resource {
-            Held::Service(name) => keeps(name),
-            Held::Only(_) => true,
+    pub(crate) fn retain(&mut self, list: &PeerList) {
+        for name in self.pruning.advance(list).unwrap_or_else(|| self.all_names(list)) {
+            let held = Held::Service(name.clone());
+            if !list.keeps(&name) {
+                self.digests.remove(&held);
+                self.empty.remove(&name);
+            }
+            let came = self.digests.contains(&held) || self.empty.contains(&name);
+            if !came && list.contains(&name) {
+                self.missing.insert(name);
+            } else {
+                self.missing.remove(&name);
+            }
+        }
+    }
+
+    /// Every name that is known here or is on `list`.
+    fn all_names(&self, list: &PeerList) -> BTreeSet<QualifiedName> {
+        let held = self.digests.keys().filter_map(|resource| match resource {
+            Held::Service(name) => Some(name),
+            Held::Only(_) => None,
         });
-        self.empty.retain(keeps);
-        let came = |name: &QualifiedName| {
-            self.empty.contains(name) || self.digests.contains(&Held::Service(name.clone()))
-        };
-        self.missing = list.iter().filter(|name| !came(name)).collect();
-        self.listed = Some(list);
+        held.chain(&self.empty).chain(&self.missing).chain(list.names()).cloned().collect()
     }
 
     /// Whether the peer's list came, and every service on it.
     pub(crate) fn is_complete(&self) -> bool {
-        self.listed.is_some() && self.missing.is_empty()
+        self.pruning.list().is_some() && self.missing.is_empty()
     }
 
     /// Whether this is what the peer says that we hold.
@@ -214,10 +211,8 @@ mod tests {
         Held::Service(QualifiedName::plain(name))
     }
 
-    fn list(names: &[&str]) -> ServiceList {
-        let names: Vec<QualifiedName> =
-            names.iter().map(|name| QualifiedName::plain(name)).collect();
-        names.iter().collect()
+    fn list(names: &[&str]) -> PeerList {
+        names.iter().map(|name| QualifiedName::plain(name)).collect()
     }
 
     fn holding(all: &[(&str, &[u8])]) -> Imported {
@@ -248,10 +243,12 @@ mod tests {
         let mut imported = holding(&[("web", b"")]);
         assert!(imported.agrees_with(&message(1, NOTHING, 0)));
         assert!(!imported.is_complete(), "no list yet");
-        imported.retain(list(&["web"]));
+        imported.retain(&list(&["web"]));
         assert!(imported.is_complete());
-        imported.retain(list(&["web", "api"]));
+        imported.retain(&list(&["web", "api"]));
         assert!(!imported.is_complete());
+        imported.retain(&list(&["Web"]));
+        assert!(imported.is_complete(), "what was missing has left the list");
     }
 
     #[test]
@@ -283,7 +280,7 @@ mod tests {
     #[test]
     fn what_leaves_the_list_takes_its_proxy_along() {
         let mut imported = holding(&[("web", b"1"), ("web-sidecar-proxy", b"2"), ("api", b"3")]);
-        imported.retain(list(&["api"]));
+        imported.retain(&list(&["api"]));
         assert!(imported.agrees_with(&message(1, service("api", b"3"), 0)));
     }
 }

@@ -2,6 +2,9 @@
 
 use wire::type_url;
 
+/// Number of the field `Nodes` of an ExportedService, and of `Services` of an ExportedServiceList.
+pub(crate) const ENTRIES: u32 = 1;
+
 /// A type of resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Resource {

@@ -1,5 +1,7 @@
 //! What a link asks of the store when it has room to send.
 
+use std::collections::BTreeSet;
+
 use model::{CheckServiceNode, Str};
 
 use crate::identity::{ClusterIdentity, ServiceName};
@@ -13,6 +15,9 @@ pub trait ExportSource {
     /// every name that has a proxy, also names that have only a discovery chain: official
     /// importers remove the proxy of a name that is not listed.
     fn services(&self) -> Vec<Str>;
+
+    /// Those of [`Self::services`] whose lower-case form is among `wanted`, in the same order.
+    fn services_among(&self, wanted: &BTreeSet<Str>) -> Vec<Str>;
 
     /// Whether `service`, which is exported, gets a synthetic proxy. None does without Connect.
     fn is_proxied(&self, service: &str) -> bool;

@@ -1,8 +1,8 @@
 //! One version of the store as one peer may see it.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use model::{CheckServiceNode, QualifiedName, Str};
+use model::{CheckServiceNode, QualifiedName, Str, tenancy::DEFAULT};
 use state::{Reader, Store, exports::Affected};
 
 use crate::{ClusterIdentity, ExportSource, ExportsChanged, ServiceName};
@@ -33,21 +33,33 @@ impl StoreExports<'_> {
         QualifiedName { namespace, name }
     }
 
-    fn exported(&self) -> Vec<QualifiedName> {
+    /// Exported names as the stream spells them.
+    fn listed(&self, names: Vec<QualifiedName>) -> Vec<Str> {
         if self.held_back {
             return Vec::new();
         }
-        let mut names = Reader::new(&self.store).exports_to(self.partition, self.peer_name);
         // A name with slashes may be read as that of a service of another namespace, which nobody
         // exported.
-        names.retain(|name| self.stored(&sent(self.partition, name.clone())) == *name);
-        names
+        let unambiguous = |name: QualifiedName| {
+            let text = sent(self.partition, name.clone());
+            (!text.contains('/') || self.stored(&text) == name).then_some(text)
+        };
+        names.into_iter().filter_map(unambiguous).collect()
     }
 }
 
 impl ExportSource for StoreExports<'_> {
     fn services(&self) -> Vec<Str> {
-        self.exported().into_iter().map(|name| sent(self.partition, name)).collect()
+        self.listed(Reader::new(&self.store).exports_to(self.partition, self.peer_name))
+    }
+
+    fn services_among(&self, wanted: &BTreeSet<Str>) -> Vec<Str> {
+        let stored = wanted.iter().map(|name| self.stored(name)).collect();
+        let found = Reader::new(&self.store).exports_among(self.partition, self.peer_name, &stored);
+        let mut names = self.listed(found);
+        // A wanted name with slashes may have led to another service.
+        names.retain(|name| wanted.contains(name.to_lowercase().as_str()));
+        names
     }
 
     fn is_proxied(&self, service: &str) -> bool {
@@ -94,11 +106,14 @@ impl ExportsChanged {
     /// What a batch of changes, which led to the version `index`, may have changed, in the
     /// vocabulary of the stream.
     pub fn of(partition: &str, index: u64, affected: Affected) -> Self {
+        let all_sent =
+            |names: BTreeSet<_>| names.into_iter().map(|name| sent(partition, name)).collect();
         Self {
             index,
             list: affected.list,
-            names: affected.services.into_iter().map(|name| sent(partition, name)).collect(),
-            regrouped: affected.regrouped.into_iter().map(|name| sent(partition, name)).collect(),
+            relisted: all_sent(affected.relisted),
+            names: all_sent(affected.services),
+            regrouped: all_sent(affected.regrouped),
             gateways: affected.gateways,
             bundle: affected.roots,
             addresses: affected.addresses,
@@ -115,6 +130,9 @@ impl ExportsChanged {
 
 /// A name as the stream spells it.
 fn sent(partition: &str, QualifiedName { namespace, name }: QualifiedName) -> Str {
+    if &*namespace == DEFAULT {
+        return name;
+    }
     ServiceName { partition: partition.into(), namespace, name }.to_string().into()
 }
 
@@ -187,5 +205,8 @@ mod tests {
             server_addresses: |_| Vec::new(),
         };
         assert_eq!(exports.services(), ["web".into()]);
+        let wanted = ["web", "default/team/secret"].map(Str::from).into();
+        assert_eq!(exports.services_among(&wanted), ["web".into()]);
+        assert_eq!(exports.services_among(&["x/default/web".into()].into()), []);
     }
 }

@@ -291,7 +291,8 @@ pub enum Command {
         services: Vec<ImportedService>,
     },
     /// The peer's list of exported services: what was imported and is not on it, nor the proxy of
-    /// something on it, is removed.
+    /// something on it, is removed. Only logs of earlier releases hold it: now what goes is removed
+    /// by name.
     RetainImported {
         /// Our UUID of the peering.
         id: Str,

@@ -3,13 +3,16 @@
 
 mod affected;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use model::{
     CheckServiceNode, ConfigEntry, QualifiedName, Scope, Str, Tenancy,
     catalog::{CONSUL, MESH_GATEWAY, SIDECAR_SUFFIX},
-    config_entry::{Consumer, ExportedService, ExportedServices},
-    tenancy::{DEFAULT, default_name},
+    config_entry::{Consumer, ExportedService},
+    tenancy::{ALL_NAMESPACES, DEFAULT, default_name},
 };
 use serde::{Deserialize, Serialize};
 
@@ -55,7 +58,7 @@ pub struct Consumers {
 
 impl Store {
     /// Whether a service can be called through the mesh: whether it has a proxy or a native
-    /// instance. Only then is a proxy exported as well. [`Affected::list`] tells when that changes.
+    /// instance. Only then is a proxy exported as well. [`Affected::relisted`] tells of a change.
     pub fn has_proxy(&self, partition: &str, service: &QualifiedName) -> bool {
         let prefix = name_prefix(&Scope::local(partition), &service.namespace, &service.name);
         self.services_by_destination.range(&prefix).next().is_some()
@@ -70,6 +73,12 @@ impl Store {
         });
         names.collect()
     }
+
+    /// Whether a service is among [`Self::imported_names`].
+    pub fn has_imported(&self, partition: &str, peer: &str, service: &QualifiedName) -> bool {
+        let prefix = name_prefix(&Scope::peer(partition, peer), &service.namespace, &service.name);
+        self.services_by_name.range(&prefix).next().is_some()
+    }
 }
 
 impl Reader<'_> {
@@ -83,26 +92,52 @@ impl Reader<'_> {
     /// whether or not it has instances; `*` stands for all typical services that have any. `consul`
     /// is never among them.
     pub fn exports_to(&self, partition: &str, peer: &str) -> Vec<QualifiedName> {
-        let mut names: BTreeSet<QualifiedName> = BTreeSet::new();
-        let Some(entry) = self.exported_services_entry(partition) else { return Vec::new() };
-        for service in &entry.services {
-            // Byte for byte, as official builds do, though peerings are looked up without regard to
-            // case (peering/T-21).
-            if service.consumers.iter().any(|consumer| &*consumer.peer == peer) {
-                names.extend(self.names_meant(partition, service));
-            }
-        }
-        names.into_iter().collect()
+        self.collect_exports(partition, peer, |service| self.names_meant(partition, service))
     }
 
-    /// Those of `names` that have a proxy, as [`Store::has_proxy`] says.
-    pub fn with_proxies(&self, partition: &str, names: &[QualifiedName]) -> Vec<QualifiedName> {
-        let scope = Scope::local(partition);
-        let has_proxy = |name: &&QualifiedName| {
-            let prefix = name_prefix(&scope, &name.namespace, &name.name);
-            !self.range(&self.store.services_by_destination, &prefix).is_empty()
+    /// Those of [`Self::exports_to`] that are among `wanted`, which are in lower case. The other
+    /// services that `*` stands for are not looked at.
+    pub fn exports_among(
+        &self,
+        partition: &str,
+        peer: &str,
+        wanted: &BTreeSet<QualifiedName>,
+    ) -> Vec<QualifiedName> {
+        let texts: BTreeSet<&str> = wanted.iter().map(|service| &*service.name).collect();
+        self.collect_exports(partition, peer, |service| match &*service.name {
+            "*" => wanted
+                .iter()
+                .filter(|name| [ALL_NAMESPACES, &name.namespace].contains(&&*service.namespace))
+                .filter_map(|name| self.typical_service(partition, name))
+                .collect(),
+            name => {
+                let is_wanted = texts.get(name.to_lowercase().as_str()).is_some_and(|name| {
+                    let namespace = service.namespace.to_lowercase().into();
+                    wanted.contains(&QualifiedName { namespace, name: (*name).into() })
+                });
+                if is_wanted { self.names_meant(partition, service) } else { Vec::new() }
+            }
+        })
+    }
+
+    /// What `names_of` finds for the elements of the entry that name `peer`: sorted, each once.
+    fn collect_exports(
+        &self,
+        partition: &str,
+        peer: &str,
+        names_of: impl FnMut(&ExportedService) -> Vec<QualifiedName>,
+    ) -> Vec<QualifiedName> {
+        // Byte for byte, as official builds do, though peerings are looked up without regard to
+        // case (peering/T-21).
+        let is_for_peer = |service: &&ExportedService| {
+            service.consumers.iter().any(|consumer| &*consumer.peer == peer)
         };
-        names.iter().filter(has_proxy).cloned().collect()
+        let entry = self.exported_services_entry(partition);
+        let mut names: Vec<QualifiedName> =
+            elements(entry.as_deref()).iter().filter(is_for_peer).flat_map(names_of).collect();
+        names.sort();
+        names.dedup();
+        names
     }
 
     /// The instances of an exported service that a peer sees: typical ones of exactly this name.
@@ -147,8 +182,8 @@ impl Reader<'_> {
     /// Every exported service with its consumers; `*` is resolved.
     pub(crate) fn exported(&self, partition: &str) -> Vec<Exported> {
         let mut all: BTreeMap<QualifiedName, Consumers> = BTreeMap::new();
-        let Some(entry) = self.exported_services_entry(partition) else { return Vec::new() };
-        for service in &entry.services {
+        let entry = self.exported_services_entry(partition);
+        for service in elements(entry.as_deref()) {
             for name in self.names_meant(partition, service) {
                 let consumers = all.entry(name).or_default();
                 for Consumer { peer, partition } in &service.consumers {
@@ -169,12 +204,8 @@ impl Reader<'_> {
         all.into_iter().map(row).collect()
     }
 
-    fn exported_services_entry(&self, partition: &str) -> Option<ExportedServices> {
-        let tenancy = Tenancy::of_partition(partition);
-        match &*self.entry(&tenancy, "exported-services", partition)? {
-            ConfigEntry::ExportedServices(entry) => Some(entry.clone()),
-            _ => None,
-        }
+    fn exported_services_entry(&self, partition: &str) -> Option<Arc<ConfigEntry>> {
+        self.entry(&Tenancy::of_partition(partition), "exported-services", partition)
     }
 
     /// The services that an element of the entry speaks of.
@@ -189,6 +220,13 @@ impl Reader<'_> {
         }
     }
 
+    /// One of [`Self::typical_services`], as its instances spell it.
+    fn typical_service(&self, partition: &str, service: &QualifiedName) -> Option<QualifiedName> {
+        let key = name_prefix(&Scope::local(partition), &service.namespace, &service.name);
+        let name = self.get(&self.store.service_names, &key)?;
+        (!name.name.eq_ignore_ascii_case(CONSUL)).then(|| QualifiedName::clone(name))
+    }
+
     fn typical_services(&self, partition: &str, namespace: &str) -> Vec<QualifiedName> {
         let prefix = namespace_prefix(&Scope::local(partition), namespace);
         let names = self.range(&self.store.service_names, &prefix).into_iter();
@@ -196,5 +234,13 @@ impl Reader<'_> {
             .map(|(_, name)| QualifiedName::clone(name))
             .filter(|name| !name.name.eq_ignore_ascii_case(CONSUL))
             .collect()
+    }
+}
+
+/// The elements of an `exported-services` entry.
+fn elements(entry: Option<&ConfigEntry>) -> &[ExportedService] {
+    match entry {
+        Some(ConfigEntry::ExportedServices(entry)) => &entry.services,
+        _ => &[],
     }
 }

@@ -1,6 +1,8 @@
 //! The fields of an encoded message, one after the other. A message of strangers need not be
 //! decoded as a whole: two bytes on the wire may be an element of hundreds of bytes in memory.
 
+use prost::encoding::{WireType, encode_key, encode_varint};
+
 /// The bytes are not those of a message: a field is cut off, or of a wire type that nobody uses any
 /// more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,6 +12,13 @@ pub struct Malformed;
 /// passed over; the first error is the end.
 pub fn fields(message: &[u8]) -> Fields<'_> {
     Fields { rest: message }
+}
+
+/// Appends a field that holds bytes, a text or a message, for who has the content but no struct.
+pub fn put_field(message: &mut Vec<u8>, number: u32, content: &[u8]) {
+    encode_key(number, WireType::LengthDelimited, message);
+    encode_varint(content.len() as u64, message);
+    message.extend_from_slice(content);
 }
 
 /// See [`fields`].
@@ -137,6 +146,9 @@ mod tests {
             let read: Result<Vec<_>, _> = fields(&bytes).collect();
             let expected: Vec<_> = services.iter().map(|name| (1, name.as_bytes())).collect();
             prop_assert_eq!(read, Ok(expected));
+            let mut written = Vec::new();
+            services.iter().for_each(|name| put_field(&mut written, 1, name.as_bytes()));
+            prop_assert_eq!(written, bytes);
         }
     }
 }

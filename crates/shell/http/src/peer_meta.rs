@@ -12,9 +12,9 @@ use model::{
     rights::{Access, Names, Resource, Right},
     tenancy::default_name,
 };
-use state::Query;
+use server::{Answer, Question};
 
-use crate::{call::Call, error::Failure, meta::Meta, read::rows, reply::Reply};
+use crate::{call::Call, error::Failure, meta::Meta, read::Read, reply::Reply};
 
 /// Length of the longest error text of a peer that a header carries, in characters.
 const MAX_TROUBLE: usize = 400;
@@ -73,13 +73,14 @@ impl Call {
     }
 
     async fn stored(&self, scope: &Scope) -> Result<Option<(Arc<StoredPeering>, Meta)>, Failure> {
-        let Scope { partition, peer: name } = scope.clone();
-        let query = Query::Peering { partition, name };
         let request = self.read_request()?.at_once();
-        let question = query.into();
-        let read = self.ask_as(&Caller::Agent, &question, request);
-        let (stored, known) = rows!(Box::pin(read).await?, Peering);
-        Ok(stored.map(|stored| (stored, known)))
+        let question = Question::PeerState(scope.clone());
+        let Read { answer, meta } =
+            Box::pin(self.ask_as(&Caller::Agent, &question, request)).await?;
+        let Answer::PeerState(stored) = answer.into_answer() else {
+            return Err(Failure::mismatch());
+        };
+        Ok(stored.map(|stored| (stored, meta)))
     }
 }
 

@@ -129,9 +129,11 @@ impl Call {
         match answer.into_answer() {
             Answer::Several(rows) => Ok((rows, meta)),
             Answer::One(rows) => Ok((vec![rows], meta)),
-            Answer::Executed(_) | Answer::Plan(_) | Answer::Callers(_) | Answer::Page(_) => {
-                Err(Failure::mismatch())
-            }
+            Answer::Executed(_)
+            | Answer::Plan(_)
+            | Answer::Callers(_)
+            | Answer::PeerState(_)
+            | Answer::Page(_) => Err(Failure::mismatch()),
         }
     }
 

@@ -2,9 +2,12 @@
 //! answered from one version of the store and has one index. Waiting for it means waiting for
 //! everything that it read, and readers who ask the same share the answer.
 
+use std::sync::Arc;
+
 use model::{
     PeeringState, Scope, Str, Tenancy, Timestamp,
     intention::Service,
+    peering::StoredPeering,
     rights::{
         Access::{List, Read},
         Authorizer, Required, Resource, Right,
@@ -49,6 +52,9 @@ pub enum Question {
     Plan(Box<mesh::Question>),
     /// Who may call a service. Yields [`Answer::Callers`]. Asked alone.
     Callers(Service),
+    /// How the peering stands that rows of this scope come by. Yields [`Answer::PeerState`]. Asked
+    /// alone.
+    PeerState(Scope),
     /// Everything that a page of the web UI says. Yields [`Answer::Page`].
     Page(Box<ui::Page>),
 }
@@ -86,6 +92,8 @@ pub enum Answer {
     Plan(Box<Result<mesh::Plan, mesh::NoPlan>>),
     /// What decides about the calls.
     Callers(Box<mesh::Callers>),
+    /// The peering without its `StreamStatus`, whose lists of services may be long.
+    PeerState(Option<Arc<StoredPeering>>),
     /// The facts of a page.
     Page(Box<ui::Facts>),
 }
@@ -98,6 +106,7 @@ impl Answer {
             Self::Several(all) => all.iter().map(count).sum(),
             // What these are made of is watched, row by row, and so counted already.
             Self::Executed(_) | Self::Plan(_) | Self::Callers(_) => 0,
+            Self::PeerState(_) => 1,
             Self::Page(_) => ROWS_OF_A_PAGE,
         }
     }
@@ -148,18 +157,23 @@ fn count(rows: &Rows) -> usize {
 pub(crate) trait Leader {
     /// The same rows with the live states of their peerings.
     fn with_live_streams(&self, rows: Rows) -> Rows;
+    /// The same for one peering, but without its `StreamStatus`.
+    fn with_live_state(&self, row: &StoredPeering) -> StoredPeering;
     /// The leader's clock.
     fn now(&self) -> Timestamp;
 }
 
-/// Whether what was imported from a peer is current.
-fn is_current(reader: &Reader<'_>, leader: &impl Leader, scope: &Scope) -> bool {
-    let (partition, name) = (scope.partition.clone(), scope.peer.clone());
-    // Who sees services of a peer need not see the peering.
-    let stored = reader.whole(&Query::Peering { partition, name });
-    match leader.with_live_streams(stored) {
-        Rows::Peering(Some(row)) => row.peering.state == PeeringState::Active,
-        _ => false,
+/// The query for the peering that rows of this scope come by.
+fn peering_of(scope: &Scope) -> Query {
+    Query::Peering { partition: scope.partition.clone(), name: scope.peer.clone() }
+}
+
+/// That peering as it stands now, whatever the reader's rights: who sees services of a peer need
+/// not see the peering.
+fn peer_state(reader: &Reader<'_>, leader: &impl Leader, scope: &Scope) -> Option<StoredPeering> {
+    match reader.whole(&peering_of(scope)) {
+        Rows::Peering(Some(row)) => Some(leader.with_live_state(&row)),
+        _ => None,
     }
 }
 
@@ -200,8 +214,14 @@ impl Question {
                 Answer::Several(self.rows(reader))
             }
             Self::Execute(wanted) => {
-                let is_well = |scope: &Scope| is_current(reader, leader, scope);
+                let is_well = |scope: &Scope| {
+                    peer_state(reader, leader, scope)
+                        .is_some_and(|row| row.peering.state == PeeringState::Active)
+                };
                 Answer::Executed(Box::new(reader.execute(wanted, &is_well)))
+            }
+            Self::PeerState(scope) => {
+                Answer::PeerState(peer_state(reader, leader, scope).map(Arc::new))
             }
             Self::Plan(question) => Answer::Plan(Box::new(mesh::plan(reader, question))),
             Self::Callers(service) => Answer::Callers(Box::new(mesh::Callers::of(reader, service))),
@@ -233,7 +253,11 @@ impl Question {
                 queries.map(|query| reader.answer(&query)).collect()
             }
             // They are made of rows, but have none to show among others.
-            Self::Execute(_) | Self::Plan(_) | Self::Callers(_) | Self::Page(_) => Vec::new(),
+            Self::Execute(_)
+            | Self::Plan(_)
+            | Self::Callers(_)
+            | Self::PeerState(_)
+            | Self::Page(_) => Vec::new(),
         }
     }
 
@@ -255,6 +279,7 @@ impl Question {
             Self::Callers(Service { name, tenancy }) => {
                 Right::to(Resource::Service, Read, tenancy, name)
             }
+            Self::PeerState(scope) => peering_of(scope).requires(),
             Self::Page(page) => page.requires(),
         }
     }
@@ -279,7 +304,7 @@ impl Question {
             Self::Store(query) => query.is_cut_by_rights(),
             Self::All(questions) => questions.iter().any(Self::is_cut_by_rights),
             Self::Catalogs { .. } | Self::Execute(_) | Self::Page(_) => true,
-            Self::Overview { .. } | Self::Plan(_) | Self::Callers(_) => false,
+            Self::Overview { .. } | Self::Plan(_) | Self::Callers(_) | Self::PeerState(_) => false,
         }
     }
 
@@ -309,8 +334,8 @@ impl Question {
                     | Query::Ingress { .. }
             ),
             Self::All(questions) => questions.iter().any(Self::is_worth_sharing),
-            // Each has an order of its own.
-            Self::Execute(_) => false,
+            // Each execution has an order of its own, and a peer's state is that of the moment.
+            Self::Execute(_) | Self::PeerState(_) => false,
             Self::Catalogs { .. }
             | Self::Overview { .. }
             | Self::Plan(_)
@@ -321,7 +346,7 @@ impl Question {
 
     /// Whether the answer says how streams with peers stand, which is not in the store.
     pub(crate) const fn is_about_streams(&self) -> bool {
-        matches!(self, Self::Page(_))
+        matches!(self, Self::PeerState(_) | Self::Page(_))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use model::{Caller, Timestamp, rights::Authorizer};
+use model::{Caller, Timestamp, peering::StoredPeering, rights::Authorizer};
 use state::{Answer as Rows, Executed, NoQuery, Query, Reader, Store};
 
 use crate::{Answer, CachedAnswer, DoorError, Identity, Question, Server, question::Leader, rt};
@@ -233,6 +233,10 @@ impl Server {
 impl Leader for Server {
     fn with_live_streams(&self, rows: Rows) -> Rows {
         Self::with_live_streams(self, rows)
+    }
+
+    fn with_live_state(&self, row: &StoredPeering) -> StoredPeering {
+        self.live_state(row).0
     }
 
     fn now(&self) -> Timestamp {

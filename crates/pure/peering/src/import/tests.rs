@@ -50,6 +50,10 @@ fn names(services: Vec<String>) -> Vec<u8> {
     ExportedServiceList { services }.encode_to_vec()
 }
 
+fn list(payload: &[u8]) -> Result<Vec<Str>, ImportError> {
+    ListReader::default().read(payload).map(|list| list.texts())
+}
+
 fn import(entries: Vec<Entry>) -> Result<ImportedService, ImportError> {
     service("web", &payload(entries), &local())
 }
@@ -87,7 +91,7 @@ fn namespaces_are_in_lower_case_as_those_who_ask_write_them() {
     assert_eq!(qualified_name(&imported).to_string(), "team/web");
     assert_eq!(&*imported.instances[0].service.namespace, "team");
     let services = vec!["east/Team/web".into(), "east/team/web".into()];
-    assert_eq!(list(&names(services)).expect("sound"), [qualified_name(&imported)]);
+    assert_eq!(list(&names(services)).expect("sound"), ["team/web".into()]);
 }
 
 #[test]
@@ -239,7 +243,9 @@ fn addresses_are_never_empty() {
 #[test]
 fn the_payload_must_be_of_the_named_type() {
     let payload = Any { type_url: "x".into(), value: Vec::new() };
-    let refusal = read(Resource::ExportedServiceList, "", &payload, &local()).expect_err("type");
+    let refusal =
+        read(Resource::ExportedServiceList, "", &payload, &local(), &mut ListReader::default())
+            .expect_err("type");
     assert_eq!(
         refusal.to_string(),
         "mismatched resourceURL \"type.googleapis.com/hashicorp.consul.internal.peerstream.\
@@ -282,7 +288,8 @@ fn what_unfolds_is_refused_before_it_does() {
     let value = vec![0; MAX_IMPORT_BYTES + 1];
     for resource in [Resource::TrustBundle, Resource::ServerAddresses] {
         let payload = Any { type_url: resource.url().into(), value: value.clone() };
-        let refusal = read(resource, "", &payload, &local()).expect_err("refused");
+        let refusal = read(resource, "", &payload, &local(), &mut ListReader::default())
+            .expect_err("refused");
         assert_eq!(refusal, ImportError::LargePayload { limit: MAX_IMPORT_BYTES });
     }
 }
@@ -337,6 +344,6 @@ proptest! {
             Resource::ServerAddresses,
         ][which];
         let payload = Any { type_url: resource.url().into(), value: bytes };
-        let _ = read(resource, &id, &payload, &local());
+        let _ = read(resource, &id, &payload, &local(), &mut ListReader::default());
     }
 }

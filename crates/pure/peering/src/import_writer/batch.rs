@@ -1,55 +1,31 @@
-//! From what a link wants written to commands: many services in one entry of the log, a service
-//! that is too large for one entry in several.
+//! Services in entries of the log: many in one entry, one that is too large for an entry in several.
 
 use std::collections::VecDeque;
 
-use model::{CheckServiceNode, QualifiedName, Str};
-use state::{Command, ImportedService, MAX_IMPORT_BYTES};
+use model::{CheckServiceNode, Str};
+use state::{ImportedService, MAX_IMPORT_BYTES};
 
-use super::{entries::packed, removals::removals};
-use crate::{ImportRequest, Ticket, identity::proxy_name};
+use super::entries::packed;
+use crate::{ImportRequest, Ticket};
 
-/// The next entries of the log, and the tickets that they fulfil.
-#[derive(Debug)]
-pub struct ImportBatch {
-    /// Fulfilled when the last command is committed.
-    pub tickets: Vec<Ticket>,
-    /// To be committed one after the other; the first that is refused ends the batch.
-    pub commands: Vec<Command>,
-}
-
-/// Takes from the front of the queue what goes together, in order. `id` is our id of the peering,
-/// `epoch` that of the stream's imports.
-pub fn next_batch(
+/// What each of the next entries holds: `first`, and the services at the front of `queue` that fit
+/// beside it. Those are taken, and their tickets added to `tickets`.
+pub(super) fn next_entries(
+    first: ImportedService,
     queue: &mut VecDeque<(Ticket, ImportRequest)>,
-    id: &Str,
-    epoch: u64,
-) -> Option<ImportBatch> {
-    let (ticket, request) = queue.pop_front()?;
-    let id = id.clone();
-    let mut tickets = vec![ticket];
-    let commands = match request {
-        ImportRequest::List(services) => vec![Command::RetainImported { id, epoch, services }],
-        ImportRequest::Unproxied(services) => without_proxies(&services, &id, epoch),
-        ImportRequest::TrustBundle(bundle) => vec![Command::TrustBundlePut { id, epoch, bundle }],
-        ImportRequest::ServerAddresses(addresses) => {
-            vec![Command::PeeringAddresses { id, epoch, addresses }]
-        }
-        ImportRequest::Service(service) if bytes_of(&service) > MAX_IMPORT_BYTES => parts(service)
-            .map(|part| Command::ReplaceImported { id: id.clone(), epoch, services: vec![part] })
-            .collect(),
-        ImportRequest::Service(service) => {
-            let mut bytes = bytes_of(&service);
-            let mut services = vec![service];
-            while let Some((ticket, service)) = pop_service(queue, MAX_IMPORT_BYTES - bytes) {
-                bytes += bytes_of(&service);
-                tickets.push(ticket);
-                services.push(service);
-            }
-            vec![Command::ReplaceImported { id, epoch, services }]
-        }
-    };
-    Some(ImportBatch { tickets, commands })
+    tickets: &mut Vec<Ticket>,
+) -> Vec<Vec<ImportedService>> {
+    let mut bytes = bytes_of(&first);
+    if bytes > MAX_IMPORT_BYTES {
+        return parts(first).map(|part| vec![part]).collect();
+    }
+    let mut services = vec![first];
+    while let Some((ticket, service)) = pop_service(queue, MAX_IMPORT_BYTES - bytes) {
+        bytes += bytes_of(&service);
+        tickets.push(ticket);
+        services.push(service);
+    }
+    vec![services]
 }
 
 /// The front of the queue, if it is a service of at most `room` bytes.
@@ -65,15 +41,6 @@ fn pop_service(
         (ticket, ImportRequest::Service(service)) => Some((ticket, service)),
         _ => None,
     }
-}
-
-/// Removes the synthetic proxies of these services.
-fn without_proxies(services: &[QualifiedName], id: &Str, epoch: u64) -> Vec<Command> {
-    let proxies = services.iter().map(|service| QualifiedName {
-        namespace: service.namespace.clone(),
-        name: proxy_name(&service.name).into(),
-    });
-    removals(proxies, id, epoch)
 }
 
 /// Cuts a service into parts whose ranges adjoin: together they speak of every instance once. The
@@ -146,26 +113,5 @@ mod tests {
         let third = key("node-3");
         let fifth = key("node-5");
         assert_eq!(ranges, [(None, third.clone(), 2), (third, fifth.clone(), 2), (fifth, None, 1)]);
-    }
-
-    #[test]
-    fn many_services_without_proxies_are_several_entries() {
-        let services: Vec<QualifiedName> =
-            (10_000..20_000).map(|number| QualifiedName::plain(&format!("s-{number}"))).collect();
-        let commands = without_proxies(&services, &"id".into(), 7);
-        let lengths: Vec<(usize, Str)> = commands
-            .iter()
-            .map(|command| match command {
-                Command::ReplaceImported { epoch: 7, services, .. } => {
-                    assert!(services.iter().all(|service| service.instances.is_empty()));
-                    (services.len(), services[0].name.clone())
-                }
-                other => panic!("{other:?}"),
-            })
-            .collect();
-        assert_eq!(
-            lengths,
-            [(5_698, "s-10000-sidecar-proxy".into()), (4_302, "s-15698-sidecar-proxy".into())]
-        );
     }
 }

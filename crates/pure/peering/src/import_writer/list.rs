@@ -1,26 +1,41 @@
 //! A peer's list of services: what is stored and not on it is removed by name. So a list is written
 //! to the log only when something goes, and the entry is as long as what goes.
 
-use model::{ServiceList, Str};
+use model::QualifiedName;
 use state::{Command, Store};
 
-use super::removals::removals;
+use super::{ImportWriterOptions, removals::removals};
+use crate::{PeerList, identity::proxy_of, pruning::Pruning};
 
-/// Others with the same effect on `store` as the command, if that is a whole list. The peer's rows
-/// must not change before they are applied: its stream waits for them.
-pub(super) fn removing(
-    command: Command,
+/// Removes what `store` holds of the peer and `list` does not keep. The peer's rows must not change
+/// before the commands are applied: its stream waits for them.
+pub(super) fn without_unlisted(
+    list: &PeerList,
+    pruning: &mut Pruning,
     store: &Store,
-    partition: &Str,
-    peer_name: &Str,
+    options: &ImportWriterOptions,
 ) -> Vec<Command> {
-    match command {
-        Command::RetainImported { id, epoch, services } => {
-            let list: ServiceList = services.iter().collect();
-            let mut gone = store.imported_names(partition, peer_name);
-            gone.retain(|name| !list.keeps(&name.namespace, &name.name));
-            removals(gone, &id, epoch)
-        }
-        other => vec![other],
-    }
+    let names = match pruning.advance(list) {
+        Some(names) => names.into_iter().collect(),
+        None => store.imported_names(&options.partition, &options.peer_name),
+    };
+    without(names.into_iter().filter(|name| !list.keeps(name)), store, options)
+}
+
+/// Removes the synthetic proxies of these services.
+pub(super) fn without_proxies(
+    services: &[QualifiedName],
+    store: &Store,
+    options: &ImportWriterOptions,
+) -> Vec<Command> {
+    without(services.iter().map(proxy_of), store, options)
+}
+
+fn without(
+    names: impl Iterator<Item = QualifiedName>,
+    store: &Store,
+    options: &ImportWriterOptions,
+) -> Vec<Command> {
+    let ImportWriterOptions { id, epoch, partition, peer_name, .. } = options;
+    removals(names.filter(|name| store.has_imported(partition, peer_name, name)), id, *epoch)
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use model::{
-    CheckServiceNode, HealthCheck, Indexed, NodeService, QualifiedName, Scope, ServiceList, Str,
+    CheckServiceNode, HealthCheck, Indexed, NodeService, QualifiedName, Scope, Str,
     catalog::VIRTUAL_ADDRESS,
 };
 use state::{Answer, Command, ImportedService, Query, ServiceQuery, Store};
@@ -50,18 +50,11 @@ impl Narrowing {
     /// not change before it is applied: the peer's stream waits for it. After a command that was
     /// refused, a new `Narrowing` is needed.
     pub(super) fn narrowed(&mut self, command: &Command, store: &Store) -> Option<Command> {
-        let (id, epoch, services) = match command {
-            Command::ReplaceImported { id, epoch, services } => (id.clone(), *epoch, services),
-            Command::RetainImported { services, .. } => {
-                self.retain(services);
-                return None;
-            }
-            _ => return None,
-        };
+        let Command::ReplaceImported { id, epoch, services } = command else { return None };
         match &services[..] {
             [service] => {
                 let services = self.changes(service, store)?;
-                Some(Command::ReplaceImported { id, epoch, services })
+                Some(Command::ReplaceImported { id: id.clone(), epoch: *epoch, services })
             }
             // Several services may share a node: what is written for the first can change what the
             // second has to write.
@@ -70,12 +63,6 @@ impl Narrowing {
                 None
             }
         }
-    }
-
-    /// Forgets what the list does not keep: the store forgets it too.
-    fn retain(&mut self, listed: &[QualifiedName]) {
-        let list: ServiceList = listed.iter().collect();
-        self.wholes.retain(|written, _| list.keeps(&written.namespace, &written.name));
     }
 
     /// The parts of a service that differ from what is stored; `None` if it shall be written as it

@@ -60,6 +60,10 @@ impl World {
         self.take(ImportRequest::Service(service(name, nodes)));
     }
 
+    fn take_list(&mut self, names: &[&str]) {
+        self.take(ImportRequest::List(names.iter().copied().map(QualifiedName::plain).collect()));
+    }
+
     /// The next step. Its wait goes by at once.
     fn step(&mut self) -> Option<Seen> {
         Some(match self.writer.next_step(&self.store)? {
@@ -292,13 +296,48 @@ fn a_list_with_nothing_to_remove_is_settled_without_a_write() {
     let mut world = World::new();
     world.take_service("web", &["a"]);
     world.commit_all();
-    world.take(ImportRequest::List(vec![QualifiedName::plain("new"), QualifiedName::plain("web")]));
+    world.take_list(&["new", "web"]);
     assert_eq!((world.step(), world.step()), (told(1), None));
     let many = (0..20_000).map(|number| QualifiedName::plain(&format!("service-{number}")));
     world.take(ImportRequest::List(many.clone().chain([QualifiedName::plain("web")]).collect()));
     assert_eq!((world.step(), world.step()), (told(2), None));
     world.take(ImportRequest::List(many.collect()));
     assert_eq!(world.step(), write(&["web"]), "it goes by its name");
+}
+
+#[test]
+fn a_later_list_removes_what_has_left_it_and_what_was_never_on_one() {
+    let mut world = World::new();
+    world.take_list(&["api", "web"]);
+    for name in ["api", "web", "web-sidecar-proxy", "Unlisted"] {
+        world.take_service(name, &["a"]);
+    }
+    world.commit_all();
+    world.take_list(&["API"]);
+    assert_eq!(world.step(), write(&["unlisted", "web", "web-sidecar-proxy"]));
+}
+
+#[test]
+fn what_a_refused_list_did_not_remove_goes_with_the_next() {
+    let mut world = World::new();
+    world.take_service("web", &["a"]);
+    world.take_list(&["web"]);
+    world.commit_all();
+    world.take_list(&[]);
+    assert_eq!(world.step(), write(&["web"]));
+    world.written(Err(too_large()));
+    assert_eq!(world.step(), refused(2, &too_large()));
+    world.take_list(&["api"]);
+    assert_eq!(world.step(), write(&["web"]));
+}
+
+#[test]
+fn only_proxies_that_an_earlier_stream_left_are_removed() {
+    let mut world = World::new();
+    world.take_service("web-sidecar-proxy", &["a"]);
+    world.commit_all();
+    world.take(ImportRequest::Unproxied(["api", "web"].map(QualifiedName::plain).into()));
+    assert_eq!(world.step(), write(&["web-sidecar-proxy"]));
 }
 
 #[test]

@@ -46,8 +46,10 @@ pub enum Event {
 pub struct ExportsChanged {
     /// Index of our store: all changes up to it have been told.
     pub index: u64,
-    /// The set of exported names, or of those with a synthetic proxy.
+    /// Any name may have joined the list or left it, or gained or lost its synthetic proxy.
     pub list: bool,
+    /// The same for these names only, in lower case.
+    pub relisted: BTreeSet<Str>,
     /// Services whose instances, checks, nodes or discovery chain changed, in lower case. Names
     /// that are not exported are ignored.
     pub names: BTreeSet<Str>,

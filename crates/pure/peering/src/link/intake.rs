@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use model::QualifiedName;
 use model::catalog::SIDECAR_SUFFIX;
-use model::{QualifiedName, ServiceList};
 use state::ImportedService;
 use wire::Message;
 use wire::peerstream::Operation;
@@ -14,10 +14,10 @@ use wire::status::Status;
 use super::event::{Effect, Ticket};
 use super::status::{Complaint, LinkStatus};
 use crate::clip::clip;
-use crate::identity::proxy_name;
-use crate::import::{self, LocalNames, instance_cost, qualified_name};
+use crate::identity::proxy_of;
+use crate::import::{self, ListReader, LocalNames, instance_cost, qualified_name};
 use crate::proof::{self, Digest, Held, Imported};
-use crate::{Code, ImportError, ImportRequest, Resource};
+use crate::{Code, ImportError, ImportRequest, PeerList, Resource};
 
 /// Number of waiting imports at which the caller should stop reading.
 const PAUSE_IMPORTS: usize = 256;
@@ -55,6 +55,7 @@ pub(super) struct Intake {
     /// Only a dialer takes server addresses.
     is_dialer: bool,
     next_ticket: u64,
+    lists: ListReader,
     imported: Imported,
     /// Synthetic proxies that came before the peer's first list, by their names in lower case;
     /// `None` after it.
@@ -62,8 +63,8 @@ pub(super) struct Intake {
     /// The peer sends the proxies of what is on its first list before that list. Official builds do
     /// not.
     proxies_come_first: bool,
-    /// The names of the peer's newest list, in lower case, as soon as it has come.
-    listed: Option<ServiceList>,
+    /// The peer's newest list, as soon as it has come.
+    listed: Option<PeerList>,
     /// Resources that were refused and have not been imported since.
     refused: BTreeSet<Held>,
     /// Services that came though the newest list did not name them.
@@ -91,7 +92,7 @@ struct WaitingResponse {
     nonce: String,
     bytes: usize,
     /// The names of a list.
-    list: Option<Vec<QualifiedName>>,
+    list: Option<PeerList>,
     /// How proofs count the resource, and its digest.
     entry: Option<(Held, Digest)>,
     result: Option<Result<(), Rejection>>,
@@ -103,6 +104,7 @@ impl Intake {
             local,
             is_dialer,
             next_ticket: 0,
+            lists: ListReader::default(),
             imported: Imported::default(),
             proxies: Some(BTreeSet::new()),
             proxies_come_first: false,
@@ -199,15 +201,14 @@ impl Intake {
             return Ok(());
         }
         match request {
-            ImportRequest::List(names) => {
-                let listed: ServiceList = names.iter().collect();
-                if self.unlisted.iter().any(|name| listed.contains(&name.namespace, &name.name)) {
+            ImportRequest::List(listed) => {
+                if self.unlisted.iter().any(|name| listed.contains(name)) {
                     let message =
                         "a service that was no longer exported is exported again; starting over";
                     return Err(Rejection { code: Code::Unknown, message: message.to_owned() });
                 }
                 self.unlisted.clear();
-                self.listed = Some(listed);
+                self.listed = Some(listed.clone());
             }
             ImportRequest::Service(service) if !self.lists(service) => {
                 service.instances.clear();
@@ -222,9 +223,9 @@ impl Intake {
 
     /// Whether the peer's newest list has the name, or says nothing of it.
     fn lists(&self, service: &ImportedService) -> bool {
-        let ImportedService { namespace, name, .. } = service;
-        name.ends_with(SIDECAR_SUFFIX)
-            || self.listed.as_ref().is_none_or(|listed| listed.contains(namespace, name))
+        let name = qualified_name(service).folded();
+        service.name.ends_with(SIDECAR_SUFFIX)
+            || self.listed.as_ref().is_none_or(|listed| listed.contains(&name))
     }
 
     /// A peer withdraws the proxies that it sent on this stream. What it withdrew while there was
@@ -239,13 +240,9 @@ impl Intake {
                 self.proxies.take_if(|proxies| proxies.len() > MAX_PROXIES);
                 None
             }
-            ImportRequest::List(names) => {
+            ImportRequest::List(list) => {
                 let came = self.proxies.take().filter(|_| self.proxies_come_first)?;
-                let proxy = |name: &QualifiedName| QualifiedName {
-                    name: proxy_name(&name.name).into(),
-                    namespace: name.namespace.clone(),
-                };
-                let unproxied = names.iter().filter(|name| !came.contains(&proxy(name).folded()));
+                let unproxied = list.names().filter(|name| !came.contains(&proxy_of(name)));
                 let unproxied: Vec<QualifiedName> = unproxied.cloned().collect();
                 (!unproxied.is_empty()).then_some(ImportRequest::Unproxied(unproxied))
             }
@@ -253,7 +250,7 @@ impl Intake {
         }
     }
 
-    fn read(&self, response: &Response) -> Result<ImportRequest, Rejection> {
+    fn read(&mut self, response: &Response) -> Result<ImportRequest, Rejection> {
         let invalid = |message| Rejection { code: Code::InvalidArgument, message };
         let (url, id) = (clip(&response.resource_url), clip(&response.resource_id));
         let Some(resource) = Resource::from_url(&response.resource_url) else {
@@ -274,7 +271,9 @@ impl Intake {
         };
         let read = match resource {
             Resource::ServerAddresses if !self.is_dialer => Err(ImportError::DialingMode),
-            _ => import::read(resource, &response.resource_id, payload, &self.local),
+            _ => {
+                import::read(resource, &response.resource_id, payload, &self.local, &mut self.lists)
+            }
         };
         read.map_err(|cause| upsert_error(url, id, &cause.to_string()))
     }
@@ -326,8 +325,8 @@ impl Intake {
                         }
                         self.imported.put(held, digest);
                     }
-                    if let Some(names) = list {
-                        self.listed_anew(&names, status);
+                    if let Some(list) = list {
+                        self.listed_anew(list, status);
                     }
                     None
                 }
@@ -343,18 +342,17 @@ impl Intake {
     }
 
     /// A list was imported. What was refused and is not on it does not count any more.
-    fn listed_anew(&mut self, names: &[QualifiedName], status: &mut LinkStatus) {
-        let list: ServiceList = names.iter().collect();
+    fn listed_anew(&mut self, list: PeerList, status: &mut LinkStatus) {
         let was_refused = !self.refused.is_empty();
         self.refused.retain(|held| match held {
-            Held::Service(name) => list.contains(&name.namespace, &name.name),
+            Held::Service(name) => list.contains(name),
             Held::Only(_) => true,
         });
         if was_refused && self.refused.is_empty() {
             status.last_refusal = None;
         }
-        self.imported.retain(list);
-        status.imported = names.iter().map(|name| name.to_string().into()).collect();
+        self.imported.retain(&list);
+        status.imported = list;
     }
 
     /// Whether the peer's number is ours.

@@ -5,15 +5,16 @@
 //! so that a service that changes a hundred times in a round trip costs one frame. Beside the names
 //! there is a digest of what was last sent for each.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use model::{CheckServiceNode, Str, catalog::SIDECAR_SUFFIX};
 use wire::peering::{PeeringServerAddresses, PeeringTrustBundle};
 use wire::peerstream::replication_message::{Abilities, Proof, Response};
-use wire::peerstream::{ExportedService, ExportedServiceList, Operation};
+use wire::peerstream::{ExportedService, Operation};
 use wire::{Any, Message};
 
 use super::event::ExportsChanged;
+use super::export_list::{ExportList, Reading};
 use super::queue::{Queue, ResourceKey};
 use super::status::LinkStatus;
 use super::window::Window;
@@ -46,13 +47,10 @@ pub(super) struct Outlet {
     again: BTreeSet<ResourceKey>,
     /// The first in the queue needs this much room in the window.
     held: Option<usize>,
-    /// The set of names must be read again.
-    list_is_stale: bool,
+    list: ExportList,
+    /// Services whose proxy the peer refused to remove. The next reading of the list tries again.
+    refused_withdrawals: BTreeSet<Str>,
     gateways_are_stale: bool,
-    /// The names of the last reading. Nothing is sent for others.
-    exported: BTreeSet<Str>,
-    /// The exported names by their lower-case form, which changes are told in.
-    exported_by_fold: BTreeMap<Str, Str>,
     gateways: Option<Vec<CheckServiceNode>>,
     /// Digest of the last payload of each resource; `None` after a refusal, when the same payload
     /// may be sent again.
@@ -79,7 +77,7 @@ impl Outlet {
         self.wants_proofs |= peer.proofs;
         match resource {
             Resource::ExportedService => {
-                self.list_is_stale = true;
+                self.list.invalidate_all();
                 self.gateways_are_stale = true;
             }
             Resource::ExportedServiceList => {}
@@ -100,17 +98,20 @@ impl Outlet {
         if !subscribed(Resource::ExportedService) {
             return;
         }
-        self.list_is_stale |= change.list;
+        self.list.invalidate(change.relisted);
+        if change.list {
+            self.list.invalidate_all();
+        }
         self.gateways_are_stale |= change.gateways;
         for name in &change.regrouped {
-            let key = self.exported_by_fold.get(name).cloned().map(ResourceKey::Service);
+            let key = self.list.spelling(name).cloned().map(ResourceKey::Service);
             if let Some(key) = key.filter(|key| self.sent.contains(key)) {
                 self.sent.put(key, None);
             }
         }
         for name in change.names {
             // A name that is new to the list is found when the list is read.
-            if let Some(name) = self.exported_by_fold.get(&name) {
+            if let Some(name) = self.list.spelling(&name) {
                 self.queue.push(ResourceKey::Service(name.clone()));
                 self.queue.push(ResourceKey::Proxy(name.clone()));
             }
@@ -130,10 +131,14 @@ impl Outlet {
     /// leads to the same payload.
     pub(super) fn refused(&mut self, nonce: &str) {
         let Some(key) = self.answered(nonce) else { return };
-        // A proxy whose withdrawal was refused is still there: the next reading withdraws it again.
-        let is_there = matches!(key, ResourceKey::Proxy(_)) && !self.window.contains(&key);
-        if self.sent.contains(&key) || is_there {
+        if self.sent.contains(&key) {
             self.sent.put(key.clone(), None);
+        } else if let ResourceKey::Proxy(name) = &key
+            && !self.window.contains(&key)
+        {
+            // A proxy whose withdrawal was refused is still there.
+            self.sent.put(key.clone(), None);
+            self.refused_withdrawals.insert(name.clone());
         }
         if self.again.remove(&key) {
             self.queue.push(key);
@@ -259,7 +264,7 @@ impl Outlet {
         self.last_nonce = self.last_nonce.wrapping_add(1);
         status.too_large.remove(resource_id(&key).as_str());
         if key == ResourceKey::List {
-            status.exported = self.exported.iter().cloned().collect();
+            status.exported = self.list.names().clone();
         }
         if withdrawn {
             self.sent.remove(&key);
@@ -273,7 +278,7 @@ impl Outlet {
     /// Whether the peer has acknowledged everything that it shall hold, in its newest form.
     fn is_settled(&self, status: &LinkStatus) -> bool {
         self.subscriptions.contains(&Resource::ExportedService)
-            && !self.list_is_stale
+            && !self.list.is_stale()
             && !self.gateways_are_stale
             && self.queue.len() == 0
             && self.again.is_empty()
@@ -282,64 +287,86 @@ impl Outlet {
             && status.too_large.is_empty()
     }
 
-    /// Reads the names and the gateways again if they may have changed, and queues what follows:
-    /// what is new, what is gone, and then the list. Whatever the order, nothing is sent for a name
-    /// after a list without it: at the peer it would stay for ever (`peering/T-13`).
+    /// Reads the names and the gateways again if they may have changed, and queues what follows.
     fn read_again(&mut self, source: &dyn ExportSource, status: &mut LinkStatus) {
-        if !self.list_is_stale && !self.gateways_are_stale {
-            return;
-        }
-        let list_is_stale = std::mem::take(&mut self.list_is_stale);
-        let names = if list_is_stale { Some(by_fold(source.services())) } else { None };
-        let listed = names.as_ref().unwrap_or(&self.exported_by_fold).values();
-        let proxied: BTreeSet<Str> =
-            listed.filter(|name| source.is_proxied(name)).cloned().collect();
+        let reading = self.list.is_stale().then(|| self.list.read(source));
         if std::mem::take(&mut self.gateways_are_stale) {
             self.gateways = source.gateways();
-            for name in &proxied {
+            for name in self.list.names().iter().filter(|name| source.is_proxied(name)) {
                 self.queue.push(ResourceKey::Proxy(name.clone()));
             }
         }
-        let Some(exported_by_fold) = names else { return };
-        let exported: BTreeSet<Str> = exported_by_fold.values().cloned().collect();
-        for name in self.exported.difference(&exported) {
-            // Nothing is sent for the service itself: the list removes it.
-            self.sent.remove(&ResourceKey::Service(name.clone()));
-            if let Some(spelling) = exported_by_fold.get(&fold(name))
-                && self.sent.remove(&ResourceKey::Proxy(name.clone()))
-            {
-                // To the peer, its proxy is that of the other spelling: it is replaced or withdrawn
-                // under that name.
-                let proxy = ResourceKey::Proxy(spelling.clone());
-                self.sent.put(proxy.clone(), None);
-                self.queue.push(proxy);
-            }
+        let Some(reading) = reading else { return };
+        for name in &reading.gone {
+            self.unlist(name);
             status.too_large.remove(name);
+        }
+        for name in std::mem::take(&mut self.refused_withdrawals) {
+            self.renew_proxy(&name);
         }
         // A proxy that is no longer there cannot be too large.
         status.too_large.retain(|id, _| {
-            let service = id.strip_suffix(SIDECAR_SUFFIX);
-            service.is_none_or(|name| exported.contains(name) && proxied.contains(name))
+            id.strip_suffix(SIDECAR_SUFFIX).is_none_or(|name| self.has_proxy(name, source))
         });
-        let services = exported.iter().cloned().map(ResourceKey::Service);
-        let proxies = proxied.iter().cloned().map(ResourceKey::Proxy);
-        let new = services.chain(proxies).filter(|key| !self.sent.contains(key));
-        let withdrawn = self.sent.keys().filter(|key| match key {
-            ResourceKey::Proxy(name) => !exported.contains(name) || !proxied.contains(name),
-            _ => false,
-        });
-        for key in new.chain(withdrawn.cloned()) {
+        self.queue_reading(reading, source);
+    }
+
+    /// Forgets a name that has left the list. Nothing is sent for the service itself: the list
+    /// removes it.
+    fn unlist(&mut self, name: &Str) {
+        if self.sent.remove(&ResourceKey::Service(name.clone())) {
+            // The next list has to go even if it equals the last, as it does when the service was
+            // sent after that one.
+            self.sent.put(ResourceKey::List, None);
+        }
+        self.queue.remove(&ResourceKey::Service(name.clone()));
+        self.queue.remove(&ResourceKey::Proxy(name.clone()));
+        self.renew_proxy(name);
+    }
+
+    /// A proxy that was sent is replaced or withdrawn, as things stand when its turn comes: a list
+    /// may have removed it by then. That happens under the spelling that is listed now, since to
+    /// the peer all spellings are one proxy.
+    fn renew_proxy(&mut self, name: &Str) {
+        if self.sent.remove(&ResourceKey::Proxy(name.clone())) {
+            let spelling = self.list.spelling(&name.to_lowercase()).unwrap_or(name);
+            let proxy = ResourceKey::Proxy(spelling.clone());
+            self.sent.put(proxy.clone(), None);
+            self.queue.push(proxy);
+        }
+    }
+
+    /// Queues what is new, what is gone, and then the list. Whatever the order, nothing is sent for
+    /// a name after a list without it: at the peer it would stay for ever (`peering/T-13`).
+    fn queue_reading(&mut self, reading: Reading, source: &dyn ExportSource) {
+        let Reading { listed, has_changed, .. } = reading;
+        let (proxied, unproxied): (Vec<Str>, Vec<Str>) =
+            listed.iter().cloned().partition(|name| source.is_proxied(name));
+        let services = listed.into_iter().map(ResourceKey::Service);
+        let proxies = proxied.into_iter().map(ResourceKey::Proxy);
+        for key in services.chain(proxies).filter(|key| !self.sent.contains(key)) {
             self.queue.push(key);
         }
-        self.queue.push(ResourceKey::List);
-        self.exported_by_fold = exported_by_fold;
-        self.exported = exported;
+        for key in unproxied.into_iter().map(ResourceKey::Proxy) {
+            if self.sent.contains(&key) {
+                self.queue.push(key);
+            }
+        }
+        let peer_has_list = self.sent.get(&ResourceKey::List).flatten().is_some();
+        if has_changed || !peer_has_list {
+            self.queue.push(ResourceKey::List);
+        }
     }
 
     /// Whether the peer holds a synthetic proxy that is no longer there.
     fn is_withdrawn(&self, key: &ResourceKey, source: &dyn ExportSource) -> bool {
         let ResourceKey::Proxy(name) = key else { return false };
-        self.sent.contains(key) && !(self.exported.contains(name) && source.is_proxied(name))
+        self.sent.contains(key) && !self.has_proxy(name, source)
+    }
+
+    /// Whether a service is exported, and with a synthetic proxy.
+    fn has_proxy(&self, name: &str, source: &dyn ExportSource) -> bool {
+        self.list.names().contains(name) && source.is_proxied(name)
     }
 
     /// The newest payload; none if there is nothing to send for this key.
@@ -359,11 +386,11 @@ impl Outlet {
                     .then(|| ResourcePayload::new(Resource::ServerAddresses, id, &message))
             }
             ResourceKey::Service(name) => {
-                let exported = self.exported.contains(name);
+                let exported = self.list.names().contains(name);
                 exported.then(|| self.service(id, name, service_payload(&source.instances(name))))
             }
             ResourceKey::Proxy(name) => {
-                if !self.exported.contains(name) || !source.is_proxied(name) {
+                if !self.has_proxy(name, source) {
                     return None;
                 }
                 let gateways = self.gateways.as_deref()?;
@@ -381,15 +408,12 @@ impl Outlet {
                 Some(self.service(id, name, proxy_payload(&plan, through)))
             }
             ResourceKey::List => {
-                let services = self.exported.iter().map(ToString::to_string).collect();
-                let message = ExportedServiceList { services };
-                Some(ResourcePayload::new(Resource::ExportedServiceList, id, &message))
+                let resource = Resource::ExportedServiceList;
+                Some(ResourcePayload { resource, id, value: self.list.payload() })
             }
         }
     }
-}
 
-impl Outlet {
     fn service(&self, id: String, name: &str, mut message: ExportedService) -> ResourcePayload {
         respell(&mut message, name);
         if !self.knows_namespaces {
@@ -456,25 +480,6 @@ fn trust_bundle(id: String, source: &dyn ExportSource) -> Option<ResourcePayload
         ..PeeringTrustBundle::default()
     };
     Some(ResourcePayload::new(Resource::TrustBundle, id, &message))
-}
-
-/// Each service once, by its name in lower case: stores know no case, so two spellings are one
-/// service to the peer, and withdrawing the one would take the other along. Names of synthetic
-/// proxies are left out: as services they have no instances to send, and would empty the proxies
-/// that the peer has under these names.
-fn by_fold(names: Vec<Str>) -> BTreeMap<Str, Str> {
-    let mut by_fold = BTreeMap::new();
-    for name in names {
-        let folded = fold(&name);
-        if !folded.ends_with(SIDECAR_SUFFIX) {
-            by_fold.entry(folded).or_insert(name);
-        }
-    }
-    by_fold
-}
-
-fn fold(name: &str) -> Str {
-    name.to_lowercase().into()
 }
 
 /// The resource's name on the wire.

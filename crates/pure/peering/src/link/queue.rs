@@ -1,6 +1,6 @@
 //! The resources that wait for their turn: each once, first come first served.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, btree_map::Entry};
 
 use model::Str;
 
@@ -17,26 +17,34 @@ pub(super) enum ResourceKey {
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    order: VecDeque<ResourceKey>,
-    members: BTreeSet<ResourceKey>,
+    /// The resources by their places, which rise towards the end.
+    order: BTreeMap<u64, ResourceKey>,
+    places: BTreeMap<ResourceKey, u64>,
 }
 
 impl Queue {
     /// Adds at the end, unless it waits already.
     pub(super) fn push(&mut self, key: ResourceKey) {
-        if self.members.insert(key.clone()) {
-            self.order.push_back(key);
+        if let Entry::Vacant(entry) = self.places.entry(key.clone()) {
+            let place = self.order.last_key_value().map_or(0, |(last, _)| last + 1);
+            self.order.insert(*entry.insert(place), key);
         }
     }
 
     pub(super) fn front(&self) -> Option<&ResourceKey> {
-        self.order.front()
+        self.order.values().next()
     }
 
-    pub(super) fn pop(&mut self) -> Option<ResourceKey> {
-        let key = self.order.pop_front()?;
-        self.members.remove(&key);
-        Some(key)
+    pub(super) fn pop(&mut self) {
+        if let Some((_, key)) = self.order.pop_first() {
+            self.places.remove(&key);
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &ResourceKey) {
+        if let Some(place) = self.places.remove(key) {
+            self.order.remove(&place);
+        }
     }
 
     pub(super) fn len(&self) -> usize {

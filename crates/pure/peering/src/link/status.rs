@@ -1,9 +1,11 @@
 //! What a reader may know of a stream.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use imbl::OrdSet;
 use model::Str;
+
+use crate::PeerList;
 
 /// A refusal, and when.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,10 +61,10 @@ pub struct LinkStatus {
     pub last_nack: Option<Complaint>,
     /// We refused one of the peer's, and do not have everything since.
     pub last_refusal: Option<Complaint>,
-    /// The peer's list, as last imported; sorted.
-    pub imported: Arc<[Str]>,
-    /// Our list, as last sent; sorted.
-    pub exported: Arc<[Str]>,
+    /// The peer's list, as last imported.
+    pub imported: PeerList,
+    /// Our list, as last sent.
+    pub exported: OrdSet<Str>,
     /// Resources sent and not yet answered.
     pub unacknowledged: usize,
     /// Resources that wait to be looked at or sent.

@@ -3,6 +3,7 @@
 mod ending;
 mod flow;
 mod leftovers;
+mod lists;
 mod namespaces;
 mod proofs;
 mod random;

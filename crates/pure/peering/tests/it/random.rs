@@ -92,6 +92,7 @@ fn step() -> impl Strategy<Value = Step> {
             Step::Exports(ExportsChanged {
                 index: 0,
                 list,
+                relisted: names.clone(),
                 names,
                 gateways,
                 bundle: other,

@@ -161,6 +161,7 @@ fn resources_wait_for_their_subscription() {
             names: ["web".into()].into(),
             gateways: true,
             bundle: true,
+            relisted: ["web".into()].into(),
             regrouped: Default::default(),
             addresses: true,
         };
@@ -318,7 +319,7 @@ fn answers_keep_the_order_of_the_responses() {
     // The first report counts.
     link.handle(Event::Imported { ticket: tickets[1], result: Err("late".into()) }, 2);
     assert!(requests(drain(&mut link)).is_empty());
-    assert!(link.status().imported.is_empty());
+    assert!(link.status().imported.texts().is_empty());
     link.handle(Event::Imported { ticket: tickets[0], result: Ok(()) }, 3);
     // A ticket that has its answer is forgotten.
     link.handle(Event::Imported { ticket: tickets[0], result: Err("late".into()) }, 3);
@@ -327,6 +328,6 @@ fn answers_keep_the_order_of_the_responses() {
     assert_eq!(nonces, ["00000001", "00000002", "00000003"]);
     let refused: Vec<bool> = answers.iter().map(|answer| answer.error.is_some()).collect();
     assert_eq!(refused, [false, true, false]);
-    assert_eq!(*link.status().imported, ["web".into()]);
+    assert_eq!(link.status().imported.texts(), ["web".into()]);
     assert_eq!(link.status().last_receive, Some(3));
 }

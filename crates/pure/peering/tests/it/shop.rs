@@ -22,6 +22,8 @@ pub(crate) struct Shop {
     pub(crate) addresses: Vec<String>,
     /// How often a link asked for instances.
     pub(crate) asked: Cell<usize>,
+    /// How often a link asked whether a service has a proxy.
+    pub(crate) asked_for_proxy: Cell<usize>,
 }
 
 impl Shop {
@@ -38,6 +40,7 @@ impl Shop {
             roots: vec![format!("root of {datacenter}\n")],
             addresses: vec![format!("{datacenter}.example:8503")],
             asked: Cell::new(0),
+            asked_for_proxy: Cell::new(0),
         }
     }
 
@@ -50,7 +53,7 @@ impl Shop {
         let row = self.row(&node, row, &checks);
         self.instances.entry(service.into()).or_default().push(row);
         self.exported.insert(service.into());
-        changed(true, &[service])
+        ExportsChanged { names: [service.into()].into(), ..relisted(service) }
     }
 
     /// Sets the status of the instance's own check.
@@ -77,13 +80,13 @@ impl Shop {
 
     pub(crate) fn unexport(&mut self, service: &str) -> ExportsChanged {
         self.exported.remove(service);
-        changed(true, &[])
+        relisted(service)
     }
 
     /// Gives the service a synthetic proxy.
     pub(crate) fn mesh(&mut self, service: &str) -> ExportsChanged {
         self.meshed.insert(service.into());
-        changed(true, &[])
+        relisted(service)
     }
 
     /// A mesh gateway on `node`, reachable from outside at `wan`.
@@ -133,12 +136,23 @@ pub(crate) fn changed(list: bool, names: &[&str]) -> ExportsChanged {
     ExportsChanged { list, names, ..ExportsChanged::default() }
 }
 
+/// This service may have joined the list or left it, and no other.
+pub(crate) fn relisted(service: &str) -> ExportsChanged {
+    ExportsChanged { relisted: [service.to_lowercase().into()].into(), ..ExportsChanged::default() }
+}
+
 impl ExportSource for Shop {
     fn services(&self) -> Vec<Str> {
         self.exported.iter().cloned().collect()
     }
 
+    fn services_among(&self, wanted: &BTreeSet<Str>) -> Vec<Str> {
+        let is_wanted = |name: &Str| wanted.contains(name.to_lowercase().as_str());
+        self.services().into_iter().filter(is_wanted).collect()
+    }
+
     fn is_proxied(&self, service: &str) -> bool {
+        self.asked_for_proxy.set(self.asked_for_proxy.get() + 1);
         self.exported.contains(service) && self.meshed.contains(service)
     }
 

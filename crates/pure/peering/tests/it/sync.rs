@@ -48,8 +48,10 @@ fn everything_arrives_at_the_start() {
         assert!(status.last_send.is_some() && status.last_receive.is_some());
         assert!(status.last_ack.is_some() && status.last_heard_any.is_some());
     }
-    assert_eq!(dialer.link.status().imported, acceptor.link.status().exported);
-    assert_eq!(acceptor.link.status().imported, dialer.link.status().exported);
+    for (importer, exporter) in [(dialer, acceptor), (acceptor, dialer)] {
+        let exported: Vec<_> = exporter.link.status().exported.iter().cloned().collect();
+        assert_eq!(importer.link.status().imported.texts(), exported);
+    }
 }
 
 #[test]
@@ -86,6 +88,7 @@ fn a_change_without_effect_sends_nothing() {
         names: ["web".into(), "unknown".into()].into(),
         gateways: true,
         bundle: true,
+        relisted: ["web".into()].into(),
         regrouped: Default::default(),
         addresses: true,
     });

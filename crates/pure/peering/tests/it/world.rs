@@ -103,8 +103,8 @@ impl Side {
                     self.services.insert(text, service.instances);
                 }
             }
-            ImportRequest::List(names) => {
-                let names: Vec<Str> = names.iter().map(|name| name.to_string().into()).collect();
+            ImportRequest::List(list) => {
+                let names = list.texts();
                 self.services.retain(|service, _| {
                     let owner = service.strip_suffix("-sidecar-proxy").unwrap_or(service);
                     names.iter().any(|name| **name == **service || **name == *owner)

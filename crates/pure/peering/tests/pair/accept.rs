@@ -156,9 +156,9 @@ impl World {
         let Some(Accepting::Beginning(id)) = process.accepting.remove(&wire) else { return };
         match reply {
             Some(Reply::Index(epoch)) => {
-                let (peer_name, partition) = names;
+                let (peer_name, partition) = names.clone();
                 let options = LinkOptions { role: Role::Acceptor, peer_name, partition };
-                let pump = Pump::new(Link::new(options, now), id, *epoch, None);
+                let pump = Pump::new(Link::new(options, now), id, names, *epoch, None);
                 process.begin(wire, pump, index, now);
                 self.send(wire, 1 - side, Parcel::Headers);
             }

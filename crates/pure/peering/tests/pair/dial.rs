@@ -213,7 +213,7 @@ impl World {
     }
 
     pub(crate) fn begun_dialed(&mut self, side: usize, number: u32, reply: Option<&Reply>) {
-        let (now, index) = (self.now, self.sides[side].store.index());
+        let (now, index, names) = (self.now, self.sides[side].store.index(), self.names(side));
         let Some(process) = self.process(side) else { return };
         let Some(dialing) = process.dials.get_mut(&number) else { return };
         let Stage::Beginning { wire, link } = &mut dialing.stage else { return };
@@ -222,7 +222,7 @@ impl World {
             (Some(Reply::Index(epoch)), Some(link)) => {
                 dialing.stage = Stage::Pumping { since: now };
                 let id = dialing.dial.id.clone();
-                let pump = Pump::new(*link, id, *epoch, Some(number));
+                let pump = Pump::new(*link, id, names, *epoch, Some(number));
                 process.begin(wire, pump, index, now);
             }
             _ => {

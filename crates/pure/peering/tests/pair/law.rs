@@ -58,13 +58,12 @@ impl World {
             }
         }
         let names: BTreeSet<Str> = spelled.into_values().collect();
-        let shown = |list: Vec<Str>| list.into_iter().collect::<BTreeSet<_>>();
-        if shown(sent.exported.to_vec()) != names {
+        if !sent.exported.iter().eq(&names) {
             return Err(format!("side {exporter} shows other exports than {names:?}"));
         }
         // The exporter's partition is its own business.
         let bare = |name: &Str| name.rsplit('/').next().map(str::to_owned);
-        let listed: BTreeSet<_> = taken.imported.iter().map(bare).collect();
+        let listed: BTreeSet<_> = taken.imported.texts().iter().map(bare).collect();
         if listed != names.iter().map(bare).collect() {
             return Err(format!("side {importer} shows {:?} instead of {names:?}", taken.imported));
         }
@@ -198,13 +197,13 @@ fn proxies(side: &Side, names: &[QualifiedName]) -> Vec<(QualifiedName, usize, C
     let gateways = reader.mesh_gateways(&side.partition);
     let mut proxies = Vec::new();
     let mut folded = BTreeSet::new();
-    for name in reader.with_proxies(&side.partition, names) {
+    for name in names.iter().filter(|name| reader.has_proxy(&side.partition, name)) {
         let fold = (name.namespace.clone(), name.name.to_lowercase());
         if name.name.ends_with("-sidecar-proxy") || !folded.insert(fold) {
             continue;
         }
         let mut through = match &gateways[..] {
-            [] => reader.sidecars(&side.partition, &name),
+            [] => reader.sidecars(&side.partition, name),
             gateways => gateways.to_vec(),
         };
         through.sort_by_key(|row| (row.node.node.clone(), row.service.id.clone()));

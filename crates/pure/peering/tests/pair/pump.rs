@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use model::Str;
-use peering::{Event, ExportsChanged, ImportRequest, Link, Ticket, next_batch};
-use state::{Command, Refusal, Reply};
+use peering::{ExportsChanged, ImportStep, ImportWriter, ImportWriterOptions, Link, WriteError};
+use state::{Command, Reply, Store};
 
 /// Something that the server tells a running stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,9 +34,7 @@ pub(crate) struct Pump {
     pub(crate) epoch: u64,
     /// Number of the dial loop, at a dialer.
     pub(crate) dialed_by: Option<u32>,
-    pub(crate) queue: VecDeque<(Ticket, ImportRequest)>,
-    /// The batch that is being written; the first command is in the log.
-    batch: Option<(Vec<Ticket>, VecDeque<Command>)>,
+    pub(crate) writer: ImportWriter,
     /// Waits for the commit of a termination, and does nothing else.
     pub(crate) terminating: bool,
     pub(crate) peer_open: bool,
@@ -49,14 +47,28 @@ pub(crate) struct Pump {
 }
 
 impl Pump {
-    pub(crate) fn new(link: Link, id: Str, epoch: u64, dialed_by: Option<u32>) -> Self {
+    /// `names` are this side's name for the peer, and its partition.
+    pub(crate) fn new(
+        link: Link,
+        id: Str,
+        names: (Str, Str),
+        epoch: u64,
+        dialed_by: Option<u32>,
+    ) -> Self {
+        let (peer_name, partition) = names;
+        let options = ImportWriterOptions {
+            id: id.clone(),
+            epoch,
+            partition,
+            peer_name,
+            check_roots: |_| Ok(()),
+        };
         Self {
             link,
             id,
             epoch,
             dialed_by,
-            queue: VecDeque::new(),
-            batch: None,
+            writer: ImportWriter::new(options),
             terminating: false,
             peer_open: true,
             may_send: true,
@@ -75,67 +87,45 @@ impl Pump {
         self.changes.push_back((now + 2, change));
     }
 
-    /// The next command of an import, unless one is on its way.
-    pub(crate) fn next_import(&mut self) -> Option<Command> {
-        if self.batch.is_some() {
-            return None;
+    /// Takes the writer's steps: the command to commit next, and whether there was any step.
+    pub(crate) fn import(
+        &mut self,
+        store: &Store,
+        now: u64,
+    ) -> Result<(Option<Command>, bool), End> {
+        let (mut command, mut moved) = (None, false);
+        while let Some(step) = self.writer.next_step(store) {
+            moved = true;
+            match step {
+                ImportStep::Write(attempt) => command = Some(attempt.command),
+                ImportStep::Tell(event) => self.link.handle(event, now),
+                ImportStep::End { code, message } => {
+                    return Err(End::broken(code.number(), &message));
+                }
+            }
         }
-        let batch = next_batch(&mut self.queue, &self.id, self.epoch)?;
-        let mut commands = VecDeque::from(batch.commands);
-        let first = commands.pop_front();
-        self.batch = Some((batch.tickets, commands));
-        first
+        Ok((command, moved))
     }
 
-    /// A command of the batch was committed, or was not; the next one. `is_live` is what the row
-    /// says.
-    pub(crate) fn written(
-        &mut self,
-        reply: Option<&Reply>,
-        is_live: bool,
-        now: u64,
-    ) -> Result<Option<Command>, End> {
-        let Some((tickets, mut rest)) = self.batch.take() else { return Ok(None) };
-        let Some(reply) = reply else { return Err(End::broken(14, "no quorum")) };
-        if is_stale(reply) {
-            if is_live {
-                return Err(End::broken(10, "another stream took this one's place"));
-            }
-            self.link.handle(Event::LocalDelete, now);
-            return Ok(None);
-        }
-        let refused = match reply {
-            Reply::Refused(refusal) => Some(Refusal::to_string(refusal)),
-            _ => None,
+    /// The last command was answered, or was not.
+    pub(crate) fn written(&mut self, reply: Option<&Reply>, store: &Store) {
+        let result = match reply {
+            None => Err(WriteError::Unable("no quorum".to_owned())),
+            Some(Reply::Refused(refusal)) => Err(refusal.clone().into()),
+            Some(_) => Ok(()),
         };
-        if refused.is_none()
-            && let Some(next) = rest.pop_front()
-        {
-            self.batch = Some((tickets, rest));
-            return Ok(Some(next));
-        }
-        for ticket in tickets {
-            let result = refused.clone().map_or(Ok(()), Err);
-            self.link.handle(Event::Imported { ticket, result }, now);
-        }
-        Ok(None)
+        self.writer.written(result, store);
     }
 
     /// Whether nothing is left to do but to live on.
     pub(crate) fn is_idle(&self) -> bool {
         let status = self.link.status();
-        self.batch.is_none()
+        !status.importing
             && !self.terminating
-            && self.queue.is_empty()
             && self.control.is_empty()
             && self.changes.is_empty()
             && !self.lagged
             && status.unsent == 0
             && status.unacknowledged == 0
     }
-}
-
-/// Whether an import of this outcome is of a stream whose time is over.
-const fn is_stale(reply: &Reply) -> bool {
-    matches!(reply, Reply::Refused(Refusal::StaleEpoch | Refusal::UnknownPeering(_)))
 }

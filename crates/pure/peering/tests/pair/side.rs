@@ -1,6 +1,6 @@
 //! One cluster: its store, which survives restarts, and its process, which does not.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use model::{CheckServiceNode, QualifiedName, Str};
 use peering::{ClusterIdentity, ExportSource, ExportsChanged, ServiceName, StoreExports};
@@ -70,8 +70,7 @@ impl Side {
     /// A committed entry of the log: it reaches whoever listens.
     pub(crate) fn apply(&mut self, command: Command, now: u64) -> Reply {
         self.requests += 1;
-        let is_import =
-            matches!(command, Command::ReplaceImported { .. } | Command::RetainImported { .. });
+        let is_import = matches!(command, Command::ReplaceImported { .. });
         let before = if self.stubborn { self.exported() } else { Vec::new() };
         let envelope =
             Envelope { format: FORMAT, now, request_id: RequestId(self.requests, 1), command };
@@ -147,6 +146,11 @@ impl ExportSource for Stubborn<'_> {
         let mut names = self.exports.services();
         names.push(stuck.to_string().into());
         names
+    }
+
+    fn services_among(&self, wanted: &BTreeSet<Str>) -> Vec<Str> {
+        let is_wanted = |name: &Str| wanted.contains(name.to_lowercase().as_str());
+        self.services().into_iter().filter(is_wanted).collect()
     }
 
     fn is_proxied(&self, service: &str) -> bool {

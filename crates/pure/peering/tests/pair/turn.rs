@@ -88,16 +88,9 @@ impl World {
     }
 
     fn import_written(&mut self, side: usize, wire: u32, reply: Option<&state::Reply>) {
-        let (now, store) = (self.now, self.sides[side].store.clone());
-        let Some(pump) = self.process(side).and_then(|process| process.pumps.get_mut(&wire)) else {
-            return;
-        };
-        let row = store.peering_with_id(&pump.id);
-        let is_live = row.is_some_and(|row| row.peering.state.is_live());
-        match pump.written(reply, is_live, now) {
-            Ok(Some(next)) => self.propose(side, next, Waiter::Import(wire)),
-            Ok(None) => {}
-            Err(end) => self.end(side, wire, &end),
+        let store = self.sides[side].store.clone();
+        if let Some(pump) = self.process(side).and_then(|process| process.pumps.get_mut(&wire)) {
+            pump.written(reply, &store);
         }
     }
 
@@ -111,31 +104,26 @@ impl World {
             }
             None => return false,
         };
-        let (mut moved, end) = match self.settle(side, wire, &mut pump) {
-            Ok(moved) => (moved, None),
-            Err(end) => (true, Some(end)),
-        };
-        let mut end = end;
-        if end.is_none() && !pump.terminating {
-            if let Some(command) = pump.next_import() {
-                self.propose(side, command, Waiter::Import(wire));
-                moved = true;
-            }
-            match self.event(side, wire, &mut pump) {
-                Ok(Some(event)) => {
-                    pump.link.handle(event, self.now);
-                    moved = true;
-                }
-                Ok(None) => {}
-                Err(ended) => end = Some(ended),
-            }
-        }
+        let outcome = self.pump_once(side, wire, &mut pump);
         self.keep(side, wire, pump);
-        if let Some(end) = end {
+        outcome.unwrap_or_else(|end| {
             self.end(side, wire, &end);
-            return true;
+            true
+        })
+    }
+
+    fn pump_once(&mut self, side: usize, wire: u32, pump: &mut Pump) -> Result<bool, End> {
+        let settled = self.settle(side, wire, pump)?;
+        if pump.terminating {
+            return Ok(settled);
         }
-        moved
+        let (command, imported) = pump.import(&self.sides[side].store, self.now)?;
+        if let Some(command) = command {
+            self.propose(side, command, Waiter::Import(wire));
+        }
+        let Some(event) = self.event(side, wire, pump)? else { return Ok(settled || imported) };
+        pump.link.handle(event, self.now);
+        Ok(true)
     }
 
     fn keep(&mut self, side: usize, wire: u32, pump: Pump) {
@@ -189,7 +177,7 @@ impl World {
             while let Some(effect) = pump.link.poll_effect() {
                 moved = true;
                 match effect {
-                    Effect::Import(ticket, request) => pump.queue.push_back((ticket, request)),
+                    Effect::Import(ticket, request) => pump.writer.take(ticket, request),
                     Effect::Terminated => {
                         let command = Command::PeeringTerminate {
                             id: pump.id.clone(),

@@ -13,7 +13,7 @@ use super::Transaction;
 use crate::{
     ImportedService, Key, Refusal, Reply,
     import_state::ImportState,
-    keys::{instance_key, name_prefix},
+    keys::{instance_key, name_prefix, node_key},
 };
 
 /// The proposer cuts imports so that an entry stays below this, in encoded bytes.
@@ -172,7 +172,7 @@ impl Transaction<'_> {
     fn remove_instance(&mut self, scope: &Scope, instance: &StoredInstance) {
         let StoredInstance { namespace, node, id, .. } = instance;
         self.remove_service(scope, node, namespace, id);
-        if self.store.services_on(scope, node).is_empty() {
+        if self.store.services.range(&node_key(scope, node)).next().is_none() {
             self.remove_node(scope, node);
         }
     }

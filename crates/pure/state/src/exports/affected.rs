@@ -15,8 +15,11 @@ use crate::{
 /// compared with any peer's list, and a payload may turn out to be the same as before.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Affected {
-    /// The list of exported services, or which of them have proxies.
+    /// The `exported-services` entry: any name may have joined a peer's list or left it.
     pub list: bool,
+    /// Services that came, went or are spelled otherwise, or that gained their first proxy or lost
+    /// their last; names in lower case.
+    pub relisted: BTreeSet<QualifiedName>,
     /// Services whose instances, nodes or checks changed; names in lower case, as lookups have no
     /// case.
     pub services: BTreeSet<QualifiedName>,
@@ -33,8 +36,14 @@ pub struct Affected {
 impl Affected {
     /// Everything: for a stream that begins or that lost track.
     pub fn everything(services: BTreeSet<QualifiedName>) -> Self {
-        let regrouped = BTreeSet::new();
-        Self { list: true, services, regrouped, gateways: true, roots: true, addresses: true }
+        Self {
+            list: true,
+            services,
+            gateways: true,
+            roots: true,
+            addresses: true,
+            ..Self::default()
+        }
     }
 
     /// What `touched` concerns, looked up in the version that `touched` led to.
@@ -43,7 +52,7 @@ impl Affected {
         for row in touched {
             affected.add(store, partition, row);
         }
-        affected.list |= gained_or_lost_proxies(store, partition, touched);
+        affected.relisted.extend(gained_or_lost_proxies(store, partition, touched));
         affected
     }
 
@@ -75,7 +84,7 @@ impl Affected {
                 }
             }
             // A name came or went, or is spelled otherwise: `*` means more or fewer.
-            TableId::ServiceNames => self.list = true,
+            TableId::ServiceNames => self.relisted.extend(name_in(&touched.key)),
             TableId::ServicesByName => {
                 self.add_name(part(2), part(3));
                 let (namespace, name) = (part(2).into(), part(3).to_lowercase().into());
@@ -136,9 +145,13 @@ impl Affected {
     }
 }
 
-/// Whether a service may have gained its first proxy, or lost its last: then no proxy of it is left
-/// that `touched` does not name. Else it has some, as before.
-fn gained_or_lost_proxies(store: &Store, partition: &str, touched: &[Touched]) -> bool {
+/// The services that may have gained their first proxy, or lost their last: no proxy of them is
+/// left that `touched` does not name. The others have some, as before.
+fn gained_or_lost_proxies(
+    store: &Store,
+    partition: &str,
+    touched: &[Touched],
+) -> Vec<QualifiedName> {
     let local = scope_prefix(&Scope::local(partition));
     let changed: BTreeSet<&Key> = touched
         .iter()
@@ -147,7 +160,14 @@ fn gained_or_lost_proxies(store: &Store, partition: &str, touched: &[Touched]) -
         .collect();
     let services: BTreeSet<Key> =
         changed.iter().filter_map(|key| key.pick::<6>(&[0, 1, 2, 3])).collect();
-    services.iter().any(|service| {
+    let all_changed = |service: &&Key| {
         store.services_by_destination.range(service).all(|(key, _)| changed.contains(key))
-    })
+    };
+    services.iter().filter(all_changed).filter_map(name_in).collect()
+}
+
+/// The service of a key that [`crate::keys::name_prefix`] made.
+fn name_in(key: &Key) -> Option<QualifiedName> {
+    let [_, _, namespace, name] = key.parts_exact::<4>()?;
+    Some(QualifiedName { namespace: namespace.into(), name: name.into() })
 }

@@ -1,9 +1,9 @@
 //! Peerings that end while the other cluster is away, and what may follow under their name.
 
 use agent::Agent;
-use model::{Caller, CheckStatus::Passing, PeeringState};
+use model::{Caller, CheckStatus::Passing, PeeringState, Scope};
 use product_tests::poll::PATIENCE;
-use server::{ReadOptions, Server};
+use server::{Question, ReadOptions, Server};
 use state::{Answer, Command, Query};
 use tokio::time::Instant;
 
@@ -142,6 +142,15 @@ async fn what_is_stored_of_a_peer_that_is_away_is_counted_after_a_restart() {
         panic!("no peering")
     };
     assert_eq!(row.peering.stream_status.imported_services, ["web".into()]);
+
+    // Each read of imported rows asks this: it must not count them.
+    let state = Question::PeerState(Scope::peer("default", "alpha"));
+    let read = door.ask(&Caller::Agent, &state, ReadOptions::default()).await.unwrap();
+    let server::Answer::PeerState(Some(short)) = read.answer.into_answer() else {
+        panic!("no peering")
+    };
+    assert_eq!(short.peering.state, PeeringState::Failing);
+    assert!(short.live.is_some() && short.peering.stream_status.imported_services.is_empty());
     two.shutdown().await;
 }
 

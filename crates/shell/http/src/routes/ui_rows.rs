@@ -47,9 +47,11 @@ pub(super) async fn shared(
     let reply = call.shared(answer, shape, |answer| match answer {
         Several::Several(answers) => print(Rows::of(answers.iter().cloned())?),
         Several::One(answer) => print(Rows::of([answer.clone()])?),
-        Several::Executed(_) | Several::Plan(_) | Several::Callers(_) | Several::Page(_) => {
-            Err(Failure::mismatch())
-        }
+        Several::Executed(_)
+        | Several::Plan(_)
+        | Several::Callers(_)
+        | Several::PeerState(_)
+        | Several::Page(_) => Err(Failure::mismatch()),
     })?;
     Ok((reply, meta))
 }

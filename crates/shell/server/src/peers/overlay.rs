@@ -25,16 +25,29 @@ impl Server {
     }
 
     pub(crate) fn with_live_stream(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {
-        let mut row = StoredPeering::clone(row);
+        let (mut row, link) = self.live_state(row);
+        if let Some(link) = &link {
+            let is_live = row.peering.state.is_live();
+            row.peering.stream_status = stream_status(link, is_live, self.clock().behind());
+        }
+        // Until the peer has sent its list, and after its end until all is removed, what is stored
+        // counts.
+        if row.peering.stream_status.imported_services.is_empty() {
+            row.peering.stream_status.imported_services = self.stored_services(&row);
+        }
+        Arc::new(row)
+    }
+
+    /// The row with its state and freshness, and the status of its last stream. Every read of
+    /// imported rows asks for it, so it must not cost more for a peer with more services.
+    pub(crate) fn live_state(&self, row: &StoredPeering) -> (StoredPeering, Option<LinkStatus>) {
+        let mut row = row.clone();
         let (store, streams) = (self.store(), self.streams());
         let had_stream = store.had_stream(&row.peering);
         let record = match streams.record(&row.peering.id) {
             Some(record) => record,
             None if had_stream && row.peering.state.is_live() => StreamRecord::default(),
-            None => {
-                row.peering.stream_status.imported_services = self.stored_services(&row);
-                return Arc::new(row);
-            }
+            None => return (row, None),
         };
         let dial_failure = streams.dial_failures(&row.peering.id).pop();
         let now = self.clock().millis();
@@ -50,16 +63,7 @@ impl Server {
                 live.trouble.get_or_insert_with(unheard);
             }
         }
-        if let Some(link) = &record.link {
-            let is_live = row.peering.state.is_live();
-            row.peering.stream_status = stream_status(link, is_live, self.clock().behind());
-        }
-        // Until the peer has sent its list, and after its end until all is removed, what is stored
-        // counts.
-        if row.peering.stream_status.imported_services.is_empty() {
-            row.peering.stream_status.imported_services = self.stored_services(&row);
-        }
-        Arc::new(row)
+        (row, record.link)
     }
 
     /// What is stored of the peer's services, as its list would name them.
@@ -132,8 +136,8 @@ fn stream_status(link: &LinkStatus, live: bool, behind: i64) -> StreamStatus {
         millis.map(|at| Timestamp::from_millis(at.saturating_add_signed(behind)))
     };
     StreamStatus {
-        imported_services: if live { link.imported.to_vec() } else { Vec::new() },
-        exported_services: if live { link.exported.to_vec() } else { Vec::new() },
+        imported_services: if live { link.imported.texts() } else { Vec::new() },
+        exported_services: if live { link.exported.iter().cloned().collect() } else { Vec::new() },
         last_heartbeat: at(link.last_heartbeat),
         last_receive: at(link.last_receive),
         last_send: at(link.last_send),

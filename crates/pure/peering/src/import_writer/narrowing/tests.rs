@@ -286,15 +286,15 @@ fn several_messages_in_one_command_are_written_as_they_are() {
 }
 
 #[test]
-fn only_what_is_listed_is_remembered() {
+fn what_was_removed_is_not_remembered() {
     let cluster = Cluster::new();
     let mut narrowing = Narrowing::new("default", "east");
     for name in ["web", "Web-sidecar-proxy", "api", "api-sidecar-proxy"] {
         narrowing.narrowed(&cluster.message(name, many(0)), &cluster.store);
     }
-    let services = vec![QualifiedName::plain("WEB")];
-    let list = Command::RetainImported { id: "id".into(), epoch: cluster.epoch, services };
-    assert_eq!(narrowing.narrowed(&list, &cluster.store), None);
+    for name in ["API", "api-sidecar-proxy"] {
+        assert_eq!(narrowing.narrowed(&cluster.message(name, Vec::new()), &cluster.store), None);
+    }
     let kept: Vec<&str> = narrowing.wholes.keys().map(|name| &*name.name).collect();
     assert_eq!(kept, ["web", "web-sidecar-proxy"]);
 }

@@ -61,15 +61,51 @@ fn a_wildcard_export_costs_names_and_not_instances() {
 }
 
 #[test]
+fn whether_one_name_is_exported_costs_no_look_at_the_others() {
+    let visited = |count: usize| {
+        let mut store = Store::default();
+        for name in (0..count).map(|number| format!("Web-{number}")).chain(["consul".to_owned()]) {
+            apply(&mut store, register("n", &name, &name, "passing"));
+        }
+        export_everything(&mut store);
+        let wanted = ["web-7", "absent", "consul"].map(QualifiedName::plain).into();
+        visits::of(|| {
+            let among = |peer| crate::Reader::new(&store).exports_among("default", peer, &wanted);
+            assert_eq!(among("beta"), [QualifiedName::plain("Web-7")]);
+            assert_eq!(among("gamma"), []);
+        })
+    };
+    assert_eq!(visited(10), visited(300));
+}
+
+#[test]
+fn an_imported_instance_that_goes_costs_no_look_at_the_others_on_its_node() {
+    let visited = |count: usize| {
+        let mut store = Store::default();
+        let epoch = peered(&mut store, "beta", "id-1");
+        for name in (0..count).map(|number| format!("web-{number}")) {
+            let instances = vec![instance("n", &name, &name, "passing")];
+            apply(&mut store, import("id-1", epoch, &name, instances));
+        }
+        let gone = import("id-1", epoch, "web-0", Vec::new());
+        let visited = visits::of(|| drop(apply(&mut store, gone)));
+        let has = |name| store.has_imported("default", "beta", &QualifiedName::plain(name));
+        assert_eq!(["web-0", "WEB-1"].map(has), [false, true]);
+        visited
+    };
+    assert_eq!(visited(10), visited(300));
+}
+
+#[test]
 fn only_the_first_and_the_last_instance_change_what_is_exported() {
     let mut store = filled(200);
     export_everything(&mut store);
     let lists = |store: &mut Store, command: Command| {
         let touched: Vec<Touched> = apply(store, command).touched;
-        let mut list = false;
-        let visited = visits::of(|| list = Affected::by(store, "default", &touched).list);
-        assert!(visited < 20, "{visited}");
-        list
+        let mut affected = Affected::default();
+        let visited = visits::of(|| affected = Affected::by(store, "default", &touched));
+        assert!(visited < 20 && !affected.list, "{visited} {affected:?}");
+        affected.relisted.iter().map(ToString::to_string).collect::<String>()
     };
     let proxy = |id: &str| {
         let Command::Register(mut registration) =
@@ -92,16 +128,16 @@ fn only_the_first_and_the_last_instance_change_what_is_exported() {
         })
     };
     for (command, expected) in [
-        (register("n1", "web", "more", "passing"), false),
-        (gone("more"), false),
-        (register("n1", "db", "db-1", "passing"), true),
-        (register("n1", "db", "db-2", "passing"), false),
-        (gone("db-1"), false),
-        (gone("db-2"), true),
-        (proxy("p-1"), true),
-        (proxy("p-2"), false),
-        (gone("p-1"), false),
-        (gone("p-2"), true),
+        (register("n1", "web", "more", "passing"), ""),
+        (gone("more"), ""),
+        (register("n1", "db", "db-1", "passing"), "db"),
+        (register("n1", "db", "db-2", "passing"), ""),
+        (gone("db-1"), ""),
+        (gone("db-2"), "db"),
+        (proxy("p-1"), "web"),
+        (proxy("p-2"), ""),
+        (gone("p-1"), ""),
+        (gone("p-2"), "web"),
     ] {
         assert_eq!(lists(&mut store, command.clone()), expected, "{command:?}");
     }

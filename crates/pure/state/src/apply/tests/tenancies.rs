@@ -239,9 +239,36 @@ fn a_name_that_is_spelled_in_another_way_changes_the_list() {
         let touched = apply(&mut store, register("n", service, "w", status)).touched;
         let names = crate::Reader::new(&store).exports_to("default", "beta");
         let names: Vec<String> = names.iter().map(ToString::to_string).collect();
-        (Affected::by(&store, "default", &touched).list, names.join(" "))
+        let relisted = Affected::by(&store, "default", &touched).relisted;
+        (relisted.contains(&model::QualifiedName::plain("web")), names.join(" "))
     };
     assert_eq!(register("Web", "critical"), (false, "Web".to_owned()));
     assert_eq!(register("web", "critical"), (true, "web".to_owned()));
     assert_eq!(register("web", "passing"), (false, "web".to_owned()));
+}
+
+#[test]
+fn a_name_that_is_asked_for_is_exported_exactly_if_it_is_on_the_whole_list() {
+    let mut store = world();
+    for (partition, namespace) in PLACES {
+        apply(&mut store, register_in(&tenancy(partition, namespace), "n", "Web", "w", "passing"));
+    }
+    for (name, namespace) in
+        [("*", "*"), ("*", "dev"), ("*", "default"), ("WEB", "dev"), ("db", "default")]
+    {
+        apply(&mut store, export_in(&tenancy("team", "default"), name, namespace, "beta"));
+        let reader = crate::Reader::new(&store);
+        let mut found = 0;
+        for (partition, namespace) in PLACES {
+            for (peer, name) in [("beta", "web"), ("beta", "db"), ("gamma", "web")] {
+                let wanted =
+                    model::QualifiedName { namespace: namespace.into(), name: name.into() };
+                let mut expected = reader.exports_to(partition, peer);
+                expected.retain(|name| name.folded() == wanted);
+                assert_eq!(reader.exports_among(partition, peer, &[wanted].into()), expected);
+                found += expected.len();
+            }
+        }
+        assert!(found > 0, "{namespace}/{name}");
+    }
 }
