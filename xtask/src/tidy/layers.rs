@@ -14,7 +14,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("peering", &["syntax", "model", "state", "wire"]),
     ("mesh", &["model", "state"]),
     ("dns", &["model", "config", "state"]),
-    ("ui", &["model", "state"]),
+    ("ui", &["syntax", "model", "state"]),
     ("log-lines", &["syntax"]),
     ("profiles", &[]),
     ("wire-grpc", &["wire"]),

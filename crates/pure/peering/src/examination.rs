@@ -71,6 +71,7 @@ pub fn examine(facts: &Facts<'_>) -> Diagnosis {
     let known = Known {
         peer: &peering.name,
         partition: &peering.partition,
+        remote_partition: &peering.remote.partition,
         own_name: facts.own_name,
         dials: facts.row.is_dialer(),
         broken_for_ms: broken_for_ms.map(i64::cast_unsigned),
@@ -100,6 +101,8 @@ pub fn examine(facts: &Facts<'_>) -> Diagnosis {
 struct Known<'a> {
     peer: &'a str,
     partition: &'a str,
+    /// The peering's partition at the peer, as the peer names it; empty while unknown.
+    remote_partition: &'a str,
     own_name: &'a str,
     dials: bool,
     broken_for_ms: Option<u64>,
@@ -116,6 +119,7 @@ pub fn unused_name(partition: &Str, name: &Str, exported: Vec<Str>, peerings: &[
     let known = Known {
         peer: name,
         partition,
+        remote_partition: "",
         own_name: "",
         dials: false,
         broken_for_ms: None,

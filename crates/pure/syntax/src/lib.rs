@@ -10,6 +10,7 @@ pub mod hcl;
 pub mod interpolation;
 pub mod lazy_pattern;
 pub mod pattern;
+pub mod shell;
 pub mod spelling;
 pub mod strconv;
 pub mod text;

@@ -1,8 +1,9 @@
 //! "Do it from the command line": what a page does or shows, as text for a shell.
 
 use askama::{Template, filters::HtmlSafe};
+use syntax::shell::quoted;
 
-use crate::{look::Look, quote::quoted};
+use crate::look::Look;
 
 /// The closed panel below a page or a form.
 #[derive(Clone, Debug, Default, Template)]

@@ -37,7 +37,6 @@
 //!   beginning, [`beat`].
 #![warn(missing_docs)]
 
-mod quote;
 mod url;
 
 mod place;

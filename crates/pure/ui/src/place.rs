@@ -2,8 +2,9 @@
 
 use model::{Scope, Str, Tenancy, tenancy::DEFAULT};
 use serde::{Deserialize, Serialize};
+use syntax::shell::quoted;
 
-use crate::{quote::quoted, url};
+use crate::url;
 
 /// The first parts of a page's path, in the official grammar:
 /// `[_PARTITION/][~NAMESPACE/][:PEER/]DATACENTER/`.

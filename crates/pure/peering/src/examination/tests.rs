@@ -307,3 +307,43 @@ fn an_export_to_a_name_that_no_peering_has_is_missing() {
     let found = unused_name(&"default".into(), &"elsewhere".into(), Vec::new(), &peerings);
     assert_eq!(found.summary, "there is no such peering");
 }
+
+/// Without it, the first command would delete the default partition's peering of this name.
+#[test]
+fn remedies_name_the_partition_of_each_side() {
+    let row = json!({"peering": {
+        "ID": "c", "Name": "cluster-a", "Partition": "team", "State": "TERMINATED",
+        "Remote": {"Partition": "far; away", "Datacenter": "dc1"},
+    }});
+    let found = examine(&Facts {
+        store: &World::new().store,
+        row: &serde_json::from_value(row).unwrap(),
+        line: Line::Awaited,
+        own_addresses: Vec::new(),
+        own_name: "dc2",
+        domain: "consul",
+        calls_are_open: false,
+        now: Timestamp::from_millis(NOW),
+    });
+    let remedies = [
+        "consul peering delete -partition team -name cluster-a",
+        "consul peering generate-token -partition 'far; away' -name dc2 > token",
+        "consul peering establish -partition team -name cluster-a -peering-token @token",
+    ];
+    assert_eq!(commands(&found), remedies);
+}
+
+#[test]
+fn a_remedy_exports_from_the_namespace_that_was_meant() {
+    let (exported, peerings) = (vec!["shop/my web".into()], ["cluster-b".into()]);
+    let found = unused_name(&"default".into(), &"clusterb".into(), exported, &peerings);
+    let export = "consul services export -namespace shop -name 'my web' -consumer-peers cluster-b";
+    assert_eq!(commands(&found)[0], export);
+}
+
+#[test]
+fn an_address_that_the_peer_sent_is_one_word_in_a_remedy() {
+    let (address, reason) = ("a;$(b):8503".into(), "unknown".into());
+    let found = World::new().stopped(Finding::NoSuchHost { address, reason });
+    assert_eq!(commands(&found)[0], "getent hosts 'a;$(b)'");
+}

@@ -6,7 +6,9 @@ mod services;
 use model::{
     Elapsed,
     peering::{Finding, Freshness, Step, Verdict},
+    tenancy::DEFAULT,
 };
+use syntax::shell::quoted;
 
 use super::{Known, is_a_remark};
 
@@ -67,6 +69,28 @@ impl Told {
     }
 }
 
+/// Commands name their partition: another one may have a peering of the same name.
+impl Known<'_> {
+    /// A `consul peering` command about this peering, for this cluster.
+    fn here(&self, verb: &str) -> String {
+        let place = tenancy_flag("partition", self.partition);
+        format!("consul peering {verb}{place} -name {}", quoted(self.peer))
+    }
+
+    /// A `consul peering` command for the other cluster, whose name for us is not known.
+    fn there(&self, verb: &str) -> String {
+        format!("consul peering {verb}{}", tenancy_flag("partition", self.remote_partition))
+    }
+}
+
+/// ` -partition team` or ` -namespace team`; nothing for the default one.
+fn tenancy_flag(flag: &str, name: &str) -> String {
+    match name {
+        "" | DEFAULT => String::new(),
+        name => format!(" -{flag} {}", quoted(name)),
+    }
+}
+
 /// All of it.
 pub(super) fn tell(verdict: Verdict, findings: &[Finding], known: &Known<'_>) -> Told {
     let each = findings.iter().map(|finding| words(finding, known));
@@ -85,7 +109,7 @@ pub(super) fn tell(verdict: Verdict, findings: &[Finding], known: &Known<'_>) ->
         }
         told.details.extend(link::still_served(known));
         if known.dials {
-            let command = format!("consul peering retry -name {}", known.peer);
+            let command = known.here("retry");
             told = told.step("When that is mended:", command, "connects at once");
         }
     }

@@ -1,6 +1,7 @@
 //! The list of intentions, and the form for another one.
 
 use askama::Template;
+use syntax::shell::{arguments, quoted};
 
 use super::{
     ICONS,
@@ -18,7 +19,6 @@ use crate::{
     facts::{Act, Effect, Intentions, Rule},
     look::{Look, Mark},
     page::{Dialog, Draft, List},
-    quote::{arguments, quoted},
     url,
 };
 

@@ -2,6 +2,7 @@
 
 use askama::{Template, filters::HtmlSafe};
 use model::{KvEntry, Session};
+use syntax::shell::{arguments, quoted};
 
 use super::{answer::Answer, button::Button, delete::Delete};
 use crate::{
@@ -9,7 +10,6 @@ use crate::{
     facts::{Act, folder_of},
     look::Look,
     page::Dialog,
-    quote::{arguments, quoted},
     url,
 };
 

@@ -1,6 +1,7 @@
 //! A folder of keys, and the key that is open beside it.
 
 use askama::Template;
+use syntax::shell::quoted;
 
 use super::{
     ICONS,
@@ -13,7 +14,6 @@ use crate::{
     facts::{Act, KeyRow, Keys, Open},
     look::Look,
     page::{Dialog, List},
-    quote::quoted,
     url,
 };
 

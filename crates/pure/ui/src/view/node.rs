@@ -2,13 +2,13 @@
 
 use askama::Template;
 use model::{NodeService, Session};
+use syntax::shell::quoted;
 
 use super::{ICONS, checks::Checks, cluster::Cluster, fresh::Fresh, joined};
 use crate::{
     command::Commands,
     facts::{Health, Node},
     look::{Look, Mark},
-    quote::quoted,
     url,
 };
 

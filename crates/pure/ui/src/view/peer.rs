@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use askama::{Template, filters::Safe};
 use model::Str;
+use syntax::shell::quoted;
 
 use super::{
     ICONS,
@@ -21,7 +22,6 @@ use crate::{
     facts::{Act, ExportRow, Peer, PeerRow, ServiceRow},
     look::{Look, Mark},
     page::{Dialog, Tab, Topic},
-    quote::quoted,
     url,
 };
 

@@ -2,9 +2,10 @@
 
 use askama::{Template, filters::HtmlSafe};
 use model::PeeringState;
+use syntax::shell::quoted;
 
 use super::{answer::Answer, delete::Delete};
-use crate::{command::Commands, facts::PeerRow, look::Look, page::Dialog, quote::quoted, url};
+use crate::{command::Commands, facts::PeerRow, look::Look, page::Dialog, url};
 
 /// What [`model::peering::validate_name`] accepts, as browsers write it.
 const NAME: &str = r"[a-z0-9]([a-z0-9\-]*[a-z0-9])?";

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use askama::Template;
 use model::CheckServiceNode;
+use syntax::shell::quoted;
 
 use super::{
     ICONS,
@@ -20,7 +21,6 @@ use crate::{
     facts::{Act, Health, Rule, Service},
     look::{Look, Mark},
     page::Draft,
-    quote::quoted,
     url,
 };
 

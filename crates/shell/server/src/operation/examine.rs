@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::future::join_all;
 use model::{
-    Str, Tenancy,
+    QualifiedName, Str, Tenancy,
     peering::{Diagnosis, StoredPeering},
     rights::{Access::Read, Required, Resource, Right},
 };
@@ -89,8 +89,9 @@ impl Server {
         let query = Query::Exported { partition: partition.clone() };
         let (Answer::Exported(rows), ..) = self.store().answer(&query) else { return unused };
         for row in rows {
+            let service = QualifiedName { namespace: row.namespace, name: row.service };
             for peer in row.consumers.peers.iter().filter(|peer| !peerings.contains(peer)) {
-                unused.entry(peer.clone()).or_default().push(row.service.clone());
+                unused.entry(peer.clone()).or_default().push(service.to_string().into());
             }
         }
         unused

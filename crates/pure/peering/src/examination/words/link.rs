@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use model::{Elapsed, Timestamp, peering::Finding};
+use syntax::shell::quoted;
 
 use super::{Known, Told, count, listed};
 
@@ -52,13 +53,13 @@ pub(super) fn words(finding: &Finding, known: &Known<'_>) -> Told {
             let (host, _) = split(address);
             Told::new(format!("{address} cannot be reached ({reason})"))
                 .detail("This machine knows no way to that address, or something on the way refuses it.")
-                .step("From here:", format!("ip route get {host}"), "which way is taken?")
+                .step("From here:", format!("ip route get {}", quoted(host)), "which way is taken?")
         }
         Finding::NoSuchHost { address, reason } => {
             let (host, _) = split(address);
             Told::new(format!("{host} is no address that can be found ({reason})"))
                 .detail(format!("A token of {peer} or an operator gave the address {address}."))
-                .step("From here:", format!("getent hosts {host}"), "does the name lead anywhere?")
+                .step("From here:", format!("getent hosts {}", quoted(host)), "does the name lead anywhere?")
         }
         Finding::ClocksDiffer { address, begins, here } => {
             let apart = begins.0.saturating_sub(here.0).max(0).cast_unsigned() / 1_000_000;
@@ -111,16 +112,16 @@ pub(super) fn words(finding: &Finding, known: &Known<'_>) -> Told {
         ),
         Finding::Refused { address, reason } => Told::new(format!("{peer} refuses: {reason}"))
             .detail(format!("Its server answers at {address}."))
-            .step(&there, "consul peering doctor", "what does it say?"),
+            .step(&there, known.there("doctor"), "what does it say?"),
         Finding::Lost { address, reason } => {
             Told::new(format!("no stream with {address} lasts: {reason}"))
                 .detail("Its server can be reached, but the stream cannot begin, or breaks at once.")
                 .step("Here:", "consul monitor -log-level=debug", "what happens when it is dialed?")
-                .step(&there, "consul peering doctor", "what does it say?")
+                .step(&there, known.there("doctor"), "what does it say?")
         }
         Finding::Away => Told::new(format!("{peer} is away"))
             .detail("It dials this cluster, not the other way round: what stops it is known there.")
-            .step(&there, "consul peering doctor", "why does it not come?"),
+            .step(&there, known.there("doctor"), "why does it not come?"),
         Finding::Silent => Told::new(format!("nothing comes from {peer}, though the stream stands"))
             .detail("Its server hangs, or packets vanish on the way. After two minutes of silence the stream")
             .detail("is given up.")
@@ -130,7 +131,7 @@ pub(super) fn words(finding: &Finding, known: &Known<'_>) -> Told {
                 format!("consul peering establish -name {} -peering-token @token", known.own_name);
             Told::new("the other cluster has not used its token yet".to_owned())
                 .step("On the other cluster:", establish, "")
-                .step("If it is lost:", format!("consul peering generate-token -name {peer}"), "")
+                .step("If it is lost:", known.here("generate-token"), "")
         }
         Finding::OwnAddresses { reason } => {
             Told::default().detail(format!("Unless external addresses were given, {reason}."))
@@ -160,20 +161,20 @@ fn no_answer(address: &str, there: &str) -> Told {
     Told::new(format!("nothing answers at {address}"))
         .detail("What is sent there gets lost: its machine is off, or a firewall between the clusters drops it.")
         .step(there, "consul members", "does the server run?")
-        .step("From here:", format!("nc -vz -w 5 {host} {port}"), "does anything get through?")
+        .step("From here:", format!("nc -vz -w 5 {} {}", quoted(host), quoted(port)), "does anything get through?")
 }
 
 /// How to end a peering that is over, or to begin anew.
 fn again(told: Told, known: &Known<'_>) -> Told {
     let Known { peer, own_name, .. } = known;
     let there = format!("on {peer}");
-    told.step("To remove it:", format!("consul peering delete -name {peer}"), "")
+    told.step("To remove it:", known.here("delete"), "")
         .step_at(
             "To peer again:",
             &there,
-            format!("consul peering generate-token -name {own_name} > token"),
+            format!("{} -name {own_name} > token", known.there("generate-token")),
         )
-        .step_at("", "here", format!("consul peering establish -name {peer} -peering-token @token"))
+        .step_at("", "here", known.here("establish") + " -peering-token @token")
 }
 
 fn served_after_the_end(known: &Known<'_>) -> String {

@@ -2,8 +2,9 @@
 
 use model::peering::{Finding, Misnamed, ServiceHealth, SickInstance, SickService};
 use model::tenancy::DEFAULT;
+use syntax::shell::quoted;
 
-use super::{Known, MAX_NAMES, Told, count, fresh, listed};
+use super::{Known, MAX_NAMES, Told, count, fresh, listed, tenancy_flag};
 
 /// The answer that is read most: so it has the names by which the services are reached.
 pub(super) fn all_is_well(known: &Known<'_>) -> Told {
@@ -57,11 +58,7 @@ pub(super) fn words(finding: &Finding, known: &Known<'_>) -> Told {
                 [service.name.to_string(), text]
             });
             let purpose = format!("The reason is known to {peer} only:");
-            named(table(&rows.collect::<Vec<_>>()), told).step(
-                &purpose,
-                "consul peering doctor",
-                "",
-            )
+            named(table(&rows.collect::<Vec<_>>()), told).step(&purpose, known.there("doctor"), "")
         }
         Finding::NobodyMayCall { services } => Told::default().detail(format!(
             "No intention lets a service of {peer} call this through the mesh: {}.",
@@ -72,7 +69,6 @@ pub(super) fn words(finding: &Finding, known: &Known<'_>) -> Told {
 }
 
 fn no_peering(known: &Known<'_>, exported: &[model::Str], meant: Option<&str>) -> Told {
-    let Known { peer, partition, .. } = *known;
     let names = listed(exported.iter().map(|name| &**name));
     let hint = meant.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
     let told = Told::new(match exported.len() {
@@ -81,12 +77,10 @@ fn no_peering(known: &Known<'_>, exported: &[model::Str], meant: Option<&str>) -
         _ => format!("{names} are exported to it, but there is no such peering{hint}"),
     });
     match meant {
-        Some(meant) => export_instead(told, exported.iter(), meant, partition),
-        None => told.step(
-            "To connect with it:",
-            format!("consul peering generate-token -name {peer}"),
-            "",
-        ),
+        Some(meant) => {
+            export_instead(told, exported.iter().map(|name| split(name)), meant, known.partition)
+        }
+        None => told.step("To connect with it:", known.here("generate-token"), ""),
     }
 }
 
@@ -99,27 +93,29 @@ fn exports_nothing(known: &Known<'_>, of: usize, services: &[Misnamed]) -> Told 
         [service.name.to_string(), text]
     });
     let told = named(table(&rows.collect::<Vec<_>>()), told);
-    let is_new = |name: &&model::Str| known.exported.iter().all(|there| there.name != **name);
-    let meant = services.iter().filter_map(|service| service.meant.as_ref()).filter(is_new);
+    let meant = services
+        .iter()
+        .filter_map(|service| Some((split(&service.name).0, service.meant.as_deref()?)))
+        .filter(|meant| known.exported.iter().all(|there| split(&there.name) != *meant));
     export_instead(told, meant, known.peer, known.partition)
+}
+
+/// Namespace and name of a service that is shown as `web` or `team/web`.
+fn split(shown: &str) -> (&str, &str) {
+    shown.split_once('/').unwrap_or((DEFAULT, shown))
 }
 
 /// Steps that export these services, and take the wrong export away: `services export` only adds.
 fn export_instead<'n>(
     told: Told,
-    services: impl Iterator<Item = &'n model::Str>,
+    services: impl Iterator<Item = (&'n str, &'n str)>,
     peer: &str,
     partition: &str,
 ) -> Told {
-    let place =
-        if partition == DEFAULT { String::new() } else { format!(" -partition {partition}") };
-    let told = services.take(MAX_NAMES).fold(told, |told, name| {
-        let name = if &**name == "*" { "'*'" } else { &**name };
-        told.step(
-            "",
-            format!("consul services export{place} -name {name} -consumer-peers {peer}"),
-            "",
-        )
+    let place = tenancy_flag("partition", partition);
+    let told = services.take(MAX_NAMES).fold(told, |told, (namespace, name)| {
+        let service = format!("{} -name {}", tenancy_flag("namespace", namespace), quoted(name));
+        told.step("", format!("consul services export{place}{service} -consumer-peers {peer}"), "")
     });
     let read = format!(
         "consul config read{place} -kind exported-services -name {partition} > exports.json"

@@ -1,6 +1,7 @@
 //! The questions before a token, a policy or a role goes, or before a token is copied.
 
 use askama::{Template, filters::HtmlSafe};
+use syntax::shell::quoted;
 
 use super::{list::is_own, to_list, to_one};
 use crate::{
@@ -8,7 +9,6 @@ use crate::{
     facts::{Acls, TokenRow},
     look::Look,
     page::{Dialog, Noun},
-    quote::quoted,
     url,
     view::{answer::Answer, delete::Delete},
 };

@@ -6,8 +6,9 @@ use model::{
     acl::{Grants, Link, NodeIdentity, ServiceIdentity, TEMPLATES, TemplatedPolicy},
 };
 use serde_json::json;
+use syntax::shell::quoted;
 
-use crate::{facts::Choices, look::Look, quote::quoted, url::element_id, view::joined};
+use crate::{facts::Choices, look::Look, url::element_id, view::joined};
 
 /// Number of choices above which they can be searched.
 const MANY: usize = 12;

@@ -2,11 +2,10 @@
 
 use askama::Template;
 use model::acl::{AuthMethod, BindingRule};
+use syntax::shell::quoted;
 
 use super::to_list;
-use crate::{
-    command::Commands, look::Look, page::Noun, quote::quoted, url, url::element_id, view::ICONS,
-};
+use crate::{command::Commands, look::Look, page::Noun, url, url::element_id, view::ICONS};
 
 #[derive(Template)]
 #[template(path = "acl_method.html")]

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use model::{acl::Policy, tenancy::DEFAULT};
+use syntax::shell::quoted;
 
 use super::{
     dialogs::{delete, to_dialog},
@@ -13,7 +14,6 @@ use crate::{
     facts::{Act, Holders},
     look::Look,
     page::{Dialog, Noun},
-    quote::quoted,
     url,
     view::{ICONS, answer::Answer, button::Button, delete::Delete, joined},
 };

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use model::acl::{Grants, Role};
+use syntax::shell::quoted;
 
 use super::{
     dialogs::{delete, to_dialog},
@@ -14,7 +15,6 @@ use crate::{
     facts::{Act, Choices, Holders},
     look::Look,
     page::{Dialog, Noun},
-    quote::quoted,
     url,
     view::{ICONS, answer::Answer, button::Button, delete::Delete},
 };

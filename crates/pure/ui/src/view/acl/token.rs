@@ -1,6 +1,7 @@
 //! A token: its secret when that is asked for, and what it gives rights by.
 
 use askama::Template;
+use syntax::shell::quoted;
 
 use super::{
     dialogs::{of_token, to_dialog},
@@ -13,7 +14,6 @@ use crate::{
     facts::{Act, Choices, TokenRow},
     look::Look,
     page::{Dialog, Noun},
-    quote::quoted,
     url,
     view::{ICONS, answer::Answer, button::Button},
 };

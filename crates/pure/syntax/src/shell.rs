@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 /// A word as a POSIX shell reads it back. Control characters are written as text, for a terminal
 /// acts on them though they are quoted; the shell drops newlines at the end.
-pub(crate) fn quoted(word: &str) -> String {
+pub fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "@%+=:,./_-".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
         return word.to_owned();
@@ -30,7 +30,7 @@ pub(crate) fn quoted(word: &str) -> String {
 }
 
 /// Words that follow the flags of a `consul` command. None of them is taken for a flag.
-pub(crate) fn arguments(words: &[&str]) -> String {
+pub fn arguments(words: &[&str]) -> String {
     let end_of_flags = if words.iter().any(|word| word.starts_with('-')) { "-- " } else { "" };
     let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
     format!("{end_of_flags}{}", words.join(" "))
