@@ -34,6 +34,7 @@ mod freeze;
 mod mirror;
 mod moved_in;
 mod new_root;
+mod respelled;
 mod restart;
 mod sync_many;
 mod synced;

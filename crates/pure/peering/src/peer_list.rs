@@ -4,8 +4,8 @@
 use imbl::{OrdMap, ordmap::DiffItem};
 use model::{QualifiedName, Str, catalog::SIDECAR_SUFFIX, tenancy::DEFAULT};
 
-/// One version of a peer's list. The catalog ignores the case of names, so services are asked for by
-/// their [folded](QualifiedName::folded) names.
+/// One version of a peer's list. The catalog ignores the case of names, so services are asked for
+/// by their [folded](QualifiedName::folded) names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerList {
     /// How often the peer wrote each entry: a name stays until its last entry goes.

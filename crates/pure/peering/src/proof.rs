@@ -39,7 +39,7 @@ pub(crate) fn digest(resource: Resource, id: &str, payload: &[u8]) -> Digest {
 /// Digests by resource, and one number over all of them, kept up to date.
 #[derive(Debug)]
 pub(crate) struct Ledger<K> {
-    /// `None`: the newest form was refused, and what the peer holds is older.
+    /// `None`: what the peer holds is not known, as after a refusal.
     rows: BTreeMap<K, Option<Digest>>,
     sum: Digest,
     unknown: usize,

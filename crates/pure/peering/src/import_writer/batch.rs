@@ -1,4 +1,4 @@
-//! Services in entries of the log: many in one entry, one that is too large for an entry in several.
+//! Services in entries of the log: many in one entry, and a very large one in several.
 
 use std::collections::VecDeque;
 

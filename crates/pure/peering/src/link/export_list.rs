@@ -9,7 +9,7 @@ use wire::fields::put_field;
 
 use crate::{ExportSource, resource::ENTRIES};
 
-/// Most names that wait to be read again. Beyond it all are read, which takes no memory meanwhile.
+/// Most names that wait to be read again. Beyond it they are forgotten, and all are read.
 const MAX_STALE: usize = 4_096;
 
 /// The names as they were last read. Nothing is sent for others.

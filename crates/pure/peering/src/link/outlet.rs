@@ -52,8 +52,8 @@ pub(super) struct Outlet {
     refused_withdrawals: BTreeSet<Str>,
     gateways_are_stale: bool,
     gateways: Option<Vec<CheckServiceNode>>,
-    /// Digest of the last payload of each resource; `None` after a refusal, when the same payload
-    /// may be sent again.
+    /// Digest of the last payload of each resource; `None` when the peer may hold something else, as
+    /// after a refusal: then the same payload may be sent again.
     sent: Ledger<ResourceKey>,
 }
 
@@ -136,7 +136,7 @@ impl Outlet {
         } else if let ResourceKey::Proxy(name) = &key
             && !self.window.contains(&key)
         {
-            // A proxy whose withdrawal was refused is still there.
+            // A proxy whose withdrawal was refused may still be there.
             self.sent.put(key.clone(), None);
             self.refused_withdrawals.insert(name.clone());
         }
@@ -268,6 +268,15 @@ impl Outlet {
         }
         if withdrawn {
             self.sent.remove(&key);
+            // To the peer all spellings are one proxy, so that of the listed one has gone too.
+            // Replacing it without a withdrawal would not do: official importers lose an instance
+            // whose id changes only in case.
+            if let ResourceKey::Proxy(name) = &key
+                && let Some(listed) = self.list.spelling(&name.to_lowercase())
+                && listed != name
+            {
+                self.send_again(ResourceKey::Proxy(listed.clone()));
+            }
         } else {
             self.sent.put(key.clone(), Some(digest));
         }
@@ -302,7 +311,7 @@ impl Outlet {
             status.too_large.remove(name);
         }
         for name in std::mem::take(&mut self.refused_withdrawals) {
-            self.renew_proxy(&name);
+            self.queue.push(ResourceKey::Proxy(name));
         }
         // A proxy that is no longer there cannot be too large.
         status.too_large.retain(|id, _| {
@@ -320,24 +329,27 @@ impl Outlet {
             self.sent.put(ResourceKey::List, None);
         }
         self.queue.remove(&ResourceKey::Service(name.clone()));
-        self.queue.remove(&ResourceKey::Proxy(name.clone()));
-        self.renew_proxy(name);
-    }
-
-    /// A proxy that was sent is replaced or withdrawn, as things stand when its turn comes: a list
-    /// may have removed it by then. That happens under the spelling that is listed now, since to
-    /// the peer all spellings are one proxy.
-    fn renew_proxy(&mut self, name: &Str) {
-        if self.sent.remove(&ResourceKey::Proxy(name.clone())) {
-            let spelling = self.list.spelling(&name.to_lowercase()).unwrap_or(name);
-            let proxy = ResourceKey::Proxy(spelling.clone());
-            self.sent.put(proxy.clone(), None);
-            self.queue.push(proxy);
+        self.held = None;
+        let proxy = ResourceKey::Proxy(name.clone());
+        if self.sent.contains(&proxy) {
+            // The list may remove it before its withdrawal, and the service may be back by then.
+            self.send_again(proxy);
+        } else {
+            self.queue.remove(&proxy);
         }
     }
 
-    /// Queues what is new, what is gone, and then the list. Whatever the order, nothing is sent for
-    /// a name after a list without it: at the peer it would stay for ever (`peering/T-13`).
+    /// Queues a resource, to be sent even with the payload that was sent last.
+    fn send_again(&mut self, key: ResourceKey) {
+        if self.sent.contains(&key) {
+            self.sent.put(key.clone(), None);
+        }
+        self.queue.push(key);
+    }
+
+    /// Queues what is new, proxies that are no more, and then the list. Whatever the order, no
+    /// instances are sent for a name after a list without it: at the peer they would stay for ever
+    /// (`peering/T-13`).
     fn queue_reading(&mut self, reading: Reading, source: &dyn ExportSource) {
         let Reading { listed, has_changed, .. } = reading;
         let (proxied, unproxied): (Vec<Str>, Vec<Str>) =

@@ -47,17 +47,16 @@ fn two_spellings_of_a_name_are_one_service() {
     assert!(services.iter().all(|id| sent.iter().any(|sent| sent == id)), "{sent:?}");
     assert!(!sent.iter().any(|id| id.starts_with("web")), "{sent:?}");
 
-    // The proxy is not withdrawn under its old spelling: at the peer that would remove the new one.
+    // The old spelling is withdrawn first: after the new one, that would remove it at the peer.
     let before = world.acceptor.sent.len();
     world.acceptor_exports(|shop| shop.unexport("Web"));
     world.run_until(2_000);
-    let mut sent = world.acceptor.sent_ids(before);
-    sent.sort();
-    assert_eq!(sent, ["exported-service-list", "web", "web-sidecar-proxy"]);
+    let sent = world.acceptor.sent_ids(before);
+    assert_eq!(sent, ["Web-sidecar-proxy", "web", "web-sidecar-proxy", "exported-service-list"]);
 }
 
 #[test]
-fn a_spelling_that_goes_with_its_proxy_withdraws_it_under_the_one_that_stays() {
+fn a_spelling_that_goes_with_its_proxy_withdraws_it_though_another_stays() {
     let mut shop = shop(&["web", "Web"]);
     shop.mesh("Web");
     let mut world = world(shop);
@@ -65,7 +64,7 @@ fn a_spelling_that_goes_with_its_proxy_withdraws_it_under_the_one_that_stays() {
     let before = world.acceptor.sent.len();
     world.acceptor_exports(|shop| shop.unexport("Web"));
     world.run_until(2_000);
-    assert!(world.acceptor.sent_ids(before).contains(&"web-sidecar-proxy".to_owned()));
+    assert!(world.acceptor.sent_ids(before).contains(&"Web-sidecar-proxy".to_owned()));
 }
 
 /// The exporter knows only what it sent on this stream; the list keeps the proxies of what is on

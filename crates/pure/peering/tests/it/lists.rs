@@ -74,14 +74,17 @@ fn a_refused_withdrawal_does_not_take_the_proxy_of_a_later_spelling_along() {
     world.acceptor_exports(|shop| shop.unexport("old-0"));
     world.run_until(2_000);
     let before = world.acceptor.sent.len();
+    world.dialer.refuses = None;
     world.acceptor.shop.mesh("OLD-0");
     world.acceptor_exports(|shop| shop.export("OLD-0", 1));
     world.run_until(3_000);
-    assert_eq!(world.acceptor.sent_ids(before), ["OLD-0-sidecar-proxy", "OLD-0", LIST]);
+    let sent = world.acceptor.sent_ids(before);
+    assert_eq!(sent, ["old-0-sidecar-proxy", "OLD-0", "OLD-0-sidecar-proxy", LIST]);
+    assert!(world.dialer.services.contains_key("OLD-0-sidecar-proxy"));
     assert!(world.acceptor.link.status().sent_all);
 }
 
-/// The list takes the last place in the window, and the proxy's withdrawal waits behind it.
+/// The list takes the last place in the second window, and the proxy's withdrawal waits behind it.
 #[test]
 fn a_proxy_that_a_list_removed_comes_back_with_its_service() {
     let mut world = synced(1);
@@ -90,6 +93,7 @@ fn a_proxy_that_a_list_removed_comes_back_with_its_service() {
     }
     world.run_until(1_001);
     world.acceptor_exports(|shop| shop.unexport("old-0"));
+    // The second window arrives at 1,060 ms, and its answers at 1,080.
     world.run_until(1_070);
     assert!(!world.dialer.services.contains_key("old-0-sidecar-proxy"));
     assert_eq!(world.acceptor.link.status().unsent, 1);

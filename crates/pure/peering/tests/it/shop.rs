@@ -53,7 +53,7 @@ impl Shop {
         let row = self.row(&node, row, &checks);
         self.instances.entry(service.into()).or_default().push(row);
         self.exported.insert(service.into());
-        ExportsChanged { names: [service.into()].into(), ..relisted(service) }
+        ExportsChanged { names: [service.to_lowercase().into()].into(), ..relisted(service) }
     }
 
     /// Sets the status of the instance's own check.

@@ -1,0 +1,29 @@
+//! An export of ours changes the case of its name: the peer can still call the service.
+
+use serde_json::json;
+
+use super::Pair;
+
+for_each_pair!(story);
+
+fn story(pair: Pair) {
+    let Some(clusters) = pair.start("respelled") else { return };
+    clusters.connect();
+    for (exporter, importer) in clusters.of_ours() {
+        exporter.register("web", 8080);
+        let sidecar = json!({"Node": "vm", "Address": "192.0.2.7", "Service": {
+            "Kind": "connect-proxy", "Service": "web-sidecar-proxy", "Port": 21_000,
+            "Proxy": {"DestinationServiceName": "web"},
+        }});
+        exporter.ask("PUT", "/v1/catalog/register", &sidecar.to_string());
+        let proxies = format!("/v1/health/connect/web?peer={}", importer.peer);
+        for name in ["web", "Web", "WEB"] {
+            exporter.export(&[name]);
+            // An importer that loses the proxy has it for a moment before.
+            exporter.see_synced();
+            let id = format!("{name}-sidecar-proxy-instance-0");
+            importer.see(&proxies, &id, |rows| rows[0]["Service"]["ID"] == *id);
+        }
+    }
+    clusters.nobody_panicked();
+}
