@@ -65,7 +65,7 @@ impl Pair {
     }
 
     /// CPU time of the exporter and of the importer for a change after which a service has so many
-    /// instances, in microseconds.
+    /// instances, in microseconds. It includes a quarter of a second of rest.
     async fn changes(
         &self,
         path: &str,
@@ -81,6 +81,7 @@ impl Pair {
             let mut after = self.cpu()?;
             // Servers that wait for their disks seem to be at rest too.
             if !self.wait_for(&name, instances).await? {
+                self.rest().await?;
                 after = self.cpu()?;
             }
             exporter.push(after[0].saturating_sub(before[0]));
