@@ -13,6 +13,7 @@ use state::{Reader, Store};
 use syntax::spelling::closest;
 
 pub use refusal::refusal;
+pub use words::peering_command;
 
 use words::Told;
 
@@ -69,6 +70,7 @@ pub fn examine(facts: &Facts<'_>) -> Diagnosis {
     let millis = |since: Timestamp| facts.now.0.saturating_sub(since.0).max(0) / 1_000_000;
     let broken_for_ms = missed_since.filter(|_| verdict == Verdict::Broken).map(millis);
     let known = Known {
+        store: facts.store,
         peer: &peering.name,
         partition: &peering.partition,
         remote_partition: &peering.remote.partition,
@@ -99,6 +101,7 @@ pub fn examine(facts: &Facts<'_>) -> Diagnosis {
 
 /// What the words are made of, besides the findings.
 struct Known<'a> {
+    store: &'a Store,
     peer: &'a str,
     partition: &'a str,
     /// The peering's partition at the peer, as the peer names it; empty while unknown.
@@ -113,10 +116,13 @@ struct Known<'a> {
 }
 
 /// A name that services are exported to, though no peering has it.
-pub fn unused_name(partition: &Str, name: &Str, exported: Vec<Str>, peerings: &[Str]) -> Diagnosis {
+pub fn unused_name(store: &Store, partition: &Str, name: &Str, peerings: &[Str]) -> Diagnosis {
+    let exported = Reader::new(store).exports_to(partition, name);
+    let exported = exported.iter().map(|service| service.to_string().into()).collect();
     let meant = closest(name, peerings.iter().map(|peering| &**peering)).map(Str::from);
     let findings = vec![Finding::NoPeering { exported, meant }];
     let known = Known {
+        store,
         peer: name,
         partition,
         remote_partition: "",

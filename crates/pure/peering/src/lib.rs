@@ -39,7 +39,7 @@ pub mod examination;
 
 pub use backoff::Backoff;
 pub use code::Code;
-pub use examination::{Facts, Line, examine, unused_name};
+pub use examination::{Facts, Line, examine, peering_command, unused_name};
 pub use identity::{ClusterIdentity, ServiceName};
 pub use import::{ImportError, ImportRequest};
 pub use import_writer::{ImportStep, ImportWriter, ImportWriterOptions};

@@ -64,8 +64,16 @@ impl World {
     }
 
     fn export(&mut self, names: &[&str]) {
-        let consumers = json!([{"Peer": "cluster-b"}]);
-        let export = |name: &&str| json!({"Name": name, "Consumers": consumers});
+        let names: Vec<_> = names.iter().map(|name| ("default", *name)).collect();
+        self.export_to("cluster-b", &names);
+    }
+
+    /// `names` are namespaces and services.
+    fn export_to(&mut self, peer: &str, names: &[(&str, &str)]) {
+        let export = |(namespace, name): &(&str, &str)| {
+            let consumers = json!([{"Peer": peer}]);
+            json!({"Name": name, "Namespace": namespace, "Consumers": consumers})
+        };
         let services: Vec<Value> = names.iter().map(export).collect();
         let entry = json!({"Kind": "exported-services", "Name": "default", "Services": services});
         let tenancy = json!({"partition": "default", "namespace": "default"});
@@ -295,7 +303,9 @@ fn who_is_dialed_says_where_the_reason_is_known() {
 #[test]
 fn an_export_to_a_name_that_no_peering_has_is_missing() {
     let peerings = [Str::from("cluster-b")];
-    let found = unused_name(&"default".into(), &"clustr-b".into(), vec!["web".into()], &peerings);
+    let mut world = World::new();
+    world.export_to("clustr-b", &[("default", "web")]);
+    let found = unused_name(&world.store, &"default".into(), &"clustr-b".into(), &peerings);
     assert_eq!(
         (found.verdict, found.summary.as_str()),
         (
@@ -304,7 +314,7 @@ fn an_export_to_a_name_that_no_peering_has_is_missing() {
         )
     );
     assert_eq!(commands(&found), EXPORT_WEB_INSTEAD);
-    let found = unused_name(&"default".into(), &"elsewhere".into(), Vec::new(), &peerings);
+    let found = unused_name(&world.store, &"default".into(), &"elsewhere".into(), &peerings);
     assert_eq!(found.summary, "there is no such peering");
 }
 
@@ -335,10 +345,25 @@ fn remedies_name_the_partition_of_each_side() {
 
 #[test]
 fn a_remedy_exports_from_the_namespace_that_was_meant() {
-    let (exported, peerings) = (vec!["shop/my web".into()], ["cluster-b".into()]);
-    let found = unused_name(&"default".into(), &"clusterb".into(), exported, &peerings);
-    let export = "consul services export -namespace shop -name 'my web' -consumer-peers cluster-b";
-    assert_eq!(commands(&found)[0], export);
+    let mut world = World::new();
+    let shop = json!({"Name": "shop", "Partition": "default", "ModifyIndex": 0});
+    world.run(&json!({"NamespacePut": {"namespace": shop}}));
+    world.export_to("clusterb", &[("default", "shop/db"), ("shop", "my web")]);
+    let found =
+        unused_name(&world.store, &"default".into(), &"clusterb".into(), &["cluster-b".into()]);
+    let exports = [
+        "consul services export -namespace default -name shop/db -consumer-peers cluster-b",
+        "consul services export -namespace shop -name 'my web' -consumer-peers cluster-b",
+    ];
+    assert_eq!(commands(&found)[..2], exports);
+}
+
+#[test]
+fn the_default_partition_is_named_where_there_are_others() {
+    let mut world = World::new();
+    world.run(&json!({"PartitionPut": {"partition": {"Name": "team", "ModifyIndex": 0}}}));
+    let found = world.examine("cluster-a", PeeringState::Terminated, Line::Awaited);
+    assert_eq!(commands(&found)[0], "consul peering delete -partition default -name cluster-a");
 }
 
 #[test]

@@ -1,16 +1,17 @@
 //! The words for what was found: one line that says it, what follows from it, and what to do.
 
+mod commands;
 mod link;
 mod services;
 
 use model::{
     Elapsed,
     peering::{Finding, Freshness, Step, Verdict},
-    tenancy::DEFAULT,
 };
-use syntax::shell::quoted;
 
 use super::{Known, is_a_remark};
+
+pub use commands::peering_command;
 
 /// Number of services that are named; the others are counted.
 const MAX_NAMES: usize = 20;
@@ -66,28 +67,6 @@ impl Told {
             }
         }
         self
-    }
-}
-
-/// Commands name their partition: another one may have a peering of the same name.
-impl Known<'_> {
-    /// A `consul peering` command about this peering, for this cluster.
-    fn here(&self, verb: &str) -> String {
-        let place = tenancy_flag("partition", self.partition);
-        format!("consul peering {verb}{place} -name {}", quoted(self.peer))
-    }
-
-    /// A `consul peering` command for the other cluster, whose name for us is not known.
-    fn there(&self, verb: &str) -> String {
-        format!("consul peering {verb}{}", tenancy_flag("partition", self.remote_partition))
-    }
-}
-
-/// ` -partition team` or ` -namespace team`; nothing for the default one.
-fn tenancy_flag(flag: &str, name: &str) -> String {
-    match name {
-        "" | DEFAULT => String::new(),
-        name => format!(" -{flag} {}", quoted(name)),
     }
 }
 

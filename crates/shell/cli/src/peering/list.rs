@@ -1,6 +1,9 @@
 //! `consul peering list`.
 
-use model::{Peering, PeeringState, tenancy::ALL_PARTITIONS};
+use model::{
+    Peering, PeeringState,
+    tenancy::{ALL_PARTITIONS, DEFAULT},
+};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -78,6 +81,8 @@ impl Verb for List {
 struct Trouble {
     name: String,
     #[serde(default)]
+    partition: String,
+    #[serde(default)]
     state: PeeringState,
     #[serde(default)]
     trouble: Option<String>,
@@ -86,9 +91,13 @@ struct Trouble {
 impl Trouble {
     /// The reason below the table, which is as wide as official ones.
     fn remark(&self) -> Option<String> {
-        let Self { name, state, trouble } = self;
+        let Self { name, partition, state, trouble } = self;
         let trouble = trouble.as_ref()?.split_whitespace().collect::<Vec<_>>().join(" ");
-        Some(format!("{name} is {state}: {trouble}; see consul peering doctor -name {name}"))
+        let place = match partition.as_str() {
+            "" | DEFAULT => String::new(),
+            partition => format!(" -partition {partition}"),
+        };
+        Some(format!("{name} is {state}: {trouble}; see consul peering doctor{place} -name {name}"))
     }
 }
 

@@ -101,7 +101,8 @@ impl Server {
         });
         match refusal {
             Refusal::IsAcceptor(_) if is_unused => Err(DoorError::Failed(format!(
-                "{refusal}: {name} has an unused token here; use that token in the other cluster, or delete it with consul peering delete -name {name}"
+                "{refusal}: {name} has an unused token here; use that token in the other cluster, or delete it with {}",
+                peering::peering_command(&store, "delete", partition, name)
             ))),
             refusal => Err(refusal.into()),
         }

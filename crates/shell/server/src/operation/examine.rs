@@ -1,11 +1,11 @@
 //! Find out why peerings are not well: dial those that have no stream, ask those that have one, and
 //! examine what was found.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc};
 
 use futures_util::future::join_all;
 use model::{
-    QualifiedName, Str, Tenancy,
+    Str, Tenancy,
     peering::{Diagnosis, StoredPeering},
     rights::{Access::Read, Required, Resource, Right},
 };
@@ -68,33 +68,25 @@ impl Server {
         let mut unused = self.unused_names(&wanted.partition, &names);
         if !wanted.name.is_empty() {
             rows.retain(|row| row.peering.name.eq_ignore_ascii_case(&wanted.name));
-            let exported = unused.remove(&wanted.name).unwrap_or_default();
-            let is_none = rows.is_empty();
-            unused = is_none.then(|| (wanted.name.clone(), exported)).into_iter().collect();
+            unused = rows.is_empty().then(|| wanted.name.clone()).into_iter().collect();
         }
         let mut all = Vec::new();
         for some in rows.chunks(AT_ONCE) {
             all.extend(join_all(some.iter().map(|row| self.examined(&wanted, row))).await);
         }
-        let unused = unused.into_iter();
-        all.extend(
-            unused.map(|(name, exported)| unused_name(&wanted.partition, &name, exported, &names)),
-        );
+        let store = self.store();
+        all.extend(unused.iter().map(|name| unused_name(&store, &wanted.partition, name, &names)));
         Ok(all)
     }
 
-    /// Names that services are exported to, though no peering has them, with the services.
-    fn unused_names(&self, partition: &Str, peerings: &[Str]) -> BTreeMap<Str, Vec<Str>> {
-        let mut unused: BTreeMap<Str, Vec<Str>> = BTreeMap::new();
+    /// Names that services are exported to, though no peering has them.
+    fn unused_names(&self, partition: &Str, peerings: &[Str]) -> BTreeSet<Str> {
         let query = Query::Exported { partition: partition.clone() };
-        let (Answer::Exported(rows), ..) = self.store().answer(&query) else { return unused };
-        for row in rows {
-            let service = QualifiedName { namespace: row.namespace, name: row.service };
-            for peer in row.consumers.peers.iter().filter(|peer| !peerings.contains(peer)) {
-                unused.entry(peer.clone()).or_default().push(service.to_string().into());
-            }
-        }
-        unused
+        let (Answer::Exported(rows), ..) = self.store().answer(&query) else {
+            return BTreeSet::new();
+        };
+        let peers = rows.into_iter().flat_map(|row| row.consumers.peers);
+        peers.filter(|peer| !peerings.contains(peer)).collect()
     }
 
     async fn examined(&self, wanted: &ExaminePeerings, row: &Arc<StoredPeering>) -> Diagnosis {

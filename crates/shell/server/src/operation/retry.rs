@@ -37,9 +37,9 @@ impl Server {
         };
         let (id, name) = (&row.peering.id, &row.peering.name);
         if !row.peering.state.is_live() {
-            let text =
-                format!("the peering {name} is over; see consul peering doctor -name {name}");
-            return Err(DoorError::Failed(text));
+            let doctor =
+                peering::peering_command(&self.store(), "doctor", &row.peering.partition, name);
+            return Err(DoorError::Failed(format!("the peering {name} is over; see {doctor}")));
         }
         if self.streams().is_running(id) && self.is_answered(id).await {
             return Ok(true);

@@ -1,10 +1,10 @@
 //! What is said of the services that cross, or should.
 
+use model::QualifiedName;
 use model::peering::{Finding, Misnamed, ServiceHealth, SickInstance, SickService};
-use model::tenancy::DEFAULT;
-use syntax::shell::quoted;
+use state::Reader;
 
-use super::{Known, MAX_NAMES, Told, count, fresh, listed, tenancy_flag};
+use super::{Known, MAX_NAMES, Told, commands::partition_flag, count, fresh, listed};
 
 /// The answer that is read most: so it has the names by which the services are reached.
 pub(super) fn all_is_well(known: &Known<'_>) -> Told {
@@ -77,9 +77,7 @@ fn no_peering(known: &Known<'_>, exported: &[model::Str], meant: Option<&str>) -
         _ => format!("{names} are exported to it, but there is no such peering{hint}"),
     });
     match meant {
-        Some(meant) => {
-            export_instead(told, exported.iter().map(|name| split(name)), meant, known.partition)
-        }
+        Some(meant) => export_instead(told, exports(known).into_iter(), meant, known),
         None => told.step("To connect with it:", known.here("generate-token"), ""),
     }
 }
@@ -93,30 +91,31 @@ fn exports_nothing(known: &Known<'_>, of: usize, services: &[Misnamed]) -> Told 
         [service.name.to_string(), text]
     });
     let told = named(table(&rows.collect::<Vec<_>>()), told);
-    let meant = services
-        .iter()
-        .filter_map(|service| Some((split(&service.name).0, service.meant.as_deref()?)))
-        .filter(|meant| known.exported.iter().all(|there| split(&there.name) != *meant));
-    export_instead(told, meant, known.peer, known.partition)
+    let exports = exports(known);
+    let meant = |service: &Misnamed| {
+        let name = service.meant.clone()?;
+        let typed = exports.iter().find(|export| export.to_string() == *service.name)?;
+        Some(QualifiedName { namespace: typed.namespace.clone(), name })
+    };
+    let new = services.iter().filter_map(meant).filter(|meant| !exports.contains(meant));
+    export_instead(told, new, known.peer, known)
 }
 
-/// Namespace and name of a service that is shown as `web` or `team/web`.
-fn split(shown: &str) -> (&str, &str) {
-    shown.split_once('/').unwrap_or((DEFAULT, shown))
+/// What is exported to the peer. Findings hold only texts, and `team/web` may be a whole name.
+fn exports(known: &Known<'_>) -> Vec<QualifiedName> {
+    Reader::new(known.store).exports_to(known.partition, known.peer)
 }
 
 /// Steps that export these services, and take the wrong export away: `services export` only adds.
-fn export_instead<'n>(
+fn export_instead(
     told: Told,
-    services: impl Iterator<Item = (&'n str, &'n str)>,
+    services: impl Iterator<Item = QualifiedName>,
     peer: &str,
-    partition: &str,
+    known: &Known<'_>,
 ) -> Told {
-    let place = tenancy_flag("partition", partition);
-    let told = services.take(MAX_NAMES).fold(told, |told, (namespace, name)| {
-        let service = format!("{} -name {}", tenancy_flag("namespace", namespace), quoted(name));
-        told.step("", format!("consul services export{place}{service} -consumer-peers {peer}"), "")
-    });
+    let export = |told: Told, service| told.step("", known.export(&service, peer), "");
+    let told = services.take(MAX_NAMES).fold(told, export);
+    let (partition, place) = (known.partition, partition_flag(known.store, known.partition));
     let read = format!(
         "consul config read{place} -kind exported-services -name {partition} > exports.json"
     );
