@@ -52,8 +52,8 @@ pub(super) struct Outlet {
     refused_withdrawals: BTreeSet<Str>,
     gateways_are_stale: bool,
     gateways: Option<Vec<CheckServiceNode>>,
-    /// Digest of the last payload of each resource; `None` when the peer may hold something else, as
-    /// after a refusal: then the same payload may be sent again.
+    /// Digest of the last payload of each resource; `None` when the peer may hold something else,
+    /// as after a refusal: then the same payload may be sent again.
     sent: Ledger<ResourceKey>,
 }
 
