@@ -9,7 +9,7 @@ use crate::PeerList;
 /// Reads the lists of one stream, one after the other.
 #[derive(Debug, Default)]
 pub struct ListReader {
-    /// The last ExportedServiceList that was sound.
+    /// The last ExportedServiceList, if it was sound.
     payload: Vec<u8>,
     /// Its names.
     list: PeerList,
@@ -22,10 +22,11 @@ impl ListReader {
     /// result is the same, but more entries are removed and added again.
     ///
     /// # Errors
-    /// A name that is empty or no text; more names than anybody has. Nothing has changed then.
+    /// A name that is empty or no text; more names than anybody has. The list before is forgotten
+    /// then: otherwise each short list that is refused could cost a walk through the long one.
     pub fn read(&mut self, payload: &[u8]) -> Result<PeerList, ImportError> {
-        let mut list = self.list.clone();
-        let mut before = entries(&self.payload).flatten().enumerate().peekable();
+        let Self { payload: before, mut list } = std::mem::take(self);
+        let mut before = entries(&before).flatten().enumerate().peekable();
         for (entry, bytes) in entries(payload).enumerate() {
             if entry == MAX_NAMES {
                 return Err(ImportError::ManyNames { limit: MAX_NAMES });
@@ -83,6 +84,14 @@ mod tests {
         let mut now = read(&mut reader, all_but(1_900)).unwrap();
         now.retain(|name| !before.iter().any(|old| Arc::ptr_eq(old, name)));
         assert_eq!(now, ["1100".into()]);
+    }
+
+    #[test]
+    fn a_long_list_is_walked_for_one_refused_list_at_most() {
+        let mut reader = ListReader::default();
+        read(&mut reader, (1_000..2_000).map(|number| number.to_string()).collect()).unwrap();
+        assert_eq!(read(&mut reader, vec!["last".to_owned(), String::new()]), None);
+        assert!(reader.payload.is_empty() && reader.list == PeerList::default());
     }
 
     proptest! {

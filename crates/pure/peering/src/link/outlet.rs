@@ -275,7 +275,10 @@ impl Outlet {
                 && let Some(listed) = self.list.spelling(&name.to_lowercase())
                 && listed != name
             {
-                self.send_again(ResourceKey::Proxy(listed.clone()));
+                let proxy = ResourceKey::Proxy(listed.clone());
+                self.send_again(proxy.clone());
+                // Calls to the service fail until it is there.
+                self.queue.push_front(proxy);
             }
         } else {
             self.sent.put(key.clone(), Some(digest));

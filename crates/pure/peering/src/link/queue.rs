@@ -18,8 +18,8 @@ pub(super) enum ResourceKey {
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     /// The resources by their places, which rise towards the end.
-    order: BTreeMap<u64, ResourceKey>,
-    places: BTreeMap<ResourceKey, u64>,
+    order: BTreeMap<i64, ResourceKey>,
+    places: BTreeMap<ResourceKey, i64>,
 }
 
 impl Queue {
@@ -29,6 +29,14 @@ impl Queue {
             let place = self.order.last_key_value().map_or(0, |(last, _)| last + 1);
             self.order.insert(*entry.insert(place), key);
         }
+    }
+
+    /// Makes it the next one, whether it waits already or not.
+    pub(super) fn push_front(&mut self, key: ResourceKey) {
+        self.remove(&key);
+        let place = self.order.first_key_value().map_or(0, |(first, _)| first - 1);
+        self.places.insert(key.clone(), place);
+        self.order.insert(place, key);
     }
 
     pub(super) fn front(&self) -> Option<&ResourceKey> {

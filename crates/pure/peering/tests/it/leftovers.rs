@@ -52,7 +52,7 @@ fn two_spellings_of_a_name_are_one_service() {
     world.acceptor_exports(|shop| shop.unexport("Web"));
     world.run_until(2_000);
     let sent = world.acceptor.sent_ids(before);
-    assert_eq!(sent, ["Web-sidecar-proxy", "web", "web-sidecar-proxy", "exported-service-list"]);
+    assert_eq!(sent, ["Web-sidecar-proxy", "web-sidecar-proxy", "web", "exported-service-list"]);
 }
 
 #[test]

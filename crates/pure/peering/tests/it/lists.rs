@@ -79,7 +79,24 @@ fn a_refused_withdrawal_does_not_take_the_proxy_of_a_later_spelling_along() {
     world.acceptor_exports(|shop| shop.export("OLD-0", 1));
     world.run_until(3_000);
     let sent = world.acceptor.sent_ids(before);
-    assert_eq!(sent, ["old-0-sidecar-proxy", "OLD-0", "OLD-0-sidecar-proxy", LIST]);
+    assert_eq!(sent, ["old-0-sidecar-proxy", "OLD-0-sidecar-proxy", "OLD-0", LIST]);
+    assert!(world.dialer.services.contains_key("OLD-0-sidecar-proxy"));
+    assert!(world.acceptor.link.status().sent_all);
+}
+
+#[test]
+fn a_proxy_in_another_spelling_does_not_wait_behind_new_services() {
+    let mut world = synced(1);
+    let before = world.acceptor.sent.len();
+    world.acceptor.shop.mesh("OLD-0");
+    world.acceptor_exports(|shop| shop.unexport("old-0"));
+    world.acceptor_exports(|shop| shop.export("OLD-0", 1));
+    for number in 0..3 * WINDOW {
+        world.acceptor_exports(|shop| shop.export(&format!("new-{number}"), 1));
+    }
+    world.run_until(3_000);
+    let sent = world.acceptor.sent_ids(before);
+    assert_eq!(sent[..2], ["old-0-sidecar-proxy", "OLD-0-sidecar-proxy"]);
     assert!(world.dialer.services.contains_key("OLD-0-sidecar-proxy"));
     assert!(world.acceptor.link.status().sent_all);
 }
