@@ -20,7 +20,7 @@ pub use affected::Affected;
 
 use crate::{
     Reader, Store,
-    keys::{name_prefix, namespace_prefix, scope_prefix},
+    keys::{fold, name_prefix, namespace_prefix, scope_prefix},
     service_query::ServiceQuery,
 };
 
@@ -111,7 +111,7 @@ impl Reader<'_> {
                 .filter_map(|name| self.typical_service(partition, name))
                 .collect(),
             name => {
-                let is_wanted = texts.get(name.to_lowercase().as_str()).is_some_and(|name| {
+                let is_wanted = texts.get(&*fold(name)).is_some_and(|name| {
                     let namespace = service.namespace.to_lowercase().into();
                     wanted.contains(&QualifiedName { namespace, name: (*name).into() })
                 });

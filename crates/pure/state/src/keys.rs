@@ -5,6 +5,8 @@
 mod prepared_query;
 mod session;
 
+use std::borrow::Cow;
+
 use model::{
     ConfigEntry, HealthCheck, NodeService, Scope, Str, Tenancy,
     catalog::CONNECT_PROXY,
@@ -22,8 +24,11 @@ pub(crate) use session::{
 use crate::Key;
 
 /// A name as keys hold it.
-fn fold(name: &str) -> String {
-    name.to_lowercase()
+pub(crate) fn fold(name: &str) -> Cow<'_, str> {
+    match name.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase()) {
+        true => name.into(),
+        false => name.to_lowercase().into(),
+    }
 }
 
 /// The beginning of all keys of a scope.

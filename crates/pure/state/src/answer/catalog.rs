@@ -2,6 +2,7 @@
 //! service, so a blocked reader wakes for its own rows only.
 
 use std::{
+    borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     iter::Peekable,
     sync::Arc,
@@ -15,7 +16,7 @@ use model::{
 use crate::{
     Key, Reader,
     keys::{
-        check_key_of_index, check_key_of_status, checks_of_instance, instance_of_kind_index,
+        check_key_of_index, check_key_of_status, checks_of_instance, fold, instance_of_kind_index,
         instance_of_name_index, kind_prefix, name_prefix, namespace_prefix, node_key, scope_prefix,
         status_prefix,
     },
@@ -67,20 +68,14 @@ impl Reader<'_> {
         let mut checks = self.range(&self.store.checks, &prefix).into_iter().peekable();
         let mut instances = Vec::with_capacity(services.len());
         for (key, node) in nodes {
-            // Checks by their instance. Those of the node have an empty service id.
-            let mut here: BTreeMap<(&str, String), Vec<&Arc<HealthCheck>>> = BTreeMap::new();
-            for check in below(&mut checks, key) {
-                let instance = (&*check.namespace, check.service_id.to_lowercase());
-                here.entry(instance).or_default().push(check);
-            }
-            let own = here.remove(&(DEFAULT, String::new())).unwrap_or_default();
+            let here = ChecksOfNode::new(below(&mut checks, key));
+            let own: Vec<&Arc<HealthCheck>> = here.of(DEFAULT, "").collect();
             for service in below(&mut services, key) {
                 if !covers(namespace, &service.namespace) {
                     continue;
                 }
-                let of_service = here.get(&(&*service.namespace, service.id.to_lowercase()));
-                let all = own.iter().chain(of_service.into_iter().flatten());
-                let checks = in_order(all.map(|check| Arc::clone(check)).collect());
+                let all = own.iter().copied().chain(here.of(&service.namespace, &service.id));
+                let checks = in_order(all.cloned().collect());
                 let (node, service) = (node.clone(), service.clone());
                 instances.push(CheckServiceNode { node, service, checks });
             }
@@ -205,6 +200,28 @@ impl Reader<'_> {
                 .filter_map(|(key, _)| self.instance(&scope, &instance_of_name_index(key)?))
                 .collect(),
         )
+    }
+}
+
+/// The checks of one node, sorted by the id of their instance in lower case and its namespace.
+/// Those of the node itself have an empty id.
+struct ChecksOfNode<'r>(Vec<(InstanceId<'r>, &'r Arc<HealthCheck>)>);
+
+type InstanceId<'r> = (Cow<'r, str>, &'r str);
+
+impl<'r> ChecksOfNode<'r> {
+    fn new(checks: impl Iterator<Item = &'r Arc<HealthCheck>>) -> Self {
+        let keyed = checks.map(|check| ((fold(&check.service_id), &*check.namespace), check));
+        let mut checks: Vec<_> = keyed.collect();
+        checks.sort_by(|(a, _), (b, _)| a.cmp(b));
+        Self(checks)
+    }
+
+    fn of(&self, namespace: &str, id: &str) -> impl Iterator<Item = &'r Arc<HealthCheck>> {
+        let wanted = (fold(id), namespace);
+        let first = self.0.partition_point(|(instance, _)| *instance < wanted);
+        let found = self.0.iter().skip(first).take_while(move |(instance, _)| *instance == wanted);
+        found.map(|(_, check)| *check)
     }
 }
 

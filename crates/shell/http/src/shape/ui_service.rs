@@ -172,7 +172,8 @@ impl Draft<'_> {
         let services = || self.instances.iter().map(|instance| &instance.service);
         let last = services().next_back();
         let some_instance = self.instances.last().or_else(|| self.proxies.last());
-        let count = |wanted| self.statuses().into_values().filter(|found| *found == wanted).count();
+        let statuses = self.statuses();
+        let count = |wanted| statuses.values().filter(|found| **found == wanted).count();
         ServiceRow {
             kind: last.map(|service| service.kind.clone()).unwrap_or_default(),
             name: name.clone(),
