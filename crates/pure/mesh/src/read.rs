@@ -12,7 +12,7 @@ use model::{
     connect::ServiceId,
     intention::{Service, names},
     peering::TrustBundle,
-    tenancy::{ALL_NAMESPACES, covers},
+    tenancy::covers,
 };
 use serde::{Deserialize, Serialize};
 use state::{Answer, Query, Reader, ServiceQuery};
@@ -101,16 +101,10 @@ pub fn plan(reader: &Reader<'_>, question: &Question) -> Result<Plan, NoPlan> {
 
 /// The intentions about calls to `service`, the one that decides first.
 pub fn rules_for(reader: &Reader<'_>, service: &Service) -> Vec<Rule> {
-    let Service { name, tenancy: Tenancy { partition, namespace } } = service;
-    let entries: Vec<Arc<ConfigEntry>> =
-        [(namespace, &**name), (namespace, "*"), (&ALL_NAMESPACES.into(), "*")]
-            .into_iter()
-            .filter_map(|(namespace, name)| {
-                let tenancy =
-                    Tenancy { partition: partition.clone(), namespace: Str::clone(namespace) };
-                entry(reader, tenancy, "service-intentions", name)
-            })
-            .collect();
+    let Answer::Entries(entries) = reader.answer(&Query::IntentionsTo(vec![service.clone()]))
+    else {
+        return Vec::new();
+    };
     rules(entries.iter().map(|entry| &**entry), service)
 }
 

@@ -5,12 +5,9 @@ use std::fmt;
 use model::{
     ConfigEntry, Str,
     config_entry::{Action, EntryTenancy, Source},
-    intention::{Caller, Service, by_precedence, names},
+    intention::{Caller, Service, names, sorted, unsorted},
 };
 use serde::{Deserialize, Serialize};
-
-/// Stands for every name.
-const ANY: &str = "*";
 
 /// What happens to the calls of one source, taken out of its entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,8 +26,9 @@ pub fn rules<'e>(
     entries: impl IntoIterator<Item = &'e ConfigEntry>,
     destination: &Service,
 ) -> Vec<Rule> {
-    let about = by_precedence(entries).into_iter().filter(|one| one.is_to(destination));
+    let about = sorted(unsorted(entries).filter(|one| one.is_to(destination)));
     about
+        .into_iter()
         .map(|one| Rule {
             destination: one.entry.name.clone(),
             place: one.entry.tenancy.clone(),
@@ -42,12 +40,9 @@ pub fn rules<'e>(
 impl Rule {
     /// Whether it speaks of this caller. Without a peer it speaks of services of this cluster only.
     pub fn is_from(&self, caller: &Caller) -> bool {
-        let Caller { peer, service: pattern } = Caller::of(&self.source, &self.place);
-        let (wanted, tenancy) = (&pattern.tenancy, &caller.service.tenancy);
-        peer.eq_ignore_ascii_case(&caller.peer)
-            && wanted.partition == tenancy.partition
-            && fits(&wanted.namespace, &tenancy.namespace)
-            && names(&pattern.name, &caller.service.name)
+        names(&self.source.name, &caller.service.name)
+            && self.source.peer.eq_ignore_ascii_case(&caller.peer)
+            && Caller::of(&self.source, &self.place).service.tenancy_fits(&caller.service)
     }
 
     /// Whether it lets connections through. One with permissions decides request by request, which
@@ -77,8 +72,4 @@ impl fmt::Display for Rule {
             (count, _) => write!(f, "Permissions: {count})"),
         }
     }
-}
-
-fn fits(pattern: &str, name: &str) -> bool {
-    pattern == ANY || pattern == name
 }

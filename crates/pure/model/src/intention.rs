@@ -1,16 +1,18 @@
 //! Which intention decides about a call: the most exact one.
 
+mod admitted;
 mod change;
 
 use std::cmp::Reverse;
 
 use crate::{
     ConfigEntry, Str, Tenancy,
-    config_entry::{Action, EntryTenancy, ServiceIntentions, Source},
+    config_entry::{Action, EntryKind, EntryTenancy, ServiceIntentions, Source},
     service_list::is_same_service,
     tenancy::default_name,
 };
 
+pub use admitted::Admitted;
 pub use change::{IntentionChange, IntentionRefusal, normalised};
 use serde::{Deserialize, Serialize};
 
@@ -51,11 +53,10 @@ impl Service {
         Self { name: name.into(), tenancy: Tenancy::default() }
     }
 
-    fn fits(&self, other: &Self) -> bool {
+    /// Whether `other` lives where this pattern says.
+    pub fn tenancy_fits(&self, other: &Self) -> bool {
         let (own, others) = (&self.tenancy, &other.tenancy);
-        own.partition == others.partition
-            && fits(&own.namespace, &others.namespace)
-            && names(&self.name, &other.name)
+        own.partition == others.partition && fits(&own.namespace, &others.namespace)
     }
 }
 
@@ -75,23 +76,34 @@ impl Caller {
         };
         Self { peer: peer.clone(), service: Service { name: name.clone(), tenancy } }
     }
+
+    /// Whether a source of an entry in `place` is about this caller and no other.
+    fn is_exactly(&self, source: &Source, place: &EntryTenancy) -> bool {
+        source.name == self.service.name && Self::of(source, place) == *self
+    }
 }
 
-/// The intentions of all entries that have any, the one that decides first: by precedence, then by
-/// names.
-pub fn by_precedence<'e>(entries: impl IntoIterator<Item = &'e ConfigEntry>) -> Vec<Intention<'e>> {
-    let mut intentions: Vec<Intention<'e>> = entries
-        .into_iter()
-        .filter_map(|entry| match entry {
-            ConfigEntry::ServiceIntentions(entry) => Some(entry),
-            _ => None,
-        })
-        .flat_map(|entry| entry.sources.iter().map(move |source| Intention { entry, source }))
-        .collect();
+/// The intentions of all entries that have any, as they are stored.
+pub fn unsorted<'e>(
+    entries: impl IntoIterator<Item = &'e ConfigEntry>,
+) -> impl Iterator<Item = Intention<'e>> {
+    let entries = entries.into_iter().filter_map(ServiceIntentions::of);
+    entries.flat_map(|entry| entry.sources.iter().map(move |source| Intention { entry, source }))
+}
+
+/// These intentions, the one that decides first: by precedence, then by names.
+pub fn sorted<'e>(intentions: impl IntoIterator<Item = Intention<'e>>) -> Vec<Intention<'e>> {
+    let mut intentions: Vec<Intention<'e>> = intentions.into_iter().collect();
     intentions.sort_by_cached_key(|one| {
         (Reverse(one.source.precedence), one.caller(), one.destination())
     });
     intentions
+}
+
+/// All intentions of the entries, [`sorted`]. Who wants only some chooses among the [`unsorted`]
+/// first: sorting is what costs.
+pub fn by_precedence<'e>(entries: impl IntoIterator<Item = &'e ConfigEntry>) -> Vec<Intention<'e>> {
+    sorted(unsorted(entries))
 }
 
 /// The one of [`by_precedence`] that decides about calls between two services of this cluster;
@@ -120,7 +132,7 @@ impl Intention<'_> {
 
     /// Whether it is the one of exactly these names.
     pub fn is_between(&self, caller: &Caller, destination: &Service) -> bool {
-        self.caller() == *caller && self.destination() == *destination
+        caller.is_exactly(self.source, &self.entry.tenancy) && self.destination() == *destination
     }
 
     /// Whether it has this UUID, which those of the old API have.
@@ -130,12 +142,14 @@ impl Intention<'_> {
 
     /// Whether it is about calls from that service of this cluster.
     pub fn is_from(&self, service: &Service) -> bool {
-        self.source.peer.is_empty() && self.caller().service.fits(service)
+        self.source.peer.is_empty()
+            && names(&self.source.name, &service.name)
+            && self.caller().service.tenancy_fits(service)
     }
 
     /// Whether it is about calls to that service.
     pub fn is_to(&self, service: &Service) -> bool {
-        self.destination().fits(service)
+        names(&self.entry.name, &service.name) && self.destination().tenancy_fits(service)
     }
 
     /// Whether it lets all calls through. One with permissions decides request by

@@ -16,7 +16,10 @@ impl QualifiedName {
 
 /// Whether two names mean one service, whose case the catalog ignores.
 pub fn is_same_service(a: &str, b: &str) -> bool {
-    a == b || a.to_lowercase() == b.to_lowercase()
+    match a.is_ascii() && b.is_ascii() {
+        true => a.eq_ignore_ascii_case(b),
+        false => a.to_lowercase() == b.to_lowercase(),
+    }
 }
 
 /// Names of services, each once, however often and in whatever case it was written.
@@ -61,6 +64,15 @@ impl<'a> FromIterator<&'a QualifiedName> for ServiceList {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_are_the_same_in_any_case_of_any_alphabet() {
+        // The last one begins with the Kelvin sign, whose lower case is ASCII.
+        for (a, b) in [("web", "WEB"), ("süd", "SÜD"), ("kv", "\u{212a}V")] {
+            assert!(is_same_service(a, b) && is_same_service(b, a), "{a} {b}");
+        }
+        assert!(!is_same_service("web", "web2") && !is_same_service("süd", "sud"));
+    }
 
     fn list(names: &[(&str, &str)]) -> ServiceList {
         let names: Vec<QualifiedName> = names

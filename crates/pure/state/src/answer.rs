@@ -25,6 +25,7 @@ use model::{
     catalog::{INGRESS_GATEWAY, VirtualAddress},
     connect::{CaConfiguration, CaRoots},
     discovery_chain::{Chain, ChainRequest, NoChain},
+    intention::Service,
     peering::{StoredPeering, TrustBundle},
 };
 use serde::{Deserialize, Serialize};
@@ -207,6 +208,8 @@ pub enum Query {
     /// All intentions of one namespace or of all → [`Answer::Entries`] of the kind
     /// `service-intentions`. Who may see only one end of an intention sees that one.
     Intentions(Tenancy),
+    /// The same, but only the entries about calls to these services: their own, and those of `*`.
+    IntentionsTo(Vec<Service>),
     /// One peering → [`Answer::Peering`].
     Peering {
         /// Its partition.
@@ -435,6 +438,7 @@ impl Reader<'_> {
             Query::Intentions(tenancy) => {
                 Answer::Entries(self.entries(tenancy, "service-intentions"))
             }
+            Query::IntentionsTo(services) => Answer::Entries(self.intentions_to(services)),
             Query::Exported { partition } => Answer::Exported(self.exported(partition)),
             Query::ExportedTo { partition, peer } => {
                 let mut exported = self.exported(partition);

@@ -91,7 +91,7 @@ pub enum Answer {
     /// What the proxy does, or why nobody can say.
     Plan(Box<Result<mesh::Plan, mesh::NoPlan>>),
     /// What decides about the calls.
-    Callers(Box<mesh::Callers>),
+    Callers(Arc<mesh::Callers>),
     /// The peering without its `StreamStatus`, whose lists of services may be long.
     PeerState(Option<Arc<StoredPeering>>),
     /// The facts of a page.
@@ -224,7 +224,7 @@ impl Question {
                 Answer::PeerState(peer_state(reader, leader, scope).map(Arc::new))
             }
             Self::Plan(question) => Answer::Plan(Box::new(mesh::plan(reader, question))),
-            Self::Callers(service) => Answer::Callers(Box::new(mesh::Callers::of(reader, service))),
+            Self::Callers(service) => Answer::Callers(Arc::new(mesh::Callers::of(reader, service))),
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Caller, Intention, Service, by_precedence};
+use super::{Caller, Intention, Service, unsorted};
 use crate::{
     ConfigEntry, Str, Timestamp,
     config_entry::{EntryTenancy, ServiceIntentions, Source},
@@ -105,7 +105,7 @@ impl IntentionChange {
         &self,
         entries: impl IntoIterator<Item = &'e ConfigEntry>,
     ) -> Result<Service, IntentionRefusal> {
-        let with_id = |id: &str| by_precedence(entries).into_iter().find(|one| one.has_id(id));
+        let with_id = |id: &str| unsorted(entries).find(|one| one.has_id(id));
         match self {
             Self::Create { destination, .. }
             | Self::Put { destination, .. }
@@ -231,16 +231,19 @@ pub fn normalised(mut entry: ServiceIntentions) -> Result<ServiceIntentions, Int
         return Ok(entry);
     }
     let mut before: BTreeMap<Caller, Source> = BTreeMap::new();
-    for source in &entry.sources {
+    for source in entry.sources.iter_mut().filter(|source| is_of_old_api(source)) {
         before.entry(Caller::of(source, &entry.tenancy)).or_insert_with(|| source.clone());
+        source.legacy_meta.clear();
     }
-    entry.sources.iter_mut().for_each(|source| source.legacy_meta.clear());
     let mut entry = ConfigEntry::ServiceIntentions(entry);
     entry.normalise().map_err(|error| IntentionRefusal::Invalid(error.to_string()))?;
     let ConfigEntry::ServiceIntentions(mut entry) = entry else {
         return Err(IntentionRefusal::Invalid("the entry changed its kind".to_owned()));
     };
     for source in &mut entry.sources {
+        if before.is_empty() {
+            break;
+        }
         let Some(old) = before.remove(&Caller::of(source, &entry.tenancy)) else { continue };
         source.legacy_id = old.legacy_id;
         source.legacy_meta = old.legacy_meta;
@@ -250,8 +253,14 @@ pub fn normalised(mut entry: ServiceIntentions) -> Result<ServiceIntentions, Int
     Ok(entry)
 }
 
+fn is_of_old_api(source: &Source) -> bool {
+    !source.legacy_id.is_empty()
+        || !source.legacy_meta.is_empty()
+        || source.legacy_create_time.or(source.legacy_update_time).is_some()
+}
+
 fn place_of(entry: &ServiceIntentions, caller: &Caller) -> Option<usize> {
-    entry.sources.iter().position(|source| Caller::of(source, &entry.tenancy) == *caller)
+    entry.sources.iter().position(|source| caller.is_exactly(source, &entry.tenancy))
 }
 
 fn place_of_id(entry: &ServiceIntentions, id: &str) -> Option<usize> {
@@ -279,7 +288,10 @@ fn empty(destination: &Service) -> ServiceIntentions {
 mod tests {
     use serde_json::json;
 
-    use super::{super::callers_made, *};
+    use super::{
+        super::{by_precedence, callers_made},
+        *,
+    };
 
     const NOW: Timestamp = Timestamp(1_000);
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use model::{
     CheckServiceNode, CheckStatus, HealthCheck, QualifiedName, Scope, Str, Tenancy,
     catalog::{CONSUL, SIDECAR_SUFFIX},
-    intention::{Service, by_precedence},
+    intention::{Admitted, Service},
     peering::{FailingCheck, Finding, Misnamed, ServiceHealth, SickInstance, SickService},
     tenancy::{ALL_NAMESPACES, DEFAULT},
 };
@@ -187,15 +187,10 @@ fn nobody_may_call(
         Tenancy { partition: peering.partition.clone(), namespace: ALL_NAMESPACES.into() };
     let query = Query::Entries { tenancy: tenancy.clone(), kind: "service-intentions".into() };
     let Answer::Entries(entries) = reader.answer(&query) else { return None };
-    let rules = by_precedence(entries.iter().map(|entry| &**entry));
+    let admitted = Admitted::of(entries.iter().map(|entry| &**entry), &peering.name);
     let is_closed = |name: &&QualifiedName| {
         let tenancy = Tenancy { namespace: name.namespace.clone(), ..tenancy.clone() };
-        let called = Service { name: name.name.clone(), tenancy };
-        !rules.iter().any(|rule| {
-            rule.source.peer == peering.name
-                && rule.is_to(&called)
-                && (rule.allows() || !rule.source.permissions.is_empty())
-        })
+        admitted.to(&Service { name: name.name.clone(), tenancy }).is_empty()
     };
     let services: Vec<Str> = names.iter().filter(is_closed).map(shown).collect();
     (!services.is_empty()).then_some(Finding::NobodyMayCall { services })

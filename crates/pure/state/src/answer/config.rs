@@ -1,8 +1,8 @@
 //! Reading config entries.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use model::{ConfigEntry, ServiceExport, Tenancy, tenancy::ALL_NAMESPACES};
+use model::{ConfigEntry, ServiceExport, Tenancy, intention::Service, tenancy::ALL_NAMESPACES};
 
 use crate::{
     Key, Reader,
@@ -25,6 +25,18 @@ impl Reader<'_> {
             .into_iter()
             .map(|(_, row)| row);
         rows.filter(|row| row.kind() == kind).cloned().collect()
+    }
+
+    /// The entries that may speak of calls to these services, each once.
+    pub(super) fn intentions_to(&self, services: &[Service]) -> Vec<Arc<ConfigEntry>> {
+        let mut keys = BTreeSet::new();
+        for Service { name, tenancy } in services {
+            let everywhere = Tenancy::everywhere(&tenancy.partition);
+            for (tenancy, name) in [(tenancy, &**name), (tenancy, "*"), (&everywhere, "*")] {
+                keys.insert(config_key(tenancy, "service-intentions", name));
+            }
+        }
+        keys.iter().filter_map(|key| self.get(&self.store.config, key).cloned()).collect()
     }
 
     pub(super) fn service_exports(

@@ -49,6 +49,7 @@ impl Query {
             | Self::Coordinates { .. }
             | Self::Entries { .. }
             | Self::Intentions(_)
+            | Self::IntentionsTo(_)
             | Self::ExportedTo { .. }
             | Self::GatewayServices { .. }
             | Self::AllGatewayServices { .. }
@@ -120,7 +121,9 @@ impl Reader<'_> {
             Answer::PreparedQueries(rows) => Answer::PreparedQueries(sight.prepared_queries(rows)),
             Answer::Coordinates(rows) => Answer::Coordinates(sight.seen(rows)),
             Answer::Checks(rows) => Answer::Checks(sight.seen(rows)),
-            Answer::Entries(rows) if matches!(query, Query::Intentions(_)) => {
+            Answer::Entries(rows)
+                if matches!(query, Query::Intentions(_) | Query::IntentionsTo(_)) =>
+            {
                 Answer::Entries(rows.into_iter().filter_map(|row| sight.intentions(row)).collect())
             }
             Answer::Entries(rows) => Answer::Entries(sight.kept(rows, |entry| {

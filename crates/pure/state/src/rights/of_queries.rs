@@ -78,6 +78,7 @@ impl Query {
             | Self::ChecksInState { .. }
             | Self::Entries { .. }
             | Self::Intentions(_)
+            | Self::IntentionsTo(_)
             | Self::AllGatewayServices { .. }
             | Self::ServiceExports { .. }
             | Self::ExportedTo { .. }

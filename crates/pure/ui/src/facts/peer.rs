@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use model::{
     Str, Timestamp,
-    intention::{Service, by_precedence},
+    intention::{Admitted, Service},
     tenancy::ALL_NAMESPACES,
 };
 use serde::{Deserialize, Serialize};
@@ -86,16 +86,12 @@ fn exported(reader: &Reader<'_>, place: &Place, peer: &Str) -> Vec<ExportRow> {
         return Vec::new();
     };
     let entries = intentions(reader, place);
-    let rules = by_precedence(entries.iter().map(|entry| &**entry));
+    let admitted = Admitted::of(entries.iter().map(|entry| &**entry), peer);
     let callers = |service: &Exported| {
         let mut tenancy = place.tenancy.clone();
         tenancy.namespace = service.namespace.clone();
         let called = Service { name: service.service.clone(), tenancy };
-        let allowed = rules.iter().filter(|rule| rule.source.peer == *peer && rule.is_to(&called));
-        allowed
-            .filter(|rule| rule.allows() || !rule.source.permissions.is_empty())
-            .map(|rule| rule.source.name.clone())
-            .collect()
+        admitted.to(&called).iter().map(|rule| rule.source.name.clone()).collect()
     };
     all.iter()
         .filter(|service| service.consumers.peers.contains(peer))

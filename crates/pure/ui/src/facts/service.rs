@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use model::{
     CheckServiceNode, Str,
-    intention::{Service as Called, by_precedence},
+    intention::{Service as Called, sorted, unsorted},
 };
 use serde::{Deserialize, Serialize};
 use state::{Answer, Query, Reader, ServiceQuery};
@@ -50,9 +50,6 @@ impl Service {
 fn rules(reader: &Reader<'_>, place: &Place, name: &Str) -> Vec<Rule> {
     let entries = intentions(reader, place);
     let called = Called { name: name.clone(), tenancy: place.tenancy.clone() };
-    by_precedence(entries.iter().map(|entry| &**entry))
-        .iter()
-        .filter(|one| one.is_to(&called))
-        .map(Rule::new)
-        .collect()
+    let all = unsorted(entries.iter().map(|entry| &**entry));
+    sorted(all.filter(|one| one.is_to(&called))).iter().map(Rule::new).collect()
 }

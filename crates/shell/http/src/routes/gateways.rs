@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use model::{
     GatewayService, Scope, Str, Tenancy,
-    intention::{Intention as Written, Service, by_precedence},
+    intention::{Intention as Written, Service, sorted, unsorted},
     rights::{Access, Names, Resource, Right},
 };
 use server::{Question, RowSet};
@@ -63,9 +63,10 @@ pub(super) async fn intentions(call: Call) -> Result<Reply, Failure> {
         return Err(Failure::mismatch());
     };
     let services: Vec<Service> = services.into_iter().map(called).collect();
-    let all = by_precedence(entries.iter().map(|entry| &**entry));
-    let is_meant = |one: &&Written<'_>| services.iter().any(|service| one.is_to(service));
-    let printed: Vec<Intention> = all.iter().filter(is_meant).map(Intention::from).collect();
+    let all = unsorted(entries.iter().map(|entry| &**entry));
+    let is_meant = |one: &Written<'_>| services.iter().any(|service| one.is_to(service));
+    let printed: Vec<Intention> =
+        sorted(all.filter(is_meant)).iter().map(Intention::from).collect();
     Ok(call.json(&printed)?.with_meta(&meta))
 }
 

@@ -5,7 +5,7 @@ use http::Method;
 use model::{
     Caller as Asking, ConfigEntry, Tenancy,
     config_entry::Source,
-    intention::{self as nouns, Caller, IntentionChange, Service, by_precedence},
+    intention::{self as nouns, Caller, IntentionChange, Service, unsorted},
     rights::{Access, Required, Resource, Right},
 };
 use serde_json::json;
@@ -47,8 +47,8 @@ pub(super) async fn exact(call: Call) -> Result<Reply, Failure> {
             // What is not there is 404 for everybody; the right is that to what was found.
             let read = call.ask_as(&Asking::Agent, &query, call.read_request()?).await?;
             let (entry, meta) = rows!(read, Entry);
-            let all = by_precedence(entry.as_deref());
-            found(&call, all.iter().find(|one| one.is_between(caller, destination)), &meta)
+            let one = unsorted(entry.as_deref()).find(|one| one.is_between(caller, destination));
+            found(&call, one.as_ref(), &meta)
         }
     }
 }
@@ -76,8 +76,8 @@ pub(super) async fn by_id(call: Call) -> Result<Reply, Failure> {
             let query = Query::Intentions(everywhere).into();
             let read = call.ask_as(&Asking::Agent, &query, call.read_request()?).await?;
             let (entries, meta) = rows!(read, Entries);
-            let all = by_precedence(entries.iter().map(|entry| &**entry));
-            found(&call, all.iter().find(|intention| intention.has_id(id)), &meta)
+            let one = unsorted(entries.iter().map(|entry| &**entry)).find(|one| one.has_id(id));
+            found(&call, one.as_ref(), &meta)
         }
     }
 }

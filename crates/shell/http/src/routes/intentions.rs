@@ -6,8 +6,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use http::Method;
 use mesh::DefaultPolicy;
 use model::{
-    ConfigEntry, Str, Tenancy,
-    intention::{self, Service, by_precedence},
+    Str, Tenancy,
+    intention::{self, Service, by_precedence, sorted, unsorted},
     rights::{self, Access, Resource, Right},
 };
 use server::{Answer, Question};
@@ -15,7 +15,7 @@ use state::Query;
 
 use super::{
     ca::require_connect,
-    intention_names::{KIND, caller, service},
+    intention_names::{caller, service},
     intention_writes::create,
 };
 use crate::{
@@ -23,7 +23,7 @@ use crate::{
     error::Failure,
     filter::fields::INTENTION,
     meta::Meta,
-    read::{Read, rows, telling},
+    read::{Read, rows},
     read_options::ReadRequest,
     reply::Reply,
     shape::{check_answer::CheckAnswer, intention::Intention},
@@ -36,8 +36,8 @@ pub(super) async fn all(call: Call) -> Result<Reply, Failure> {
 }
 
 async fn list(call: Call) -> Result<Reply, Failure> {
-    let tenancy = call.listed_tenancy()?;
-    let (entries, meta) = read(&call, tenancy, call.read_request()?).await?;
+    let query = Query::Intentions(call.listed_tenancy()?);
+    let (entries, meta) = rows!(call.read(&query).await?, Entries);
     let all = by_precedence(entries.iter().map(|entry| &**entry));
     let printed: Vec<Intention> = all.iter().map(Intention::from).collect();
     let intentions = call.filtered(printed, INTENTION)?;
@@ -68,22 +68,23 @@ pub(super) async fn matching(call: Call) -> Result<Reply, Failure> {
         let right = Right::to(Resource::Intention, Access::Read, tenancy, name);
         call.door().require(&call.caller, &right)?;
     }
-    let tenancy = Tenancy::everywhere(&only_partition(&services)?);
-    let request = call.read_request()?;
-    let (entries, meta) = if request.cached {
-        let query = Query::Entries { tenancy, kind: KIND.into() };
-        rows!(call.read_cached(&query, ("match", by_source, &services)).await?, Entries)
-    } else {
-        let (entries, meta) = read(&call, tenancy, request).await?;
-        (entries, telling(meta, request))
+    let partition = only_partition(&services)?;
+    let query = match by_source {
+        true => Query::Intentions(Tenancy::everywhere(&partition)),
+        false => Query::IntentionsTo(services.clone()),
     };
-    let all = by_precedence(entries.iter().map(|entry| &**entry));
+    let read = match call.read_request()?.cached {
+        true => call.read_cached(&query, ("match", by_source, &services)).await?,
+        false => call.read_telling(&query).await?,
+    };
+    let (entries, meta) = rows!(read, Entries);
     let matches = |service: &Service| -> Vec<Intention> {
-        let fits = |one: &&intention::Intention<'_>| match by_source {
+        let fits = |one: &intention::Intention<'_>| match by_source {
             true => one.is_from(service),
             false => one.is_to(service),
         };
-        all.iter().filter(fits).map(Intention::from).collect()
+        let all = unsorted(entries.iter().map(|entry| &**entry));
+        sorted(all.filter(fits)).iter().map(Intention::from).collect()
     };
     let answer: BTreeMap<&str, Vec<Intention>> =
         names.into_iter().zip(&services).map(|(name, service)| (name, matches(service))).collect();
@@ -127,10 +128,10 @@ pub(super) async fn callers(
     call: &Call,
     service: Service,
     request: ReadRequest,
-) -> Result<(mesh::Callers, Meta), Failure> {
+) -> Result<(Arc<mesh::Callers>, Meta), Failure> {
     let Read { answer, meta } = call.ask(&Question::Callers(service), request).await?;
     match answer.into_answer() {
-        Answer::Callers(callers) => Ok((*callers, meta)),
+        Answer::Callers(callers) => Ok((callers, meta)),
         _ => Err(Failure::mismatch()),
     }
 }
@@ -141,14 +142,4 @@ pub(super) fn default_policy(call: &Call) -> DefaultPolicy {
     let is_closed = acl.enabled && acl.default_policy == rights::DefaultPolicy::Deny;
     let policy = config.default_intention_policy;
     policy.map_or(DefaultPolicy::Implied(!is_closed), |policy| DefaultPolicy::Set(policy.allows()))
-}
-
-/// All `service-intentions` entries of one namespace or of all, as far as the client sees them.
-pub(super) async fn read(
-    call: &Call,
-    tenancy: Tenancy,
-    request: ReadRequest,
-) -> Result<(Vec<Arc<ConfigEntry>>, Meta), Failure> {
-    let read: Read = call.ask(&Query::Intentions(tenancy).into(), request).await?;
-    Ok(rows!(read, Entries))
 }

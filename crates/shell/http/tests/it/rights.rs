@@ -324,6 +324,31 @@ async fn a_filter_tells_nothing_of_hidden_rows() {
     closed.agent.shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_finds_the_same_intentions_cached_or_not() {
+    let closed = Closed::start().await;
+    for (source, destination) in [("web", "db"), ("shop", "web"), ("shop", "db"), ("*", "*")] {
+        let path =
+            format!("/v1/connect/intentions/exact?source={source}&destination={destination}");
+        let body = json!({"Action": "allow"}).to_string();
+        assert_eq!(closed.call("PUT", &path, body, Some(MANAGEMENT)).await.status, 200);
+    }
+    let secret = closed.token("web", "service \"web\" { policy = \"read\" }", json!({})).await;
+    for (by, other_end, wanted) in
+        [("source", "DestinationName", ["db", "*"]), ("destination", "SourceName", ["shop", "*"])]
+    {
+        // The second one with `?cached` is answered without the leader.
+        for cached in ["", "&cached", "&cached"] {
+            let path = format!("/v1/connect/intentions/match?by={by}&name=web{cached}");
+            let answer = closed.call("GET", &path, String::new(), Some(&secret)).await.json();
+            let found = answer["web"].as_array().unwrap().iter();
+            let found: Vec<&str> = found.map(|one| one[other_end].as_str().unwrap()).collect();
+            assert_eq!(found, wanted, "{path}");
+        }
+    }
+    closed.agent.shutdown().await;
+}
+
 /// acl/A-32
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_without_tokens_keeps_the_catalog_in_step() {

@@ -127,20 +127,20 @@ impl Source {
             false => DEFAULT,
         };
         if &*self.namespace == unnamed {
-            self.namespace = "".into();
+            self.namespace = Str::default();
         }
         if self.partition == *tenancy.partition() {
-            self.partition = "".into();
+            self.partition = Str::default();
         }
         self.precedence = precedence(&self.namespace, &self.name, destination);
-        self.legacy_id = "".into();
+        self.legacy_id = Str::default();
         self.legacy_create_time = None;
         self.legacy_update_time = None;
         self.permissions.iter_mut().for_each(Permission::normalise);
     }
 
     pub(super) fn check(&self, i: usize, destination: &str) -> Result<(), InvalidEntry> {
-        let at = format!("Sources[{i}]");
+        let at = format_args!("Sources[{i}]");
         let problem = if self.name.is_empty() {
             ".Name is required"
         } else if !self.sameness_group.is_empty() {

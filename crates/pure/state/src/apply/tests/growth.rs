@@ -281,6 +281,30 @@ fn an_entry_that_says_nothing_of_gateways_costs_no_look_at_their_routes() {
     assert_eq!(visited(3), visited(60));
 }
 
+#[test]
+fn the_intentions_about_a_service_cost_no_look_at_those_of_others() {
+    let visited = |others: usize| {
+        let mut store = Store::default();
+        let names = (0..others).map(|number| format!("other-{number}"));
+        for name in names.chain(["*".to_owned(), "Db".to_owned()]) {
+            let json = json!({"Kind": "service-intentions", "Name": name,
+                "Sources": [{"Name": "web", "Action": "allow"}]});
+            let mut entry = ConfigEntry::decode(&json).unwrap();
+            entry.normalise().unwrap();
+            apply(&mut store, Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None });
+        }
+        let services = ["db", "DB", "*", "unknown"].map(model::intention::Service::plain);
+        visits::of(|| {
+            let Answer::Entries(found) = store.answer(&Query::IntentionsTo(services.into())).0
+            else {
+                panic!("no entries");
+            };
+            assert_eq!(found.iter().map(|entry| &**entry.name()).collect::<Vec<_>>(), ["*", "Db"]);
+        })
+    };
+    assert_eq!(visited(3), visited(60));
+}
+
 /// A log is replayed to the same store as when it was written.
 #[test]
 fn keys_are_remembered_as_one_only_when_all_servers_do_so() {

@@ -141,11 +141,10 @@ fn checks_follow_their_node_and_their_service() {
 
 #[test]
 fn an_intention_is_seen_from_both_its_ends() {
-    let query = Query::Intentions(Tenancy::everywhere("default"));
-    let sources = |rules: &str| -> Value {
+    let sources = |query: &Query, rules: &str| -> Value {
         let rights = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
         let store = store();
-        let Answer::Entries(rows) = Reader::with_rights(&store, &rights).answer(&query) else {
+        let Answer::Entries(rows) = Reader::with_rights(&store, &rights).answer(query) else {
             panic!()
         };
         let sources = |row: &Arc<model::ConfigEntry>| {
@@ -154,9 +153,12 @@ fn an_intention_is_seen_from_both_its_ends() {
         };
         json!(rows.iter().map(sources).collect::<Vec<_>>())
     };
-    assert_eq!(sources(&rule("service", "db")), json!([["web", "shop"]]));
-    assert_eq!(sources(&rule("service", "web")), json!([["web"]]));
-    assert_eq!(sources(&rule("service", "other")), json!([]));
+    let to_db = Query::IntentionsTo(vec![model::intention::Service::plain("db")]);
+    for query in &[Query::Intentions(Tenancy::everywhere("default")), to_db] {
+        assert_eq!(sources(query, &rule("service", "db")), json!([["web", "shop"]]));
+        assert_eq!(sources(query, &rule("service", "web")), json!([["web"]]));
+        assert_eq!(sources(query, &rule("service", "other")), json!([]));
+    }
 }
 
 #[test]

@@ -1,0 +1,77 @@
+//! The intentions that let callers of one peer in, by the service that is called. Whoever asks for
+//! each of thousands of exported services would otherwise go through all intentions each time.
+
+use std::collections::BTreeMap;
+
+use super::{ANY, Intention, Service, sorted, unsorted};
+use crate::ConfigEntry;
+
+/// The intentions about callers of one peer that allow all of their calls, or some requests.
+#[derive(Debug)]
+pub struct Admitted<'e> {
+    /// By the name of the destination in lower case, which may be `*`.
+    by_destination: BTreeMap<String, Vec<Intention<'e>>>,
+}
+
+impl<'e> Admitted<'e> {
+    /// Those among the intentions of `entries`.
+    pub fn of(entries: impl IntoIterator<Item = &'e ConfigEntry>, peer: &str) -> Self {
+        let admits = |one: &Intention<'e>| {
+            *one.source.peer == *peer && (one.allows() || !one.source.permissions.is_empty())
+        };
+        let mut by_destination: BTreeMap<String, Vec<Intention<'e>>> = BTreeMap::new();
+        for one in unsorted(entries).filter(admits) {
+            by_destination.entry(one.entry.name.to_lowercase()).or_default().push(one);
+        }
+        Self { by_destination }
+    }
+
+    /// Those about calls to `service`, [`sorted`].
+    pub fn to(&self, service: &Service) -> Vec<Intention<'e>> {
+        let own = (&*service.name != ANY).then(|| service.name.to_lowercase());
+        let names = own.as_deref().into_iter().chain([ANY]);
+        let named = names.filter_map(|name| self.by_destination.get(name)).flatten();
+        sorted(named.filter(|one| one.is_to(service)).copied())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::Tenancy;
+
+    fn entry(namespace: &str, name: &str, sources: &Value) -> ConfigEntry {
+        let json = json!({"Kind": "service-intentions", "Name": name, "Sources": sources});
+        let mut entry = ConfigEntry::decode(&json).unwrap();
+        entry.set_tenancy(&Tenancy { namespace: namespace.into(), ..Tenancy::default() });
+        entry.normalise().unwrap();
+        entry
+    }
+
+    #[test]
+    fn a_service_gets_what_admits_the_peer_to_it_or_to_all() {
+        let source = |name, peer, action| json!({"Name": name, "Peer": peer, "Action": action});
+        let get = json!([{"Action": "allow", "HTTP": {"Methods": ["GET"]}}]);
+        let of_db = json!([
+            source("web", "east", "allow"),
+            source("denied", "east", "deny"),
+            source("of-another-peer", "west", "allow"),
+            source("local", "", "allow"),
+            {"Name": "reader", "Peer": "east", "Permissions": get},
+        ]);
+        let entries = [
+            entry("default", "*", &json!([source("audit", "east", "allow")])),
+            entry("default", "Db", &of_db),
+            entry("team", "db", &json!([source("elsewhere", "east", "allow")])),
+        ];
+        let admitted = Admitted::of(&entries, "east");
+        let callers = |name: &str| -> Vec<&str> {
+            admitted.to(&Service::plain(name)).iter().map(|one| &*one.source.name).collect()
+        };
+        assert_eq!(callers("dB"), ["reader", "web", "audit"]);
+        assert_eq!(callers("cache"), ["audit"]);
+        assert_eq!(callers("*"), ["audit"]);
+    }
+}
