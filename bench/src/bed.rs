@@ -125,33 +125,45 @@ impl Bed {
         let data = self.data.join(&node);
         std::fs::create_dir_all(&data).map_err(|e| format!("{}: {e}", data.display()))?;
         let ports = Ports { http: ports::one(), dns: ports::one() };
-        let command = match maker {
+        let (command, plan) = match maker {
             Maker::Consul(_, binary) => {
                 // Each server is a cluster of its own; datacenters of peers may not have the same
                 // name.
                 let mut plan = Plan::new(binary, &node, &format!("dc-{node}"));
                 (plan.http, plan.dns) = (ports.http, Some(ports.dns));
                 plan.more = format!("{SETTINGS}\n{settings}");
-                plan.complete(consul(binary), &self.scratch, &data)?
+                (plan.complete(consul(binary), &self.scratch, &data)?, Some(plan))
             }
             Maker::Envoy(name, _) => return Err(format!("{name} is an Envoy and no server")),
             Maker::Limit => {
                 let mut command = Command::new(&self.own);
                 let ports = [ports.http.to_string(), ports.dns.to_string()];
                 command.arg("serve").args(ports).arg(&data);
-                command
+                (command, None)
             }
         };
         let failed = |e| format!("cannot start {node}: {e}");
         let start = Instant::now();
         let process = self.scratch.spawn(&node, command).map_err(failed)?;
-        let mut server = Server::new(process, ports, data, *maker == Maker::Limit);
+        let mut server = Server::new(process, ports, data, plan);
         server.first_write().await?;
         let took = start.elapsed();
         if let Some(folder) = self.samples.borrow().as_deref() {
             server.sampler = Some(Sampler::start(&self.scratch, folder, &node, server.id())?);
         }
         Ok((server, took))
+    }
+
+    /// Ends a server and starts it again with its configuration and data. The span is that from
+    /// the start to the first acknowledged write.
+    pub async fn restart(&self, server: &mut Server) -> Result<Duration, String> {
+        let plan = server.plan.as_ref().ok_or("the limit's server cannot be started again")?;
+        let command = plan.complete(consul(&plan.binary), &self.scratch, &server.data)?;
+        server.end()?;
+        let start = Instant::now();
+        server.process = self.spawn(server.process.name(), command)?;
+        server.first_write().await?;
+        Ok(start.elapsed())
     }
 
     /// Starts a process that is no server; it ends with this run at the latest.

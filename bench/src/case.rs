@@ -35,15 +35,21 @@ pub enum Case {
     Peering,
     /// Calls between services, through their sidecars.
     Calls,
-    /// Single questions and changes beside many rows.
+    /// Single questions and changes beside many instances.
     Growth,
+    /// Single questions and a restart beside many keys.
+    Keys,
+    /// Single questions and changes beside many configuration entries.
+    Entries,
     /// Single changes and questions beside many services that a peer sees.
     Exports,
+    /// One change that many peers see.
+    Hub,
 }
 
 impl Case {
     /// All of them.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 21] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -61,7 +67,10 @@ impl Case {
         Self::Peering,
         Self::Calls,
         Self::Growth,
+        Self::Keys,
+        Self::Entries,
         Self::Exports,
+        Self::Hub,
     ];
 
     /// What the command line calls it.
@@ -84,7 +93,10 @@ impl Case {
             Self::Peering => "peering",
             Self::Calls => "calls",
             Self::Growth => "growth",
+            Self::Keys => "keys",
+            Self::Entries => "entries",
             Self::Exports => "exports",
+            Self::Hub => "hub",
         }
     }
 

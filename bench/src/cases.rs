@@ -1,12 +1,17 @@
-//! The cases, one file each. A case gives its numbers by the names of [`crate::metric::METRICS`].
+//! The cases, one file each; `cost` is what several of them share. A case gives its numbers by the
+//! names of [`crate::metric::METRICS`].
 
 mod calls;
+mod cost;
 mod dns;
+mod entries;
 mod expiry;
 mod exports;
 mod growth;
 mod health;
+mod hub;
 mod idle;
+mod keys;
 mod kv;
 mod lock;
 mod lone;
@@ -54,6 +59,9 @@ pub async fn run(case: Case, bed: &Bed, maker: &Maker) -> Result<Numbers, String
             Case::Calls => calls::run(bed, maker).await,
             Case::Exports => exports::run(bed, maker).await,
             Case::Growth => growth::run(bed, maker).await,
+            Case::Keys => keys::run(bed, maker).await,
+            Case::Entries => entries::run(bed, maker).await,
+            Case::Hub => hub::run(bed, maker).await,
         }
     });
     // Each wait in a case has a deadline of its own. This one ends a case that hangs all the same.

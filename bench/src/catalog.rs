@@ -67,18 +67,17 @@ pub async fn register_all(
     Ok(())
 }
 
-/// Puts or deletes the keys `PREFIX000000000000`, `PREFIX000000000001` and so on, some at a time.
-pub async fn change_keys(
+/// Puts the keys `PREFIX000000000000`, `PREFIX000000000001` and so on, some at a time.
+pub async fn put_keys(
     server: &Server,
-    method: &str,
     prefix: &str,
     count: usize,
     value: &str,
 ) -> Result<(), String> {
     let each = count.div_ceil(TOGETHER);
     let path = format!("/v1/kv/{prefix}############");
-    let template = Template::new(method, &path, value);
-    let change = |client: usize| {
+    let template = Template::new("PUT", &path, value);
+    let put = |client: usize| {
         let mut template = template.clone();
         async move {
             let mut connection = Connection::open(server.ports.http).await?;
@@ -88,7 +87,7 @@ pub async fn change_keys(
             Ok::<_, String>(())
         }
     };
-    join_all((0..TOGETHER).map(change)).await.into_iter().collect()
+    join_all((0..TOGETHER).map(put)).await.into_iter().collect()
 }
 
 /// How many rows an answer has.

@@ -24,7 +24,7 @@ impl Metric {
             Case::Lock | Case::Expiry | Case::Tokens => false,
             Case::Peering => self.id == "change",
             Case::Calls => ["rate", "p99", "stream"].contains(&self.id),
-            Case::Growth | Case::Exports => false,
+            Case::Growth | Case::Keys | Case::Entries | Case::Exports | Case::Hub => false,
             _ => true,
         }
     }
@@ -104,6 +104,11 @@ fn fraction(share: f64) -> String {
 
 const fn metric(case: Case, id: &'static str, label: &'static str, target: Target) -> Metric {
     Metric { case, id, label, target }
+}
+
+/// A number that grows with the size. At no size is it to be above the other's.
+const fn cost(case: Case, id: &'static str, label: &'static str) -> Metric {
+    metric(case, id, label, Target::AtMost(1.0))
 }
 
 /// All metrics, in the order of the table.
@@ -253,65 +258,29 @@ pub const METRICS: &[Metric] = &[
     metric(Case::Calls, "cpu", "sidecars, CPU of both, µs a call", Target::None),
     metric(Case::Calls, "stream", "sidecars, one stream, MB per s", Target::AtLeast(1.0)),
     metric(Case::Calls, "rss", "sidecars, memory of both, MB", Target::AtMost(1.0 / 3.0)),
-    metric(
-        Case::Growth,
-        "instance",
-        "growth, one more instance, which a peer sees, CPU, µs",
-        Target::AtMost(1.0),
-    ),
-    metric(
-        Case::Growth,
-        "source",
-        "growth, one more source of calls, CPU, µs",
-        Target::AtMost(1.0),
-    ),
-    metric(Case::Growth, "call", "growth, whether one may call, CPU, µs", Target::AtMost(1.0)),
-    metric(Case::Growth, "critical", "growth, critical checks, CPU, µs", Target::AtMost(1.0)),
-    metric(Case::Growth, "folders", "growth, folders of keys, CPU, µs", Target::AtMost(1.0)),
-    metric(
-        Case::Growth,
-        "deleted",
-        "growth, key beside deleted ones, CPU, µs",
-        Target::AtMost(1.0),
-    ),
-    metric(Case::Growth, "nodes", "growth, the UI's list of nodes, CPU, µs", Target::AtMost(1.0)),
-    metric(
-        Case::Growth,
-        "services",
-        "growth, the UI's list of services, CPU, µs",
-        Target::AtMost(1.0),
-    ),
-    metric(Case::Growth, "memory", "growth, memory, MB", Target::AtMost(1.0)),
-    metric(
-        Case::Exports,
-        "comes_out",
-        "exports, a service comes, exporter, CPU, µs",
-        Target::AtMost(1.0),
-    ),
-    metric(
-        Case::Exports,
-        "comes_in",
-        "exports, a service comes, importer, CPU, µs",
-        Target::AtMost(1.0),
-    ),
-    metric(
-        Case::Exports,
-        "goes_out",
-        "exports, a service goes, exporter, CPU, µs",
-        Target::AtMost(1.0),
-    ),
-    metric(
-        Case::Exports,
-        "goes_in",
-        "exports, a service goes, importer, CPU, µs",
-        Target::AtMost(1.0),
-    ),
-    metric(
-        Case::Exports,
-        "read",
-        "exports, health of an imported service, CPU, µs",
-        Target::AtMost(1.0),
-    ),
+    cost(Case::Growth, "instance", "growth, one more instance, which a peer sees, CPU, µs"),
+    cost(Case::Growth, "critical", "growth, critical checks, CPU, µs"),
+    cost(Case::Growth, "nodes", "growth, the UI's list of nodes, CPU, µs"),
+    cost(Case::Growth, "services", "growth, the UI's list of services, CPU, µs"),
+    cost(Case::Growth, "memory", "growth, memory, MB"),
+    cost(Case::Keys, "folders", "keys, list of folders, CPU, µs"),
+    cost(Case::Keys, "deleted", "keys, one beside deleted ones, CPU, µs"),
+    cost(Case::Keys, "memory", "keys, memory, MB"),
+    cost(Case::Keys, "restart", "keys, restart to first acknowledged write, ms"),
+    cost(Case::Keys, "memory_again", "keys, memory after the restart, MB"),
+    cost(Case::Entries, "source", "entries, one more source of many, CPU, µs"),
+    cost(Case::Entries, "intention", "entries, an intention, CPU, µs"),
+    cost(Case::Entries, "defaults", "entries, service-defaults, CPU, µs"),
+    cost(Case::Entries, "call", "entries, whether one may call, CPU, µs"),
+    cost(Case::Entries, "call_of_many", "entries, whether one of many may call, CPU, µs"),
+    cost(Case::Entries, "match", "entries, intentions about a service, CPU, µs"),
+    cost(Case::Exports, "comes_out", "exports, a service comes, exporter, CPU, µs"),
+    cost(Case::Exports, "comes_in", "exports, a service comes, importer, CPU, µs"),
+    cost(Case::Exports, "goes_out", "exports, a service goes, exporter, CPU, µs"),
+    cost(Case::Exports, "goes_in", "exports, a service goes, importer, CPU, µs"),
+    cost(Case::Exports, "read", "exports, health of an imported service, CPU, µs"),
+    cost(Case::Hub, "cpu", "hub, one more instance, CPU, µs"),
+    cost(Case::Hub, "all", "hub, until all peers have it, ms"),
 ];
 
 #[cfg(test)]

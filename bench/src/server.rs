@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use product_tests::agent::Plan;
 use product_tests::log;
 use product_tests::poll::PATIENCE;
 use product_tests::process::Process;
@@ -51,18 +52,34 @@ pub struct Server {
     pub is_limit: bool,
     /// A profiler beside it.
     pub(crate) sampler: Option<Sampler>,
-    process: Process,
-    data: PathBuf,
+    /// What an agent was started with.
+    pub(crate) plan: Option<Plan>,
+    pub(crate) process: Process,
+    pub(crate) data: PathBuf,
 }
 
 impl Server {
-    pub(crate) fn new(process: Process, ports: Ports, data: PathBuf, is_limit: bool) -> Self {
-        Self { ports, is_limit, sampler: None, process, data }
+    pub(crate) fn new(process: Process, ports: Ports, data: PathBuf, plan: Option<Plan>) -> Self {
+        Self { ports, is_limit: plan.is_none(), sampler: None, plan, process, data }
     }
 
     /// Its process.
     pub fn id(&self) -> u32 {
         self.process.id()
+    }
+
+    /// Ends the process as a service manager does. The data stay.
+    pub(crate) fn end(&mut self) -> Result<(), String> {
+        self.finish_profile();
+        self.process.signal("TERM").map_err(|e| self.with_log(&format!("cannot be ended: {e}")))?;
+        self.process.wait(PATIENCE).map(drop)
+    }
+
+    fn finish_profile(&mut self) {
+        if let Some(sampler) = self.sampler.take() {
+            // The report says what is missing.
+            drop(sampler.finish(self.id()));
+        }
     }
 
     /// Writes a key until that is acknowledged; an error when the process ends or never does.
@@ -173,10 +190,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        if let Some(sampler) = self.sampler.take() {
-            // The report says what is missing.
-            drop(sampler.finish(self.id()));
-        }
+        self.finish_profile();
         // What cannot be removed here is removed by the keeper of the run.
         if self.process.kill().is_ok() {
             drop(std::fs::remove_dir_all(&self.data));

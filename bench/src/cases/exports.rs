@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::time::sleep;
 
+use super::cost::TIMES;
 use super::peering::{establish, export_everything};
 use super::{Numbers, each, median};
 use crate::bed::{Bed, Maker};
@@ -15,8 +16,6 @@ use crate::server::Server;
 use crate::usage::fine_cpu;
 
 const SERVICES: usize = 200;
-/// How often each change is measured. The result is the median.
-const TIMES: usize = 7;
 /// Number of reads whose mean is taken.
 const READS: u64 = 200;
 /// Pause between two looks at what was imported.

@@ -91,16 +91,24 @@ fn service(number: usize) -> String {
 
 /// How long it took from the request to establish until both sides say ACTIVE.
 pub(super) async fn establish(exporting: &Server, importing: &Server) -> Result<Duration, String> {
-    let body = json!({ "PeerName": "importing" }).to_string();
+    establish_as("importing", exporting, importing).await
+}
+
+/// The same; `name` is what the exporting side calls the other.
+pub(super) async fn establish_as(
+    name: &str,
+    exporting: &Server,
+    importing: &Server,
+) -> Result<Duration, String> {
+    let body = json!({ "PeerName": name }).to_string();
     let token = exporting.ask_until_done("POST", "/v1/peering/token", &body).await?.json;
     let token = token["PeeringToken"].as_str().ok_or("the answer holds no peering token")?;
     let body = json!({ "PeerName": "exporting", "PeeringToken": token }).to_string();
     let start = Instant::now();
     importing.ask("POST", "/v1/peering/establish", &body).await?;
-    for (server, path) in
-        [(importing, "/v1/peering/exporting"), (exporting, "/v1/peering/importing")]
-    {
-        while server.ask("GET", path, "").await?.json["State"].as_str() != Some("ACTIVE") {
+    for (server, peer) in [(importing, "exporting"), (exporting, name)] {
+        let path = format!("/v1/peering/{peer}");
+        while server.ask("GET", &path, "").await?.json["State"].as_str() != Some("ACTIVE") {
             sleep(LOOK).await;
         }
     }
@@ -108,10 +116,18 @@ pub(super) async fn establish(exporting: &Server, importing: &Server) -> Result<
 }
 
 pub(super) async fn export_everything(exporting: &Server) -> Result<(), String> {
+    export_everything_to(&["importing".to_owned()], exporting).await
+}
+
+pub(super) async fn export_everything_to(
+    peers: &[String],
+    exporting: &Server,
+) -> Result<(), String> {
+    let consumers: Vec<Value> = peers.iter().map(|peer| json!({ "Peer": peer })).collect();
     let entry = json!({
         "Kind": "exported-services",
         "Name": "default",
-        "Services": [{ "Name": "*", "Consumers": [{ "Peer": "importing" }] }],
+        "Services": [{ "Name": "*", "Consumers": consumers }],
     });
     exporting.ask("PUT", "/v1/config", &entry.to_string()).await.map(drop)
 }

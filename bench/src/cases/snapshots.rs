@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::kv::Put;
 use super::{Numbers, measured};
 use crate::bed::{Bed, Maker};
-use crate::catalog::change_keys;
+use crate::catalog::put_keys;
 
 const CLIENTS: u64 = 8;
 /// Length of a value that the clients write, in bytes.
@@ -25,7 +25,7 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     let is_short = bed.is_short();
     if !server.is_limit {
         let keys = if is_short { FEW } else { KEYS * bed.size() };
-        change_keys(&server, "PUT", "other/", keys, &"x".repeat(VALUE)).await?;
+        put_keys(&server, "other/", keys, &"x".repeat(VALUE)).await?;
         server.rest().await?;
     }
     let before = server.snapshots();

@@ -1,0 +1,87 @@
+//! What configuration entries cost beside each other. For each step of the size there are 100
+//! services with an intention, 50 exported names, and 50 sources of calls to one service.
+
+use futures_util::future::try_join_all;
+use serde_json::{Value, json};
+
+use super::{Numbers, cost};
+use crate::bed::{Bed, Maker};
+use crate::catalog::TOGETHER;
+use crate::load::{Connection, request};
+use crate::server::Server;
+
+const DESTINATIONS: usize = 100;
+const EXPORTS: usize = 50;
+const SOURCES: usize = 50;
+
+/// Questions by the names of their metrics, each with a part of its answer. Names are sorted as
+/// text, so `caller-9` is among the last.
+const QUESTIONS: [(&str, (&str, &str)); 3] = [
+    ("call", ("/v1/connect/intentions/check?source=caller-0&destination=service-0", "false")),
+    ("call_of_many", ("/v1/connect/intentions/check?source=caller-9&destination=popular", "false")),
+    ("match", ("/v1/connect/intentions/match?by=destination&name=service-0", "\"caller-0\"")),
+];
+
+pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
+    if *maker == Maker::Limit {
+        return Ok(Vec::new());
+    }
+    let server = bed.start_empty(maker, "").await?;
+    fill(&server, bed.size()).await?;
+    server.rest().await?;
+
+    let source = |number| {
+        let path = format!("/v1/connect/intentions/exact?source=new-{number}&destination=popular");
+        request("PUT", &path, r#"{ "Action": "allow" }"#)
+    };
+    let intention = |number| write(&intentions(&format!("new-{number}"), 1));
+    let defaults = |number| {
+        let name = format!("service-{number}");
+        write(&json!({ "Kind": "service-defaults", "Name": name, "Protocol": "http" }))
+    };
+    let mut numbers = vec![
+        ("source", cost::of_change(&server, source).await?),
+        ("intention", cost::of_change(&server, intention).await?),
+        ("defaults", cost::of_change(&server, defaults).await?),
+    ];
+    for (id, question) in QUESTIONS {
+        let change = |text: &str| {
+            let mut entry = intentions("service-1", 1);
+            entry["Meta"] = json!({ "change": text });
+            write(&entry)
+        };
+        numbers.push((id, cost::of_question(&server, question, change).await?));
+    }
+    Ok(numbers)
+}
+
+async fn fill(server: &Server, size: usize) -> Result<(), String> {
+    let client = |first: usize| async move {
+        let mut connection = Connection::open(server.ports.http).await?;
+        for number in (first..size * DESTINATIONS).step_by(TOGETHER) {
+            let entry = intentions(&format!("service-{number}"), 1);
+            connection.ask(&write(&entry)).await?.succeeded()?;
+        }
+        Ok::<_, String>(())
+    };
+    try_join_all((0..TOGETHER).map(client)).await?;
+    let export =
+        |number| json!({ "Name": format!("service-{number}"), "Consumers": [{ "Peer": "east" }] });
+    let services: Vec<Value> = (0..size * EXPORTS).map(export).collect();
+    let exports = json!({ "Kind": "exported-services", "Name": "default", "Services": services });
+    for entry in [exports, intentions("popular", size * SOURCES)] {
+        server.ask("PUT", "/v1/config", &entry.to_string()).await?;
+    }
+    Ok(())
+}
+
+/// The callers are denied: where no intention is found, a call is allowed.
+fn intentions(destination: &str, callers: usize) -> Value {
+    let source = |number| json!({ "Name": format!("caller-{number}"), "Action": "deny" });
+    let sources: Vec<Value> = (0..callers).map(source).collect();
+    json!({ "Kind": "service-intentions", "Name": destination, "Sources": sources })
+}
+
+fn write(entry: &Value) -> Vec<u8> {
+    request("PUT", "/v1/config", &entry.to_string())
+}
