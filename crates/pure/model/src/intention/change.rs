@@ -344,7 +344,8 @@ mod tests {
     fn one_more_source_looks_at_each_other_a_few_times() {
         let made = |sources: usize| {
             let mut entry = applied(None, &put("web", "deny")).unwrap();
-            let source = entry.sources[0].clone();
+            // What the old API has set is put back source by source.
+            let source = Source { legacy_id: "u-1".into(), ..entry.sources[0].clone() };
             entry.sources = (0..sources)
                 .map(|number| Source { name: format!("s-{number}").into(), ..source.clone() })
                 .collect();

@@ -277,7 +277,8 @@ impl Outlet {
             {
                 let proxy = ResourceKey::Proxy(listed.clone());
                 self.send_again(proxy.clone());
-                // Calls to the service fail until it is there.
+                // Calls to the service fail until it is there. It waits longer only if the peer has
+                // yet to answer an earlier version of it.
                 self.queue.push_front(proxy);
             }
         } else {

@@ -1,4 +1,4 @@
-//! The resources that wait for their turn: each once, first come first served.
+//! The resources that wait for their turn: each once, and but for urgent ones as they came.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 
