@@ -14,6 +14,22 @@ pub(super) const TIMES: usize = 7;
 /// Pause after a change, so that what follows from it counts too, such as telling the peer.
 pub(super) const SETTLED: Duration = Duration::from_millis(100);
 
+/// What a right answer is.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Wanted {
+    Exactly(&'static str),
+    Containing(&'static str),
+}
+
+impl Wanted {
+    fn fits(self, body: &str) -> bool {
+        match self {
+            Self::Exactly(text) => body.trim() == text,
+            Self::Containing(text) => body.contains(text),
+        }
+    }
+}
+
 /// CPU time of a change and of all that follows from it, in microseconds.
 pub(super) async fn of_change(
     server: &Server,
@@ -30,11 +46,11 @@ pub(super) async fn of_change(
     Ok(median(&costs))
 }
 
-/// CPU time of an answer, in microseconds. A `change` comes before each question, so that no answer
-/// that was kept can serve. `wanted` has to be part of the answer.
+/// CPU time of an answer, in microseconds. A `change` comes before each question, with a new text
+/// each time: an answer that was kept cannot serve where it depends on what has changed.
 pub(super) async fn of_question(
     server: &Server,
-    (path, wanted): (&str, &str),
+    (path, wanted): (&str, Wanted),
     change: impl Fn(&str) -> Vec<u8>,
 ) -> Result<f64, String> {
     let mut connection = Connection::open(server.ports.http).await?;
@@ -46,8 +62,8 @@ pub(super) async fn of_question(
         let reply = connection.ask(&request("GET", path, "")).await?;
         costs.push(fine_cpu(server.id())?.saturating_sub(before));
         reply.succeeded()?;
-        if !String::from_utf8_lossy(reply.body).contains(wanted) {
-            return Err(format!("the answer to {path} lacks {wanted}"));
+        if !wanted.fits(&String::from_utf8_lossy(reply.body)) {
+            return Err(format!("the answer to {path} is not {wanted:?}"));
         }
     }
     Ok(median(&costs))

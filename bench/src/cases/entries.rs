@@ -4,7 +4,8 @@
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 
-use super::{Numbers, cost};
+use super::Numbers;
+use super::cost::{self, Wanted};
 use crate::bed::{Bed, Maker};
 use crate::catalog::TOGETHER;
 use crate::load::{Connection, request};
@@ -13,14 +14,10 @@ use crate::server::Server;
 const DESTINATIONS: usize = 100;
 const EXPORTS: usize = 50;
 const SOURCES: usize = 50;
+/// The service that has them.
+const POPULAR: &str = "popular";
 
-/// Questions by the names of their metrics, each with a part of its answer. Names are sorted as
-/// text, so `caller-9` is among the last.
-const QUESTIONS: [(&str, (&str, &str)); 3] = [
-    ("call", ("/v1/connect/intentions/check?source=caller-0&destination=service-0", "false")),
-    ("call_of_many", ("/v1/connect/intentions/check?source=caller-9&destination=popular", "false")),
-    ("match", ("/v1/connect/intentions/match?by=destination&name=service-0", "\"caller-0\"")),
-];
+const DENIED: Wanted = Wanted::Exactly(r#"{"Allowed":false}"#);
 
 pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     if *maker == Maker::Limit {
@@ -31,10 +28,11 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     server.rest().await?;
 
     let source = |number| {
-        let path = format!("/v1/connect/intentions/exact?source=new-{number}&destination=popular");
+        let path =
+            format!("/v1/connect/intentions/exact?source=new-{number}&destination={POPULAR}");
         request("PUT", &path, r#"{ "Action": "allow" }"#)
     };
-    let intention = |number| write(&intentions(&format!("new-{number}"), 1));
+    let intention = |number| write(&intentions(&format!("new-{number}"), bed.size()));
     let defaults = |number| {
         let name = format!("service-{number}");
         write(&json!({ "Kind": "service-defaults", "Name": name, "Protocol": "http" }))
@@ -44,13 +42,22 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
         ("intention", cost::of_change(&server, intention).await?),
         ("defaults", cost::of_change(&server, defaults).await?),
     ];
-    for (id, question) in QUESTIONS {
+    let check = |destination: &str| {
+        let source = caller(destination, 0);
+        format!("/v1/connect/intentions/check?source={source}&destination={destination}")
+    };
+    let matching = "/v1/connect/intentions/match?by=destination&name=service-0".to_owned();
+    for (id, destination, path, wanted) in [
+        ("call", "service-0", check("service-0"), DENIED),
+        ("call_of_many", POPULAR, check(POPULAR), DENIED),
+        ("match", "service-0", matching, Wanted::Containing("service-0-caller-0")),
+    ] {
         let change = |text: &str| {
-            let mut entry = intentions("service-1", 1);
+            let mut entry = intentions(destination, bed.size());
             entry["Meta"] = json!({ "change": text });
             write(&entry)
         };
-        numbers.push((id, cost::of_question(&server, question, change).await?));
+        numbers.push((id, cost::of_question(&server, (&path, wanted), change).await?));
     }
     Ok(numbers)
 }
@@ -59,7 +66,7 @@ async fn fill(server: &Server, size: usize) -> Result<(), String> {
     let client = |first: usize| async move {
         let mut connection = Connection::open(server.ports.http).await?;
         for number in (first..size * DESTINATIONS).step_by(TOGETHER) {
-            let entry = intentions(&format!("service-{number}"), 1);
+            let entry = intentions(&format!("service-{number}"), size);
             connection.ask(&write(&entry)).await?.succeeded()?;
         }
         Ok::<_, String>(())
@@ -69,17 +76,23 @@ async fn fill(server: &Server, size: usize) -> Result<(), String> {
         |number| json!({ "Name": format!("service-{number}"), "Consumers": [{ "Peer": "east" }] });
     let services: Vec<Value> = (0..size * EXPORTS).map(export).collect();
     let exports = json!({ "Kind": "exported-services", "Name": "default", "Services": services });
-    for entry in [exports, intentions("popular", size * SOURCES)] {
+    for entry in [exports, intentions(POPULAR, size)] {
         server.ask("PUT", "/v1/config", &entry.to_string()).await?;
     }
     Ok(())
 }
 
 /// The callers are denied: where no intention is found, a call is allowed.
-fn intentions(destination: &str, callers: usize) -> Value {
-    let source = |number| json!({ "Name": format!("caller-{number}"), "Action": "deny" });
+fn intentions(destination: &str, size: usize) -> Value {
+    let callers = if destination == POPULAR { size * SOURCES } else { 1 };
+    let source = |number| json!({ "Name": caller(destination, number), "Action": "deny" });
     let sources: Vec<Value> = (0..callers).map(source).collect();
     json!({ "Kind": "service-intentions", "Name": destination, "Sources": sources })
+}
+
+/// Each destination has callers of its own, since official builds look intentions up by the caller.
+fn caller(destination: &str, number: usize) -> String {
+    format!("{destination}-caller-{number}")
 }
 
 fn write(entry: &Value) -> Vec<u8> {

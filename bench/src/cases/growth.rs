@@ -4,6 +4,7 @@
 use tokio::time::sleep;
 
 use super::Numbers;
+use super::cost::Wanted::{self, Containing, Exactly};
 use super::cost::{self, SETTLED};
 use super::peering::{establish, export_everything};
 use crate::bed::{Bed, Maker};
@@ -13,11 +14,11 @@ use crate::load::request;
 const SERVICES: usize = 50;
 const INSTANCES: usize = 20;
 
-/// Questions by the names of their metrics, each with a part of its answer.
-const QUESTIONS: [(&str, (&str, &str)); 3] = [
-    ("critical", ("/v1/health/state/critical", "[]")),
-    ("nodes", ("/v1/internal/ui/nodes", "\"own-49-19\"")),
-    ("services", ("/v1/internal/ui/services", "\"own-49\"")),
+/// Questions by the names of their metrics.
+const QUESTIONS: [(&str, (&str, Wanted)); 3] = [
+    ("critical", ("/v1/health/state/critical", Exactly("[]"))),
+    ("nodes", ("/v1/internal/ui/nodes", Containing("\"own-49-19\""))),
+    ("services", ("/v1/internal/ui/services", Containing("\"own-49\""))),
 ];
 
 pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {

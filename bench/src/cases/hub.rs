@@ -1,5 +1,5 @@
 //! One more instance at a cluster that exports 2,000 services of 5 instances to several peers: one
-//! peer for each step of the size.
+//! peer for each step of the size, and 50 at most.
 
 use std::time::Instant;
 
@@ -11,13 +11,15 @@ use super::peering::{establish_as, export_everything_to};
 use super::{Numbers, median};
 use crate::bed::{Bed, Maker};
 use crate::catalog::{expect_rows, instance, register_all, rows};
-use crate::load::{Connection, request};
+use crate::load::{Connection, Reply, request};
 use crate::server::Server;
 use crate::usage::fine_cpu;
 
 const SERVICES: usize = 2_000;
 const FEW: usize = 10;
 const INSTANCES: usize = 5;
+/// Each peer is a process that holds all instances.
+const MOST_PEERS: usize = 50;
 /// The service that gets more instances, as peers read it.
 const HEALTH: &str = "/v1/health/service/service-0?peer=exporting";
 
@@ -29,7 +31,9 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     let services = if bed.is_short() { FEW } else { SERVICES };
     let services: Vec<String> = (0..services).map(|number| format!("service-{number}")).collect();
     register_all(&hub, &services, INSTANCES).await?;
-    let peers = synchronised_peers(bed, maker, &hub).await?;
+    let peers = connect_peers(bed, maker, &hub).await?;
+    try_join_all(peers.iter().map(|peer| imported(peer, &services))).await?;
+    try_join_all(peers.iter().chain([&hub]).map(Server::rest)).await?;
 
     let mut writer = Connection::open(hub.ports.http).await?;
     let (mut costs, mut spans) = (Vec::new(), Vec::new());
@@ -47,8 +51,9 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     Ok(vec![("cpu", median(&costs)), ("all", median(&spans) / 1e3)])
 }
 
-async fn synchronised_peers(bed: &Bed, maker: &Maker, hub: &Server) -> Result<Vec<Server>, String> {
-    let names: Vec<String> = (0..bed.size()).map(|number| format!("peer-{number}")).collect();
+async fn connect_peers(bed: &Bed, maker: &Maker, hub: &Server) -> Result<Vec<Server>, String> {
+    let count = bed.size().min(MOST_PEERS);
+    let names: Vec<String> = (0..count).map(|number| format!("peer-{number}")).collect();
     let mut peers = Vec::new();
     for name in &names {
         let peer = bed.start_empty(maker, "").await?;
@@ -56,20 +61,24 @@ async fn synchronised_peers(bed: &Bed, maker: &Maker, hub: &Server) -> Result<Ve
         peers.push(peer);
     }
     export_everything_to(&names, hub).await?;
-    // The hub's own service `consul` is never exported.
-    let wanted = count_services(hub, "").await?.saturating_sub(1);
-    for peer in &peers {
-        while count_services(peer, "exporting").await? < wanted {
-            sleep(10 * SETTLED).await;
-        }
-    }
-    try_join_all(peers.iter().chain([hub]).map(Server::rest)).await?;
     Ok(peers)
 }
 
-async fn count_services(server: &Server, peer: &str) -> Result<usize, String> {
-    let answer = server.ask("GET", &format!("/v1/catalog/services?peer={peer}"), "").await?;
-    Ok(answer.json.as_object().map_or(0, serde_json::Map::len))
+/// Waits until a peer has all instances of these services.
+async fn imported(peer: &Server, services: &[String]) -> Result<(), String> {
+    let mut reader = Connection::open(peer.ports.http).await?;
+    for service in services {
+        let question = request("GET", &format!("/v1/health/service/{service}?peer=exporting"), "");
+        while instances_in(&reader.ask(&question).await?)? != INSTANCES {
+            sleep(SETTLED).await;
+        }
+    }
+    Ok(())
+}
+
+fn instances_in(reply: &Reply<'_>) -> Result<usize, String> {
+    reply.succeeded()?;
+    Ok(rows(&serde_json::from_slice(reply.body).unwrap_or_default()))
 }
 
 /// A connection on which a question waits for the next change after so many instances.
@@ -85,8 +94,7 @@ async fn blocked_reader(peer: &Server, instances: usize) -> Result<Connection, S
 async fn woken(mut reader: Connection, instances: usize) -> Result<(), String> {
     loop {
         let reply = reader.receive().await?;
-        reply.succeeded()?;
-        if rows(&serde_json::from_slice(reply.body).unwrap_or_default()) == instances {
+        if instances_in(&reply)? == instances {
             return Ok(());
         }
         let question = waiting(reply.index.unwrap_or(0));

@@ -5,6 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
+use super::cost::Wanted::{self, Exactly};
 use super::{Numbers, cost, milliseconds};
 use crate::bed::{Bed, Maker};
 use crate::load::{Connection, request};
@@ -17,10 +18,10 @@ const VALUE: usize = 100;
 /// Number of keys in one transaction.
 const OPERATIONS: usize = 50;
 
-/// Questions by the names of their metrics, each with its answer.
-const QUESTIONS: [(&str, (&str, &str)); 2] = [
-    ("deleted", ("/v1/kv/gone/?keys", r#"["gone/but-one"]"#)),
-    ("folders", ("/v1/kv/?keys&separator=/", r#"["first","folder/","gone/"]"#)),
+/// Questions by the names of their metrics.
+const QUESTIONS: [(&str, (&str, Wanted)); 2] = [
+    ("deleted", ("/v1/kv/gone/?keys", Exactly(r#"["gone/but-one"]"#))),
+    ("folders", ("/v1/kv/?keys&separator=/", Exactly(r#"["first","folder/","gone/"]"#))),
 ];
 
 pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
