@@ -22,6 +22,7 @@ mod log;
 mod machine;
 mod network;
 mod published;
+mod reclaim;
 mod snapshot;
 mod snapshot_file;
 

@@ -14,6 +14,7 @@ use state::Store;
 
 use super::{
     error::OpenError,
+    reclaim::{Reclaimer, Unlinked},
     snapshot_file::{self, UNFINISHED},
     types::{LogId, SnapshotMeta},
     version::Version,
@@ -34,6 +35,7 @@ pub(super) struct Snapshots {
     /// `None` if everything is in memory.
     directory: Option<Arc<Path>>,
     kept: Arc<Mutex<Kept>>,
+    reclaimer: Arc<Reclaimer<Unlinked>>,
 }
 
 #[derive(Debug, Default)]
@@ -46,7 +48,7 @@ struct Kept {
 impl Snapshots {
     /// An empty set that will never write to disk.
     pub(super) fn in_memory() -> Self {
-        Self { directory: None, kept: Arc::default() }
+        Self { directory: None, kept: Arc::default(), reclaimer: Arc::default() }
     }
 
     /// Opens the snapshots in a directory, and reads the newest one. Removes unfinished files.
@@ -70,7 +72,7 @@ impl Snapshots {
             kept.older = indexes.next();
         }
         let kept = Arc::new(Mutex::new(kept));
-        Ok((Self { directory: Some(directory.into()), kept }, version))
+        Ok((Self { directory: Some(directory.into()), kept, reclaimer: Arc::default() }, version))
     }
 
     /// Writes a version as the newest snapshot, and removes all but the newest two. Blocks.
@@ -93,7 +95,7 @@ impl Snapshots {
         let older = kept.older;
         drop(kept);
         if let Some(directory) = &self.directory {
-            remove_others(directory, index, older);
+            remove_others(directory, index, older, &self.reclaimer);
         }
         Ok(())
     }
@@ -145,13 +147,22 @@ pub(super) fn load(meta: &SnapshotMeta, data: SnapshotData) -> io::Result<Versio
 
 /// Removes all snapshots but these two. A file that cannot be removed only takes room, so it does
 /// not make the new snapshot fail.
-fn remove_others(directory: &Path, newest: u64, older: Option<u64>) {
+fn remove_others(
+    directory: &Path,
+    newest: u64,
+    older: Option<u64>,
+    reclaimer: &Reclaimer<Unlinked>,
+) {
     let kept = |index: &u64| *index == newest || Some(*index) == older;
     let listed = list(directory).map(|listed| listed.indexes).unwrap_or_default();
     for old in listed.into_iter().filter(|index| !kept(index)) {
         let path = path_of(directory, old);
-        if let Err(error) = fs::remove_file(&path) {
-            tracing::warn!(path = %path.display(), %error, "an old snapshot is left; remove it");
+        match Unlinked::remove(&path) {
+            Ok(Some(file)) => reclaimer.free(file),
+            Ok(None) => {}
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "an old snapshot is left; remove it");
+            }
         }
     }
 }

@@ -22,6 +22,7 @@ use plan::Plan;
 use segment::{Rows, Segment};
 
 use super::super::{
+    reclaim::{Reclaimer, Removed},
     stored::{self, StoredError, StoredLogId},
     types::{Entry, LogId},
 };
@@ -66,6 +67,7 @@ pub(in crate::consensus) struct Disk {
     segment_bytes: u64,
     /// `None` when the log is closed. Held for moments only: readers never wait for the disk.
     log: Mutex<Option<Log>>,
+    reclaimer: Reclaimer<Arc<Segment>>,
 }
 
 /// What is in the files.
@@ -127,7 +129,7 @@ impl Disk {
         if let Some(there) = &mut *self.lock() {
             *there = log;
         }
-        close_aside(removed);
+        removed.into_iter().for_each(|segment| self.reclaimer.free(segment));
         Ok(())
     }
 
@@ -192,13 +194,10 @@ impl Log {
     }
 }
 
-/// Closes removed files on a thread that ends afterwards, or here if there is none to be had. The
-/// system frees their blocks only then, which takes tens of milliseconds for each.
-fn close_aside(removed: Vec<Arc<Segment>>) {
-    if !removed.is_empty()
-        && let Ok(closer) = rt::Worker::start("raft-purge", drop)
-    {
-        let _ = closer.send(removed);
+impl Removed for Arc<Segment> {
+    /// A segment is one piece. It is not cut, since a [`View`] may still read it.
+    fn free_piece(self) -> Option<Self> {
+        None
     }
 }
 

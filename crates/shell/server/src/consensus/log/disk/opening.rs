@@ -9,6 +9,7 @@ use std::{
 use super::{
     super::super::{
         error::OpenError,
+        reclaim::Reclaimer,
         stored::{self, StoredVote},
     },
     About, Disk, Log, SEGMENT_BYTES,
@@ -54,7 +55,8 @@ impl Disk {
             Some(log) => log,
             None => make(folder).map_err(|error| refused("write", &name, error))?,
         };
-        Ok(Self { name, segment_bytes: SEGMENT_BYTES, log: Mutex::new(Some(log)) })
+        let (log, reclaimer) = (Mutex::new(Some(log)), Reclaimer::default());
+        Ok(Self { name, segment_bytes: SEGMENT_BYTES, log, reclaimer })
     }
 
     /// Reads what the log holds. `snapshot` is the index of the newest snapshot; a log that does
