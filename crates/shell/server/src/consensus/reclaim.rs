@@ -55,6 +55,12 @@ impl<T: Removed> Reclaimer<T> {
             let _ = worker.send(removed);
         }
     }
+
+    /// Whether it was given a file.
+    #[cfg(test)]
+    pub(super) fn has_begun(&self) -> bool {
+        self.worker.get().is_some()
+    }
 }
 
 impl<T> Drop for Reclaimer<T> {
@@ -149,7 +155,9 @@ mod tests {
         let (tell, told) = mpsc::sync_channel(3);
         let reclaimer = Reclaimer::default();
         (0..3).for_each(|_| reclaimer.free(Telling(tell.clone())));
+        let pause = reclaimer.pause.clone();
         drop((reclaimer, tell));
+        assert!(pause.wait(Duration::ZERO), "pauses have ended");
         assert_eq!(told.iter().flatten().collect::<Vec<_>>(), ["raft-purge"; 3]);
     }
 

@@ -64,6 +64,7 @@ fn the_newest_two_are_kept_and_the_newest_is_restored() {
     for (index, purgeable) in [(8, None), (9, Some(8)), (10, Some(9)), (110, Some(10))] {
         snapshots.keep(&version(index)).unwrap();
         assert_eq!(snapshots.purgeable(), purgeable);
+        assert_eq!(snapshots.reclaimer.has_begun(), index >= 10);
     }
     fs::write(path.join("snapshot-111.tmp"), "half").unwrap();
     fs::write(path.join("raft.db"), "").unwrap();

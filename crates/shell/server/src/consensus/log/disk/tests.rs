@@ -180,6 +180,7 @@ fn the_number_of_files_that_go_at_once_is_bounded() {
     let before = simulated.image().len();
     disk.commit(&purge(199)).unwrap();
     assert_eq!(simulated.image().len(), before - REMOVED_AT_ONCE);
+    assert!(disk.reclaimer.has_begun());
     for _ in 0..before {
         disk.commit(&[]).unwrap();
     }
