@@ -14,7 +14,7 @@ use crate::server::Server;
 const DESTINATIONS: usize = 100;
 const EXPORTS: usize = 50;
 const SOURCES: usize = 50;
-/// The service that has them.
+/// Name of the one service that has many sources.
 const POPULAR: &str = "popular";
 
 const DENIED: Wanted = Wanted::Exactly(r#"{"Allowed":false}"#);

@@ -1,4 +1,4 @@
-//! The resources that wait for their turn: each once, and but for urgent ones as they came.
+//! The resources that wait for their turn, each once: first come first served, urgent ones first.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 
