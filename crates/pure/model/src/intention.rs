@@ -209,7 +209,7 @@ mod tests {
         entry_in("default", name, sources)
     }
 
-    fn entry_in(namespace: &str, name: &str, sources: &Value) -> ConfigEntry {
+    pub(super) fn entry_in(namespace: &str, name: &str, sources: &Value) -> ConfigEntry {
         let json = json!({"Kind": "service-intentions", "Name": name, "Sources": sources});
         let mut entry = ConfigEntry::decode(&json).unwrap();
         let namespace = namespace.into();

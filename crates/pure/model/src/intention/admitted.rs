@@ -37,18 +37,10 @@ impl<'e> Admitted<'e> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
-    use crate::Tenancy;
-
-    fn entry(namespace: &str, name: &str, sources: &Value) -> ConfigEntry {
-        let json = json!({"Kind": "service-intentions", "Name": name, "Sources": sources});
-        let mut entry = ConfigEntry::decode(&json).unwrap();
-        entry.set_tenancy(&Tenancy { namespace: namespace.into(), ..Tenancy::default() });
-        entry.normalise().unwrap();
-        entry
-    }
+    use crate::intention::tests::entry_in;
 
     #[test]
     fn a_service_gets_what_admits_the_peer_to_it_or_to_all() {
@@ -62,9 +54,9 @@ mod tests {
             {"Name": "reader", "Peer": "east", "Permissions": get},
         ]);
         let entries = [
-            entry("default", "*", &json!([source("audit", "east", "allow")])),
-            entry("default", "Db", &of_db),
-            entry("team", "db", &json!([source("elsewhere", "east", "allow")])),
+            entry_in("default", "*", &json!([source("audit", "east", "allow")])),
+            entry_in("default", "Db", &of_db),
+            entry_in("team", "db", &json!([source("elsewhere", "east", "allow")])),
         ];
         let admitted = Admitted::of(&entries, "east");
         let callers = |name: &str| -> Vec<&str> {
