@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{
     Caller, Str, Tenancy,
-    acl::{ANONYMOUS_SECRET, Policy, fingerprint},
+    acl::{ANONYMOUS_SECRET, Policy, Token, fingerprint},
     rights::{Authorizer, Rules},
 };
 use state::{AclQuery, Answer, Query, Reader};
@@ -38,12 +38,13 @@ impl Server {
         if secret.is_some_and(|secret| WORDS.contains(&secret)) {
             return Err(DoorError::Failed("Cannot resolve root ACL".into()));
         }
-        let (key, began) = (fingerprint(secret.unwrap_or(ANONYMOUS_SECRET)), rt::now());
+        let key = fingerprint(secret.unwrap_or(ANONYMOUS_SECRET));
         if let Some(known) = identities.find(&key) {
             self.metrics().count("acl.token.cache_hit");
             return Ok(known);
         }
         self.metrics().count("acl.token.cache_miss");
+        let began = rt::now();
         let found = self.look_up(&key);
         let took = rt::now().saturating_duration_since(began);
         self.metrics().measure("acl.ResolveToken", took);
@@ -56,44 +57,24 @@ impl Server {
     fn look_up(&self, secret: &Str) -> Result<Identity, DoorError> {
         // Whoever sends its secret is nobody else than who sends none.
         let is_anonymous = *secret == fingerprint(ANONYMOUS_SECRET);
-        loop {
-            let store = self.store();
-            let reader = Reader::new(&store);
-            let found = match reader.answer(&Query::Acl(AclQuery::OwnToken(secret.clone()))) {
-                Answer::AclTokens(mut tokens) => tokens.pop(),
-                _ => None,
+        let now = self.now();
+        let (found, index, registration) = self.watched(|reader| {
+            let token = token_of(reader, secret).filter(|token| !token.is_expired(now))?;
+            Some((policies_of(reader, &token), token))
+        });
+        if found.is_none() && !is_anonymous {
+            let text = match self.store().acl_is_bootstrapped() {
+                true => NOT_FOUND,
+                false => NOT_BOOTSTRAPPED,
             };
-            let now = self.now();
-            let found = found.filter(|token| !token.is_expired(now));
-            if found.is_none() && !is_anonymous {
-                let text = match store.acl_is_bootstrapped() {
-                    true => NOT_FOUND,
-                    false => NOT_BOOTSTRAPPED,
-                };
-                return Err(DoorError::Forbidden(text.to_owned()));
-            }
-            let policies = match &found {
-                Some(token) => {
-                    let (place, accessor) = (token.tenancy(), token.accessor_id.clone());
-                    match reader.answer(&Query::Acl(AclQuery::ExpandedToken(place, accessor))) {
-                        Answer::AclExpandedToken(Some(expanded)) => expanded.policies,
-                        _ => Vec::new(),
-                    }
-                }
-                None => Vec::new(),
-            };
-            let rules = self.rules_of(&policies)?;
-            let (index, dependencies) = reader.finish();
-            let registration = self.consensus().watchers().register(&dependencies);
-            // What has changed before the registration would go unnoticed.
-            if !Arc::ptr_eq(&store, &self.store()) {
-                continue;
-            }
-            let end = found.as_ref().and_then(|token| end_of(token, now));
-            let token = found.filter(|_| !is_anonymous);
-            let rights = Authorizer::new(rules, self.options().acl.default_policy);
-            return Ok(Identity::stored(token, rights, index, end, registration));
+            return Err(DoorError::Forbidden(text.to_owned()));
         }
+        let (policies, found) = found.unzip();
+        let rules = self.rules_of(&policies.unwrap_or_default())?;
+        let end = found.as_ref().and_then(|token| end_of(token, self.now()));
+        let token = found.filter(|_| !is_anonymous);
+        let rights = Authorizer::new(rules, self.options().acl.default_policy);
+        Ok(Identity::stored(token, rights, index, end, registration))
     }
 
     /// The rules of those policies that hold in this datacenter, as one set.
@@ -108,6 +89,21 @@ impl Server {
             );
         }
         Ok(Rules::merged(&rules))
+    }
+}
+
+fn token_of(reader: &Reader<'_>, secret: &Str) -> Option<Arc<Token>> {
+    match reader.answer(&Query::Acl(AclQuery::OwnToken(secret.clone()))) {
+        Answer::AclTokens(mut tokens) => tokens.pop(),
+        _ => None,
+    }
+}
+
+fn policies_of(reader: &Reader<'_>, token: &Token) -> Vec<Arc<Policy>> {
+    let expanded = AclQuery::ExpandedToken(token.tenancy(), token.accessor_id.clone());
+    match reader.answer(&Query::Acl(expanded)) {
+        Answer::AclExpandedToken(Some(expanded)) => expanded.policies,
+        _ => Vec::new(),
     }
 }
 

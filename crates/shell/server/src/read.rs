@@ -3,9 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use model::{Caller, Timestamp, peering::StoredPeering, rights::Authorizer};
-use state::{Answer as Rows, Executed, NoQuery, Query, Reader, Store};
+use state::{Answer as Rows, Dependency, Executed, NoQuery, Query, Reader, Store};
 
-use crate::{Answer, CachedAnswer, DoorError, Identity, Question, Server, question::Leader, rt};
+use crate::{
+    Answer, CachedAnswer, DoorError, Identity, Question, Server, question::Leader, rt,
+    watch::Registration,
+};
 
 /// Which server may answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -73,7 +76,7 @@ impl Server {
         }
         if options.min_index == 0 && !question.is_worth_sharing() {
             let at = self.now();
-            let (answer, index, _) = self.answered_from(&self.store(), question);
+            let (answer, index, _) = tracked(&self.store(), |reader| question.answer(reader, self));
             return Ok(self.read_answer(CachedAnswer::own(answer, index), at));
         }
         let deadline = rt::now() + options.wait;
@@ -86,7 +89,8 @@ impl Server {
             let waiting = self.reader_waits();
             let changed = rt::timeout_at(deadline, answer.changed()).await;
             drop(waiting);
-            if changed.is_err() {
+            // An answer that is outdated at once never lets the wait time out.
+            if changed.is_err() || rt::now() >= deadline {
                 let at = self.now();
                 return Ok(self.read_answer(self.newest(question), at));
             }
@@ -103,24 +107,31 @@ impl Server {
         self.consensus().watchers().watched_keys()
     }
 
-    /// Makes an answer, and watches the rows that it read. A change between the two would go
-    /// unnoticed, so the question is answered again if the store has changed meanwhile.
     fn watched_answer(&self, question: &Question) -> Arc<CachedAnswer> {
-        loop {
-            let streams = question.is_about_streams().then(|| self.streams().seen());
-            let store = self.store();
-            let (mut answer, mut index, dependencies) = self.answered_from(&store, question);
-            let registration = self.consensus().watchers().register(&dependencies);
-            let newest = self.store();
-            if !Arc::ptr_eq(&store, &newest) {
-                let again = self.answered_from(&newest, question);
-                if again.2 != dependencies {
-                    continue;
-                }
-                (answer, index) = (again.0, again.1);
-            }
-            return self.answers().shared(answer, index, registration, streams);
+        let streams = question.is_about_streams().then(|| self.streams().seen());
+        let (answer, index, registration) = self.watched(|reader| question.answer(reader, self));
+        self.answers().shared(answer, index, registration, streams)
+    }
+
+    /// Reads from the store, and watches the rows that were read. Returns their index too.
+    ///
+    /// A change between the two would go unnoticed, so it reads again if the store has changed
+    /// meanwhile. If that takes other rows, the registration comes back fired: trying until the
+    /// store stands still would not end on a busy server.
+    pub(crate) fn watched<T>(&self, read: impl Fn(&Reader<'_>) -> T) -> (T, u64, Registration) {
+        let store = self.store();
+        let (found, index, dependencies) = tracked(&store, &read);
+        let registration = self.consensus().watchers().register(&dependencies);
+        let newest = self.store();
+        if Arc::ptr_eq(&store, &newest) {
+            return (found, index, registration);
         }
+        drop(found);
+        let (found, index, read_now) = tracked(&newest, &read);
+        if read_now != dependencies {
+            registration.fire();
+        }
+        (found, index, registration)
     }
 
     /// What somebody sees of an answer. Who sees all of it shares it with all others who do.
@@ -196,19 +207,6 @@ impl Server {
         }
     }
 
-    /// Answers a question from one version of the store. Returns the answer, its index, and what
-    /// it depends on.
-    fn answered_from(
-        &self,
-        store: &Store,
-        question: &Question,
-    ) -> (Answer, u64, Vec<state::Dependency>) {
-        let reader = Reader::new(store);
-        let answer = question.answer(&reader, self);
-        let (index, dependencies) = reader.finish();
-        (answer, index, dependencies)
-    }
-
     fn read_answer(&self, answer: Arc<CachedAnswer>, at: Timestamp) -> ReadAnswer {
         let index = answer.index();
         let answer = match answer.answer() {
@@ -242,4 +240,12 @@ impl Leader for Server {
     fn now(&self) -> Timestamp {
         Self::now(self)
     }
+}
+
+/// What `read` finds, its index, and the rows on which it depends.
+fn tracked<T>(store: &Store, read: impl Fn(&Reader<'_>) -> T) -> (T, u64, Vec<Dependency>) {
+    let reader = Reader::new(store);
+    let found = read(&reader);
+    let (index, dependencies) = reader.finish();
+    (found, index, dependencies)
 }

@@ -185,6 +185,11 @@ impl Registration {
         }
     }
 
+    /// Acts as if something that was registered had changed.
+    pub(crate) fn fire(&self) {
+        self.signal.fire();
+    }
+
     /// Number of rows and ranges that it watches.
     pub fn watched(&self) -> usize {
         self.dependencies.len()

@@ -1,5 +1,6 @@
 //! What tokens are worth at the ports for DNS and gRPC, where the default is to deny.
 
+mod busy;
 mod methods;
 mod questions;
 

@@ -65,6 +65,38 @@ async fn what_was_acknowledged_is_in_the_next_answer() {
     agent.shutdown().await;
 }
 
+/// Each new instance brings rows that the answer before it did not watch.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_answer_made_while_instances_come_is_not_kept_with_the_rows_of_an_older_one() {
+    let agent = start("dc1").await;
+    let server = agent.server();
+    // Dropped by a panic too, which ends the other reader.
+    let running = Arc::new(());
+    let asking = {
+        let (server, running) = (server.clone(), Arc::downgrade(&running));
+        tokio::task::spawn_blocking(move || {
+            while running.strong_count() > 0 {
+                server.newest(&question());
+            }
+        })
+    };
+    let mut missed = Vec::new();
+    for number in 0..100 {
+        let id = format!("web-{number:03}");
+        // The first makes the other reader answer anew, so that the second may come meanwhile.
+        for (id, port) in [("web-000", number), (&*id, 1), (&*id, 2)] {
+            register(server, id, port).await;
+        }
+        if ports(server.newest(&question()).answer()).last() != Some(&2) {
+            missed.push(id);
+        }
+    }
+    drop(running);
+    asking.await.unwrap();
+    assert_eq!(missed, [] as [String; 0]);
+    agent.shutdown().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_answer_is_made_and_encoded_for_all_readers_of_a_question() {
     let agent = start("dc1").await;

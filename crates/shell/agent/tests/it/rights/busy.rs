@@ -1,0 +1,29 @@
+//! Finding out who asks does not wait for a pause between writes.
+
+use model::{Caller, Secret};
+use product_tests::poll::PATIENCE;
+use serde_json::json;
+use tokio::{task::spawn_blocking, time::timeout};
+
+use super::{closed, write};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_token_with_long_rules_is_found_while_others_write_all_the_time() {
+    let rule = |number| format!("service \"web-{number}\" {{ policy = \"read\" }}\n");
+    let agent = closed(&(0..5_000).map(rule).collect::<String>()).await;
+    let writing = async {
+        for flags in 0_u64.. {
+            let entry = json!({"Key": "busy", "Flags": flags});
+            write(&agent, json!({"KvPut": {"entry": entry, "cas": null}})).await;
+        }
+    };
+    let (door, caller) = (agent.door().clone(), Caller::Client(Some(Secret::new("right".into()))));
+    let finding = spawn_blocking(move || door.identify(&caller));
+    tokio::select! {
+        () = writing => panic!("the writes have ended"),
+        found = timeout(PATIENCE, finding) => {
+            assert!(found.unwrap().unwrap().unwrap().token().is_some());
+        }
+    }
+    agent.shutdown().await;
+}
