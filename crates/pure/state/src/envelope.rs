@@ -10,6 +10,9 @@ use crate::{Command, msgpack};
 /// fields that are only added, with defaults, do not raise it.
 pub const FORMAT: u16 = 1;
 
+/// Number of bytes in which most encoded commands fit, so that their buffer need not grow.
+const USUAL_BYTES: usize = 1024;
+
 /// Identifies a write across retries: a command with a known id is not applied again.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
@@ -59,7 +62,9 @@ impl Envelope {
     /// # Errors
     /// Only when a noun refuses to be serialised, which none of ours does.
     pub fn encode(&self) -> Result<Vec<u8>, StoredBytesError> {
-        rmp_serde::to_vec_named(self).map_err(|error| StoredBytesError::Damaged(error.to_string()))
+        let mut bytes = Vec::with_capacity(USUAL_BYTES);
+        let written = rmp_serde::encode::write_named(&mut bytes, self);
+        written.map(|()| bytes).map_err(|error| StoredBytesError::Damaged(error.to_string()))
     }
 
     /// Reads what [`Self::encode`] of this or an earlier release wrote.

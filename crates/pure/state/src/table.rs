@@ -285,6 +285,14 @@ impl<V> Contents<V> {
         Some(row.value)
     }
 
+    /// Removes a row, and remembers that in one tombstone for all rows below `group`: for indexes
+    /// that are only read by whole groups.
+    pub(crate) fn remove_from_group(&mut self, index: u64, key: &Key, group: &Key) {
+        if self.rows.remove(key).is_some() {
+            self.bury(index, group);
+        }
+    }
+
     /// Removes a row without remembering when: for tables that no question reads.
     pub(crate) fn forget(&mut self, key: &Key) {
         // `remove` clones the path to the key even when the key is absent.

@@ -18,7 +18,7 @@ use crate::rt::{self, channel::mpsc};
 /// Length of the time for which numbers are summed up, in milliseconds.
 const INTERVAL: u64 = 10_000;
 
-/// Pairs of a name and a value; an empty name is none.
+/// Pairs of a name and a value.
 pub type Labels = [(&'static str, &'static str); 2];
 
 /// What a number is about.
@@ -27,7 +27,7 @@ pub struct Series {
     /// Without the first part, which all names of an agent share.
     pub name: &'static str,
     /// What tells it from others of its name.
-    pub labels: Labels,
+    pub labels: Option<Labels>,
 }
 
 /// What the numbers of a series are.
@@ -98,24 +98,23 @@ impl Row {
 impl Series {
     /// A request to the HTTP API, by its method and the path of its endpoint.
     pub const fn of_request(method: &'static str, path: &'static str) -> Self {
-        Self { name: "api.http", labels: [("method", method), ("path", path)] }
+        Self { name: "api.http", labels: Some([("method", method), ("path", path)]) }
     }
 
     /// The labels as they are shown: paths without slashes, as officially.
     pub fn shown_labels(&self) -> Vec<(&'static str, String)> {
-        let named = self.labels.iter().filter(|(name, _)| !name.is_empty());
         let shown = |(name, value): &(&'static str, &'static str)| match *name {
             // The last `_` keeps `/v1/kv/` apart from a path of that name without a slash.
             "path" => (*name, value.trim_start_matches('/').replace('/', "_")),
             _ => (*name, (*value).to_owned()),
         };
-        named.map(shown).collect()
+        self.labels.iter().flatten().map(shown).collect()
     }
 }
 
 impl From<&'static str> for Series {
     fn from(name: &'static str) -> Self {
-        Self { name, labels: Labels::default() }
+        Self { name, labels: None }
     }
 }
 

@@ -36,6 +36,11 @@ where
     tokio::spawn(future)
 }
 
+/// Lets the tasks that are ready run first.
+pub async fn yield_now() {
+    tokio::task::yield_now().await;
+}
+
 /// Runs blocking work, such as file access or a long computation, on a thread where it holds up no
 /// task.
 ///

@@ -7,7 +7,7 @@ use model::{CheckStatus, HealthCheck, KvEntry, Scope, Session, Str, Tenancy, ses
 
 use super::Transaction;
 use crate::{
-    Key, Refusal, Reply, Store,
+    Key, Refusal, Reply, Store, TableId, Touched,
     keys::{
         SessionKeys, check_key, locked_key, locks_of, node_key, session_key, session_keys,
         session_of_check_index, session_of_node_index, sessions_of_check, sessions_of_node,
@@ -104,7 +104,9 @@ impl Transaction<'_> {
     fn end_one_session(&mut self, key: &Key) {
         let Some(session) = self.remove(|store| &mut store.sessions, key) else { return };
         let SessionKeys { of_node, of_checks, .. } = session_keys(&session);
-        self.remove(|store| &mut store.sessions_by_node, &of_node);
+        let (index, group) = (self.index(), sessions_of_node(&session.tenancy(), &session.node));
+        self.store.sessions_by_node.remove_from_group(index, &of_node, &group);
+        self.touched.push(Touched { table: TableId::SessionsByNode, key: of_node });
         of_checks.iter().for_each(|key| self.store.sessions_by_check.forget(key));
         let locks = locks_of(&session);
         let rows = self.store.locks.range(&locks);

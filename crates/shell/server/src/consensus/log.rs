@@ -304,7 +304,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let mut tail = self.shared.tail();
             entries.iter().for_each(|entry| tail.push(entry.clone()));
         }
-        self.send(Job::Append { entries, flushed: Flushed::new(callback) })
+        self.send(Job::Append { entries, flushed: Flushed::new(callback) })?;
+        // The runtime runs Raft right after each task that proposes, so entries would come one by
+        // one. While the disk works, let the other tasks propose: theirs come as one batch.
+        rt::yield_now().await;
+        Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {

@@ -10,6 +10,7 @@ use model::{
 use serde::{Deserialize, Serialize};
 use state::{Command, RequestId, Store};
 
+use super::acl::uuid_of;
 use crate::{DoorError, Server, rt};
 
 /// A request to begin a session. Its id and its indexes are ignored.
@@ -58,7 +59,7 @@ impl Server {
         }
         let shortest = self.options().session_ttl_min;
         wanted.check_ttl(shortest).map_err(|error| invalid(error.to_string()))?;
-        let id = id_of(request);
+        let id = uuid_of(request);
         let session = Session { id: id.clone(), ..wanted };
         let key = Store::session_key(&session.tenancy(), &id);
         self.commit(request, Command::SessionCreate(session.clone())).await?;
@@ -82,23 +83,5 @@ impl Server {
         let renewed = session.filter(|session| self.session_timers().renew(&key, session, now));
         self.metrics().measure("session.renew", now.saturating_duration_since(began));
         Ok(renewed)
-    }
-}
-
-/// A UUID of the request's random bits: whoever sends the request again gets the same session.
-fn id_of(RequestId(high, low): RequestId) -> Str {
-    let digits = format!("{high:016x}{low:016x}");
-    let part = |from, to| digits.get(from..to).unwrap_or_default();
-    [part(0, 8), part(8, 12), part(12, 16), part(16, 20), part(20, 32)].join("-").into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_id_is_a_uuid_of_all_bits() {
-        let id = id_of(RequestId(0x0011_2233_4455_6677, 0x8899_aabb_ccdd_eeff));
-        assert_eq!(&*id, "00112233-4455-6677-8899-aabbccddeeff");
     }
 }

@@ -31,6 +31,8 @@ struct State<M> {
     messages: Vec<M>,
     /// Whether one of the messages is worth a batch of its own.
     is_urgent: bool,
+    /// Whether the thread waits, and nobody has woken it yet.
+    is_asleep: bool,
     closed: bool,
 }
 
@@ -42,7 +44,12 @@ impl<M: Send + 'static> Worker<M> {
     /// When the system refuses another thread.
     pub fn start(name: &str, handle: impl FnMut(Vec<M>) + Send + 'static) -> io::Result<Self> {
         let queue = Arc::new(Queue {
-            state: Mutex::new(State { messages: Vec::new(), is_urgent: false, closed: false }),
+            state: Mutex::new(State {
+                messages: Vec::new(),
+                is_urgent: false,
+                is_asleep: false,
+                closed: false,
+            }),
             filled: Condvar::new(),
         });
         let (end, ended) = watch::channel(());
@@ -64,9 +71,7 @@ impl<M: Send + 'static> Worker<M> {
     /// # Errors
     /// [`Closed`] after [`Self::close`], or when the handler panicked; the message is dropped.
     pub fn send(&self, message: M) -> Result<(), Closed> {
-        self.queue.push(message, true)?;
-        self.queue.filled.notify_one();
-        Ok(())
+        self.queue.push(message, true)
     }
 
     /// Leaves a message for the next batch, without waking the thread for it. If no other message
@@ -100,6 +105,11 @@ impl<M> Queue<M> {
         }
         state.messages.push(message);
         state.is_urgent |= is_urgent;
+        // Waking is a system call even when nobody sleeps.
+        if is_urgent && mem::take(&mut state.is_asleep) {
+            drop(state);
+            self.filled.notify_one();
+        }
         Ok(())
     }
 
@@ -107,6 +117,7 @@ impl<M> Queue<M> {
     fn next(&self) -> Option<Vec<M>> {
         let mut state = self.lock();
         while !state.is_urgent && !state.closed {
+            state.is_asleep = true;
             state = self.filled.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
         state.is_urgent = false;

@@ -185,6 +185,32 @@ fn nothing_is_left_over_of_locks_whose_keys_or_sessions_are_gone() {
 }
 
 #[test]
+fn the_end_of_a_session_raises_the_indexes_that_it_concerns_and_no_other() {
+    let (here, everywhere) = (Tenancy::default(), Tenancy::everywhere("default"));
+    let one = |id: &str| Query::Session { tenancy: here.clone(), id: id.into() };
+    let of = |tenancy: &Tenancy, node: &str| Query::SessionsOfNode {
+        tenancy: tenancy.clone(),
+        node: node.into(),
+    };
+    let index = |store: &Store, query: &Query| store.answer(query).1;
+    let mut store = store_with(json!({}));
+    destroy(&mut store, ID);
+    let unconcerned = [one(ID), one(OTHER), of(&here, "elsewhere")];
+    let before = unconcerned.each_ref().map(|query| index(&store, query));
+    for number in 0..50 {
+        let id = format!("{number:08}-8c3e-4a17-9d40-5e6f7a8b9c0d");
+        apply(&mut store, Command::SessionCreate(session(&id, json!({}))));
+        destroy(&mut store, &id);
+        let lists = [&here, &everywhere].map(|at| [Query::Sessions(at.clone()), of(at, "N")]);
+        for query in lists.iter().flatten().chain([&one(&id)]) {
+            assert_eq!(index(&store, query), store.index(), "{query:?}");
+        }
+    }
+    assert_eq!(unconcerned.each_ref().map(|query| index(&store, query)), before);
+    assert_eq!(store.sessions_by_node.tombstones.len(), 1, "one for the node");
+}
+
+#[test]
 fn a_check_can_tell_whether_there_is_a_session_of_some_name() {
     let mut store = Store::default();
     let Command::Register(mut registration) = register("n", "web", "web-1", "passing") else {

@@ -55,10 +55,10 @@ impl Tail {
     /// Entries from `start` to `end` (exclusive): as many as fit in `limit` bytes, but at least
     /// one.
     pub(super) fn entries(&self, start: u64, end: u64, limit: usize) -> Vec<Entry> {
+        let before = self.entries.partition_point(|entry| entry.log_id.index < start);
         let mut bytes = 0;
         self.entries
-            .iter()
-            .skip_while(|entry| entry.log_id.index < start)
+            .range(before..)
             .take_while(|entry| entry.log_id.index < end)
             .take_while(|entry| {
                 let is_first = bytes == 0;
