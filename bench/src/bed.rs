@@ -143,6 +143,10 @@ impl Bed {
             }
         };
         let failed = |e| format!("cannot start {node}: {e}");
+        if !self.is_short() {
+            // What a build or the last server has left to write would hold up this one's syncs.
+            rustix::fs::sync();
+        }
         let start = Instant::now();
         let process = self.scratch.spawn(&node, command).map_err(failed)?;
         let mut server = Server::new(process, ports, data, plan);
@@ -179,7 +183,7 @@ impl Bed {
     /// Starts a server and waits until it acknowledges a write and is at rest.
     pub async fn start(&self, maker: &Maker) -> Result<Server, String> {
         let (server, _) = self.start_timed(maker).await?;
-        if !server.is_limit {
+        if !server.is_limit() {
             let others: Vec<String> =
                 (SERVICES..self.size * SERVICES).map(|number| format!("other-{number}")).collect();
             register_all(&server, &others, INSTANCES).await?;

@@ -103,7 +103,8 @@ impl Case {
     /// The case of that name. The error lists the names.
     pub fn named(name: &str) -> Result<Self, String> {
         Self::ALL.into_iter().find(|case| case.name() == name).ok_or_else(|| {
-            let names = Self::ALL.map(Self::name).join(", ");
+            // Hidden from the optimiser, which takes minutes over a join of so many constants.
+            let names = std::hint::black_box(&Self::ALL.map(Self::name)[..]).join(", ");
             format!("\"{name}\" is no case; there are {names}")
         })
     }

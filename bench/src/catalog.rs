@@ -1,5 +1,7 @@
 //! What the cases put into the catalog.
 
+use std::time::{Duration, Instant};
+
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
@@ -40,40 +42,45 @@ pub fn port(number: usize) -> u16 {
     8000 + number as u16
 }
 
-/// Registers `instances` of a service, one after the other.
-pub async fn register(server: &Server, service: &str, instances: usize) -> Result<(), String> {
+/// Registers `instances` of a service, one after the other. Returns the longest that one took.
+pub async fn register(
+    server: &Server,
+    service: &str,
+    instances: usize,
+) -> Result<Duration, String> {
     let mut connection = Connection::open(server.ports.http).await?;
+    let mut longest = Duration::ZERO;
     for number in 0..instances {
-        let body = instance(service, number, "none");
-        let reply = connection.ask(&request("PUT", "/v1/catalog/register", &body)).await?;
-        reply.succeeded().map_err(|why| format!("register {service} {why}"))?;
+        let request = request("PUT", "/v1/catalog/register", &instance(service, number, "none"));
+        let took = write(&mut connection, &request).await;
+        longest = longest.max(took.map_err(|why| format!("register {service} {why}"))?);
     }
-    Ok(())
+    Ok(longest)
 }
 
 /// Registers `instances` of each service, some at a time, because each registration waits for the
-/// disk.
+/// disk. Returns the longest that one took.
 pub async fn register_all(
     server: &Server,
     services: &[String],
     instances: usize,
-) -> Result<(), String> {
+) -> Result<Duration, String> {
+    let mut longest = Duration::ZERO;
     for some in services.chunks(TOGETHER) {
         let work = some.iter().map(|service| register(server, service, instances));
-        for outcome in join_all(work).await {
-            outcome?;
-        }
+        longest = longest.max(longest_of(join_all(work).await)?);
     }
-    Ok(())
+    Ok(longest)
 }
 
-/// Puts the keys `PREFIX000000000000`, `PREFIX000000000001` and so on, some at a time.
+/// Puts the keys `PREFIX000000000000`, `PREFIX000000000001` and so on, some at a time. Returns the
+/// longest that one took.
 pub async fn put_keys(
     server: &Server,
     prefix: &str,
     count: usize,
     value: &str,
-) -> Result<(), String> {
+) -> Result<Duration, String> {
     let each = count.div_ceil(TOGETHER);
     let path = format!("/v1/kv/{prefix}############");
     let template = Template::new("PUT", &path, value);
@@ -81,13 +88,25 @@ pub async fn put_keys(
         let mut template = template.clone();
         async move {
             let mut connection = Connection::open(server.ports.http).await?;
+            let mut longest = Duration::ZERO;
             for number in client * each..count.min((client + 1) * each) {
-                connection.ask(template.fill(number as u64)).await?.succeeded()?;
+                longest = longest.max(write(&mut connection, template.fill(number as u64)).await?);
             }
-            Ok::<_, String>(())
+            Ok(longest)
         }
     };
-    join_all((0..TOGETHER).map(put)).await.into_iter().collect()
+    longest_of(join_all((0..TOGETHER).map(put)).await)
+}
+
+/// How long a write took.
+async fn write(connection: &mut Connection, request: &[u8]) -> Result<Duration, String> {
+    let start = Instant::now();
+    connection.ask(request).await?.succeeded()?;
+    Ok(start.elapsed())
+}
+
+fn longest_of(outcomes: Vec<Result<Duration, String>>) -> Result<Duration, String> {
+    outcomes.into_iter().try_fold(Duration::ZERO, |longest, took| Ok(longest.max(took?)))
 }
 
 /// How many rows an answer has.

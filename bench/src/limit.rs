@@ -38,6 +38,11 @@ pub fn waking() -> Vec<u8> {
     request("PUT", "/waking", "")
 }
 
+/// A write that answers all that wait, once it is on disk.
+pub fn waking_write(body: &str) -> Vec<u8> {
+    request("PUT", relay::LANDING, body)
+}
+
 /// A write that is passed on, once it is on disk, to the limit's server at this port, where it is
 /// written too before it answers all that wait there.
 pub fn relayed(port: u16, body: &str) -> Vec<u8> {

@@ -18,10 +18,10 @@ pub struct Metric {
 impl Metric {
     /// Whether the limit's server gives this number too. Of the numbers about peering it gives only
     /// the one about a change that reaches the peer; a service without sidecars has none about
-    /// them; and nobody can lock anything there, nor has a token.
+    /// them; and nobody has a session there that expires, nor a token.
     pub fn has_limit(&self) -> bool {
         match self.case {
-            Case::Lock | Case::Expiry | Case::Tokens => false,
+            Case::Expiry | Case::Tokens => false,
             Case::Peering => self.id == "change",
             Case::Calls => ["rate", "p99", "stream"].contains(&self.id),
             Case::Growth | Case::Keys | Case::Entries | Case::Exports | Case::Hub => false,
@@ -130,6 +130,13 @@ pub const METRICS: &[Metric] = &[
     metric(Case::Lone, "p50", "one writer, 128 B, p50, ms", Target::AtMost(1.0)),
     metric(Case::Lone, "cpu", "one writer, server CPU, µs each", Target::AtMost(1.0)),
     metric(Case::Lone, "bytes", "one writer, written to disk, kB each", Target::AtMost(1.5)),
+    metric(
+        Case::Snapshots,
+        "instances",
+        "longest write while instances come, ms",
+        Target::Below(50.0),
+    ),
+    metric(Case::Snapshots, "keys", "longest write while keys come, ms", Target::Below(50.0)),
     metric(
         Case::Snapshots,
         "longest",

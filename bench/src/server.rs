@@ -48,8 +48,6 @@ pub struct Ports {
 pub struct Server {
     /// Its ports.
     pub ports: Ports,
-    /// Whether it is the limit's.
-    pub is_limit: bool,
     /// A profiler beside it.
     pub(crate) sampler: Option<Sampler>,
     /// What an agent was started with.
@@ -60,7 +58,12 @@ pub struct Server {
 
 impl Server {
     pub(crate) fn new(process: Process, ports: Ports, data: PathBuf, plan: Option<Plan>) -> Self {
-        Self { ports, is_limit: plan.is_none(), sampler: None, plan, process, data }
+        Self { ports, sampler: None, plan, process, data }
+    }
+
+    /// Whether it is the limit's.
+    pub const fn is_limit(&self) -> bool {
+        self.plan.is_none()
     }
 
     /// Its process.

@@ -12,18 +12,18 @@ const NAME: &str = "web.service.consul";
 
 pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     let server = bed.start(maker).await?;
-    if !server.is_limit {
+    if !server.is_limit() {
         register(&server, "web", INSTANCES).await?;
     }
     let mut numbers = Vec::new();
     for (kind, rate, cpu) in [(Kind::A, "a_rate", "a_cpu"), (Kind::Srv, "srv_rate", "srv_cpu")] {
         let mut question = Question::new(NAME, kind, INSTANCES as u16);
-        if !server.is_limit {
+        if !server.is_limit() {
             check_once(&server, kind, &mut question).await?;
         }
         server.rest().await?;
         let before = server.cpu()?;
-        let (port, echo) = (server.ports.dns, server.is_limit);
+        let (port, echo) = (server.ports.dns, server.is_limit());
         let load = ask_repeatedly(port, &question, CLIENTS, bed.window, echo).await;
         let load = load.map_err(|why| server.with_log(&why))?;
         let used = server.cpu()?.saturating_sub(before);

@@ -24,7 +24,7 @@ const SAMPLE: u64 = 256;
 
 pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     let server = bed.start(maker).await?;
-    let (plain, of_go) = if server.is_limit {
+    let (plain, of_go) = if server.is_limit() {
         (Reader::of_limit(limit::HEALTH_BYTES), Reader::of_limit(limit::PACKED_HEALTH_BYTES))
     } else {
         register(&server, SERVICE, INSTANCES).await?;

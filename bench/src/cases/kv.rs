@@ -26,13 +26,13 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     let before = index(&server).await?;
     let puts: Vec<Put> = (0..CLIENTS).map(|client| Put::new(client, VALUE)).collect();
     let (mut load, puts, put_cpu) = measured(&server, puts, bed.window).await?;
-    if !server.is_limit {
+    if !server.is_limit() {
         check_writes(&server, &puts, before, load.answers).await?;
     }
     let mut numbers =
         vec![("put_rate", load.rate()), ("put_p99", load.latency(99)), ("put_cpu", put_cpu)];
     server.rest().await?;
-    let gets = puts.iter().map(|put| Get::new(put, server.is_limit)).collect();
+    let gets = puts.iter().map(|put| Get::new(put, server.is_limit())).collect();
     let (mut load, _, get_cpu) = measured(&server, gets, bed.window).await?;
     numbers.extend([
         ("get_rate", load.rate()),
@@ -43,7 +43,7 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
 }
 
 async fn index(server: &Server) -> Result<u64, String> {
-    match server.is_limit {
+    match server.is_limit() {
         true => Ok(0),
         false => Ok(server.ask("GET", "/v1/kv/first", "").await?.index),
     }

@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
-use super::{Numbers, milliseconds};
+use super::{Numbers, median};
 use crate::bed::{Bed, Maker};
+use crate::limit;
 use crate::load::{Connection, request};
 
 /// How many times the lock changes hands; the result is the median.
@@ -17,7 +18,7 @@ const KEY: &str = "/v1/kv/bench/lock";
 
 pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     if *maker == Maker::Limit {
-        return Ok(Vec::new());
+        return limit(bed, maker).await;
     }
     let server = bed.start(maker).await?;
     let mut ids = Vec::new();
@@ -37,12 +38,29 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
         put(&mut holder, "release", &ids[0]).await?;
         next.receive().await?.succeeded()?;
         put(&mut next, "acquire", &ids[1]).await?;
-        spans.push(milliseconds(start.elapsed()));
+        spans.push(start.elapsed());
         ids.swap(0, 1);
         std::mem::swap(&mut holder, &mut next);
     }
-    spans.sort_by(f64::total_cmp);
-    Ok(vec![("hand_over", spans[TURNS / 2])])
+    Ok(vec![("hand_over", median(&spans) / 1e3)])
+}
+
+/// Two bare writes, and between them a reader whom the first one wakes.
+async fn limit(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
+    let server = bed.start(maker).await?;
+    let port = server.ports.http;
+    let (mut holder, mut next) = (Connection::open(port).await?, Connection::open(port).await?);
+    let mut spans = Vec::new();
+    for turn in 0..TURNS {
+        next.send(&limit::waiting(limit::KEY_BYTES, turn)).await?;
+        sleep(BLOCKED).await;
+        let start = Instant::now();
+        holder.ask(&limit::waking_write("release")).await?.succeeded()?;
+        next.receive().await?.succeeded()?;
+        next.ask(&request("PUT", KEY, "acquire")).await?.succeeded()?;
+        spans.push(start.elapsed());
+    }
+    Ok(vec![("hand_over", median(&spans) / 1e3)])
 }
 
 async fn put(connection: &mut Connection, verb: &str, id: &str) -> Result<(), String> {

@@ -49,7 +49,7 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     }
     let took = start.elapsed();
     let used = server.cpu()?.saturating_sub(before);
-    if !server.is_limit {
+    if !server.is_limit() {
         check(&answers, index)?;
     }
     Ok(vec![
@@ -61,7 +61,7 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
 
 /// The question that blocks, the index that it waits behind, and the request that wakes.
 async fn prepare(server: &Server) -> Result<(Vec<u8>, u64, Vec<u8>), String> {
-    if server.is_limit {
+    if server.is_limit() {
         return Ok((limit::waiting(limit::HEALTH_BYTES, 0), 0, limit::waking()));
     }
     register(server, SERVICE, INSTANCES).await?;

@@ -15,7 +15,7 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     let server = bed.start(maker).await?;
     let clients: Vec<Registrar> = (0..CLIENTS).map(Registrar::new).collect();
     let (mut load, clients, cpu) = measured(&server, clients, bed.window).await?;
-    if !server.is_limit {
+    if !server.is_limit() {
         for client in &clients {
             let path = format!("/v1/catalog/service/{}", client.service);
             let answer = server.ask("GET", &path, "").await?;

@@ -11,13 +11,13 @@ const WANTED: &str = r#"{"Name":"bench","TTL":"60s"}"#;
 
 pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     let server = bed.start(maker).await?;
-    if !server.is_limit {
+    if !server.is_limit() {
         // Sessions depend on the check of the server's own node.
         server.ask_until_done("PUT", "/v1/session/create", WANTED).await?;
     }
     let clients: Vec<Client> = (0..CLIENTS).map(|_| Client::new()).collect();
     let (mut load, clients, cpu) = measured(&server, clients, bed.window).await?;
-    if !server.is_limit {
+    if !server.is_limit() {
         let open = clients.iter().filter(|client| client.id.is_some()).count();
         let answer = server.ask("GET", "/v1/session/list", "").await?;
         expect_rows("the list of sessions", &answer.json, open + 1)?;

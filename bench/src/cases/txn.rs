@@ -19,7 +19,7 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     let server = bed.start(maker).await?;
     let clients: Vec<Writer> = (0..CLIENTS).map(Writer::new).collect();
     let (mut load, _, cpu) = measured(&server, clients, bed.window).await?;
-    if !server.is_limit {
+    if !server.is_limit() {
         let answer = server.ask("GET", "/v1/kv/bench/?keys", "").await?;
         expect_rows("the list of keys", &answer.json, CLIENTS * OPERATIONS)?;
     }
