@@ -26,8 +26,7 @@ fn main() -> ExitCode {
     if name == profiles::OBSERVER {
         return exit_code(profiles::observe(words));
     }
-    #[cfg(feature = "failpoints")]
-    let _failpoints = fail::FailScenario::setup();
+    let _failpoints = fail::has_failpoints().then(fail::FailScenario::setup);
     signals::outlive_harmless();
     // Both installs fail only if somebody was first, and nobody was.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();

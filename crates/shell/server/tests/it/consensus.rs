@@ -2,7 +2,6 @@
 
 mod crash;
 mod durability;
-#[cfg(feature = "failpoints")]
 mod failpoints;
 mod memory;
 mod reading;

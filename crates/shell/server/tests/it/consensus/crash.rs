@@ -18,7 +18,6 @@ const WRITERS: u32 = 4;
 #[test]
 fn writing_process() {
     let Ok(directory) = env::var(DIRECTORY) else { return };
-    #[cfg(feature = "failpoints")]
     let _scenario = fail::FailScenario::setup();
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
