@@ -62,9 +62,8 @@ impl Envelope {
     /// # Errors
     /// Only when a noun refuses to be serialised, which none of ours does.
     pub fn encode(&self) -> Result<Vec<u8>, StoredBytesError> {
-        let mut bytes = Vec::with_capacity(USUAL_BYTES);
-        let written = rmp_serde::encode::write_named(&mut bytes, self);
-        written.map(|()| bytes).map_err(|error| StoredBytesError::Damaged(error.to_string()))
+        msgpack::write(Vec::with_capacity(USUAL_BYTES), self)
+            .map_err(|error| StoredBytesError::Damaged(error.to_string()))
     }
 
     /// Reads what [`Self::encode`] of this or an earlier release wrote.

@@ -1,27 +1,81 @@
-//! Reading msgpack that may be damaged.
+//! Named msgpack, which may be damaged when it is read. All of the store's types go through one
+//! reader type and one writer type, because each further one is compiled for every type again.
 
-use std::io::Read;
+mod decoder;
+mod tokens;
 
-use rmp_serde::decode::Error;
-use serde::{Deserialize, de::DeserializeOwned};
+use std::io::{self, Read, Write};
 
-/// Number of levels that arrays and maps may nest. Each level needs stack, and the library's own
-/// limit is more than a thread with 2 MiB can take. JSON bodies nest at most 128 deep,
-/// configuration files at most 200.
-const MAX_DEPTH: usize = 300;
+use rmp_serde::{decode::Error, encode::Error as EncodeError};
+use serde::{Serialize, de::DeserializeOwned};
+
+use decoder::Decoder;
+use tokens::Tokens;
+
+/// Number of bytes that are collected before they are written to a stream.
+const BLOCK: usize = 256 << 10;
 
 /// The value that the bytes hold.
-pub(crate) fn read<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, Error> {
-    let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
-    reader.set_max_depth(MAX_DEPTH);
-    T::deserialize(&mut reader)
+pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+    T::deserialize(&mut Decoder::new(Tokens::of_bytes(bytes)))
 }
 
-/// The value that begins here.
-pub(crate) fn read_from<T: DeserializeOwned>(from: impl Read) -> Result<T, Error> {
-    let mut reader = rmp_serde::Deserializer::new(from);
-    reader.set_max_depth(MAX_DEPTH);
-    T::deserialize(&mut reader)
+/// The value that begins here. The stream is buffered, so bytes after the value may be consumed.
+pub(crate) fn read_from<T: DeserializeOwned>(from: &mut dyn Read) -> Result<T, Error> {
+    T::deserialize(&mut Decoder::new(Tokens::of_stream(from)))
+}
+
+/// Appends `value` to `buffer`.
+pub(crate) fn write<T: Serialize>(buffer: Vec<u8>, value: &T) -> Result<Vec<u8>, EncodeError> {
+    let mut sink = Sink { buffer, stream: None };
+    rmp_serde::encode::write_named(&mut sink, value).map(|()| sink.buffer)
+}
+
+/// Writes `value` to a stream in blocks, and flushes it.
+pub(crate) fn write_to<T: Serialize>(to: &mut dyn Write, value: &T) -> io::Result<()> {
+    let mut sink = Sink { buffer: Vec::with_capacity(BLOCK), stream: Some(to) };
+    rmp_serde::encode::write_named(&mut sink, value).map_err(|error| match error {
+        EncodeError::InvalidValueWrite(error) => error.into(),
+        other => io::Error::other(other),
+    })?;
+    sink.flush()
+}
+
+/// A buffer that is drained into a stream, if there is one.
+struct Sink<'a> {
+    buffer: Vec<u8>,
+    stream: Option<&'a mut dyn Write>,
+}
+
+impl Sink<'_> {
+    fn drain(&mut self) -> io::Result<()> {
+        if let Some(stream) = &mut self.stream {
+            stream.write_all(&self.buffer)?;
+            self.buffer.clear();
+        }
+        Ok(())
+    }
+}
+
+impl Write for Sink<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_all(bytes).map(|()| bytes.len())
+    }
+
+    // Called for every field of every type.
+    #[inline(never)]
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if self.buffer.len() + bytes.len() > BLOCK {
+            self.drain()?;
+        }
+        self.buffer.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.drain()?;
+        self.stream.as_mut().map_or(Ok(()), Write::flush)
+    }
 }
 
 /// What is wrong, without anything that the bytes hold: it may be a secret.
@@ -39,9 +93,91 @@ pub(crate) fn reason(error: &Error) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde::de::IgnoredAny;
+    use std::collections::BTreeMap;
 
-    use super::*;
+    use proptest::prelude::*;
+    use serde::{Deserialize, de::IgnoredAny};
+    use serde_bytes::ByteBuf;
+
+    use super::{decoder::MAX_DEPTH, *};
+
+    #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+    enum Shape {
+        Unit,
+        Newtype(Option<Box<Shape>>),
+        Tuple(i64, u64, f32, f64),
+        Struct { text: String, bytes: ByteBuf, flag: bool, unit: () },
+        List(Vec<Shape>),
+        Map(BTreeMap<String, Shape>),
+    }
+
+    fn shapes() -> impl Strategy<Value = Shape> {
+        // Shifted, so that every width of an integer occurs.
+        let numbers = (any::<i64>(), any::<u64>(), 0..64_u32, -1e9..1e9_f32, -1e9..1e9_f64);
+        let fields = (".{0,300}", prop::collection::vec(any::<u8>(), 0..300), any::<bool>());
+        let leaves = prop_oneof![
+            Just(Shape::Unit),
+            numbers.prop_map(|(a, b, by, c, d)| Shape::Tuple(a >> by, b >> by, c, d)),
+            fields.prop_map(|(text, bytes, flag)| {
+                Shape::Struct { text, bytes: bytes.into(), flag, unit: () }
+            }),
+        ];
+        leaves.prop_recursive(3, 40, 20, |inner| {
+            prop_oneof![
+                prop::option::of(inner.clone().prop_map(Box::new)).prop_map(Shape::Newtype),
+                prop::collection::vec(inner.clone(), 0..20).prop_map(Shape::List),
+                prop::collection::btree_map(".{0,3}", inner, 0..20).prop_map(Shape::Map),
+            ]
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn what_the_library_writes_is_read_back_and_no_prefix_of_it_is(
+            shape in shapes(),
+            cut: prop::sample::Index,
+        ) {
+            let bytes = rmp_serde::to_vec_named(&shape).unwrap();
+            prop_assert_eq!(&write(Vec::new(), &shape).unwrap(), &bytes);
+            prop_assert_eq!(&read::<Shape>(&bytes).unwrap(), &shape);
+            prop_assert_eq!(&read_from::<Shape>(&mut &bytes[..]).unwrap(), &shape);
+            let mut prefix = &bytes[..cut.index(bytes.len())];
+            prop_assert!(read::<Shape>(prefix).is_err());
+            prop_assert!(read_from::<Shape>(&mut prefix).is_err());
+        }
+
+        #[test]
+        fn damaged_bytes_never_decode_to_something_else_than_with_the_library(
+            shape in shapes(),
+            at: prop::sample::Index,
+            byte: u8,
+        ) {
+            let mut bytes = rmp_serde::to_vec_named(&shape).unwrap();
+            *at.get_mut(&mut bytes) = byte;
+            if let Ok(ours) = read::<Shape>(&bytes) {
+                // As text, because NaN does not equal itself.
+                let theirs = rmp_serde::from_slice::<Shape>(&bytes).unwrap();
+                prop_assert_eq!(format!("{ours:?}"), format!("{theirs:?}"));
+            }
+        }
+    }
+
+    #[test]
+    fn values_and_containers_larger_than_a_block_pass_through_a_stream() {
+        let large = |length| Shape::Struct {
+            text: "é".repeat(length),
+            bytes: vec![7; length].into(),
+            flag: true,
+            unit: (),
+        };
+        let keys = (0..70_000).map(|key| (key.to_string(), Shape::Unit)).collect();
+        let many = Shape::List(vec![Shape::Unit; 70_000]);
+        let shape = Shape::List(vec![large(1000), large(3 * BLOCK), many, Shape::Map(keys)]);
+        let mut bytes = Vec::new();
+        write_to(&mut bytes, &shape).unwrap();
+        assert!(bytes == rmp_serde::to_vec_named(&shape).unwrap());
+        assert!(read_from::<Shape>(&mut &bytes[..]).unwrap() == shape);
+    }
 
     #[test]
     fn what_nests_too_deeply_is_refused() {

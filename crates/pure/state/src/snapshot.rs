@@ -3,10 +3,10 @@
 
 mod rows;
 
-use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 
 use imbl::OrdMap;
-use rmp_serde::{decode::Error as DecodeError, encode::Error as EncodeError};
+use rmp_serde::decode::Error as DecodeError;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
@@ -31,9 +31,6 @@ pub enum SnapshotError {
         found: u16,
     },
 }
-
-/// Number of bytes that are read or written at a time.
-const BLOCK: usize = 256 << 10;
 
 /// A table as snapshots hold it; its maps are shared with the table.
 #[derive(Serialize, Deserialize)]
@@ -114,7 +111,7 @@ impl Document {
     /// get a copy.
     #[inline(never)]
     fn read(from: &mut dyn Read) -> Result<Self, DecodeError> {
-        read_one(from)
+        msgpack::read_from(from)
     }
 }
 
@@ -130,14 +127,7 @@ impl Store {
     /// # Errors
     /// Those of `to`.
     pub fn write_snapshot_to(&self, to: &mut dyn Write) -> io::Result<()> {
-        let mut to = BufWriter::with_capacity(BLOCK, to);
-        let written = rmp_serde::encode::write_named(&mut to, &Document::of(self));
-        written.map_err(|error| match error {
-            EncodeError::InvalidValueWrite(error) => error.into(),
-            // A noun refuses to be serialised, which none of ours does.
-            other => io::Error::other(other),
-        })?;
-        to.flush()
+        msgpack::write_to(to, &Document::of(self))
     }
 
     /// This version as bytes.
@@ -168,7 +158,7 @@ impl Store {
             Err(_) => {
                 // Perhaps only because a newer release wrote it.
                 from.seek(SeekFrom::Start(start)).map_err(|error| damaged(&error))?;
-                read_one::<Version>(from).map_or(0, |version| version.format)
+                msgpack::read_from::<Version>(from).map_or(0, |version| version.format)
             }
         };
         if format > FORMAT {
@@ -184,10 +174,6 @@ impl Store {
     pub fn read_snapshot(bytes: &[u8]) -> Result<Self, SnapshotError> {
         Self::read_snapshot_from(&mut io::Cursor::new(bytes))
     }
-}
-
-fn read_one<T: DeserializeOwned>(from: &mut dyn Read) -> Result<T, DecodeError> {
-    msgpack::read_from(BufReader::with_capacity(BLOCK, from))
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ pub struct Record {
 
 impl Record {
     fn of<V: Serialize>(kind: &'static str, key: &Key, row: &Row<V>) -> Self {
-        let stored = rmp_serde::to_vec_named(&(key, row.index, &row.value));
+        let stored = crate::msgpack::write(Vec::new(), &(key, row.index, &row.value));
         let parts = key.parts();
         // Secrets refuse to be written for people.
         let shown = serde_json::to_value(&row.value).unwrap_or_else(|_| json!("has a secret"));

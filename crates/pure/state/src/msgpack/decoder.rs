@@ -1,0 +1,258 @@
+//! A serde deserializer for what `rmp_serde::encode::write_named` writes.
+//!
+//! `rmp_serde`'s own deserializer is generic over its reader and offers every msgpack type to every
+//! visitor, which for the store's types is about 40 % of this crate's machine code. This one has a
+//! single reader type, and offers a struct only a map, a sequence only an array and a field name
+//! only a string.
+
+use rmp::Marker;
+use rmp_serde::decode::Error;
+use serde::de::{self, DeserializeSeed, Deserializer, Visitor};
+
+use super::tokens::{Token, Tokens};
+
+/// Number of levels that arrays and maps may nest; each needs stack, of which a thread has 2 MiB.
+/// JSON bodies nest at most 128 deep, configuration files at most 200.
+pub(super) const MAX_DEPTH: usize = 300;
+
+pub(super) struct Decoder<'a> {
+    tokens: Tokens<'a>,
+    depth: usize,
+}
+
+impl<'a> Decoder<'a> {
+    pub(super) fn new(tokens: Tokens<'a>) -> Self {
+        Self { tokens, depth: 0 }
+    }
+
+    fn enter(&mut self, left: u32) -> Result<Items<'_, 'a>, Error> {
+        if self.depth >= MAX_DEPTH {
+            return Err(Error::DepthLimitExceeded);
+        }
+        self.depth += 1;
+        Ok(Items { decoder: self, left })
+    }
+
+    fn array(&mut self) -> Result<Items<'_, 'a>, Error> {
+        match self.tokens.next()? {
+            Token::Array(length) => self.enter(length),
+            _ => Err(mismatch("an array")),
+        }
+    }
+
+    fn map(&mut self) -> Result<Items<'_, 'a>, Error> {
+        match self.tokens.next()? {
+            Token::Map(length) => self.enter(length),
+            _ => Err(mismatch("a map")),
+        }
+    }
+
+    fn str(&mut self) -> Result<&str, Error> {
+        match self.tokens.next()? {
+            Token::Str(text) => Ok(text),
+            _ => Err(mismatch("a string")),
+        }
+    }
+
+    /// Consumes the next token if it has this marker.
+    fn skip(&mut self, marker: Marker) -> Result<bool, Error> {
+        let found = self.tokens.peek()? == marker;
+        if found {
+            self.tokens.next()?;
+        }
+        Ok(found)
+    }
+
+    /// A variant is its name, or a map from its name to its data.
+    fn variant(&mut self) -> Result<Items<'_, 'a>, Error> {
+        let has_data = self.skip(Marker::FixMap(1))?;
+        self.enter(has_data.into())
+    }
+}
+
+fn mismatch(expected: &str) -> Error {
+    Error::Syntax(format!("expected {expected}"))
+}
+
+impl<'de> Deserializer<'de> for &mut Decoder<'_> {
+    type Error = Error;
+
+    fn is_human_readable(&self) -> bool {
+        false
+    }
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        match self.tokens.next()? {
+            Token::Nil => visitor.visit_unit(),
+            Token::Bool(flag) => visitor.visit_bool(flag),
+            Token::Unsigned(number) => visitor.visit_u64(number),
+            Token::Signed(number) => visitor.visit_i64(number),
+            Token::F32(number) => visitor.visit_f32(number),
+            Token::F64(number) => visitor.visit_f64(number),
+            Token::Str(text) => visitor.visit_str(text),
+            Token::Bytes(bytes) => visitor.visit_bytes(bytes),
+            Token::Array(length) => self.enter(length)?.read(|items| visitor.visit_seq(items)),
+            Token::Map(length) => self.enter(length)?.read(|items| visitor.visit_map(items)),
+        }
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        if self.skip(Marker::Null)? { visitor.visit_none() } else { visitor.visit_some(self) }
+    }
+
+    fn deserialize_unit_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.array()?.read(|_| visitor.visit_unit())
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.array()?.read(|items| visitor.visit_seq(items))
+    }
+
+    fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Error> {
+        self.deserialize_seq(visitor)
+    }
+
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        _: usize,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.deserialize_seq(visitor)
+    }
+
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.map()?.read(|items| visitor.visit_map(items))
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.deserialize_map(visitor)
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.variant()?.read(|items| visitor.visit_enum(items))
+    }
+
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_str(self.str()?)
+    }
+
+    serde::forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf unit ignored_any
+    }
+}
+
+/// The contents of an array, a map or an enum variant.
+struct Items<'d, 'a> {
+    decoder: &'d mut Decoder<'a>,
+    /// Number of elements, pairs or variant values that have not been read.
+    left: u32,
+}
+
+impl<'a> Items<'_, 'a> {
+    /// Lets `visit` read the contents, all of which it must consume.
+    fn read<T>(mut self, visit: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
+        let value = visit(&mut self);
+        self.decoder.depth -= 1;
+        if self.left > 0 && value.is_ok() { Err(mismatch("fewer values")) } else { value }
+    }
+
+    fn advance(&mut self) -> Option<&mut Decoder<'a>> {
+        self.left = self.left.checked_sub(1)?;
+        Some(self.decoder)
+    }
+
+    fn data(&mut self) -> Result<&mut Decoder<'a>, Error> {
+        self.advance().ok_or_else(|| mismatch("a variant with data"))
+    }
+}
+
+impl<'de> de::SeqAccess<'de> for Items<'_, '_> {
+    type Error = Error;
+
+    fn next_element_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> Result<Option<T::Value>, Error> {
+        let Some(decoder) = self.advance() else { return Ok(None) };
+        Ok(Some(seed.deserialize(decoder)?))
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.left as usize)
+    }
+}
+
+impl<'de> de::MapAccess<'de> for Items<'_, '_> {
+    type Error = Error;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, Error> {
+        de::SeqAccess::next_element_seed(self, seed)
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
+        seed.deserialize(&mut *self.decoder)
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.left as usize)
+    }
+}
+
+impl<'de> de::EnumAccess<'de> for &mut Items<'_, '_> {
+    type Error = Error;
+    type Variant = Self;
+
+    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self), Error> {
+        Ok((seed.deserialize(&mut *self.decoder)?, self))
+    }
+}
+
+impl<'de> de::VariantAccess<'de> for &mut Items<'_, '_> {
+    type Error = Error;
+
+    fn unit_variant(self) -> Result<(), Error> {
+        self.advance().map_or(Ok(()), de::Deserialize::deserialize)
+    }
+
+    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Error> {
+        seed.deserialize(self.data()?)
+    }
+
+    fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Error> {
+        self.data()?.deserialize_seq(visitor)
+    }
+
+    fn struct_variant<V: Visitor<'de>>(
+        self,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.data()?.deserialize_map(visitor)
+    }
+}

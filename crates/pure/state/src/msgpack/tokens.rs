@@ -1,0 +1,142 @@
+//! Splits msgpack into tokens. Nothing here is generic, so it is compiled once.
+
+use std::borrow::Cow;
+use std::io::{self, Read};
+
+use rmp::Marker;
+use rmp_serde::decode::Error;
+
+/// Minimum number of bytes that are requested from a stream at a time.
+const BLOCK: usize = 256 << 10;
+
+/// A scalar, or the header of a container.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Token<'a> {
+    Nil,
+    Bool(bool),
+    Unsigned(u64),
+    Signed(i64),
+    F32(f32),
+    F64(f64),
+    Str(&'a str),
+    Bytes(&'a [u8]),
+    /// Number of elements.
+    Array(u32),
+    /// Number of pairs.
+    Map(u32),
+}
+
+/// Bytes in memory, or a window onto a stream.
+pub(super) struct Tokens<'a> {
+    window: Cow<'a, [u8]>,
+    position: usize,
+    stream: Option<&'a mut dyn Read>,
+}
+
+impl<'a> Tokens<'a> {
+    pub(super) fn of_bytes(bytes: &'a [u8]) -> Self {
+        Self { window: Cow::Borrowed(bytes), position: 0, stream: None }
+    }
+
+    pub(super) fn of_stream(stream: &'a mut dyn Read) -> Self {
+        Self { window: Cow::Owned(Vec::new()), position: 0, stream: Some(stream) }
+    }
+
+    /// The marker of the next token, which is not consumed.
+    pub(super) fn peek(&mut self) -> Result<Marker, Error> {
+        let [byte] = self.array()?;
+        self.position -= 1;
+        Ok(Marker::from_u8(byte))
+    }
+
+    pub(super) fn next(&mut self) -> Result<Token<'_>, Error> {
+        let [byte] = self.array()?;
+        Ok(match Marker::from_u8(byte) {
+            Marker::Null => Token::Nil,
+            Marker::True => Token::Bool(true),
+            Marker::False => Token::Bool(false),
+            Marker::FixPos(number) => Token::Unsigned(number.into()),
+            Marker::FixNeg(number) => Token::Signed(number.into()),
+            Marker::U8 => Token::Unsigned(self.u8()?.into()),
+            Marker::U16 => Token::Unsigned(self.u16()?.into()),
+            Marker::U32 => Token::Unsigned(self.u32()?.into()),
+            Marker::U64 => Token::Unsigned(u64::from_be_bytes(self.array()?)),
+            Marker::I8 => Token::Signed(i8::from_be_bytes(self.array()?).into()),
+            Marker::I16 => Token::Signed(i16::from_be_bytes(self.array()?).into()),
+            Marker::I32 => Token::Signed(i32::from_be_bytes(self.array()?).into()),
+            Marker::I64 => Token::Signed(i64::from_be_bytes(self.array()?)),
+            Marker::F32 => Token::F32(f32::from_be_bytes(self.array()?)),
+            Marker::F64 => Token::F64(f64::from_be_bytes(self.array()?)),
+            Marker::FixStr(length) => self.str(|_| Ok(length.into()))?,
+            Marker::Str8 => self.str(Self::u8)?,
+            Marker::Str16 => self.str(Self::u16)?,
+            Marker::Str32 => self.str(Self::u32)?,
+            Marker::Bin8 => Token::Bytes(self.payload(Self::u8)?),
+            Marker::Bin16 => Token::Bytes(self.payload(Self::u16)?),
+            Marker::Bin32 => Token::Bytes(self.payload(Self::u32)?),
+            Marker::FixArray(length) => Token::Array(length.into()),
+            Marker::Array16 => Token::Array(self.u16()?),
+            Marker::Array32 => Token::Array(self.u32()?),
+            Marker::FixMap(length) => Token::Map(length.into()),
+            Marker::Map16 => Token::Map(self.u16()?),
+            Marker::Map32 => Token::Map(self.u32()?),
+            // No release writes extension types.
+            other => return Err(Error::TypeMismatch(other)),
+        })
+    }
+
+    fn u8(&mut self) -> Result<u32, Error> {
+        Ok(u8::from_be_bytes(self.array()?).into())
+    }
+
+    fn u16(&mut self) -> Result<u32, Error> {
+        Ok(u16::from_be_bytes(self.array()?).into())
+    }
+
+    fn u32(&mut self) -> Result<u32, Error> {
+        Ok(u32::from_be_bytes(self.array()?))
+    }
+
+    fn str(
+        &mut self,
+        length: impl FnOnce(&mut Self) -> Result<u32, Error>,
+    ) -> Result<Token<'_>, Error> {
+        str::from_utf8(self.payload(length)?).map(Token::Str).map_err(Error::Utf8Error)
+    }
+
+    fn payload(
+        &mut self,
+        length: impl FnOnce(&mut Self) -> Result<u32, Error>,
+    ) -> Result<&[u8], Error> {
+        let length = length(self)?;
+        self.take(length as usize)
+    }
+
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
+        self.take(N)?.try_into().map_err(|_| truncated())
+    }
+
+    fn take(&mut self, length: usize) -> Result<&[u8], Error> {
+        if self.window.len() - self.position < length {
+            self.refill(length)?;
+        }
+        let start = self.position;
+        self.position += length;
+        self.window.get(start..self.position).ok_or_else(truncated)
+    }
+
+    /// The window grows with the bytes that arrive, not with the length that they claim.
+    #[cold]
+    fn refill(&mut self, length: usize) -> Result<(), Error> {
+        let stream = self.stream.as_mut().ok_or_else(truncated)?;
+        let window = self.window.to_mut();
+        window.drain(..std::mem::take(&mut self.position));
+        let wanted = length.max(BLOCK) - window.len();
+        stream.take(wanted as u64).read_to_end(window).map_err(Error::InvalidDataRead)?;
+        if window.len() < length { Err(truncated()) } else { Ok(()) }
+    }
+}
+
+fn truncated() -> Error {
+    Error::InvalidDataRead(io::ErrorKind::UnexpectedEof.into())
+}
