@@ -1,9 +1,34 @@
 //! The official release that this one stands in for. Clients decide by its version what a server
 //! can do.
 
+use std::sync::OnceLock;
+
 /// The version that clients are told, in the form that they parse.
 pub const COMPATIBLE_VERSION: &str = "1.22.0";
 
-/// Builds are reproducible, so they carry the date that the official sources carry when none is
-/// given.
-pub const BUILD_DATE: &str = "1970-01-01T00:00:01Z";
+/// The commit that a binary was built from. Its date is the commit's, so builds are reproducible.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Build {
+    /// Abbreviated commit hash.
+    pub revision: &'static str,
+    /// RFC 3339, in UTC.
+    pub date: &'static str,
+}
+
+static BUILD: OnceLock<Build> = OnceLock::new();
+
+impl Build {
+    /// What Consul reports when it is built without this information.
+    pub const UNKNOWN: Self = Self { revision: "", date: "1970-01-01T00:00:01Z" };
+
+    /// Called by `main`. The commit is compiled into the binary crate alone, so that a new commit
+    /// rebuilds no library.
+    pub fn install(self) {
+        BUILD.get_or_init(|| self);
+    }
+
+    /// The installed value, or [`Self::UNKNOWN`].
+    pub fn current() -> Self {
+        BUILD.get().copied().unwrap_or(Self::UNKNOWN)
+    }
+}

@@ -1,7 +1,7 @@
 //! `consul version`: which official release this binary stands in for,
 //! and which release of ours it is.
 
-use model::release::{BUILD_DATE, COMPATIBLE_VERSION};
+use model::release::{Build, COMPATIBLE_VERSION};
 use serde_json::json;
 
 use crate::go_json::Layout;
@@ -49,8 +49,11 @@ impl Verb for Version {
 
 fn pretty() -> String {
     let (default, min, max) = PROTOCOL;
+    let Build { revision, date } = Build::current();
+    let revision =
+        if revision.is_empty() { String::new() } else { format!("Revision {revision}\n") };
     format!(
-        "Consul v{COMPATIBLE_VERSION}\nProconsul {PROCONSUL_VERSION}\nBuild Date {BUILD_DATE}\n\
+        "Consul v{COMPATIBLE_VERSION}\nProconsul {PROCONSUL_VERSION}\n{revision}Build Date {date}\n\
          Protocol {default} spoken by default, understands {min} to {max} (agent will automatically \
          use protocol >{default} when speaking to compatible agents)\n"
     )
@@ -60,9 +63,9 @@ fn machine_readable() -> serde_json::Value {
     let (default, min, max) = PROTOCOL;
     json!({
         "Version": COMPATIBLE_VERSION,
-        "Revision": "",
+        "Revision": Build::current().revision,
         "Prerelease": "",
-        "BuildDate": BUILD_DATE,
+        "BuildDate": Build::current().date,
         "RPC": { "Default": default, "Min": min, "Max": max },
     })
 }

@@ -27,6 +27,9 @@ fn main() -> ExitCode {
         return exit_code(profiles::observe(words));
     }
     let _failpoints = fail::has_failpoints().then(fail::FailScenario::setup);
+    if let Some((revision, date)) = env!("BUILD_COMMIT").split_once(' ') {
+        model::release::Build { revision, date }.install();
+    }
     signals::outlive_harmless();
     // Both installs fail only if somebody was first, and nobody was.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();

@@ -6,7 +6,7 @@ use agent::Agent;
 use model::{
     Str,
     coordinate::Coordinate,
-    release::{BUILD_DATE, COMPATIBLE_VERSION},
+    release::{Build, COMPATIBLE_VERSION},
     tenancy::DEFAULT,
 };
 use serde::Serialize;
@@ -60,10 +60,10 @@ impl AgentSelf {
                 primary_datacenter: config.node.primary_datacenter.clone(),
                 node_name: node.node.clone(),
                 node_id: node.id.clone(),
-                revision: "",
+                revision: Build::current().revision,
                 server: config.server,
                 version: COMPATIBLE_VERSION,
-                build_date: BUILD_DATE,
+                build_date: Build::current().date,
                 partition: Some(config.node.partition.clone()).filter(|name| name != DEFAULT),
             },
             debug_config: debug_config(agent),

@@ -6,7 +6,7 @@ mod keys;
 use std::{fmt::Display, net::SocketAddr, time::Duration};
 
 use agent::Agent;
-use model::release::{BUILD_DATE, COMPATIBLE_VERSION};
+use model::release::{Build, COMPATIBLE_VERSION};
 use serde_json::{Map, Value, json};
 use syntax::duration::GoDuration;
 
@@ -135,7 +135,8 @@ fn identity(agent: &Agent) -> Vec<(&'static str, Value)> {
         ("ACLResolverSettings.Datacenter", json!(node.datacenter)),
         ("ACLResolverSettings.NodeName", json!(node.name)),
         ("ACLTokens.DataDir", data_dir.clone()),
-        ("BuildDate", json!(BUILD_DATE)),
+        ("BuildDate", json!(Build::current().date)),
+        ("Revision", json!(Build::current().revision)),
         ("Cloud.NodeID", json!(agent.node_id())),
         ("Cloud.NodeName", json!(node.name)),
         ("DataDir", data_dir),

@@ -42,7 +42,7 @@ pub(crate) fn stats(agent: &Agent, services: usize, checks: usize) -> Stats {
             section(&[
                 ("prerelease", text("")),
                 ("product", format!("Proconsul {}", env!("CARGO_PKG_VERSION"))),
-                ("revision", text("")),
+                ("revision", text(model::release::Build::current().revision)),
                 ("version", text(COMPATIBLE_VERSION)),
                 ("version_metadata", text("")),
             ]),

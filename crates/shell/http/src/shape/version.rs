@@ -1,7 +1,7 @@
 //! The answer of `/v1/agent/version`. Clients parse it, so it names the official release that we
 //! are compatible with.
 
-use model::release::BUILD_DATE;
+use model::release::Build;
 use serde::Serialize;
 
 /// What clients want to know of the release.
@@ -18,7 +18,8 @@ pub(crate) struct Version {
 }
 
 impl Version {
-    pub(crate) const fn new(version: &'static str) -> Self {
-        Self { sha: "", build_date: BUILD_DATE, human_version: version, fips: "" }
+    pub(crate) fn new(version: &'static str) -> Self {
+        let Build { revision, date } = Build::current();
+        Self { sha: revision, build_date: date, human_version: version, fips: "" }
     }
 }

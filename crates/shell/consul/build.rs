@@ -1,0 +1,23 @@
+//! Sets `BUILD_COMMIT` to the hash and date of the commit, or to nothing outside a git checkout.
+
+use std::path::Path;
+use std::process::Command;
+
+fn main() {
+    let format = ["log", "-1", "--abbrev=8", "--format=%h %cd", "--date=format-local:%FT%TZ"];
+    // Sources that were unpacked inside another repository must not take its commit.
+    let commit = git(&["ls-files", "--error-unmatch", "build.rs"]).and_then(|_| git(&format));
+    println!("cargo::rustc-env=BUILD_COMMIT={}", commit.unwrap_or_default());
+    println!("cargo::rerun-if-changed=build.rs");
+    for name in ["HEAD", "logs/HEAD"] {
+        let path = git(&["rev-parse", "--git-path", name]);
+        if let Some(path) = path.filter(|path| Path::new(path).exists()) {
+            println!("cargo::rerun-if-changed={path}");
+        }
+    }
+}
+
+fn git(arguments: &[&str]) -> Option<String> {
+    let output = Command::new("git").args(arguments).env("TZ", "UTC").output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
