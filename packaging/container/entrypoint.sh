@@ -10,12 +10,14 @@ if [ "$1" = agent ]; then
   if [ -n "$CONSUL_LOCAL_CONFIG" ]; then
     printf '%s\n' "$CONSUL_LOCAL_CONFIG" >"$config/local.json"
   fi
-  if [ -n "$CONSUL_CLIENT_INTERFACE" ]; then
+  if [ -z "$CONSUL_CLIENT" ] && [ -n "$CONSUL_CLIENT_INTERFACE" ]; then
     set -- "-client={{ GetInterfaceIP \"$CONSUL_CLIENT_INTERFACE\" }}" "$@"
   fi
-  if [ -n "$CONSUL_BIND_INTERFACE" ]; then
+  if [ -z "$CONSUL_BIND" ] && [ -n "$CONSUL_BIND_INTERFACE" ]; then
     set -- "-bind={{ GetInterfaceIP \"$CONSUL_BIND_INTERFACE\" }}" "$@"
   fi
+  # Unquoted: each holds whole flags, such as `-bind 10.0.0.1`, or nothing.
+  set -- $CONSUL_BIND $CONSUL_CLIENT "$@"
   set -- consul agent "-data-dir=$data" "-config-dir=$config" "$@"
 elif [ "${1#-}" != "$1" ] || consul "$1" -h >/dev/null 2>&1; then
   set -- consul "$@"

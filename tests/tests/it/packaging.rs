@@ -59,13 +59,17 @@ fn the_container_starts_an_agent_with_its_folders_and_the_variables_of_the_offic
 
     let plan = Plan::new(&consul(), "image", "dc1");
     scratch.write("config/agent.hcl", &plan.config(&scratch.path("elsewhere"))).unwrap();
-    let mut command = entrypoint(&["agent", "-client", "127.0.0.1"]);
+    let mut command = entrypoint(&["agent"]);
+    command.env("CONSUL_BIND", "-bind=127.0.0.2").env("CONSUL_BIND_INTERFACE", "absent");
+    command.env("CONSUL_CLIENT", "-client 127.0.0.1 -node-meta via:variable");
     command.env("CONSUL_LOCAL_CONFIG", r#"{"datacenter": "local"}"#);
     let process = scratch.spawn("image", command).unwrap();
     let mut agent = Agent::attach(&scratch, plan, process);
     agent.wait_for_leader().unwrap();
     let about = agent.ask("GET", "/v1/agent/self", "").unwrap();
     assert_eq!(about["Config"]["Datacenter"], "local");
+    assert_eq!(about["Member"]["Addr"], "127.0.0.2");
+    assert_eq!(about["Meta"]["via"], "variable");
     assert!(data.join("raft").is_dir() && !scratch.path("elsewhere").exists());
 
     // Other commands of consul, flags alone, and other programs.
@@ -108,4 +112,24 @@ fn the_dashboard_shows_what_an_agent_counts() {
         }
     });
     counted.unwrap_or_else(|why| panic!("{why}"));
+}
+
+#[test]
+fn the_image_runs_as_a_numeric_user_and_has_health_tools_and_licences() {
+    let recipe = std::fs::read_to_string(root().join("packaging/Containerfile")).unwrap();
+    for expected in ["\nUSER 100:1000\n", " curl jq ", "/LICENSE ", "/THIRD-PARTY-LICENSES "] {
+        assert!(recipe.contains(expected), "{expected}");
+    }
+    assert!(!recipe.contains("--chmod"), "it needs BuildKit");
+}
+
+#[test]
+fn the_version_names_the_commit_and_its_date() {
+    let output = Command::new(consul()).args(["version", "-format=json"]).output().unwrap();
+    let version: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    let revision = version["Revision"].as_str().unwrap();
+    let mut git = Command::new("git");
+    git.args(["log", "-1", "--format=%cd", "--date=format-local:%FT%TZ", revision]);
+    let date = git.env("TZ", "UTC").current_dir(root()).output().unwrap().stdout;
+    assert_eq!(version["BuildDate"], String::from_utf8_lossy(&date).trim());
 }

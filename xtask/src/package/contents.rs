@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use super::tarball::Member;
+use super::tarball::{self, Member};
 
 /// A file of the project, its place below `/`, and its place in the folder.
 const FILES: &[(&str, &str, &str)] = &[
@@ -44,15 +44,18 @@ const FILES: &[(&str, &str, &str)] = &[
 const PAGES: &[&str] = &[
     "acl.md",
     "audit.md",
+    "auth-methods.md",
     "compatibility.md",
     "configuration.md",
     "differences.md",
     "install.md",
+    "limits.md",
     "locks.md",
     "mesh.md",
     "peering.md",
     "profiles.md",
     "queries.md",
+    "services.md",
     "snapshots.md",
     "two-machines.md",
     "ui.md",
@@ -80,6 +83,11 @@ impl Contents {
         for (source, installed, unpacked) in FILES {
             contents.add(installed, unpacked, 0o644, &read(root, source)?);
         }
+        // Debian Policy 12.7.
+        let changelog = tarball::gzip(&read(root, "CHANGELOG.md")?)
+            .map_err(|e| format!("cannot compress the changelog: {e}"))?;
+        let path = "usr/share/doc/proconsul/changelog.gz";
+        contents.installed.push(Member::new(path, 0o644, changelog));
         for page in PAGES {
             let text = read(root, &format!("docs/{page}"))?;
             let installed = format!("usr/share/doc/proconsul/{page}");

@@ -2,7 +2,7 @@
 //! with it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::Command;
 
 use product_tests::project::root;
@@ -28,11 +28,10 @@ pub(super) fn collect(machine: &str) -> Result<String, String> {
     }
     let metadata = serde_json::from_slice(&output.stdout)
         .map_err(|e| format!("cargo metadata gave no JSON: {e}"))?;
-    let mut texts = Texts::new();
-    for package in linked(&metadata, "consul") {
-        add(package, &mut texts)?;
-    }
-    Ok(document(&texts))
+    let apache = super::contents::read(&root(), "LICENSE")?;
+    let packages = linked(&metadata, "consul").into_iter().map(Package::read);
+    let packages = packages.collect::<Result<Vec<_>, String>>()?;
+    Ok(document(&texts(&packages, String::from_utf8_lossy(&apache).trim())?))
 }
 
 /// The packages from elsewhere that `program` is made of.
@@ -62,29 +61,69 @@ fn linked<'a>(metadata: &'a Value, program: &str) -> Vec<&'a Value> {
     linked.map(|(_, package)| package).filter(|package| !package["source"].is_null()).collect()
 }
 
-/// The licence files of one package. One without any has the name of its licence.
-fn add(package: &Value, texts: &mut Texts) -> Result<(), String> {
-    let word = |name: &str| package[name].as_str().unwrap_or_default();
-    let name = format!("{} {}", word("name"), word("version"));
-    let manifest = Path::new(word("manifest_path"));
-    let folder = manifest.parent().unwrap_or(manifest);
-    let failed = |e| format!("{}: {e}", folder.display());
-    let mut found = false;
-    for file in std::fs::read_dir(folder).map_err(failed)? {
-        let path = file.map_err(failed)?.path();
-        let file = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-        if path.is_file() && NAMES.iter().any(|begin| file.starts_with(begin)) {
-            let text = std::fs::read(&path).map_err(|e| format!("{}: {e}", path.display()))?;
-            let text = String::from_utf8_lossy(&text).replace("\r\n", "\n").trim().to_owned();
-            texts.entry(text).or_default().insert(name.clone());
-            found = true;
+/// A dependency and the contents of its licence files.
+#[derive(Debug, Default)]
+struct Package {
+    name: String,
+    version: String,
+    /// An SPDX expression.
+    licence: String,
+    repository: String,
+    files: Vec<String>,
+}
+
+impl Package {
+    fn read(metadata: &Value) -> Result<Self, String> {
+        let field = |name: &str| metadata[name].as_str().unwrap_or_default().to_owned();
+        let manifest = PathBuf::from(field("manifest_path"));
+        let folder = manifest.parent().unwrap_or(&manifest);
+        let failed = |e| format!("{}: {e}", folder.display());
+        let mut files = Vec::new();
+        for file in std::fs::read_dir(folder).map_err(failed)? {
+            let path = file.map_err(failed)?.path();
+            let file = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+            if path.is_file() && NAMES.iter().any(|begin| file.starts_with(begin)) {
+                let text = std::fs::read(&path).map_err(|e| format!("{}: {e}", path.display()))?;
+                files.push(String::from_utf8_lossy(&text).replace("\r\n", "\n").trim().to_owned());
+            }
+        }
+        let [name, version, licence, repository] =
+            ["name", "version", "license", "repository"].map(field);
+        Ok(Self { name, version, licence, repository, files })
+    }
+}
+
+/// The notices of all packages. One that was published without a licence file gets those of a
+/// package from the same repository, or the Apache licence if it offers that.
+fn texts(packages: &[Package], apache: &str) -> Result<Texts, String> {
+    let mut texts = Texts::new();
+    for package in packages {
+        let Package { name, version, licence, repository, .. } = package;
+        let siblings = packages.iter().filter(|other| {
+            !repository.is_empty() && other.repository == *repository && other.licence == *licence
+        });
+        let mut notices = match [package].into_iter().chain(siblings).find(|p| !p.files.is_empty())
+        {
+            Some(source) => source.files.clone(),
+            None if licence.contains("Apache-2.0") && !licence.contains("AND") => {
+                vec![apache.to_owned()]
+            }
+            None => {
+                return Err(format!("{name} {version} ({licence}) has no licence text to ship"));
+            }
+        };
+        // Section 3.2(a) of that licence.
+        if licence.contains("MPL-2.0") {
+            notices.push(format!(
+                "This package is used unmodified. Its source code is available under the Mozilla \
+                 Public License 2.0 at\nhttps://crates.io/crates/{name}/{version} and {repository}"
+            ));
+        }
+        for notice in notices {
+            texts.entry(notice).or_default().insert(format!("{name} {version}"));
         }
     }
-    if !found {
-        let text = format!("Licence: {}", word("license"));
-        texts.entry(text).or_default().insert(name);
-    }
-    Ok(())
+    Ok(texts)
 }
 
 fn document(texts: &Texts) -> String {
@@ -120,6 +159,34 @@ mod tests {
         });
         let names: Vec<&Value> = linked(&metadata, "consul").iter().map(|p| &p["name"]).collect();
         assert_eq!(names, ["serde"]);
+    }
+
+    #[test]
+    fn every_package_gets_a_licence_text_and_mpl_packages_name_their_source() {
+        let package = |name: &str, licence: &str, repository: &str, files: &[&str]| Package {
+            name: name.to_owned(),
+            version: "1.0".to_owned(),
+            licence: licence.to_owned(),
+            repository: repository.to_owned(),
+            files: files.iter().map(|text| (*text).to_owned()).collect(),
+        };
+        let packages = [
+            package("tonic-prost", "MIT", "grpc", &[]),
+            package("tonic", "MIT", "grpc", &["MIT text"]),
+            package("openraft", "MIT OR Apache-2.0", "raft", &[]),
+            package("imbl", "MPL-2.0+", "imbl", &["MPL text"]),
+        ];
+        let document = document(&texts(&packages, "Apache text").unwrap());
+        for expected in [
+            "tonic 1.0, tonic-prost 1.0\n\nMIT text\n",
+            "openraft 1.0\n\nApache text\n",
+            "imbl 1.0\n\nMPL text\n",
+            "https://crates.io/crates/imbl/1.0",
+        ] {
+            assert!(document.contains(expected), "{expected}: {document}");
+        }
+        let error = texts(&packages[..1], "Apache text").unwrap_err();
+        assert_eq!(error, "tonic-prost 1.0 (MIT) has no licence text to ship");
     }
 
     #[test]

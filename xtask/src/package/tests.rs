@@ -84,6 +84,10 @@ fn the_deb_has_the_official_paths_and_every_file_belongs_to_root() {
     ] {
         assert!(unit.lines().any(|l| l == line), "{line}");
     }
+    let mut changelog = String::new();
+    let compressed = files["usr/share/doc/proconsul/changelog.gz"].3.as_deref().unwrap();
+    GzDecoder::new(compressed).read_to_string(&mut changelog).unwrap();
+    assert_eq!(changelog, std::fs::read_to_string(root().join("CHANGELOG.md")).unwrap());
     // What users change is never unpacked over.
     assert!(!files.keys().any(|path| path.starts_with("etc") || path.starts_with("opt")));
 }
