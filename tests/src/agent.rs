@@ -105,6 +105,8 @@ pub struct Agent {
     pub plan: Plan,
     /// The process.
     pub process: Process,
+    /// The ACL token that requests and commands carry.
+    pub token: Option<String>,
     scratch: Scratch,
 }
 
@@ -134,20 +136,20 @@ impl Agent {
         let process = scratch
             .spawn(&plan.node, command)
             .map_err(|e| format!("cannot start {}: {e}", plan.node))?;
-        Ok(Self { plan, process, scratch: scratch.clone() })
+        Ok(Self::attach(scratch, plan, process))
     }
 
     /// Takes over a process that was started in another way.
     pub fn attach(scratch: &Scratch, plan: Plan, process: Process) -> Self {
-        Self { plan, process, scratch: scratch.clone() }
+        Self { plan, process, token: None, scratch: scratch.clone() }
     }
 
     /// Kills the agent with SIGKILL and starts it again, without waiting for it.
     pub fn kill_and_launch(self) -> Result<Self, String> {
-        let Self { plan, mut process, scratch } = self;
+        let Self { plan, mut process, token, scratch } = self;
         process.kill().map_err(|e| format!("cannot kill {}: {e}", plan.node))?;
         drop(process);
-        Self::launch(&scratch, plan)
+        Ok(Self { token, ..Self::launch(&scratch, plan)? })
     }
 
     /// Waits until the server answers that there is a leader.
@@ -175,7 +177,7 @@ impl Agent {
 
     /// One request to the HTTP API.
     pub fn request(&self, method: &str, path: &str, body: &str) -> Result<Answer, String> {
-        http::request(self.plan.http, method, path, body)
+        http::request_as(self.token.as_deref(), self.plan.http, method, path, body)
     }
 
     /// One request that has to succeed with 200; the body as JSON.
@@ -211,6 +213,7 @@ impl Agent {
     pub fn cli(&self, args: &[&str]) -> Result<Output, String> {
         let mut command = consul(&self.plan.binary);
         command.args(args).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", self.plan.http));
+        command.envs(self.token.iter().map(|token| ("CONSUL_HTTP_TOKEN", token)));
         let output = command.current_dir(self.scratch.folder()).stdin(Stdio::null()).output();
         output.map_err(|e| format!("cannot start {}: {e}", self.plan.binary.display()))
     }

@@ -36,13 +36,25 @@ impl Answer {
 
 /// Sends one request to the loopback address. An error means that no whole answer came back.
 pub fn request(port: u16, method: &str, path: &str, body: &str) -> Result<Answer, String> {
+    request_as(None, port, method, path, body)
+}
+
+/// The same with an ACL token.
+pub fn request_as(
+    token: Option<&str>,
+    port: u16,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> Result<Answer, String> {
+    let token = token.map(|token| format!("X-Consul-Token: {token}\r\n")).unwrap_or_default();
     let failed = |e: std::io::Error| format!("{method} {path}: {e}");
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let mut stream = TcpStream::connect_timeout(&address, PATIENCE).map_err(failed)?;
     stream.set_read_timeout(Some(PATIENCE)).map_err(failed)?;
     let length = body.len();
     let head = format!(
-        "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n"
+        "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n{token}Content-Length: {length}\r\nConnection: close\r\n\r\n"
     );
     stream.write_all(head.as_bytes()).map_err(failed)?;
     stream.write_all(body.as_bytes()).map_err(failed)?;

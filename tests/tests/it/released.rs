@@ -3,84 +3,179 @@
 mod difference;
 mod home;
 
-use std::path::Path;
+use std::path::PathBuf;
+use std::time::Duration;
 
 use product_tests::agent::Agent;
-use product_tests::poll::{self, PATIENCE};
-use product_tests::project;
 use product_tests::scratch::Scratch;
-use serde_json::{Map, Value};
+use product_tests::{http, poll, project};
+use serde_json::{Value, json};
 
 use crate::consul;
 use crate::peers::Cluster;
 use difference::difference;
 use home::{Home, Side};
 
+const FORMAT_1: &str = "1-3a3cf76";
+const FORMAT_2: &str = "2-c70ea10";
+
+/// Maximum time for an agent to sync its services and fetch the configuration of its proxies.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
+
 #[test]
-fn data_of_every_release_opens_with_the_same_answers_and_its_peering_goes_on() {
-    let home = Home::take();
-    let folder = project::root().join("tests/data/released");
-    let releases = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    let releases: Vec<_> = releases.filter(|path| path.is_dir()).collect();
-    assert!(!releases.is_empty());
-    for release in releases {
-        opens_and_goes_on(&home, &release);
-    }
+fn every_sample_has_a_test() {
+    let entries = std::fs::read_dir(project::root().join("tests/data/released")).unwrap();
+    let folders = entries.map(Result::unwrap).filter(|entry| entry.path().is_dir());
+    let mut names: Vec<_> = folders.map(|entry| entry.file_name()).collect();
+    names.sort();
+    assert_eq!(names, [FORMAT_1, FORMAT_2]);
 }
 
-fn opens_and_goes_on(home: &Home, release: &Path) {
-    let scratch = Scratch::new("released").unwrap();
+#[test]
+fn data_of_format_1_opens_with_the_same_answers_and_its_peering_goes_on() {
+    let (home, scratch) = (Home::take(), Scratch::new("released").unwrap());
+    let sample = Sample::read(FORMAT_1);
     let [a, b] = [Side::A, Side::B].map(|side| {
-        home.unpack(&scratch, release, side);
-        let agent = Agent::start(&scratch, home.plan(&consul(), side));
-        Cluster { agent: agent.unwrap_or_else(|why| panic!("{why}")), peer: side.peer() }
+        home.unpack(&scratch, &sample.folder, side);
+        sample.start(&home, &scratch, side)
     });
-    let recorded = std::fs::read_to_string(release.join("answers.json")).unwrap();
-    let recorded: Map<String, Value> = serde_json::from_str(&recorded).unwrap();
-
     // Since then an agent's own proxies have what `proxy-defaults` and `service-defaults` say.
     let merged = "a /v1/agent/services.web-7-sidecar-proxy.Proxy.Config is new: {\"a\":[1,{\"b\":null}],\"protocol\":\"http\"}";
-    see_differences(&recorded, [&a, &b], &[merged], "from its own disk");
-    for cluster in [&a, &b] {
+    sample.see_differences([&a, &b], &[merged], "from its own disk");
+    see_peering_resume([&a, &b]);
+    // Since then a peer also sends the sidecars of what it exports.
+    let sidecar = "b /v1/catalog/services?peer=cluster-01.web-sidecar-proxy is new: []";
+    sample.see_differences([&a, &b], &[merged, sidecar], "after the peers have met again");
+    see_changes_replicate([&a, &b], "web-7");
+}
+
+#[test]
+fn data_of_format_2_opens_with_the_same_answers_indexes_locks_and_logins() {
+    let (home, scratch) = (Home::take(), Scratch::new("released").unwrap());
+    let sample = Sample::read(FORMAT_2);
+    let [a, b] = [Side::A, Side::B].map(|side| {
+        home.unpack(&scratch, &sample.folder, side);
+        sample.start(&home, &scratch, side)
+    });
+    sample.see_differences([&a, &b], &[], "from its own disk");
+    see_peering_resume([&a, &b]);
+    sample.see_differences([&a, &b], &[], "after the peers have met again");
+    sample.see_locks_and_logins(&a);
+    see_changes_replicate([&a, &b], "web-1");
+}
+
+#[test]
+fn an_archive_of_format_2_restores_with_the_same_answers_locks_and_logins() {
+    let (home, scratch) = (Home::take(), Scratch::new("released").unwrap());
+    let mut sample = Sample::read(FORMAT_2);
+    difference::remove_indexes(&mut sample.answers);
+    home.unpack(&scratch, &sample.folder, Side::A);
+    std::fs::remove_dir_all(scratch.path("a-node-data/raft")).unwrap();
+    let mut a = sample.start(&home, &scratch, Side::A);
+
+    let bootstrap = json!({"BootstrapSecret": a.agent.token}).to_string();
+    let token = a.agent.token.take();
+    a.ask("PUT", "/v1/acl/bootstrap", &bootstrap);
+    a.agent.token = token;
+    let archive = sample.folder.join("a.snap");
+    let restored = a.agent.cli(&["snapshot", "restore", archive.to_str().unwrap()]).unwrap();
+    assert!(restored.status.success(), "{restored:?}");
+
+    home.unpack(&scratch, &sample.folder, Side::B);
+    let b = sample.start(&home, &scratch, Side::B);
+    see_peering_resume([&a, &b]);
+    sample.see_differences([&a, &b], &[], "after the restore");
+    sample.see_locks_and_logins(&a);
+    see_changes_replicate([&a, &b], "web-1");
+}
+
+fn see_peering_resume(clusters: [&Cluster; 2]) {
+    for cluster in clusters {
         cluster.see_state("ACTIVE");
         cluster.see_synced();
     }
-    // Since then a peer also sends the sidecars of what it exports.
-    let sidecar = "b /v1/catalog/services?peer=cluster-01.web-sidecar-proxy is new: []";
-    see_differences(&recorded, [&a, &b], &[merged, sidecar], "after the peers have met again");
+}
 
-    a.ask("PUT", "/v1/agent/check/warn/service:web-7", "");
+fn see_changes_replicate([a, b]: [&Cluster; 2], instance_of_web: &str) {
+    a.ask("PUT", &format!("/v1/agent/check/warn/service:{instance_of_web}"), "");
     b.see_imported("web", "warning");
     b.register("shop", 80);
     b.export(&["shop"]);
     a.see_imported("shop", "passing");
 }
 
-/// Reads until only these differences are left: an agent asks for the configuration of its proxies
-/// once it has started.
-fn see_differences(
-    recorded: &Map<String, Value>,
-    clusters: [&Cluster; 2],
-    expected: &[&str],
-    when: &str,
-) {
-    let seen = poll::until(PATIENCE, || match differences(recorded, clusters) {
-        found if found == expected => Ok(()),
-        found => Err(found),
-    });
-    assert_eq!(seen, Ok(()), "{when}");
+/// One folder of `tests/data/released`, whose README describes the files.
+struct Sample {
+    folder: PathBuf,
+    /// Each key is a cluster and a path: `a /v1/catalog/nodes`.
+    answers: Value,
+    /// `null` for format 1.
+    setup: Value,
 }
 
-/// Each key of the recorded answers is a cluster and a path: `a /v1/catalog/nodes`.
-fn differences(recorded: &Map<String, Value>, [a, b]: [&Cluster; 2]) -> Vec<String> {
-    let mut differences = Vec::new();
-    for (key, expected) in recorded {
-        let (side, path) = key.split_once(' ').unwrap();
-        let cluster = if side == "a" { a } else { b };
-        differences.extend(
-            difference(expected, &cluster.ask("GET", path, ""))
-                .map(|difference| format!("{key}{difference}")),
-        );
+impl Sample {
+    fn read(name: &str) -> Self {
+        let folder = project::root().join("tests/data/released").join(name);
+        let read = |name| {
+            let bytes = std::fs::read(folder.join(name)).ok()?;
+            Some(serde_json::from_slice::<Value>(&bytes).unwrap())
+        };
+        let (answers, setup) = (read("answers.json").unwrap(), read("setup.json"));
+        Self { folder, answers, setup: setup.unwrap_or_default() }
     }
-    differences
+
+    fn start(&self, home: &Home, scratch: &Scratch, side: Side) -> Cluster {
+        let mut plan = home.plan(&consul(), side);
+        for (block, settings) in self.setup["config"][side.name()].as_object().into_iter().flatten()
+        {
+            let settings = settings.as_object().unwrap().iter();
+            let settings: Vec<_> =
+                settings.map(|(key, value)| format!("{key} = {value}")).collect();
+            plan.more += &format!("\n{block} {{ {} }}", settings.join(" "));
+        }
+        let mut agent = Agent::start(scratch, plan).unwrap_or_else(|why| panic!("{why}"));
+        agent.token = self.setup["token"][side.name()].as_str().map(str::to_owned);
+        Cluster { agent, peer: side.peer() }
+    }
+
+    /// Reads until only the `expected` differences are left.
+    fn see_differences(&self, clusters: [&Cluster; 2], expected: &[&str], when: &str) {
+        let seen = poll::until(SETTLE_TIMEOUT, || match self.differences(clusters) {
+            found if found == expected => Ok(()),
+            found => Err(found),
+        });
+        assert_eq!(seen, Ok(()), "{when}");
+    }
+
+    fn differences(&self, [a, b]: [&Cluster; 2]) -> Vec<String> {
+        let answers = self.answers.as_object().unwrap().iter();
+        let differences = answers.filter_map(|(key, expected)| {
+            let (side, path) = key.split_once(' ').unwrap();
+            let agent = &if side == "a" { a } else { b }.agent;
+            let token = agent.token.as_deref().filter(|_| !path.contains("token="));
+            let response = http::request_as(token, agent.plan.http, "GET", path, "").unwrap();
+            // Errors are recorded as their text.
+            let actual =
+                if response.status == 200 { response.json() } else { json!(response.body) };
+            difference(expected, &actual).map(|difference| format!("{key}{difference}"))
+        });
+        differences.collect()
+    }
+
+    fn see_locks_and_logins(&self, a: &Cluster) {
+        for (key, session) in self.setup["locks"].as_object().unwrap() {
+            assert_eq!(a.ask("GET", &format!("/v1/kv/{key}"), "")[0]["Session"], *session);
+            let release = format!("/v1/kv/{key}?release={}", session.as_str().unwrap());
+            assert_eq!(a.ask("PUT", &release, ""), true, "{key}");
+        }
+        for method in ["ci-snap", "ci-tail"] {
+            let login = json!({"AuthMethod": method, "BearerToken": self.setup["jwt"]}).to_string();
+            let response =
+                http::request(a.agent.plan.http, "POST", "/v1/acl/login", &login).unwrap();
+            assert_eq!(response.json()["AuthMethod"], method, "{}", response.body);
+        }
+        let again = a.agent.request("PUT", "/v1/acl/bootstrap", "").unwrap();
+        assert_eq!(again.status, 403);
+        assert!(again.body.contains("ACL bootstrap no longer allowed"), "{}", again.body);
+    }
 }

@@ -3,8 +3,8 @@
 use serde_json::{Map, Value};
 
 /// Fields that were not recorded, because they tell of the run and not of the data.
-const OF_THE_RUN: [&str; 6] =
-    ["CreateIndex", "ModifyIndex", "LockIndex", "Output", "State", "StreamStatus"];
+const OF_THE_RUN: [&str; 7] =
+    ["Index", "CreateIndex", "ModifyIndex", "LockIndex", "Output", "State", "StreamStatus"];
 
 /// The first difference, with the way to it: `[0].Node was "a" and is "b"`.
 pub(super) fn difference(recorded: &Value, answered: &Value) -> Option<String> {
@@ -17,6 +17,18 @@ pub(super) fn difference(recorded: &Value, answered: &Value) -> Option<String> {
         }
         _ if recorded == answered => None,
         _ => Some(format!(" was {recorded} and is {answered}")),
+    }
+}
+
+/// A restore gives every row new indexes.
+pub(super) fn remove_indexes(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|key, _| key != "CreateIndex" && key != "ModifyIndex");
+            fields.values_mut().for_each(remove_indexes);
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_indexes),
+        _ => {}
     }
 }
 

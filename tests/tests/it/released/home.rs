@@ -21,7 +21,7 @@ pub(super) enum Side {
 }
 
 impl Side {
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         if self == Self::A { "a" } else { "b" }
     }
 
@@ -88,11 +88,13 @@ impl Home {
     }
 }
 
-/// A check that connects to an address of the recorded network would knock at a stranger's door: it
-/// gets the agent's own.
+/// Points TCP checks at the agent's own port, so that they contact nothing else. A loopback host is
+/// kept: the agent does not listen there, and the check fails as it was recorded.
 fn stay_here(check: &mut Value, port: u16) {
     if let Some(address) = check["ChkType"].get_mut("TCP") {
-        *address = json!(format!("127.0.0.1:{port}"));
+        let host = address.as_str().and_then(|address| address.split(':').next());
+        let host = host.filter(|host| host.starts_with("127.")).unwrap_or("127.0.0.1");
+        *address = json!(format!("{host}:{port}"));
     }
 }
 
