@@ -16,6 +16,7 @@ mod secrets;
 mod snapshots;
 mod soak;
 mod storm;
+mod surface;
 mod walkthrough;
 
 use std::path::PathBuf;

@@ -1,0 +1,55 @@
+//! The compatibility promise: everything that a release offered is still there.
+//! `tests/data/surface/README.md` describes the recordings.
+
+mod corpus;
+mod declared;
+mod facts;
+
+use std::path::{Path, PathBuf};
+
+use product_tests::project;
+
+use crate::consul;
+use facts::Surface;
+
+fn data() -> PathBuf {
+    project::root().join("tests/data/surface")
+}
+
+/// `sources` is the checkout that `binary` was built from. Reads are repeated for a while until
+/// they show the `expected` facts.
+fn observe(binary: &Path, sources: &Path, expected: &Surface) -> Surface {
+    let mut surface = Surface::default();
+    declared::commands(binary, &[], &mut surface);
+    declared::settings(sources, &mut surface);
+    corpus::run(binary, &declared::routes(sources), expected, &mut surface);
+    surface
+}
+
+#[test]
+fn nothing_that_a_release_offered_is_removed() {
+    let mut promised = Surface::default();
+    let releases = std::fs::read_dir(project::root().join("tests/data/released")).unwrap();
+    for release in releases.map(Result::unwrap).filter(|entry| entry.path().is_dir()) {
+        let recording = data().join(release.file_name()).with_extension("tsv");
+        promised.extend(Surface::read(&recording));
+    }
+    let withdrawn = Surface::read(&data().join("withdrawn.tsv"));
+    let current = observe(&consul(), &project::root(), &promised.without(&withdrawn));
+    let removed = promised.without(&current);
+    let (broken, stale) = (removed.without(&withdrawn), withdrawn.without(&removed));
+    assert!(broken.is_empty(), "a release offered these, and this build does not:\n{broken}");
+    assert!(stale.is_empty(), "remove these from withdrawn.tsv:\n{stale}");
+}
+
+#[test]
+#[ignore = "records the surface of a release"]
+fn record() {
+    let variable = |name| std::env::var(name).unwrap_or_else(|_| panic!("set {name}"));
+    let sources = PathBuf::from(variable("RELEASE_SOURCES"));
+    let [first, second] = [(); 2].map(|()| observe(&consul(), &sources, &Surface::default()));
+    // What only one of two runs shows depends on timing.
+    let stable = first.without(&first.without(&second));
+    let path = data().join(variable("RELEASE_NAME")).with_extension("tsv");
+    std::fs::write(path, stable.to_string()).unwrap();
+}

@@ -1,0 +1,140 @@
+//! Runs the corpus of requests, commands and files against a build, and notes what it accepts and
+//! returns.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use product_tests::agent::{Agent, Plan};
+use product_tests::peers::{self, Cluster};
+use product_tests::poll::{self, PATIENCE};
+use product_tests::scratch::Scratch;
+use serde_json::Value;
+
+use super::data;
+use super::facts::{self, Surface};
+
+/// Total time for which reads are repeated while they lack an expected fact.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+
+const TOKEN: &str = "5a3b1e00-0000-4000-8000-0000000000aa";
+
+pub(super) fn run(binary: &Path, routes: &[String], expected: &Surface, surface: &mut Surface) {
+    let scratch = Scratch::new("surface").unwrap();
+    for file in std::fs::read_dir(data().join("files")).unwrap().map(Result::unwrap) {
+        std::fs::copy(file.path(), scratch.folder().join(file.file_name())).unwrap();
+    }
+    let start = |node: &str, more: &str| {
+        let plan = Plan { more: more.to_owned(), ..Plan::new(binary, node, &format!("dc-{node}")) };
+        let agent = Agent::start(&scratch, plan)?;
+        let has_root = |roots: &Value| roots["Roots"][0]["Active"] == true;
+        agent.await_json("/v1/connect/ca/roots", PATIENCE, "a CA", has_root).map(|_| agent)
+    };
+    let telemetry = r#"telemetry { prometheus_retention_time = "1h" }"#;
+    let local = Cluster { agent: start("local", telemetry).unwrap(), peer: "east" };
+    let remote = Cluster { agent: start("remote", "").unwrap(), peer: "west" };
+    peers::connect(&remote, &local);
+    remote.register("shop", 80);
+    remote.export(&["shop"]);
+    local.see_imported("shop", "passing");
+
+    for path in routes {
+        let response = local.agent.request("OPTIONS", path, "").unwrap();
+        let methods = response.header("Allow").into_iter().flat_map(|allowed| allowed.split(','));
+        surface.add(&format!("route {path}"), methods.map(|method| method.trim().to_owned()));
+    }
+    Script::new(&local.agent, expected).run("corpus.txt", surface);
+
+    // The first release has no ACLs and refuses to start with them.
+    let acl = format!(r#"acl {{ enabled = true tokens {{ initial_management = "{TOKEN}" }} }}"#);
+    if let Ok(mut agent) = start("guarded", &acl) {
+        agent.token = Some(TOKEN.to_owned());
+        Script::new(&agent, expected).run("corpus-acl.txt", surface);
+    }
+}
+
+struct Script<'a> {
+    agent: &'a Agent,
+    expected: &'a Surface,
+    deadline: Instant,
+    /// The latest value of each top-level string in a response, for `{{Field}}`.
+    variables: BTreeMap<String, String>,
+}
+
+impl<'a> Script<'a> {
+    fn new(agent: &'a Agent, expected: &'a Surface) -> Self {
+        let deadline = Instant::now() + RETRY_TIMEOUT;
+        Self { agent, expected, deadline, variables: BTreeMap::new() }
+    }
+
+    fn run(mut self, name: &str, surface: &mut Surface) {
+        let text = std::fs::read_to_string(data().join(name)).unwrap();
+        for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            let retry = self.deadline.saturating_duration_since(Instant::now());
+            let retry = if line.starts_with("GET ") { retry } else { Duration::ZERO };
+            let facts = poll::until(retry, || match self.step(line) {
+                facts if self.expected.is_covered(line, &facts) => Ok(facts),
+                facts => Err(facts),
+            });
+            surface.add(line, facts.unwrap_or_else(|incomplete| incomplete));
+        }
+    }
+
+    /// No facts if the build rejects the line.
+    fn step(&mut self, line: &str) -> BTreeSet<String> {
+        let line = self.variables.iter().fold(line.to_owned(), |line, (name, value)| {
+            line.replace(&format!("{{{{{name}}}}}"), value)
+        });
+        let (verb, rest) = line.split_once(' ').unwrap();
+        let (path, body) = rest.split_once(' ').unwrap_or((rest, ""));
+        let mut found = BTreeSet::from(["accepted".to_owned()]);
+        let output = match verb {
+            "await" => {
+                let contains = |value: &Value| value.to_string().contains(body);
+                self.agent.await_json(path, PATIENCE, body, contains).unwrap();
+                None
+            }
+            "consul" => {
+                let output = self.agent.cli(&rest.split(' ').collect::<Vec<_>>()).unwrap();
+                output
+                    .status
+                    .success()
+                    .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+            }
+            method => {
+                let response = self.agent.request(method, path, body).unwrap();
+                let names = response.headers.iter().filter_map(|header| header.split(':').next());
+                found.extend(
+                    names.map(str::to_lowercase).filter(|name| name.starts_with("x-consul")),
+                );
+                (response.status == 200).then_some(response.body)
+            }
+        };
+        let Some(output) = output else { return BTreeSet::new() };
+        let value = serde_json::from_str::<Value>(&output).unwrap_or_default();
+        if path.starts_with("/v1/agent/metrics") {
+            found.extend(metric_names(&output, &value));
+        }
+        facts::fields("", &value, &mut found);
+        for (name, member) in value.as_object().into_iter().flatten() {
+            self.variables.extend(member.as_str().map(|text| (name.clone(), text.to_owned())));
+        }
+        found
+    }
+}
+
+/// Names in either format of metrics, with `HOST` for the name of this machine or node.
+fn metric_names(text: &str, json: &Value) -> Vec<String> {
+    let groups = json.as_object().into_iter().flat_map(|groups| groups.values());
+    let metrics = groups.filter_map(Value::as_array).flatten();
+    let in_json = metrics.filter_map(|metric| metric["Name"].as_str());
+    let in_text = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
+    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let sanitized = host.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+    let prefixes = [format!("consul.{host}."), format!("consul_{sanitized}_")];
+    let masked = in_json.chain(in_text).map(|name| {
+        let rest = prefixes.iter().find_map(|prefix| name.strip_prefix(prefix));
+        rest.map_or_else(|| format!("metric {name}"), |rest| format!("metric HOST {rest}"))
+    });
+    masked.collect()
+}

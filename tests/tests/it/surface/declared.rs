@@ -1,0 +1,51 @@
+//! What a build declares: commands and flags in its help, settings in its generated reference,
+//! routes in its table.
+
+use std::path::Path;
+
+use product_tests::agent;
+
+use super::facts::Surface;
+
+/// The flags and subcommands of the command at `path`, and of all below it.
+pub(super) fn commands(binary: &Path, path: &[&str], surface: &mut Surface) {
+    let output = agent::consul(binary).args(path).arg("-h").output().unwrap();
+    let help = [output.stdout, output.stderr].concat();
+    let help = String::from_utf8_lossy(&help);
+    let subject = [&["help", "consul"], path].concat().join(" ");
+    let flags = help.lines().filter_map(|line| line.strip_prefix("  -")?.split(['=', ' ']).next());
+    surface.add(&subject, flags.map(|flag| format!("-{flag}")));
+
+    let is_heading = |line: &str| line == "Subcommands:" || line == "Available commands are:";
+    let rows = help.lines().skip_while(|line| !is_heading(line)).skip(1);
+    let names = rows.map_while(|row| row.strip_prefix("    ")?.split(' ').next());
+    for name in names.filter(|name| !name.is_empty()) {
+        surface.add(&subject, [name.to_owned()]);
+        commands(binary, &[path, &[name]].concat(), surface);
+    }
+}
+
+/// The rows of `docs/configuration.md`, which a test of `config` keeps equal to the table of keys.
+pub(super) fn settings(sources: &Path, surface: &mut Surface) {
+    let page = std::fs::read_to_string(sources.join("docs/configuration.md")).unwrap();
+    for row in page.lines().filter(|line| line.starts_with("| `")) {
+        let cells: Vec<_> = row.split('|').map(|cell| cell.trim().trim_matches('`')).collect();
+        let ["", key, _, _, flag, reload, support, ..] = cells[..] else { continue };
+        let facts = [
+            ("accepted", !support.starts_with("refused")),
+            // An idle setting has nothing to do, which is all that it promises.
+            ("effective", support == "yes" || support.starts_with("idle")),
+            ("reloadable", !reload.is_empty() && support == "yes"),
+            (flag, !flag.is_empty()),
+        ];
+        let facts = facts.into_iter().filter(|(_, holds)| *holds);
+        surface.add(&format!("setting {key}"), facts.map(|(fact, _)| fact.to_owned()));
+    }
+}
+
+/// Paths of the route table. The running agent is then asked which methods each one allows.
+pub(super) fn routes(sources: &Path) -> Vec<String> {
+    let table = std::fs::read_to_string(sources.join("crates/shell/http/src/routes.rs")).unwrap();
+    let literals = table.split('"').skip(1).step_by(2);
+    literals.filter(|path| path.starts_with('/')).map(str::to_owned).collect()
+}

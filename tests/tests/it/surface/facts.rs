@@ -1,0 +1,105 @@
+//! A release's surface as a set of facts, and its file format.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::path::Path;
+
+use serde_json::Value;
+
+/// Facts by subject, such as the flags of a command. A file has one line per subject, with its
+/// facts after it, separated by tabs.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Surface(BTreeMap<String, BTreeSet<String>>);
+
+impl Surface {
+    pub(super) fn read(path: &Path) -> Self {
+        let text = std::fs::read_to_string(path);
+        Self::parse(&text.unwrap_or_else(|error| panic!("{}: {error}", path.display())))
+    }
+
+    fn parse(text: &str) -> Self {
+        let mut surface = Self::default();
+        for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            let (subject, facts) = line.split_once('\t').unwrap_or_else(|| panic!("{line}"));
+            surface.add(subject, facts.split('\t').map(str::to_owned));
+        }
+        surface
+    }
+
+    pub(super) fn add(&mut self, subject: &str, facts: impl IntoIterator<Item = String>) {
+        for fact in facts {
+            self.0.entry(subject.to_owned()).or_default().insert(fact);
+        }
+    }
+
+    pub(super) fn extend(&mut self, other: Self) {
+        other.0.into_iter().for_each(|(subject, facts)| self.add(&subject, facts));
+    }
+
+    /// Whether `facts` has everything that is known here about `subject`.
+    pub(super) fn is_covered(&self, subject: &str, facts: &BTreeSet<String>) -> bool {
+        self.0.get(subject).is_none_or(|known| known.is_subset(facts))
+    }
+
+    pub(super) fn without(&self, other: &Self) -> Self {
+        let (mut rest, none) = (Self::default(), BTreeSet::new());
+        for (subject, facts) in &self.0 {
+            rest.add(subject, facts.difference(other.0.get(subject).unwrap_or(&none)).cloned());
+        }
+        rest
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl fmt::Display for Surface {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (subject, facts) in &self.0 {
+            let facts: Vec<&str> = facts.iter().map(String::as_str).collect();
+            writeln!(f, "{subject}\t{}", facts.join("\t"))?;
+        }
+        Ok(())
+    }
+}
+
+/// The paths in a JSON value with the type of each scalar: `.Checks[].Status:string`. A `null`
+/// promises only that the field exists.
+pub(super) fn fields(path: &str, value: &Value, found: &mut BTreeSet<String>) {
+    if !path.is_empty() {
+        found.insert(path.to_owned());
+    }
+    let kind = match value {
+        Value::Null => return,
+        Value::Bool(_) => "bool",
+        Value::Number(_) => "number",
+        Value::String(_) => "string",
+        Value::Array(items) => {
+            items.iter().for_each(|item| fields(&format!("{path}[]"), item, found));
+            "array"
+        }
+        Value::Object(members) => {
+            for (key, member) in members {
+                let is_id = key.len() == 36 && key.matches('-').count() == 4;
+                fields(&format!("{path}.{}", if is_id { "*" } else { key }), member, found);
+            }
+            "object"
+        }
+    };
+    found.insert(format!("{path}:{kind}"));
+}
+
+#[test]
+fn a_removed_or_retyped_field_is_found_and_an_added_one_is_not() {
+    let of = |value: Value| {
+        let (mut surface, mut found) = (Surface::default(), BTreeSet::new());
+        fields("", &value, &mut found);
+        surface.add("GET /", found);
+        surface
+    };
+    let old = of(serde_json::json!([{"Gone": null, "Kept": null, "Port": 1}]));
+    let new = of(serde_json::json!([{"Kept": [], "Port": "1", "New": 2}]));
+    assert_eq!(old.without(&new).to_string(), "GET /\t[].Gone\t[].Port:number\n");
+    assert_eq!(Surface::parse(&old.to_string()), old);
+}
