@@ -20,17 +20,21 @@ pub enum Build {
 /// The environment variable that names another binary for the plain build.
 pub const OVERRIDE: &str = "CONSUL_BINARY";
 
-/// Path of the binary, after building what is out of date, once in a process. `CONSUL_BINARY`, when
-/// set, is taken instead of the plain build.
+/// The same for the build with failpoints.
+pub const FAILPOINTS_OVERRIDE: &str = "CONSUL_FAILPOINTS_BINARY";
+
+/// Path of the binary that the build's environment variable names, or else of one that is built,
+/// once per process.
 pub fn path(build: Build) -> Result<PathBuf, String> {
     static PLAIN: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     static FAILPOINTS: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    match build {
-        Build::Plain => PLAIN.get_or_init(|| given().unwrap_or_else(|| make(&[], "plain"))).clone(),
+    let (cache, variable, arguments, name): (_, _, &[&str], _) = match build {
+        Build::Plain => (&PLAIN, OVERRIDE, &[], "plain"),
         Build::Failpoints => {
-            FAILPOINTS.get_or_init(|| make(&["--features", "failpoints"], "failpoints")).clone()
+            (&FAILPOINTS, FAILPOINTS_OVERRIDE, &["--features", "failpoints"], "failpoints")
         }
-    }
+    };
+    cache.get_or_init(|| given(variable).unwrap_or_else(|| make(arguments, name))).clone()
 }
 
 /// The build for servers, for what runs for long.
@@ -38,14 +42,14 @@ pub fn optimized() -> Result<PathBuf, String> {
     make(&["--release", "--features", "jemalloc"], "optimized")
 }
 
-/// The build that is packaged: like the one for servers, and smaller.
+/// The build that is packaged: the one for servers, without debug information.
 pub fn distributed() -> Result<PathBuf, String> {
     make(&["--profile", "dist", "--features", "jemalloc"], "distributed")
 }
 
-fn given() -> Option<Result<PathBuf, String>> {
-    let given = PathBuf::from(std::env::var_os(OVERRIDE)?);
-    Some(given.canonicalize().map_err(|e| format!("{OVERRIDE}={}: {e}", given.display())))
+fn given(variable: &str) -> Option<Result<PathBuf, String>> {
+    let given = PathBuf::from(std::env::var_os(variable)?);
+    Some(given.canonicalize().map_err(|e| format!("{variable}={}: {e}", given.display())))
 }
 
 /// Builds with more arguments to cargo; the copy is in a folder of this name.
@@ -70,9 +74,14 @@ fn make(arguments: &[&str], name: &str) -> Result<PathBuf, String> {
     }
     let messages = String::from_utf8_lossy(&output.stdout);
     let built = executable(&messages).ok_or("cargo names no consul binary")?;
+    set_aside(&built, name)
+}
+
+/// Copies a binary into the folder `name`, where the next build does not replace it.
+pub fn set_aside(built: &Path, name: &str) -> Result<PathBuf, String> {
     let folder = built.with_file_name("products").join(name);
     let target = folder.join("consul");
-    copy_aside(&built, &folder, &target).map_err(|e| format!("{}: {e}", target.display()))?;
+    copy_aside(built, &folder, &target).map_err(|e| format!("{}: {e}", target.display()))?;
     Ok(target)
 }
 

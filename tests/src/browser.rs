@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::agent::{Agent, Plan};
-use crate::programs::{found, install_node_modules, is_there, run};
+use crate::programs::{found, install_as_root, install_node_modules, is_there, run};
 use crate::project;
 use crate::scratch::Scratch;
 use crate::tell;
@@ -27,12 +27,7 @@ pub struct Browser {
 /// Finds the browser, and installs what is missing if this is Debian and we are root. The error
 /// says in one line what is missing and how to get it.
 pub fn prepare() -> Result<Browser, String> {
-    let packages = missing_packages();
-    if !packages.is_empty() && is_ours_to_install() {
-        tell(&format!("Installing {} …", packages.join(", ")));
-        run(apt().arg("update"))?;
-        run(apt().args(["install", "--yes", "--no-install-recommends"]).args(&packages))?;
-    }
+    install_as_root(&missing_packages())?;
     let chromium = chromium().ok_or(
         "the tests of the web UI need Chromium: on Debian, apt-get install chromium; elsewhere, \
          name one with CHROMIUM=PATH",
@@ -100,16 +95,4 @@ fn missing_packages() -> Vec<&'static str> {
 fn chromium() -> Option<PathBuf> {
     let named = std::env::var_os(OVERRIDE).map(PathBuf::from);
     named.or_else(|| BROWSERS.into_iter().find_map(found))
-}
-
-fn is_ours_to_install() -> bool {
-    let id = Command::new("id").arg("-u").output();
-    let is_root = id.is_ok_and(|output| output.stdout.trim_ascii() == b"0");
-    is_root && is_there("apt-get")
-}
-
-fn apt() -> Command {
-    let mut apt = Command::new("apt-get");
-    apt.arg("--quiet=2").env("DEBIAN_FRONTEND", "noninteractive");
-    apt
 }

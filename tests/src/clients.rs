@@ -33,23 +33,11 @@ pub fn prepare() -> Result<Clients, String> {
     }
     let folder = project::root().join("tests/clients");
     let installed = project::root().join("target/clients");
-    let python = python(&folder.join("python/requirements.txt"), &installed.join("python"))?;
+    let python =
+        programs::python(&folder.join("python/requirements.txt"), &installed.join("python"))?;
     programs::install_node_modules(&folder.join("javascript"))?;
     let haproxy = programs::unpacked("haproxy", &installed.join("debian"))?;
     Ok(Clients { folder, python, haproxy })
-}
-
-/// A Python that has the packages of the lock file.
-fn python(lock: &Path, folder: &Path) -> Result<PathBuf, String> {
-    let python = folder.join("bin/python");
-    let done = folder.join("installed");
-    if !programs::is_newer(&done, lock) {
-        run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(folder))?;
-        let pip = ["-m", "pip", "install", "--quiet", "--require-hashes", "--requirement"];
-        run(Command::new(&python).args(pip).arg(lock))?;
-        std::fs::write(&done, "").map_err(|e| format!("{}: {e}", done.display()))?;
-    }
-    Ok(python)
 }
 
 impl Clients {

@@ -31,6 +31,15 @@ pub fn is_present() -> bool {
     version.is_ok_and(|output| output.status.success())
 }
 
+/// Installs `dig` where we may. The error says how to get it.
+pub fn prepare() -> Result<(), String> {
+    if !is_present() {
+        crate::programs::install_as_root(&["dnsutils"])?;
+    }
+    let missing = "some DNS tests need dig: on Debian, apt-get install dnsutils";
+    is_present().then_some(()).ok_or_else(|| missing.to_owned())
+}
+
 /// Asks the server on a port of the loopback address. `question` is what follows on dig's command
 /// line, such as `web.service.consul SRV +tcp`. An error means that there was no answer.
 pub fn ask(port: u16, question: &str) -> Result<Reply, String> {

@@ -13,6 +13,7 @@ pub mod dig;
 pub mod dns;
 pub mod http;
 pub mod keeper;
+pub mod lint;
 pub mod log;
 pub mod mirror;
 pub mod peers;

@@ -41,6 +41,41 @@ pub(crate) fn install_node_modules(folder: &Path) -> Result<(), String> {
         .current_dir(folder))
 }
 
+/// A Python that has the packages of the lock file.
+pub(crate) fn python(lock: &Path, folder: &Path) -> Result<PathBuf, String> {
+    let python = folder.join("bin/python");
+    let done = folder.join("installed");
+    if !is_newer(&done, lock) {
+        run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(folder))?;
+        let pip = ["-m", "pip", "install", "--quiet", "--require-hashes", "--requirement"];
+        run(Command::new(&python).args(pip).arg(lock))?;
+        std::fs::write(&done, "").map_err(|e| format!("{}: {e}", done.display()))?;
+    }
+    Ok(python)
+}
+
+/// Installs Debian packages if this is Debian and we are root; does nothing otherwise.
+pub(crate) fn install_as_root(packages: &[&str]) -> Result<(), String> {
+    if packages.is_empty() || !is_ours_to_install() {
+        return Ok(());
+    }
+    crate::tell(&format!("Installing {} …", packages.join(", ")));
+    run(apt().arg("update"))?;
+    run(apt().args(["install", "--yes", "--no-install-recommends"]).args(packages))
+}
+
+fn is_ours_to_install() -> bool {
+    let id = Command::new("id").arg("-u").output();
+    let is_root = id.is_ok_and(|output| output.stdout.trim_ascii() == b"0");
+    is_root && is_there("apt-get")
+}
+
+fn apt() -> Command {
+    let mut apt = Command::new("apt-get");
+    apt.arg("--quiet=2").env("DEBIAN_FRONTEND", "noninteractive");
+    apt
+}
+
 /// A program, and where the libraries are that came with it.
 #[derive(Debug, Clone)]
 pub(crate) struct Unpacked {
@@ -74,7 +109,7 @@ pub(crate) fn unpacked(name: &str, folder: &Path) -> Result<Unpacked, String> {
     };
     if program(&root).is_none() {
         unpack(name, &root).map_err(|error| {
-            format!("the tests of published clients need {name}: install it, or let apt-get find it ({error})")
+            format!("the tests need {name}: install it, or let apt-get find it ({error})")
         })?;
     }
     let program =

@@ -1,18 +1,13 @@
 //! `cargo xtask browser` and `screenshot`: the web UI of two clusters in a real browser.
 
 use product_tests::binary::{self, Build};
-use product_tests::browser::Browser;
-pub(crate) use product_tests::browser::prepare;
+use product_tests::browser::prepare;
 
 use crate::step;
 
-/// The tests, as a verb of their own.
+/// The verb, which the gate runs as one of its jobs.
 pub(crate) fn run() -> Result<(), String> {
-    check(&prepare()?)
-}
-
-/// The tests, as a step of a gate.
-pub(crate) fn check(browser: &Browser) -> Result<(), String> {
+    let browser = prepare()?;
     step::heading("types of the scripts");
     browser.check_types()?;
     step::heading("the web UI in a browser");

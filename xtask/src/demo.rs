@@ -1,12 +1,11 @@
 //! `cargo xtask demo`: two clusters, started and walked through as docs/walkthrough.md says.
 
-use std::io::Write;
 use std::path::PathBuf;
 
 use product_tests::binary::{self, Build};
 use product_tests::curl;
 use product_tests::random::Random;
-use product_tests::walkthrough::{self, Settings, Stop};
+use product_tests::walkthrough::{self, Settings};
 
 use product_tests::project::root;
 
@@ -32,34 +31,6 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let mut settings = prepare(build, request.seed)?;
     settings.keep = request.keep;
     walk(&settings)
-}
-
-/// The walkthrough as a step of a gate.
-pub(crate) fn check() -> Result<(), String> {
-    walk(&prepare(Build::Plain, None)?)
-}
-
-/// A walkthrough that nothing can fail would prove nothing: with replication held back it has to
-/// stop at the export.
-pub(crate) fn check_that_it_can_fail() -> Result<(), String> {
-    let settings = prepare(Build::Failpoints, None)?;
-    let mut said = Vec::new();
-    match walkthrough::run(&settings, &mut said) {
-        Err(Stop { section, logs, .. }) if section.contains("Export") => {
-            // Nobody needs the logs of a failure that was wanted.
-            logs.map(std::fs::remove_dir_all);
-            println!("It stopped at \"{section}\".");
-            Ok(())
-        }
-        outcome => {
-            drop(std::io::stdout().write_all(&said));
-            let instead =
-                outcome.map_or_else(|stop| stop.to_string(), |_| "it came to its end".to_owned());
-            Err(format!(
-                "replication was held back, and the walkthrough did not stop at the export: {instead}"
-            ))
-        }
-    }
 }
 
 fn walk(settings: &Settings) -> Result<(), String> {
@@ -92,7 +63,7 @@ fn prepare(build: Build, seed: Option<u64>) -> Result<Settings, String> {
 }
 
 /// The path of this program; on Linux one that stays good when it is built anew meanwhile.
-fn own_program() -> Result<PathBuf, String> {
+pub(crate) fn own_program() -> Result<PathBuf, String> {
     let running = PathBuf::from(format!("/proc/{}/exe", std::process::id()));
     match running.exists() {
         true => Ok(running),

@@ -1,52 +1,108 @@
-//! The gates: `test` is what CI runs, `verify` only looks, `fix` mends.
+//! The gates: `test` is what CI runs, `verify` only checks the sources, `fix` rewrites them.
 
-use crate::{browser, clients, demo, step, tidy};
+mod build;
+mod inventory;
+mod jobs;
+mod pool;
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use product_tests::project::root;
+use product_tests::{browser, clients, curl, dig};
+
+use crate::{arguments, step, tidy};
+use jobs::Selection;
+use pool::Outcome;
+
+const USAGE: &str = "cargo xtask test [--quick]";
 
 const CLIPPY: [&str; 6] = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
 
-/// Everything, cheapest first, so that a mistake shows soon.
-pub(crate) fn test() -> Result<(), String> {
-    product_tests::curl::require()?;
-    let browser = or_without(browser::prepare())?;
-    let clients = or_without(clients::prepare())?;
-    look()?;
-    step::cargo("tests", &["test", "--workspace"], &[])?;
-    step::heading("walkthrough");
-    demo::check()?;
-    step::heading("walkthrough with replication held back: it has to stop at export");
-    demo::check_that_it_can_fail()?;
-    if let Some(clients) = &clients {
-        clients::check(clients)?;
-    }
-    if let Some(browser) = &browser {
-        browser::check(browser)?;
-    }
-    println!("\nAll steps passed.");
-    if clients.is_none() {
-        println!("Published clients were not tried.");
-    }
-    if browser.is_none() {
-        println!("The web UI was not tried in a browser.");
+/// Runs the cheapest steps first, so that a mistake shows soon.
+pub(crate) fn test(args: &[String]) -> Result<(), String> {
+    let quick = match arguments::read(args, &["--quick"], USAGE)?.as_slice() {
+        [] => false,
+        [("--quick", None)] => true,
+        [(name, _), ..] => return Err(arguments::unexpected(name, USAGE)),
+    };
+    let start = Instant::now();
+    curl::require()?;
+    let selection = if quick {
+        check_style()?;
+        Selection::Quick
+    } else {
+        let selection = step::timed("tools", prepare)?;
+        check_sources()?;
+        selection
+    };
+    let root = root();
+    let artifacts = step::timed("build", || build::run(&root))?;
+    step::timed("inventory", || {
+        let tests = inventory::check(&root, &artifacts.suites)?;
+        println!("{tests} tests in {} binaries", artifacts.suites.len());
+        Ok(())
+    })?;
+    let (jobs, left_out) = jobs::plan(&root, &artifacts, selection)?;
+    let logs = root.join("target/test-logs");
+    step::timed("tests", || report(&pool::run(jobs, jobs::concurrency(), &logs)))?;
+    println!("\nAll steps passed in {}.", step::duration(start.elapsed()));
+    if !left_out.is_empty() {
+        println!("Not run: {}.", left_out.join(", "));
     }
     Ok(())
 }
 
-/// What a step needs beside Rust. In CI it must be there; on a person's machine the gate goes on
-/// without it, and says so.
-fn or_without<T>(prepared: Result<T, String>) -> Result<Option<T>, String> {
+/// Installs what the tests need beside Rust.
+fn prepare() -> Result<Selection, String> {
+    is_available(dig::prepare())?;
+    let browser = is_available(browser::prepare())?;
+    Ok(Selection::Full { browser, clients: is_available(clients::prepare())? })
+}
+
+/// In CI a missing tool is an error; elsewhere the gate goes on without it, and says so.
+fn is_available<T>(prepared: Result<T, String>) -> Result<bool, String> {
     match prepared {
-        Ok(prepared) => Ok(Some(prepared)),
+        Ok(_) => Ok(true),
         Err(missing) if std::env::var_os("CI").is_some_and(|value| value == "true") => Err(missing),
         Err(missing) => {
             println!("{missing}\nEverything else is tested without it.");
-            Ok(None)
+            Ok(false)
         }
     }
 }
 
+/// Prints the log of each failed job, and what the others skipped on this machine.
+fn report(outcomes: &[Outcome]) -> Result<(), String> {
+    let lines = outcomes.iter().flat_map(|outcome| outcome.log.lines());
+    let skipped: BTreeSet<_> =
+        lines.filter_map(|line| line.split_once("skipped: ")).map(|s| s.1).collect();
+    for reason in skipped {
+        println!("Skipped on this machine: {reason}");
+    }
+    let mut failed = Vec::new();
+    for Outcome { name, log, .. } in outcomes.iter().filter(|outcome| !outcome.passed) {
+        step::heading(&format!("output of {name}"));
+        log.lines().filter(|line| !line.ends_with(" ... ok")).for_each(|line| println!("{line}"));
+        failed.push(name.as_str());
+    }
+    if failed.is_empty() { Ok(()) } else { Err(format!("\nFailed: {}", failed.join(", "))) }
+}
+
+/// Lints the scripts in other languages than Rust.
+pub(crate) fn lint() -> Result<(), String> {
+    step::timed("linters", || {
+        let files = tidy::files::read_all(&root())?;
+        let count =
+            product_tests::lint::check(files.iter().map(|file| (&*file.path, &*file.text)))?;
+        println!("{count} scripts");
+        Ok(())
+    })
+}
+
 /// Everything that never writes to the sources.
 pub(crate) fn verify() -> Result<(), String> {
-    look()?;
+    check_sources()?;
     let docs = ["doc", "--workspace", "--no-deps"];
     step::cargo("docs", &docs, &[("RUSTDOCFLAGS", "-D warnings")])?;
     println!("\nAll steps passed.");
@@ -61,9 +117,13 @@ pub(crate) fn fix() -> Result<(), String> {
     step::cargo("fmt", &["fmt", "--all"], &[])
 }
 
-fn look() -> Result<(), String> {
+fn check_style() -> Result<(), String> {
     step::cargo("fmt", &["fmt", "--all", "--check"], &[])?;
-    step::heading("tidy");
-    tidy::run()?;
+    step::timed("tidy", tidy::run)
+}
+
+fn check_sources() -> Result<(), String> {
+    check_style()?;
+    is_available(product_tests::lint::prepare())?.then(lint).transpose()?;
     step::cargo("clippy", &CLIPPY, &[])
 }

@@ -26,8 +26,10 @@ Usage: cargo xtask <verb>
 
   demo [--keep] [--seed N] [--fail-at=export]
                start two clusters and walk through docs/walkthrough.md
-  test         what CI runs: fmt --check, tidy, clippy, all tests, the walkthrough,
-               the web UI in a browser, published clients
+  test [--quick]
+               what CI runs: fmt --check, tidy, linters, clippy, all tests, the web UI in a browser,
+               published clients; --quick leaves out clippy and the slow suites
+  lint         linters for JavaScript, Python, Go and shell, a part of test
   browser      the web UI of two clusters in a real browser, a part of test
   clients      published clients in Go, Python and JavaScript, Prometheus and HAProxy, a part of test
   screenshot [FOLDER]
@@ -56,7 +58,8 @@ fn main() -> ExitCode {
     let rest = args.get(1..).unwrap_or_default();
     let outcome = match args.first().map(String::as_str) {
         Some("demo") => demo::run(rest),
-        Some("test") => no_arguments(rest).and_then(|()| gate::test()),
+        Some("test") => gate::test(rest),
+        Some("lint") => no_arguments(rest).and_then(|()| gate::lint()),
         Some("browser") => no_arguments(rest).and_then(|()| browser::run()),
         Some("clients") => no_arguments(rest).and_then(|()| clients::run()),
         Some("screenshot") => browser::screenshot(rest),

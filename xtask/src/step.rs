@@ -1,6 +1,7 @@
-//! One step of a gate: a heading, then a command whose output is shown as it comes.
+//! One step of a gate: a heading, its output as it comes, and its duration.
 
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use product_tests::project::root;
 
@@ -9,15 +10,46 @@ pub(crate) fn heading(title: &str) {
     println!("\n== {title}");
 }
 
-/// Runs `cargo` with `args` in the project's root. The error names the step.
-pub(crate) fn cargo(title: &str, args: &[&str], env: &[(&str, &str)]) -> Result<(), String> {
+/// Runs `work` under a heading and prints how long it took, also if it fails.
+pub(crate) fn timed<T>(title: &str, work: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     heading(title);
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let status = Command::new(cargo)
-        .args(args)
-        .envs(env.iter().copied())
-        .current_dir(root())
-        .status()
-        .map_err(|e| format!("{title}: cannot start cargo: {e}"))?;
-    if status.success() { Ok(()) } else { Err(format!("\n{title}: failed ({status})")) }
+    let start = Instant::now();
+    let outcome = work();
+    println!("-- {title}: {}", duration(start.elapsed()));
+    outcome
+}
+
+/// Formats a duration as `4.2 s` or `3 min 05 s`.
+pub(crate) fn duration(elapsed: Duration) -> String {
+    match elapsed.as_secs() {
+        ..60 => format!("{:.1} s", elapsed.as_secs_f64()),
+        seconds => format!("{} min {:02} s", seconds / 60, seconds % 60),
+    }
+}
+
+/// `cargo` with `args`, to be run in the project's root.
+pub(crate) fn cargo_command(args: &[&str]) -> Command {
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.args(args).current_dir(root());
+    cargo
+}
+
+/// Runs `cargo` with `args` as a step. The error names the step.
+pub(crate) fn cargo(title: &str, args: &[&str], env: &[(&str, &str)]) -> Result<(), String> {
+    timed(title, || {
+        let status = cargo_command(args).envs(env.iter().copied()).status();
+        let status = status.map_err(|e| format!("{title}: cannot start cargo: {e}"))?;
+        if status.success() { Ok(()) } else { Err(format!("\n{title}: failed ({status})")) }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_switch_to_minutes_at_sixty_seconds() {
+        assert_eq!(duration(Duration::from_millis(4_240)), "4.2 s");
+        assert_eq!(duration(Duration::from_secs(185)), "3 min 05 s");
+    }
 }

@@ -1,5 +1,5 @@
 //! docs/walkthrough.md holds: its commands run, and do what it says, also where the first cluster
-//! has moved in from official servers. (`cargo xtask test` also shows that it can fail.)
+//! has moved in from official servers.
 
 mod moved_in;
 
@@ -36,4 +36,16 @@ fn holds(page: String) {
 #[test]
 fn every_command_does_what_the_page_says() {
     holds(page());
+}
+
+/// A walkthrough that nothing can fail would prove nothing.
+#[test]
+fn with_replication_held_back_it_stops_at_the_export() {
+    let page = page();
+    let (before, after) = page.split_at(page.find("## Export a service").unwrap());
+    let page = before.to_owned() + &after.replace("within 60s", "within 10s");
+    let (outcome, said) = walk(page, Build::Failpoints, &[("FAILPOINTS", "peering-export=return")]);
+    let Err(Stop { section, logs, .. }) = outcome else { panic!("{said}\nIt came to its end") };
+    assert!(section.contains("Export"), "{said}\nIt stopped at {section:?}");
+    logs.map(std::fs::remove_dir_all);
 }

@@ -6,11 +6,11 @@ use std::process::Command;
 
 /// One text file of the project.
 #[derive(Debug, Clone)]
-pub(super) struct SourceFile {
+pub(crate) struct SourceFile {
     /// Path below the root, with `/`.
-    pub(super) path: String,
+    pub(crate) path: String,
     /// Its whole text.
-    pub(super) text: String,
+    pub(crate) text: String,
 }
 
 impl SourceFile {
@@ -19,7 +19,7 @@ impl SourceFile {
         Self { path: path.to_owned(), text: text.to_owned() }
     }
 
-    pub(super) fn is_rust(&self) -> bool {
+    pub(crate) fn is_rust(&self) -> bool {
         self.path.ends_with(".rs")
     }
 
@@ -44,7 +44,7 @@ impl SourceFile {
 }
 
 /// Reads every tracked or new file that is text.
-pub(super) fn read_all(root: &Path) -> Result<Vec<SourceFile>, String> {
+pub(crate) fn read_all(root: &Path) -> Result<Vec<SourceFile>, String> {
     let output = Command::new("git")
         .args(["-c", "safe.directory=*", "ls-files", "-z", "--cached", "--others"])
         .arg("--exclude-standard")

@@ -2,7 +2,7 @@
 //! without reading prose. Lengths and line breaks stay as they were.
 
 /// Blanks comments, strings and character literals.
-pub(super) fn mask(source: &str) -> String {
+pub(crate) fn mask(source: &str) -> String {
     let bytes = source.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());
     let mut at = 0;

@@ -1,0 +1,131 @@
+//! Linters for the project's JavaScript, Python, Go and shell files. Each is installed only when
+//! there is a file for it.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+
+use crate::programs::{self, run};
+use crate::project;
+
+/// Files that are older than their language's linter, and are not linted.
+const EXEMPT: &str = include_str!("../lint/exempt.txt");
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Language {
+    JavaScript,
+    Python,
+    Go,
+    Shell,
+}
+
+/// The error names what the linters need and this machine lacks.
+pub fn prepare() -> Result<(), String> {
+    let missing =
+        "the linters need Node.js 18 or newer with npm: on Debian, apt-get install nodejs npm";
+    programs::is_there("npm").then_some(()).ok_or_else(|| missing.to_owned())
+}
+
+/// Lints those of `files` (path below the root, and text) that are scripts, and returns their
+/// number.
+pub fn check<'a>(files: impl Iterator<Item = (&'a str, &'a str)>) -> Result<usize, String> {
+    let scripts = scripts(files);
+    for group in scripts.chunk_by(|a, b| a.0 == b.0) {
+        let paths: Vec<&str> = group.iter().map(|(_, path)| *path).collect();
+        let lint = match group[0].0 {
+            Language::JavaScript => javascript,
+            Language::Python => python,
+            Language::Go => go,
+            Language::Shell => shell,
+        };
+        lint(&project::root(), &paths)?;
+    }
+    Ok(scripts.len())
+}
+
+/// The files to lint, sorted by language.
+fn scripts<'a>(files: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(Language, &'a str)> {
+    let files = files.filter(|(path, _)| !EXEMPT.lines().any(|exempt| exempt == *path));
+    let mut scripts: Vec<_> =
+        files.filter_map(|(path, text)| Some((language(path, text)?, path))).collect();
+    scripts.sort_unstable();
+    scripts
+}
+
+fn language(path: &str, text: &str) -> Option<Language> {
+    let interpreter = text.lines().next().and_then(|line| line.strip_prefix("#!/"));
+    let words = interpreter.into_iter().flat_map(|line| line.split(['/', ' ']));
+    let extension = Path::new(path).extension().and_then(|extension| extension.to_str());
+    extension.into_iter().chain(words).find_map(|word| match word {
+        "js" | "mjs" | "cjs" | "node" => Some(Language::JavaScript),
+        "py" | "python3" => Some(Language::Python),
+        "go" => Some(Language::Go),
+        "sh" | "bash" => Some(Language::Shell),
+        _ => None,
+    })
+}
+
+/// Types are checked with the browser tests.
+fn javascript(root: &Path, paths: &[&str]) -> Result<(), String> {
+    let folder = root.join("tests/lint");
+    programs::install_node_modules(&folder)?;
+    let mut eslint = Command::new(folder.join("node_modules/.bin/eslint"));
+    eslint.args(["--max-warnings=0", "--config=tests/lint/eslint.config.js"]);
+    run(eslint.args(paths).current_dir(root))
+}
+
+fn python(root: &Path, paths: &[&str]) -> Result<(), String> {
+    let lock = root.join("tests/lint/requirements.txt");
+    let python = programs::python(&lock, &root.join("target/lint/python"))?;
+    let module = |arguments: &[&str], paths: &[&str]| {
+        run(Command::new(&python).arg("-m").args(arguments).args(paths).current_dir(root))
+    };
+    module(&["ruff", "check", "--no-cache"], paths)?;
+    let is_source = |path: &&str| !path.split('/').any(|part| part == "tests");
+    match paths.iter().copied().filter(is_source).collect::<Vec<_>>().as_slice() {
+        [] => Ok(()),
+        sources => module(&["mypy", "--strict", "--cache-dir=target/lint/mypy"], sources),
+    }
+}
+
+fn go(root: &Path, paths: &[&str]) -> Result<(), String> {
+    let packages: BTreeSet<_> = paths.iter().filter_map(|path| Path::new(path).parent()).collect();
+    let vet = |package| run(Command::new("go").args(["vet", "."]).current_dir(root.join(package)));
+    packages.into_iter().try_for_each(vet)
+}
+
+fn shell(root: &Path, paths: &[&str]) -> Result<(), String> {
+    let shellcheck = programs::unpacked("shellcheck", &root.join("target/lint/debian"))?;
+    run(shellcheck.command().args(paths).current_dir(root))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_scripts_are_found_by_extension_or_interpreter_and_exempt_ones_are_not() {
+        let files = [
+            ("tools/run", "#!/usr/bin/env bash\n"),
+            ("a/b.py", ""),
+            ("a/main.go", ""),
+            ("a/b.js", ""),
+            ("src/lib.rs", "#![allow(sh)]"),
+            ("tests/browser/test.js", ""),
+        ];
+        let expected = [
+            (Language::JavaScript, "a/b.js"),
+            (Language::Python, "a/b.py"),
+            (Language::Go, "a/main.go"),
+            (Language::Shell, "tools/run"),
+        ];
+        assert_eq!(scripts(files.into_iter()), expected);
+    }
+
+    #[test]
+    fn every_exempt_file_exists() {
+        for path in EXEMPT.lines().filter(|line| !line.starts_with('#')) {
+            assert!(project::root().join(path).is_file(), "remove {path} from exempt.txt");
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The gate's single build: every test binary, and the `consul` that they start.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use serde_json::Value;
+
+use crate::step;
+
+/// One test binary.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Suite {
+    /// The package's folder below the root, such as `crates/pure/model`.
+    pub(super) package: String,
+    /// `lib`, or the name of the binary or integration test.
+    pub(super) target: String,
+    pub(super) executable: PathBuf,
+}
+
+/// What the build produced.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Artifacts {
+    /// Has failpoints, because the dev-dependencies of `server` enable them.
+    pub(super) consul: PathBuf,
+    pub(super) suites: Vec<Suite>,
+}
+
+/// Builds all targets of the workspace with one set of features.
+pub(super) fn run(root: &Path) -> Result<Artifacts, String> {
+    let mut cargo = step::cargo_command(&["build", "--workspace", "--all-targets", "--locked"]);
+    cargo.arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
+    let output = cargo.output().map_err(|e| format!("build: cannot start cargo: {e}"))?;
+    if !output.status.success() {
+        return Err(format!("\nbuild: failed ({})", output.status));
+    }
+    artifacts(&String::from_utf8_lossy(&output.stdout), root)
+}
+
+/// Reads cargo's messages, one JSON object per line.
+fn artifacts(messages: &str, root: &Path) -> Result<Artifacts, String> {
+    let (mut consul, mut suites) = (None, Vec::new());
+    for message in messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
+        let Some(executable) = message["executable"].as_str().map(PathBuf::from) else { continue };
+        let name = message["target"]["name"].as_str().unwrap_or_default();
+        if message["profile"]["test"] == true {
+            let manifest = Path::new(message["manifest_path"].as_str().unwrap_or_default());
+            let package = manifest.parent().and_then(|folder| folder.strip_prefix(root).ok());
+            let package = package.ok_or_else(|| format!("{name} is not in {}", root.display()))?;
+            let target = if message["target"]["kind"][0] == "lib" { "lib" } else { name };
+            let (package, target) = (package.display().to_string(), target.to_owned());
+            suites.push(Suite { package, target, executable });
+        } else if name == "consul" {
+            consul = Some(executable);
+        }
+    }
+    Ok(Artifacts { consul: consul.ok_or("cargo built no consul binary")?, suites })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn test_binaries_are_told_apart_from_the_product() {
+        let message = |name: &str, kind: &str, test: bool, executable: Option<&str>| {
+            let target = json!({"name": name, "kind": [kind]});
+            json!({"manifest_path": "/p/c/Cargo.toml", "target": target, "profile": {"test": test},
+                "executable": executable})
+            .to_string()
+        };
+        let messages = [
+            message("model", "lib", false, None),
+            message("model", "lib", true, Some("/t/model-1")),
+            message("consul", "bin", false, Some("/t/consul")),
+            message("consul", "bin", true, Some("/t/consul-2")),
+        ];
+        let suite = |target: &str, executable: &str| Suite {
+            package: "c".to_owned(),
+            target: target.to_owned(),
+            executable: executable.into(),
+        };
+        let suites = vec![suite("lib", "/t/model-1"), suite("consul", "/t/consul-2")];
+        let found = artifacts(&messages.join("\n"), Path::new("/p"));
+        assert_eq!(found, Ok(Artifacts { consul: "/t/consul".into(), suites }));
+        assert!(artifacts(&messages[1], Path::new("/p")).is_err());
+    }
+}

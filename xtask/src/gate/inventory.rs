@@ -1,0 +1,85 @@
+//! Finds tests that exist in the sources but in no test binary: behind a feature that nothing
+//! enables, or in a file that no `mod` line names.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::Command;
+
+use super::build::Suite;
+use crate::tidy::{files, mask};
+
+/// Fails if a package declares a test function more often than its binaries contain it. Returns the
+/// number of tests in the binaries.
+pub(super) fn check(root: &Path, suites: &[Suite]) -> Result<usize, String> {
+    let mut listings: BTreeMap<&str, String> = BTreeMap::new();
+    for suite in suites {
+        let output = Command::new(&suite.executable).args(["--list", "--format=terse"]).output();
+        let output = output.map_err(|e| format!("{}: {e}", suite.executable.display()))?;
+        *listings.entry(&suite.package).or_default() += &String::from_utf8_lossy(&output.stdout);
+    }
+    let sources = files::read_all(root)?;
+    let sources = sources.iter().filter(|file| file.is_rust());
+    match missing(sources.map(|file| (&*file.path, &*file.text)), &listings).as_slice() {
+        [] => Ok(listings.values().map(|listing| listed(listing).count()).sum()),
+        missing => Err(format!(
+            "{}\n\nThese tests are in no test binary; check their `cfg` and `mod` lines.",
+            missing.join("\n")
+        )),
+    }
+}
+
+/// `path: name` of each test in `sources` (path and text) that its package's listing lacks.
+fn missing<'a>(
+    sources: impl Iterator<Item = (&'a str, &'a str)>,
+    listings: &BTreeMap<&str, String>,
+) -> Vec<String> {
+    let mut unmatched: BTreeMap<&str, Vec<&str>> =
+        listings.iter().map(|(package, listing)| (*package, listed(listing).collect())).collect();
+    let mut missing = Vec::new();
+    for (path, text) in sources {
+        let package = listings.keys().rfind(|package| Path::new(path).starts_with(package));
+        for name in declared(&mask::mask(text)) {
+            let names = package.and_then(|package| unmatched.get_mut(package));
+            let matched = names.and_then(|names| {
+                names.iter().position(|listed| *listed == name).map(|at| names.swap_remove(at))
+            });
+            if matched.is_none() {
+                missing.push(format!("{path}: {name}"));
+            }
+        }
+    }
+    missing
+}
+
+/// Function names in the output of `--list`.
+fn listed(listing: &str) -> impl Iterator<Item = &str> {
+    listing.lines().filter_map(|line| line.strip_suffix(": test")?.rsplit("::").next())
+}
+
+/// Names of the functions with a test attribute. Those that a macro names (`fn $name`) are skipped.
+fn declared(code: &str) -> impl Iterator<Item = &str> {
+    let attributes = code.match_indices("#[test]").chain(code.match_indices("#[tokio::test"));
+    attributes.filter_map(|(at, _)| {
+        let (_, signature) = code[at..].split_once("fn ")?;
+        let name = signature.split(|c: char| c != '_' && !c.is_alphanumeric()).next()?;
+        (!name.is_empty()).then_some(name)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_test_that_is_not_compiled_is_named_even_if_another_has_its_name() {
+        let listings = BTreeMap::from([("a", "m::one: test\ntwo: test\n".to_owned())]);
+        let sources = [
+            ("a/src/m.rs", "#[test]\nfn one() {}\n// #[test] fn comment()\n#[test] fn $name() {}"),
+            ("a/tests/it.rs", "#[tokio::test(start_paused = true)]\nasync fn two() {}"),
+            ("a/tests/gated.rs", "#[test]\nfn one() {}"),
+            ("ab/src/lib.rs", "#[test]\nfn two() {}"),
+        ];
+        let expected = ["a/tests/gated.rs: one", "ab/src/lib.rs: two"];
+        assert_eq!(missing(sources.into_iter(), &listings), expected);
+    }
+}

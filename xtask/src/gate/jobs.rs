@@ -1,0 +1,86 @@
+//! Which test jobs run, in which order, and with how many threads.
+
+use std::path::Path;
+use std::process::Command;
+
+use product_tests::binary;
+
+use super::build::{Artifacts, Suite};
+use super::pool::Job;
+use crate::{demo, step};
+
+/// Which jobs are wanted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Selection {
+    /// The test binaries that are not in [`SLOW`].
+    Quick,
+    /// Everything for which the tools are installed.
+    Full { browser: bool, clients: bool },
+}
+
+/// Binaries that `--quick` leaves out, slowest first: they start first, so that the last jobs of a
+/// run are short.
+const SLOW: &[&str] = &["tests hostile", "tests it", "bench smoke", "tests golden"];
+
+/// Test threads per core. Many tests wait for a timer or another process most of the time.
+const THREADS_PER_CORE: usize = 2;
+
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// Number of jobs that run at once.
+pub(super) fn concurrency() -> usize {
+    (cores() + 1).min(6)
+}
+
+/// The jobs in the order in which they start, and the names of those that are left out.
+pub(super) fn plan(
+    root: &Path,
+    artifacts: &Artifacts,
+    selection: Selection,
+) -> Result<(Vec<Job>, Vec<String>), String> {
+    let (full, browser, clients) = match selection {
+        Selection::Quick => (false, false, false),
+        Selection::Full { browser, clients } => (true, browser, clients),
+    };
+    let mut suites: Vec<Job> = artifacts.suites.iter().map(|suite| job(root, suite)).collect();
+    let rank = |job: &Job| SLOW.iter().position(|slow| *slow == job.name);
+    suites.sort_by_key(|job| rank(job).unwrap_or(SLOW.len()));
+    let fast = suites.split_off(suites.partition_point(|job| rank(job).is_some()));
+
+    let xtask = demo::own_program()?;
+    let verb = |name: &str| {
+        let mut command = Command::new(&xtask);
+        command.arg(name);
+        Job { name: name.to_owned(), command }
+    };
+    let doc_tests = step::cargo_command(&["test", "--workspace", "--doc", "--quiet"]);
+    let candidates = suites.into_iter().map(|job| (job, full)).chain([
+        (verb("clients"), clients),
+        (verb("browser"), browser),
+        (Job { name: "doc tests".to_owned(), command: doc_tests }, full),
+    ]);
+
+    let consul = binary::set_aside(&artifacts.consul, "gate")?;
+    let (mut jobs, mut left_out) = (Vec::new(), Vec::new());
+    for (mut job, wanted) in candidates.chain(fast.into_iter().map(|job| (job, true))) {
+        for variable in [binary::OVERRIDE, binary::FAILPOINTS_OVERRIDE] {
+            if std::env::var_os(variable).is_none() {
+                job.command.env(variable, &consul);
+            }
+        }
+        if wanted { jobs.push(job) } else { left_out.push(job.name) }
+    }
+    Ok((jobs, left_out))
+}
+
+/// Runs a test binary in the directory and environment that cargo would give it.
+fn job(root: &Path, Suite { package, target, executable }: &Suite) -> Job {
+    let folder = root.join(package);
+    let mut command = Command::new(executable);
+    command.arg(format!("--test-threads={}", cores() * THREADS_PER_CORE));
+    command.current_dir(&folder).env("CARGO_MANIFEST_DIR", &folder);
+    let package = package.rsplit('/').next().unwrap_or(package);
+    Job { name: format!("{package} {target}"), command }
+}

@@ -1,0 +1,91 @@
+//! Runs test jobs concurrently, each with its output in a log file of its own.
+
+use std::fs::File;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::{Mutex, PoisonError};
+use std::time::Instant;
+
+use crate::step;
+
+/// A test binary, or another program that passes by exiting with 0.
+#[derive(Debug)]
+pub(super) struct Job {
+    pub(super) name: String,
+    pub(super) command: Command,
+}
+
+/// A job that has ended.
+#[derive(Debug)]
+pub(super) struct Outcome {
+    pub(super) name: String,
+    pub(super) passed: bool,
+    /// Standard output and standard error, interleaved.
+    pub(super) log: String,
+}
+
+/// Starts `jobs` in order, at most `concurrency` at a time, and prints a line as each ends. A
+/// failure does not stop the others, so one run reports every failing test.
+pub(super) fn run(jobs: Vec<Job>, concurrency: usize, logs: &Path) -> Vec<Outcome> {
+    let queue = Mutex::new(jobs.into_iter());
+    let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+    std::thread::scope(|scope| {
+        let work = || std::iter::from_fn(next).map(|job| run_one(job, logs)).collect::<Vec<_>>();
+        let workers: Vec<_> = (0..concurrency).map(|_| scope.spawn(work)).collect();
+        let outcomes = workers.into_iter().map(|worker| worker.join());
+        outcomes.flat_map(|ended| ended.unwrap_or_else(|e| std::panic::resume_unwind(e))).collect()
+    })
+}
+
+fn run_one(Job { name, mut command }: Job, logs: &Path) -> Outcome {
+    let start = Instant::now();
+    let path = logs.join(format!("{}.log", name.replace([' ', '/'], "-")));
+    let ended = std::fs::create_dir_all(logs).and_then(|()| {
+        let file = File::create(&path)?;
+        let status =
+            command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).status()?;
+        let log = String::from_utf8_lossy(&std::fs::read(&path)?).into_owned();
+        Ok((status.success(), format!("{log}\n{name}: {status}")))
+    });
+    let (passed, log) = ended.unwrap_or_else(|e| (false, format!("cannot run {name}: {e}")));
+    let verdict = if passed { "ok" } else { "FAILED" };
+    println!("{verdict:<6} {:>11}  {name}", step::duration(start.elapsed()));
+    Outcome { name, passed, log }
+}
+
+#[cfg(test)]
+mod tests {
+    use product_tests::scratch::Scratch;
+
+    use super::*;
+
+    fn shell(name: &str, script: &str, folder: &Path) -> Job {
+        let mut command = Command::new("sh");
+        command.args(["-c", script]).current_dir(folder);
+        Job { name: name.to_owned(), command }
+    }
+
+    #[test]
+    fn jobs_overlap_and_every_failure_is_reported_with_its_output() {
+        let scratch = Scratch::new("pool").unwrap();
+        let folder = scratch.folder();
+        assert!(Command::new("mkfifo").arg(folder.join("pipe")).status().unwrap().success());
+        let jobs = vec![
+            // Neither of these two ends unless the other runs at the same time.
+            shell("reader", "cat pipe", folder),
+            shell("writer", "echo through >pipe", folder),
+            shell("failing", "echo cause >&2; exit 3", folder),
+            Job { name: "missing".to_owned(), command: Command::new("no-such-program") },
+        ];
+        let outcomes = run(jobs, 2, &folder.join("logs"));
+        for (name, passed, log) in [
+            ("reader", true, "through\n"),
+            ("writer", true, ""),
+            ("failing", false, "cause\n"),
+            ("missing", false, "cannot run missing"),
+        ] {
+            let outcome = outcomes.iter().find(|outcome| outcome.name == name).unwrap();
+            assert_eq!((outcome.passed, outcome.log.starts_with(log)), (passed, true), "{name}");
+        }
+    }
+}
