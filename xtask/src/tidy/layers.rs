@@ -54,7 +54,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("cli", &["syntax", "model", "config", "state", "mesh", "pki", "proxy", "log-lines"]),
-    ("consul", &["config", "server", "agent", "http-api", "cli", "log-lines", "profiles"]),
+    ("consul", &["model", "config", "server", "agent", "http-api", "cli", "log-lines", "profiles"]),
     ("product-tests", &[]),
     (
         "fuzz",
