@@ -4,10 +4,12 @@ mod check;
 mod locality;
 mod meta;
 mod node;
+mod ports;
 mod proxy;
 mod proxy_reading;
 mod proxy_settings;
 mod registration;
+mod reserved_check;
 mod service;
 mod service_name;
 mod view;
@@ -19,11 +21,13 @@ pub use check::{
 pub use locality::Locality;
 pub use meta::{MetaError, validate_meta, validate_wanted_meta};
 pub use node::Node;
+pub use ports::{PortsError, ServicePort, validate_ports};
 pub use proxy::{
     Connect, ConnectProxy, Expose, ExposePath, MeshGatewayMode, PeerMeta, SIDECAR_SUFFIX, Upstream,
 };
 pub use proxy_settings::{AccessLogs, EnvoyExtension, TransparentProxy};
 pub use registration::{Deregistration, Registration, RegistrationError};
+pub use reserved_check::ReservedCheckId;
 pub use service::{
     CONNECT_PROXY, CONSUL, GATEWAYS, INGRESS_GATEWAY, MESH_GATEWAY, NodeService, ServiceAddress,
     TERMINATING_GATEWAY, VIRTUAL_ADDRESS, Weights,

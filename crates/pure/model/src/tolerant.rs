@@ -121,6 +121,11 @@ impl<'a, 'p> Fields<'a, 'p> {
         Some((self.path_of(key), value))
     }
 
+    /// Whether `name` is given as `null`, which the readers take for absent. Call it before them.
+    pub fn is_null(&self, name: &str) -> bool {
+        self.left.iter().any(|(key, value)| value.is_null() && is_spelling_of(key, name))
+    }
+
     /// Takes a value that is no list.
     fn single(&mut self, name: &'static str) -> Option<(String, &'a Value)> {
         let (path, value) = self.take(name)?;
@@ -209,21 +214,11 @@ impl<'a, 'p> Fields<'a, 'p> {
 
     /// A duration, `None` when absent: a Go duration text or a number of nanoseconds.
     pub fn duration(&mut self, name: &'static str) -> Option<GoDuration> {
-        self.duration_or_empty(name, true)
-    }
-
-    /// The same, but an empty text is a mistake in a body, as it is for official agents in the
-    /// definition of a check.
-    pub fn duration_if_any(&mut self, name: &'static str) -> Option<GoDuration> {
-        self.duration_or_empty(name, self.typing == Typing::Weak)
-    }
-
-    fn duration_or_empty(&mut self, name: &'static str, may_be_empty: bool) -> Option<GoDuration> {
         let (path, value) = self.single(name)?;
         let duration = match value {
             // Go would refuse the empty text; Go clients leave the key out, other clients send it
             // empty.
-            Value::String(text) if text.is_empty() && may_be_empty => return None,
+            Value::String(text) if text.is_empty() => return None,
             Value::String(text) => match text.parse() {
                 Ok(duration) => Some(duration),
                 Err(cause) => {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{AgentProxy, content_hash, proxy_rules::is_gateway};
 use crate::{
     NodeService, Str,
-    catalog::{CONNECT_PROXY, Locality, ServiceAddress, Weights},
+    catalog::{CONNECT_PROXY, Locality, ServiceAddress, ServicePort, Weights},
     shape,
 };
 
@@ -32,6 +32,13 @@ pub struct AgentService {
     /// TCP port.
     #[serde(default)]
     pub port: u16,
+    /// Named ports; empty for an instance with at most one port.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "shape::null_is_default"
+    )]
+    pub ports: Vec<ServicePort>,
     /// Empty: the node's address.
     #[serde(default)]
     pub address: Str,
@@ -110,6 +117,7 @@ impl AgentService {
             tags: row.tags.clone(),
             meta: row.meta.clone(),
             port: row.port,
+            ports: row.ports.clone(),
             address: row.address.clone(),
             socket_path: row.socket_path.clone(),
             tagged_addresses: row.tagged_addresses.clone(),

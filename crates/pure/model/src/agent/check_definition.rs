@@ -131,14 +131,14 @@ impl CheckDefinition {
             os_service: fields.text("OSService"),
             tls_server_name: fields.text("TLSServerName"),
             tls_skip_verify: fields.flag("TLSSkipVerify").unwrap_or_default(),
-            interval: fields.duration_if_any("Interval").unwrap_or_default(),
-            timeout: fields.duration_if_any("Timeout").unwrap_or_default(),
-            ttl: fields.duration_if_any("TTL").unwrap_or_default(),
+            interval: fields.duration("Interval").unwrap_or_default(),
+            timeout: fields.duration("Timeout").unwrap_or_default(),
+            ttl: fields.duration("TTL").unwrap_or_default(),
             success_before_passing: fields.number("SuccessBeforePassing"),
             failures_before_warning: fields.number("FailuresBeforeWarning"),
             failures_before_critical: fields.number("FailuresBeforeCritical"),
             deregister_critical_service_after: fields
-                .duration_if_any("DeregisterCriticalServiceAfter")
+                .duration("DeregisterCriticalServiceAfter")
                 .unwrap_or_default(),
             output_max_size: fields.number("OutputMaxSize"),
             partition: fields.text("Partition"),
@@ -183,10 +183,10 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_duration_is_refused_in_a_body() {
+    fn an_empty_duration_is_the_same_as_none() {
         for name in ["Interval", "Timeout", "TTL", "DeregisterCriticalServiceAfter"] {
-            let refusal = CheckDefinition::decode(&json!({name: ""})).unwrap_err().to_string();
-            assert_eq!(refusal, format!("\"{name}\": time: invalid duration \"\""));
+            assert_eq!(CheckDefinition::decode(&json!({name: ""})), Ok(CheckDefinition::default()));
+            assert!(CheckDefinition::decode(&json!({name: " "})).is_err());
         }
     }
 

@@ -5,6 +5,7 @@ use syntax::duration::GoDuration;
 use super::{CheckDefinition, CheckInvalid, RowId};
 use crate::{
     CheckStatus, HealthCheck, NodeService, Str,
+    catalog::ReservedCheckId,
     partitions::{InvalidTenancyName, Namespace},
     tenancy,
 };
@@ -21,6 +22,9 @@ pub enum CheckRegistrationError {
     /// Fields that do not go together; 400.
     #[error("Invalid check: {0}")]
     Invalid(#[from] CheckInvalid),
+    /// An ID that the agent uses itself; 400.
+    #[error("Invalid check: {0}")]
+    Reserved(ReservedCheckId),
     /// A namespace that there cannot be; 400.
     #[error("Invalid check: {0}")]
     Namespace(#[from] InvalidTenancyName),
@@ -39,6 +43,9 @@ impl CheckDefinition {
             return Err(CheckRegistrationError::BadStatus);
         }
         validate_namespace(&self.namespace)?;
+        if let Some(reserved) = ReservedCheckId::of(&self.row_id().id) {
+            return Err(CheckRegistrationError::Reserved(reserved));
+        }
         Ok(self.validate()?)
     }
 

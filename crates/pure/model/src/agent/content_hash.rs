@@ -6,7 +6,8 @@ use super::{AgentProxy, AgentService, AgentUpstream};
 use crate::{
     Str,
     catalog::{
-        AccessLogs, Expose, ExposePath, MeshGatewayMode, ServiceAddress, TransparentProxy, Weights,
+        AccessLogs, Expose, ExposePath, MeshGatewayMode, ServiceAddress, ServicePort,
+        TransparentProxy, Weights,
     },
     struct_hash::{Struct, flag, list, map, nil, number, object, text},
 };
@@ -14,7 +15,7 @@ use crate::{
 /// The hash of every field but `ContentHash`, the tenancy and the datacenter.
 pub fn content_hash(service: &AgentService) -> u64 {
     let connect = service.connect.map(|connect| native(connect.native));
-    Struct::named("AgentService")
+    let fields = Struct::named("AgentService")
         .field("Kind", text(&service.kind))
         .field("ID", text(&service.id))
         .field("Service", text(&service.service))
@@ -31,7 +32,19 @@ pub fn content_hash(service: &AgentService) -> u64 {
         .field("ContentHash", text(""))
         .field("Proxy", service.proxy.as_ref().map(proxy).unwrap_or_else(nil))
         .field("Connect", connect.unwrap_or_else(nil))
-        .field("PeerName", text(""))
+        .field("PeerName", text(""));
+    // Left out when empty, so that the hashes of single-port services stay as clients know them.
+    if service.ports.is_empty() {
+        return fields.hash;
+    }
+    fields.field("Ports", list(service.ports.iter().map(named_port))).hash
+}
+
+fn named_port(entry: &ServicePort) -> u64 {
+    Struct::named("ServicePort")
+        .field("Name", text(&entry.name))
+        .field("Port", number(entry.port.into()))
+        .field("Default", flag(entry.default))
         .hash
 }
 

@@ -33,6 +33,7 @@ impl ServiceDefinition {
         row.tagged_addresses = self.tagged_addresses.clone();
         row.meta = self.meta.clone();
         row.port = self.port;
+        row.ports = self.ports.clone();
         row.socket_path = self.socket_path.clone();
         row.weights = self.weights.map(in_range).unwrap_or_default();
         row.enable_tag_override = self.enable_tag_override;

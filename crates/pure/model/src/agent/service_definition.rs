@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::CheckDefinition;
 use crate::{
     Secret, Str,
-    catalog::{ConnectProxy, Locality, ServiceAddress},
+    catalog::{ConnectProxy, Locality, ServiceAddress, ServicePort},
     tolerant::{Fields, Problem, decode},
 };
 
@@ -28,8 +28,10 @@ pub struct ServiceDefinition {
     pub tagged_addresses: BTreeMap<Str, ServiceAddress>,
     /// Free pairs.
     pub meta: BTreeMap<Str, Str>,
-    /// TCP port, 0 for none.
+    /// TCP port, 0 for none; the default one of `ports` if there are any.
     pub port: u16,
+    /// Named ports.
+    pub ports: Vec<ServicePort>,
     /// Unix socket instead of a port.
     pub socket_path: Str,
     /// `Check` (unless it is empty) and then `Checks`.
@@ -86,6 +88,7 @@ impl ServiceDefinition {
         let checks = fields.objects("Checks", CheckDefinition::read);
         let proxy = fields.nested("Proxy", read_proxy);
         let connect = fields.nested("Connect", read_connect);
+        let (port, ports) = ServicePort::read_all(fields);
         Self {
             kind: fields.text("Kind"),
             id: fields.text("ID"),
@@ -94,7 +97,8 @@ impl ServiceDefinition {
             address: fields.text("Address"),
             tagged_addresses: fields.members("TaggedAddresses", ServiceAddress::read),
             meta: fields.text_map("Meta"),
-            port: fields.number("Port"),
+            port,
+            ports,
             socket_path: fields.text("SocketPath"),
             checks: single.into_iter().chain(checks).collect(),
             weights: fields.nested("Weights", |fields| TypedWeights {

@@ -9,7 +9,10 @@ use super::{
 };
 use crate::{
     Str,
-    catalog::{CONNECT_PROXY, Locality, MESH_GATEWAY, MetaError, NodeService, validate_meta},
+    catalog::{
+        CONNECT_PROXY, Locality, MESH_GATEWAY, MetaError, NodeService, ReservedCheckId,
+        validate_meta, validate_ports,
+    },
     partitions::InvalidTenancyName,
 };
 
@@ -41,6 +44,9 @@ pub enum DefinitionError {
     /// The same, of the sidecar.
     #[error("Invalid check in sidecar_service: {0}")]
     SidecarCheck(CheckInvalid),
+    /// A check with an ID that the agent uses itself.
+    #[error("Invalid check: {0}")]
+    ReservedCheck(ReservedCheckId),
     /// A check's status that no client may set.
     #[error("Status for checks must 'passing', 'warning', 'critical'")]
     CheckStatus,
@@ -119,6 +125,11 @@ impl ServiceDefinition {
     /// The rules that hold also for a sidecar whose port the agent will choose.
     fn rule_problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
+        if !self.ports.is_empty() && !self.kind.is_empty() {
+            problems.push(format!("Ports cannot be set for a {}; use Port", self.kind));
+        }
+        problems
+            .extend(validate_ports(self.port, &self.ports).err().map(|error| error.to_string()));
         if &*self.kind == CONNECT_PROXY {
             problems.extend(proxy_problems(self));
         }
@@ -150,6 +161,7 @@ pub fn validate_instance(row: &NodeService) -> Result<(), Several> {
     let definition = ServiceDefinition {
         kind: row.kind.clone(),
         port: row.port,
+        ports: row.ports.clone(),
         socket_path: row.socket_path.clone(),
         locality: row.locality.clone(),
         proxy: row.proxy.clone(),
@@ -197,6 +209,9 @@ fn validate_checks(
     wrap: fn(CheckInvalid) -> DefinitionError,
 ) -> Result<(), DefinitionError> {
     checks.iter().try_for_each(|check| check.validate().map_err(wrap))?;
+    if let Some(reserved) = checks.iter().find_map(|check| ReservedCheckId::of(&check.id)) {
+        return Err(DefinitionError::ReservedCheck(reserved));
+    }
     if checks.iter().all(CheckDefinition::has_settable_status) {
         Ok(())
     } else {

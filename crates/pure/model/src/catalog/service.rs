@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Locality,
+    ports::{ServicePort, port_or_default},
     proxy::{Connect, ConnectProxy},
 };
 use crate::{Str, shape, tolerant::Fields};
@@ -98,9 +99,16 @@ pub struct NodeService {
     /// Free pairs; limits in [`super::validate_meta`].
     #[serde(default, with = "shape::null_when_empty")]
     pub meta: BTreeMap<Str, Str>,
-    /// TCP port, 0 for none.
+    /// TCP port, 0 for none; the default one of `ports` if there are any.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub port: u16,
+    /// Named ports; empty for an instance with at most one port.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "shape::null_is_default"
+    )]
+    pub ports: Vec<ServicePort>,
     /// Unix socket instead of a port.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub socket_path: Str,
@@ -142,6 +150,22 @@ impl NodeService {
         if self.id.is_empty() { &self.service } else { &self.id }
     }
 
+    /// Sets `port` from `ports` in a row that names only those, as Consul's stored rows may.
+    pub fn fill_default_port(&mut self) {
+        self.port = port_or_default(self.port, &self.ports);
+    }
+
+    /// The named port. Case matters only where it tells two ports apart, since DNS ignores it.
+    pub fn port_named(&self, name: &str) -> Option<&ServicePort> {
+        let exact = self.ports.iter().find(|entry| &*entry.name == name);
+        exact.or_else(|| self.ports.iter().find(|entry| entry.name.eq_ignore_ascii_case(name)))
+    }
+
+    /// Every port number of the instance; one may repeat.
+    pub fn port_numbers(&self) -> impl Iterator<Item = u16> {
+        self.ports.iter().map(|entry| entry.port).chain([self.port])
+    }
+
     /// A typical service without tags, checks or proxy.
     pub fn new(id: Str, service: Str) -> Self {
         Self {
@@ -153,6 +177,7 @@ impl NodeService {
             tagged_addresses: BTreeMap::new(),
             meta: BTreeMap::new(),
             port: 0,
+            ports: Vec::new(),
             socket_path: "".into(),
             weights: Weights::default(),
             enable_tag_override: false,

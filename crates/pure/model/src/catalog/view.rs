@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     CheckStatus, Connect, ConnectProxy, HealthCheck, Locality, Node, NodeService, ServiceAddress,
-    Weights,
+    ServicePort, Weights,
 };
 use crate::{Str, shape};
 
@@ -61,6 +61,8 @@ pub struct ServiceNode {
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub service_meta: BTreeMap<Str, Str>,
     pub service_port: u16,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub service_ports: Vec<ServicePort>,
     pub service_socket_path: Str,
     pub service_enable_tag_override: bool,
     pub service_proxy: ConnectProxy,
@@ -95,6 +97,7 @@ impl ServiceNode {
             service_weights: service.weights,
             service_meta: service.meta.clone(),
             service_port: service.port,
+            service_ports: service.ports.clone(),
             service_socket_path: service.socket_path.clone(),
             service_enable_tag_override: service.enable_tag_override,
             service_proxy: service.proxy.clone(),
@@ -133,6 +136,7 @@ impl CheckServiceNode {
             + texts([&service.kind, &service.id, &service.service])
             + texts([&service.address, &service.socket_path])
             + pairs(&service.meta)
+            + service.ports.iter().map(|entry| entry.name.len() + 32).sum::<usize>()
             // Each check has them again.
             + 2 * texts(&service.tags)
             + tagged_addresses.map(|(key, at)| key.len() + at.address.len() + 64).sum::<usize>()
@@ -180,7 +184,7 @@ mod tests {
             "Service": {
                 "Kind": &long, "ID": &long, "Service": &long, "Tags": [&long, &long],
                 "Address": &long, "TaggedAddresses": { &long: { "Address": &long, "Port": 1 } },
-                "Meta": &pairs, "SocketPath": &long, "Locality": &at,
+                "Meta": &pairs, "SocketPath": &long, "Locality": &at, "Ports": [{ "Name": &long }],
                 "Proxy": { "DestinationServiceName": &long, "DestinationServiceID": &long },
                 "Connect": { "PeerMeta": { "SNI": [&long], "SpiffeID": [&long], "Protocol": &long } },
             },

@@ -1,0 +1,72 @@
+//! Check IDs that have a meaning for the agent and the servers.
+
+use super::{NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX};
+use crate::Str;
+
+/// A check ID that clients may not register at an agent.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReservedCheckId {
+    /// `serfHealth`, on which sessions depend by default.
+    #[error("check ID {0:?} is reserved for the node's liveness check; choose another ID")]
+    Liveness(Str),
+    /// `_node_maintenance`, or an ID that starts with `_service_maintenance`.
+    #[error(
+        "check ID {0:?} is reserved for maintenance mode; choose another ID, or use `consul maint`"
+    )]
+    Maintenance(Str),
+}
+
+impl ReservedCheckId {
+    /// `Some` if `id` is reserved. Case is ignored, as in the catalog's keys.
+    pub fn of(id: &str) -> Option<Self> {
+        let folded = id.to_lowercase();
+        if folded.eq_ignore_ascii_case(SERF_HEALTH) {
+            return Some(Self::Liveness(id.into()));
+        }
+        (folded == NODE_MAINTENANCE || folded.starts_with(SERVICE_MAINTENANCE_PREFIX))
+            .then(|| Self::Maintenance(id.into()))
+    }
+
+    /// Whether `id` is reserved for the node or for another instance than `service_id`. Writing
+    /// such a check requires `node:write`, even if no check has the ID yet.
+    pub fn is_foreign(id: &str, service_id: &str) -> bool {
+        let own = || format!("{SERVICE_MAINTENANCE_PREFIX}:{service_id}").to_lowercase();
+        Self::of(id).is_some() && id.to_lowercase() != own()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::agent::{CheckDefinition, ServiceDefinition};
+
+    #[test]
+    fn no_definition_can_take_a_reserved_id() {
+        for id in ["serfHealth", "SERFHEALTH", "_Node_Maintenance", "_service_maintenance:db"] {
+            let check = json!({"CheckID": id, "Name": "c", "TTL": "1s"});
+            let of_service = |body| ServiceDefinition::decode(&body).unwrap().validate();
+            let alone = |body| CheckDefinition::decode(&body).unwrap().validate_registration();
+            let sidecar = json!({"SidecarService": {"Checks": [check]}});
+            for error in [
+                of_service(json!({"Name": "web", "Check": check})).unwrap_err().to_string(),
+                of_service(json!({"Name": "web", "Connect": sidecar})).unwrap_err().to_string(),
+                alone(check.clone()).unwrap_err().to_string(),
+                alone(json!({"Name": id, "TTL": "1s"})).unwrap_err().to_string(),
+            ] {
+                assert!(error.contains(&format!("check ID \"{id}\" is reserved")), "{error}");
+            }
+        }
+        assert_eq!(ReservedCheckId::of("serfHealth2"), None);
+    }
+
+    #[test]
+    fn an_instance_owns_only_its_own_maintenance_id() {
+        assert!(!ReservedCheckId::is_foreign("_service_maintenance:web", "Web"));
+        assert!(!ReservedCheckId::is_foreign("service:db", "web"));
+        for id in ["_service_maintenance:db", "_node_maintenance", "serfHealth"] {
+            assert!(ReservedCheckId::is_foreign(id, "web"), "{id}");
+        }
+    }
+}
