@@ -135,6 +135,15 @@ pub enum Query {
         /// The node's name.
         node: Str,
     },
+    /// Like [`Self::Node`], but without a node of that name, the only one whose ID starts so.
+    NodeByNameOrId {
+        /// Partition and peer.
+        scope: Scope,
+        /// The instances' namespace, or [`model::tenancy::ALL_NAMESPACES`].
+        namespace: Str,
+        /// A name, an ID, or at least two characters of the start of an ID.
+        node: Str,
+    },
     /// All instances, in the order of node name and service id → [`Answer::Instances`].
     AllInstances {
         /// Whose rows.
@@ -404,6 +413,9 @@ impl Reader<'_> {
             }
             Query::Node { scope, namespace, node } => {
                 Answer::Node(self.node_with_services(scope, namespace, node))
+            }
+            Query::NodeByNameOrId { scope, namespace, node } => {
+                Answer::Node(self.node_by_name_or_id(scope, namespace, node))
             }
             Query::AllInstances { scope, namespace } => {
                 Answer::Instances(self.all_instances(scope, namespace))

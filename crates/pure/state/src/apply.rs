@@ -14,6 +14,7 @@ mod import;
 mod import_budget;
 mod kv;
 mod later_indexes;
+mod node_ids;
 mod peering;
 mod prepared_query;
 mod put_row;

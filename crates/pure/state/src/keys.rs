@@ -50,6 +50,22 @@ pub(crate) fn node_key(scope: &Scope, node: &str) -> Key {
     Key::of(&[&scope.partition, &scope.peer, &fold(node)])
 }
 
+/// The index row of a node under its ID; `None` unless that has the length of a UUID. Peers may
+/// send any text as an ID.
+pub(crate) fn node_id_key(scope: &Scope, id: &str, node: &str) -> Option<Key> {
+    (id.len() == 36).then(|| Key::of(&[&scope.partition, &scope.peer, &fold(id), &fold(node)]))
+}
+
+/// The prefix of the index rows of all nodes whose IDs start with `start`.
+pub(crate) fn node_id_prefix(scope: &Scope, start: &str) -> Key {
+    Key::with_partial(&[&scope.partition, &scope.peer], &fold(start))
+}
+
+/// The node that an index row of `nodes_by_id` points to.
+pub(crate) fn node_of_id_index(index: &Key) -> Option<Key> {
+    index.pick::<4>(&[0, 1, 3])
+}
+
 /// An instance.
 pub(crate) fn service_key(scope: &Scope, node: &str, namespace: &str, id: &str) -> Key {
     Key::of(&[&scope.partition, &scope.peer, &fold(node), namespace, &fold(id)])

@@ -55,6 +55,8 @@ macro_rules! tables {
             /// (partition, "", namespace, lower-case service name) of our services with a typical
             /// instance → the name as it is spelled
             service_names: ServiceNames of model::QualifiedName,
+            /// (partition, peer, lower-case node ID, node) of nodes with a UUID
+            nodes_by_id: NodesById of (),
             /// (partition, namespace, id)
             acl_policies: AclPolicies of model::acl::Policy,
             /// (partition, namespace, lower-case name) → id

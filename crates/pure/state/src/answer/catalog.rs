@@ -17,11 +17,14 @@ use crate::{
     Key, Reader,
     keys::{
         check_key_of_index, check_key_of_status, checks_of_instance, fold, instance_of_kind_index,
-        instance_of_name_index, kind_prefix, name_prefix, namespace_prefix, node_key, scope_prefix,
-        status_prefix,
+        instance_of_name_index, kind_prefix, name_prefix, namespace_prefix, node_id_prefix,
+        node_key, node_of_id_index, scope_prefix, status_prefix,
     },
     service_query::ServiceQuery,
 };
+
+/// Minimum length of a prefix that finds a node by its ID, in characters.
+const MIN_ID_PREFIX: usize = 2;
 
 impl Reader<'_> {
     pub(super) fn nodes(&self, scope: &Scope) -> Vec<Arc<Node>> {
@@ -56,6 +59,23 @@ impl Reader<'_> {
         let services = self.range(&self.store.services, &key).into_iter().map(|(_, row)| row);
         let services = services.filter(|service| covers(namespace, &service.namespace)).cloned();
         Some((row, services.collect()))
+    }
+
+    /// A name wins over an ID, and a prefix that several IDs share finds nothing.
+    pub(super) fn node_by_name_or_id(
+        &self,
+        scope: &Scope,
+        namespace: &str,
+        node: &str,
+    ) -> Option<(Arc<Node>, Vec<Arc<NodeService>>)> {
+        let named = self.node_with_services(scope, namespace, node);
+        if named.is_some() || node.len() < MIN_ID_PREFIX {
+            return named;
+        }
+        let matches = self.range(&self.store.nodes_by_id, &node_id_prefix(scope, node));
+        let [(key, _)] = matches[..] else { return None };
+        let found = self.get(&self.store.nodes, &node_of_id_index(key)?)?;
+        self.node_with_services(scope, namespace, &found.node)
     }
 
     /// All instances of a scope, in the order of node name, namespace and service id. Whoever wants

@@ -34,7 +34,7 @@ impl Transaction<'_> {
         }
         self.refuse_unknown_services(&scope, &name, service.as_ref(), &checks)?;
         if is_node_written {
-            self.put_node(&scope, node);
+            self.put_or_rename_node(&scope, node);
         }
         if let Some(service) = service {
             self.put_service(&scope, &name, service);
@@ -80,7 +80,9 @@ impl Transaction<'_> {
         let Some(stored) = self.store.nodes.get(&node_key(scope, &node.node)) else {
             return Ok(());
         };
-        if stored.id.is_empty() || node.id.is_empty() || stored.id == node.id {
+        // A live node without an ID may be given one, but not that of another node.
+        let gains_id = stored.id.is_empty() && self.renamed_by(scope, node).is_empty();
+        if gains_id || node.id.is_empty() || stored.id == node.id {
             return Ok(());
         }
         let serf_health = check_key(scope, &node.node, model::tenancy::DEFAULT, SERF_HEALTH);
@@ -105,10 +107,13 @@ impl Transaction<'_> {
 
     pub(super) fn put_node(&mut self, scope: &Scope, node: Node) {
         let key = node_key(scope, &node.node);
-        self.put_row(|store| &mut store.nodes, key, node);
+        if let Some(Written { before, now }) = self.put_row(|store| &mut store.nodes, key, node) {
+            self.index_node_id(scope, before.as_deref(), Some(&now));
+        }
     }
 
     pub(super) fn put_service(&mut self, scope: &Scope, node: &str, mut service: NodeService) {
+        service.fill_default_port();
         self.tag_virtual_addresses(scope, &mut service);
         let key = service_key(scope, node, &service.namespace, &service.id);
         let written = self.put_row(|store| &mut store.services, key, service);
@@ -257,7 +262,8 @@ impl Transaction<'_> {
             self.remove_check(scope, node, &check);
         }
         self.remove_coordinates(scope, node);
-        self.remove(|store| &mut store.nodes, &node_key(scope, node));
+        let removed = self.remove(|store| &mut store.nodes, &node_key(scope, node));
+        self.index_node_id(scope, removed.as_deref(), None);
     }
 }
 

@@ -7,6 +7,7 @@ mod farewells;
 mod growth;
 mod laws;
 mod laws_of_mesh;
+mod node_ids;
 mod prepared_queries;
 mod service_exports;
 mod sessions;

@@ -37,6 +37,7 @@ impl Query {
             | Self::Service(_)
             | Self::OfKind { .. }
             | Self::Imported { .. }
+            | Self::NodeByNameOrId { .. }
             | Self::ChecksOfNode { .. }
             | Self::ChecksOfService { .. }
             | Self::ChecksInState { .. }

@@ -3,7 +3,7 @@
 use model::{
     HealthCheck, Indexed, Namespace, NodeCoordinate, NodeService, PreparedQuery, Scope,
     ServiceExport, Str, Tenancy,
-    catalog::{Deregistration, Registration},
+    catalog::{Deregistration, Registration, ReservedCheckId},
     config_entry::rights::{to_delete, to_write},
     rights::{Access::Write, Required, Resource, Right},
     tenancy::DEFAULT,
@@ -166,13 +166,16 @@ impl Store {
     }
 }
 
-/// A node that is sent as it is stored needs no right.
+/// A node that is sent as it is stored needs no right. A rename deletes the old node, so it
+/// requires `node:write` on both names.
 fn to_register(registration: &Registration, store: &Store) -> Required {
     let Registration { scope, node, skip_node_update, service, checks } = registration;
     let mut needed = Vec::new();
     let stored = store.nodes.get(&node_key(scope, &node.node));
     if stored.is_none_or(|stored| !skip_node_update && !stored.same_content(node)) {
         needed.push(to_write_node(scope, &node.node));
+        let replaced = store.replaced_by(scope, node);
+        needed.extend(replaced.iter().map(|former| to_write_node(scope, &former.node)));
     }
     if let Some(service) = service {
         needed.push(to_write_service(scope, &service.namespace, &service.service));
@@ -212,6 +215,9 @@ pub(super) fn to_write_check(
         to_write_service(scope, &check.namespace, name)
     };
     let mut needed = vec![to_write_subject(check)];
+    if ReservedCheckId::is_foreign(check.kept_id(), &check.service_id) {
+        needed.push(to_write_node(scope, node));
+    }
     // Checks of nodes are kept in the default namespace, whatever the request says.
     for namespace in [&*check.namespace, DEFAULT] {
         let is_meant = namespace == &*check.namespace || check.service_id.is_empty();

@@ -43,6 +43,13 @@ pub(super) fn of_operation(operation: &TxnOperation, store: &Store) -> Required 
         TxnOperation::Node(CatalogVerb::Get, _)
         | TxnOperation::Service(CatalogVerb::Get, ..)
         | TxnOperation::Check(CatalogVerb::Get, _) => Required::Nothing,
+        TxnOperation::Node(CatalogVerb::Set | CatalogVerb::Cas, node) => {
+            // Every holder of the ID: an earlier operation can turn this one into a rename.
+            let scope = Scope::local(&node.partition);
+            let others = store.other_nodes_with_id(&scope, node);
+            let names = std::iter::once(&node.node).chain(others.iter().map(|other| &other.node));
+            Required::All(names.map(|name| to_write_node(&scope, name)).collect())
+        }
         TxnOperation::Node(_, node) => to_write_node(&Scope::local(&node.partition), &node.node),
         TxnOperation::Service(_, node, service) => {
             let scope = Scope::local(&service.partition);

@@ -73,6 +73,7 @@ impl Query {
             | Self::Service(_)
             | Self::OfKind { .. }
             | Self::Imported { .. }
+            | Self::NodeByNameOrId { .. }
             | Self::ChecksOfNode { .. }
             | Self::ChecksOfService { .. }
             | Self::ChecksInState { .. }

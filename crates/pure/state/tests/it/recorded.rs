@@ -108,9 +108,9 @@ fn parts(store: &Store) -> Vec<(rmpv::Value, rmpv::Value)> {
     };
     let count = parts.len();
     parts.retain(|(name, _)| {
-        !["checks_by_status", "service_names"].contains(&name.as_str().unwrap())
+        !["checks_by_status", "service_names", "nodes_by_id"].contains(&name.as_str().unwrap())
     });
-    assert_eq!(parts.len(), count - 2);
+    assert_eq!(parts.len(), count - 3);
     parts
 }
 

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use model::{
     CheckStatus, HealthCheck, Node, NodeService, Scope, Str,
-    catalog::{CONSUL, Registration, SERF_HEALTH},
+    catalog::{CONSUL, Deregistration, Registration, SERF_HEALTH},
     tenancy::DEFAULT,
 };
 use state::{Answer, Command, Query, TableId};
@@ -19,7 +19,33 @@ const EVERY: Duration = Duration::from_secs(60);
 
 impl Server {
     pub(super) async fn register_self(&self) -> Result<(), DoorError> {
-        self.command(Command::Register(self.own_registration())).await.map(drop)
+        self.command(Command::Register(self.own_registration())).await?;
+        self.remove_former_names(Scope::default()).await
+    }
+
+    /// Deregisters nodes that have this server's ID under another name. A rename removes them by
+    /// itself, but not one that was applied before the upgrade to this release was complete.
+    async fn remove_former_names(&self, scope: Scope) -> Result<(), DoorError> {
+        let former = self.store().other_nodes_with_id(&scope, &self.own_node());
+        for node in former {
+            tracing::info!(node = %node.node, "deregistering a former name of this node");
+            let deregistration = Deregistration {
+                scope: scope.clone(),
+                node: node.node.clone(),
+                namespace: model::tenancy::default_name(),
+                service_id: "".into(),
+                check_id: "".into(),
+            };
+            self.command(Command::Deregister(deregistration)).await?;
+        }
+        Ok(())
+    }
+
+    fn warn_of_duplicate_node_ids(&self) {
+        for ((partition, id), names) in self.store().duplicate_node_ids() {
+            let nodes = names.join(", ");
+            tracing::warn!(%partition, %id, ?nodes, "several nodes have one ID, and registering it under another name deletes them all; deregister the stale ones, or give each its own ID");
+        }
     }
 
     /// This server's rows in the catalog.
@@ -36,6 +62,7 @@ impl Server {
     /// Registers the server again if somebody removes it from the catalog. Otherwise tokens would
     /// name no address.
     pub(super) async fn keep_registered(&self, term: &CancellationToken) {
+        self.warn_of_duplicate_node_ids();
         while self.pause(EVERY, term).await {
             if !self.is_registered()
                 && let Err(error) = self.register_self().await
@@ -92,7 +119,7 @@ impl Server {
             checks: vec![self.own_check()],
         }))
         .await?;
-        Ok(())
+        self.remove_former_names(Scope::local(partition)).await
     }
 
     /// This server's node as the catalog has it.

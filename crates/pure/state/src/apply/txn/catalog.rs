@@ -11,7 +11,7 @@ use super::Done;
 use crate::{
     Refusal, Store,
     apply::{Transaction, cas_holds},
-    keys::{check_key, node_key, scope_prefix, service_key},
+    keys::{check_key, node_id_prefix, node_key, node_of_id_index, service_key},
 };
 
 impl Transaction<'_> {
@@ -58,7 +58,7 @@ impl Transaction<'_> {
         let refused = |refusal: Refusal| refusal.to_string();
         self.require_partition(&scope.partition).map_err(refused)?;
         self.refuse_taken_name(scope, &registration.node).map_err(refused)?;
-        self.put_node(scope, registration.node);
+        self.put_or_rename_node(scope, registration.node);
         Ok(())
     }
 
@@ -163,10 +163,11 @@ impl Store {
     /// The node with the id of `wanted`, or without one that of its name.
     pub(crate) fn find_node(&self, scope: &Scope, wanted: &Node) -> Option<&Arc<Node>> {
         let of_name = self.nodes.get(&node_key(scope, &wanted.node));
-        if wanted.id.is_empty() || of_name.is_some_and(|node| node.id == wanted.id) {
+        let has_id = |node: &Arc<Node>| node.id.eq_ignore_ascii_case(&wanted.id);
+        if wanted.id.is_empty() || of_name.is_some_and(has_id) {
             return of_name;
         }
-        let all = scope_prefix(scope);
-        self.nodes.range(&all).find(|(_, row)| row.value.id == wanted.id).map(|(_, row)| &row.value)
+        let (first, _) = self.nodes_by_id.range(&node_id_prefix(scope, &wanted.id)).next()?;
+        self.nodes.get(&node_of_id_index(first)?).filter(|node| has_id(node))
     }
 }

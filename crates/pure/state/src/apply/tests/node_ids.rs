@@ -1,0 +1,151 @@
+//! Renaming a node, finding it by its ID, and the permissions for both its identity and its checks.
+
+use model::{
+    Caller, TxnOperation,
+    rights::{Names, Right},
+    txn::CatalogVerb,
+};
+
+use super::*;
+use crate::{APPLY_VERSION, TableId};
+
+const ID: &str = "ab12cd34-2222-3333-4444-555555555555";
+const OTHER_ID: &str = "ab99cd34-2222-3333-4444-555555555555";
+
+fn current() -> Store {
+    let mut store = Store::default();
+    apply(&mut store, Command::RaiseApplyVersion { version: APPLY_VERSION });
+    store
+}
+
+/// A node with an instance of `db` and one passing check.
+fn with_check(name: &str, id: &str, check_id: &str, service_id: &str) -> Command {
+    let Command::Register(mut registration) = register(name, "db", "db", "passing") else {
+        panic!("not a registration")
+    };
+    registration.node.id = id.into();
+    registration.checks[0].check_id = check_id.into();
+    registration.checks[0].service_id = service_id.into();
+    Command::Register(registration)
+}
+
+fn with_id(name: &str, id: &str) -> Command {
+    with_check(name, id, "alive", "db")
+}
+
+fn set(name: &str, id: &str) -> Command {
+    let node = Box::new(Node { id: id.into(), ..node(name) });
+    Command::Txn(vec![TxnOperation::Node(CatalogVerb::Set, node)])
+}
+
+fn names(store: &Store) -> Vec<&str> {
+    store.nodes.rows.values().map(|row| &*row.value.node).collect()
+}
+
+fn lookup(text: &str) -> Query {
+    Query::NodeByNameOrId { scope: Scope::default(), namespace: "*".into(), node: text.into() }
+}
+
+fn found(store: &Store, text: &str) -> Option<String> {
+    let Answer::Node(found) = store.answer(&lookup(text)).0 else { panic!("wrong answer") };
+    found.map(|(node, _)| node.node.to_string())
+}
+
+/// Whether a token that may write the nodes and services of these names may send the command.
+fn may(owned: &[&str], command: &Command, store: &Store) -> bool {
+    let allows =
+        |right: &Right| matches!(&right.names, Names::One(name) if owned.contains(&&**name));
+    command.requires(store).is_met(&Caller::ANONYMOUS, &allows)
+}
+
+#[test]
+fn a_rename_replaces_the_old_node_with_all_that_was_on_it() {
+    let mut store = current();
+    apply(&mut store, with_id("old", ID));
+    apply(&mut store, with_id("new", &ID.to_uppercase()));
+    assert_eq!(names(&store), ["new"]);
+    assert_eq!((store.services.rows.len(), store.checks.rows.len()), (1, 1));
+    apply(&mut store, with_id("NEW", ID));
+    assert_eq!((names(&store), store.services.rows.len()), (vec!["NEW"], 1));
+    apply(&mut store, set("third", ID));
+    assert_eq!((names(&store), store.services.rows.len()), (vec!["third"], 0));
+    assert_eq!(store.nodes_by_id.rows.len(), 1);
+}
+
+#[test]
+fn a_rename_onto_a_live_node_is_rejected_and_deletes_nothing() {
+    for id in [OTHER_ID, ""] {
+        let mut store = current();
+        apply(&mut store, with_id("old", ID));
+        apply(&mut store, with_check("taken", id, "serfHealth", ""));
+        let reply = apply(&mut store, with_id("taken", ID)).reply;
+        assert!(matches!(reply, Reply::Refused(Refusal::NodeNameTaken { .. })), "{reply:?}");
+        assert_eq!(names(&store), ["old", "taken"]);
+    }
+}
+
+#[test]
+fn a_rename_requires_permission_on_both_nodes() {
+    let mut store = current();
+    apply(&mut store, with_id("old", ID));
+    for rename in [with_id("new", ID), set("new", ID)] {
+        assert!(!may(&["new", "db"], &rename, &store));
+        assert!(!may(&["old", "db"], &rename, &store));
+        assert!(may(&["old", "new", "db"], &rename, &store));
+    }
+    assert!(may(&["new", "db"], &with_id("new", OTHER_ID), &store));
+}
+
+#[test]
+fn duplicates_from_an_old_log_stay_and_are_reported() {
+    let mut store = Store::default();
+    apply(&mut store, Command::RaiseApplyVersion { version: 4 });
+    apply(&mut store, with_id("a", ID));
+    apply(&mut store, with_id("b", ID));
+    apply(&mut store, Command::RaiseApplyVersion { version: APPLY_VERSION });
+    apply(&mut store, with_id("b", ID));
+    let duplicates: Vec<_> = store.duplicate_node_ids().into_values().collect();
+    assert_eq!(duplicates, [["a".into(), "b".into()]]);
+    apply(&mut store, with_id("c", ID));
+    assert_eq!(names(&store), ["c"]);
+}
+
+#[test]
+fn a_node_is_found_by_its_id_or_a_unique_prefix() {
+    let mut store = current();
+    apply(&mut store, with_id("one", ID));
+    for text in ["one", ID, "ab", "AB1", "ab12cd34-2"] {
+        assert_eq!(found(&store, text).as_deref(), Some("one"), "{text}");
+    }
+    assert_eq!((found(&store, "a"), found(&store, "ab3")), (None, None));
+    apply(&mut store, with_id("ab12", OTHER_ID));
+    assert_eq!(found(&store, "ab"), None, "ambiguous");
+    assert_eq!(found(&store, "ab12").as_deref(), Some("ab12"), "a name wins");
+
+    store.nodes_by_id = Table::new(TableId::NodesById);
+    let loaded = Store::read_snapshot(&store.write_snapshot().unwrap()).unwrap();
+    assert_eq!(found(&loaded, ID).as_deref(), Some("one"), "after a snapshot without the index");
+}
+
+#[test]
+fn a_blocking_query_by_id_wakes_when_the_node_appears_or_is_renamed() {
+    let mut store = current();
+    for name in ["old", "new"] {
+        let (_, index, dependencies) = store.answer(&lookup(ID));
+        let touched = apply(&mut store, with_id(name, ID)).touched;
+        assert!(touched.iter().any(|row| dependencies.iter().any(|on| on.fires(row))));
+        assert!(store.answer(&lookup(ID)).1 > index);
+    }
+}
+
+#[test]
+fn a_reserved_check_id_requires_permission_on_the_node_even_while_it_is_free() {
+    let mut store = current();
+    apply(&mut store, with_id("n", ID));
+    for id in ["serfHealth", "_node_maintenance", "_service_maintenance:web"] {
+        let command = with_check("n", ID, id, "db");
+        assert!(!may(&["db"], &command, &store), "{id}");
+        assert!(may(&["db", "n"], &command, &store), "{id}");
+    }
+    assert!(may(&["db"], &with_check("n", ID, "_service_maintenance:db", "db"), &store));
+}
