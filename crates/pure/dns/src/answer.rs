@@ -116,8 +116,8 @@ impl Answerer<'_> {
             return self.not_found(question.zone);
         }
         let found = match asked {
-            Asked::Service { name, tag, place } => {
-                self.service(question, name, tag.as_deref(), place)
+            Asked::Service { name, tag, port, place } => {
+                self.service(question, name, tag.as_deref(), port.as_deref(), place)
             }
             Asked::Connect { name, place } => self.connect(question, name, place),
             Asked::Node { name, place } => self.node(question, name, place),

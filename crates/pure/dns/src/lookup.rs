@@ -85,7 +85,7 @@ impl<'a> Catalog<'a> {
     }
 
     pub(crate) fn node(&self, scope: &Scope, name: &str) -> Option<Arc<Node>> {
-        let query = Query::Node {
+        let query = Query::NodeByNameOrId {
             scope: scope.clone(),
             namespace: ALL_NAMESPACES.into(),
             node: name.into(),

@@ -15,6 +15,8 @@ pub enum Asked {
         name: String,
         /// Only instances with this tag.
         tag: Option<String>,
+        /// Only instances with a port of this name, which SRV records then carry.
+        port: Option<String>,
         /// Where the service is looked up.
         place: Place,
     },
@@ -141,7 +143,7 @@ impl Reading<'_> {
         let last = (*parts.last()?).to_owned();
         let place = || Place::parse(suffix);
         match kind {
-            Kind::Service => service(parts, place()?),
+            Kind::Service => service(parts, suffix),
             Kind::Connect => Some(Asked::Connect { name: last, place: place()?.never_peer() }),
             Kind::Ingress => Some(Asked::Ingress { name: last, place: place()?.never_peer() }),
             Kind::Virtual => {
@@ -165,16 +167,17 @@ fn node(parts: &[&str], place: Place) -> Option<Asked> {
 }
 
 /// `_web._tcp`, `_web._tag` (RFC 2782), `web` or `tag.web`, where the tag may contain dots.
-fn service(parts: &[&str], place: Place) -> Option<Asked> {
+fn service(parts: &[&str], suffix: &[&str]) -> Option<Asked> {
+    let (port, place) = Place::parse_with_port(suffix)?;
     if let [name, tag] = parts
         && let (Some(name), Some(tag)) = (name.strip_prefix('_'), tag.strip_prefix('_'))
     {
         let tag = (!tag.eq_ignore_ascii_case("tcp") && !tag.is_empty()).then(|| tag.to_owned());
-        return Some(Asked::Service { name: name.to_owned(), tag, place });
+        return Some(Asked::Service { name: name.to_owned(), tag, port, place });
     }
     let (name, tags) = parts.split_last()?;
     let tag = (!tags.is_empty()).then(|| tags.join("."));
-    Some(Asked::Service { name: (*name).to_owned(), tag, place })
+    Some(Asked::Service { name: (*name).to_owned(), tag, port, place })
 }
 
 /// `name`, `name.with.dots`, or `_name._tcp`, whose protocol means nothing.

@@ -1,5 +1,8 @@
 //! Whose rows a name means: what stands right of the word that names the kind.
 
+/// The label after the name of a port.
+const PORT: &str = "port";
+
 /// Whose rows are meant. Names are in the client's spelling.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Place {
@@ -67,10 +70,24 @@ impl Place {
         Some(place)
     }
 
+    /// Like [`Self::parse`], with `<port>.port` as one more pair; returns the port's name too.
+    pub(crate) fn parse_with_port(suffix: &[&str]) -> Option<(Option<String>, Self)> {
+        let (mut port, mut rest) = (None, Vec::new());
+        for pair in suffix.chunks(2) {
+            match pair {
+                [name, word] if word.eq_ignore_ascii_case(PORT) => {
+                    set(&mut port, (*name).to_owned())?;
+                }
+                other => rest.extend_from_slice(other),
+            }
+        }
+        Some((port, Self::parse(&rest)?))
+    }
+
     /// Whether the suffix is a word without the name that belongs to it. It may be
     /// a datacenter that is called so.
     pub(crate) fn is_lone_word(suffix: &[&str]) -> bool {
-        matches!(suffix, [word] if Word::parse(word).is_some())
+        matches!(suffix, [word] if Word::parse(word).is_some() || word.eq_ignore_ascii_case(PORT))
     }
 
     /// The same place, but in this cluster if it was at a peer.

@@ -1,6 +1,6 @@
 //! `<service>.service…` and `<service>.connect…`: the instances of a service.
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 use model::{CheckServiceNode, CheckStatus, shuffle::Sequence};
 
@@ -20,10 +20,11 @@ impl Answerer<'_> {
         question: &Question<'_>,
         name: &str,
         tag: Option<&str>,
+        port: Option<&str>,
         place: &Place,
     ) -> Option<Draft> {
         let at = self.locality(place)?;
-        self.instances(question, &at, &at.wanted(name, tag, false))
+        self.instances(question, &at, &at.wanted(name, tag, false), port)
     }
 
     /// The instances that accept calls through the mesh for a service;
@@ -35,7 +36,7 @@ impl Answerer<'_> {
         place: &Place,
     ) -> Option<Draft> {
         let at = self.locality(place)?;
-        self.instances(question, &at, &at.wanted(name, None, true))
+        self.instances(question, &at, &at.wanted(name, None, true), None)
     }
 
     /// The gateways through which callers from outside the mesh reach a service; `None` as for
@@ -48,7 +49,7 @@ impl Answerer<'_> {
     ) -> Option<Draft> {
         let at = self.locality(place)?;
         let wanted = Wanted { ingress: true, ..at.wanted(name, None, false) };
-        self.instances(question, &at, &wanted)
+        self.instances(question, &at, &wanted, None)
     }
 
     fn instances(
@@ -56,8 +57,12 @@ impl Answerer<'_> {
         question: &Question<'_>,
         at: &Locality,
         wanted: &Wanted<'_>,
+        port: Option<&str>,
     ) -> Option<Draft> {
         let mut instances = self.catalog.healthy(wanted);
+        if let Some(name) = port {
+            instances = instances.into_iter().filter_map(|row| at_port(row, name)).collect();
+        }
         if instances.is_empty() {
             return None;
         }
@@ -179,6 +184,20 @@ impl Answerer<'_> {
             (Host::Ip(ip), _) => self.address_name(*ip, at, question.spelled),
         }
     }
+}
+
+/// The instance as if the named port were its only one; `None` if it has no such port.
+fn at_port(mut instance: CheckServiceNode, name: &str) -> Option<CheckServiceNode> {
+    let named = instance.service.port_named(name)?.clone();
+    if !named.default {
+        let service = Arc::make_mut(&mut instance.service);
+        service.port = named.port;
+        // The port of a tagged address translates the default port only.
+        for address in service.tagged_addresses.values_mut() {
+            address.port = named.port;
+        }
+    }
+    Some(instance)
 }
 
 /// Services have no texts: a question for them is answered with the

@@ -10,7 +10,7 @@ fn asked(name: &str, srv: bool) -> Option<Asked> {
 }
 
 fn service(name: &str, tag: Option<&str>, place: Place) -> Option<Asked> {
-    Some(Asked::Service { name: name.into(), tag: tag.map(Into::into), place })
+    Some(Asked::Service { name: name.into(), tag: tag.map(Into::into), port: None, place })
 }
 
 fn node(name: &str, place: Place) -> Option<Asked> {

@@ -5,6 +5,8 @@ mod authority;
 mod forms;
 mod golden;
 mod messages;
+mod named_ports;
+mod node_ids;
 mod packets;
 mod queries;
 mod recursion;

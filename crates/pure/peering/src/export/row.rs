@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use model::Str;
 use model::catalog::validate_meta;
 use wire::common::{EnterpriseMeta, Locality};
-use wire::service::{Node, NodeService, ServiceAddress, Weights};
+use wire::service::{NamedPort, Node, NodeService, ServiceAddress, Weights};
 
 use crate::identity::sent_name;
 
@@ -35,6 +35,7 @@ pub(super) fn service(service: &model::NodeService) -> NodeService {
         service: service.service.to_string(),
         tags: service.tags.iter().map(ToString::to_string).collect(),
         meta: sendable_meta(&service.meta),
+        ports: service.ports.iter().map(named_port).collect(),
         enable_tag_override: service.enable_tag_override,
         locality: service.locality.as_ref().map(locality),
         enterprise_meta: Some(EnterpriseMeta {
@@ -67,6 +68,10 @@ pub(super) fn place(service: &model::NodeService) -> NodeService {
         tagged_addresses,
         ..NodeService::default()
     }
+}
+
+fn named_port(entry: &model::catalog::ServicePort) -> NamedPort {
+    NamedPort { name: entry.name.to_string(), port: entry.port.into(), default: entry.default }
 }
 
 fn locality(at: &model::catalog::Locality) -> Locality {

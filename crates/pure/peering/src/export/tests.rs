@@ -300,3 +300,15 @@ fn equal_rows_give_equal_bytes_in_any_order() {
     let reversed: Vec<CheckServiceNode> = rows.iter().rev().cloned().collect();
     assert_eq!(service_payload(&rows).encode_to_vec(), service_payload(&reversed).encode_to_vec());
 }
+
+#[test]
+fn a_peer_that_skips_named_ports_gets_the_default_port() {
+    let body = serde_json::json!({"Name": "web", "Ports": [
+        {"Name": "metrics", "Port": 9102}, {"Name": "http", "Port": 8080, "Default": true}]});
+    let service = model::agent::ServiceDefinition::decode(&body).unwrap().instance();
+    let sent = service_payload(&[row("n", service, &[])]).nodes.remove(0).service.unwrap();
+    assert_eq!(sent.port, 8080);
+    let bytes = sent.encode_to_vec();
+    let numbers = wire::fields::fields(&bytes).map(|field| field.unwrap().0);
+    assert_eq!(numbers.filter(|number| *number > 19).collect::<Vec<_>>(), [20_000, 20_000]);
+}

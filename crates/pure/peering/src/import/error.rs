@@ -83,6 +83,14 @@ pub enum ImportError {
         /// The number sent.
         found: i32,
     },
+    /// Named ports that no registration could have.
+    #[error("Nodes[{entry}].Service: {cause}")]
+    Ports {
+        /// Index in `Nodes`.
+        entry: usize,
+        /// The rule that they break.
+        cause: model::catalog::PortsError,
+    },
     /// An instance of another service than the resource.
     #[error(
         "Nodes[{entry}].Service.Service must be {expected:?} as ResourceID says, not {found:?}"

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::catalog::{
-    CheckStatus, Connect, ConnectProxy, Locality, PeerMeta, ServiceAddress, Weights,
+    CheckStatus, Connect, ConnectProxy, Locality, PeerMeta, ServiceAddress, ServicePort, Weights,
+    validate_ports,
 };
 use model::{CheckServiceNode, HealthCheck, Node, NodeService, QualifiedName, Str};
 use state::MAX_IMPORT_BYTES;
@@ -109,6 +110,12 @@ impl InstanceReader<'_> {
         row.tags = service.tags.into_iter().map(Str::from).collect();
         row.address = service.address.into();
         row.port = self.port(service.port, "Service.Port")?;
+        for sent::NamedPort { name, port, default } in service.ports {
+            let port = self.port(port, "Service.Ports.Port")?;
+            row.ports.push(ServicePort { name: name.into(), port, default });
+        }
+        validate_ports(row.port, &row.ports)
+            .map_err(|cause| ImportError::Ports { entry: self.entry, cause })?;
         row.socket_path = service.socket_path.into();
         row.meta = pairs(service.meta);
         row.weights = weights(service.weights);

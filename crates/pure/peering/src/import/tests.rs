@@ -347,3 +347,12 @@ proptest! {
         let _ = read(resource, &id, &payload, &local(), &mut ListReader::default());
     }
 }
+
+#[test]
+fn invalid_named_ports_are_rejected() {
+    let mut sent = entry("n", "w");
+    let port = wire::service::NamedPort { name: "http".into(), port: 80, default: false };
+    sent.service.as_mut().unwrap().ports.push(port);
+    let error = import(vec![sent]).unwrap_err().to_string();
+    assert_eq!(error, "Nodes[0].Service: one of the Ports must be marked as Default");
+}

@@ -1,0 +1,61 @@
+//! `<service>.service.<port>.port`: the ports of multi-port services.
+
+use dns::RecordType::{A, Srv};
+use model::catalog::ServicePort;
+
+use crate::world::{Instance, World};
+
+/// An instance of `shop` whose first port is the default one.
+fn shop(node: &str, address: &str, ports: &[(&str, u16)]) -> Instance {
+    let mut instance = Instance::new(node, address, "shop", "").tags(&["v1"]).port(ports[0].1);
+    let entry = |&(name, port): &(&str, u16)| ServicePort {
+        name: name.into(),
+        port,
+        default: name == ports[0].0,
+    };
+    instance.service.ports = ports.iter().map(entry).collect();
+    instance
+}
+
+#[test]
+fn a_port_name_selects_the_instances_that_have_it_and_their_port() {
+    let mut world = World::new();
+    world.register(&shop("n1", "10.0.0.1", &[("http", 80), ("metrics", 9102), ("query", 7)]));
+    world.register(&shop("n2", "10.0.0.2", &[("http", 81)]));
+    let default = ["1 1 80 n1.node.dc1.consul.", "1 1 81 n2.node.dc1.consul."];
+    assert_eq!(world.ask("shop.service.consul", Srv).values(), default);
+    assert_eq!(world.ask("shop.service.http.port.consul", Srv).values(), default);
+    for name in [
+        "shop.service.metrics.port.consul",
+        "v1.shop.service.Metrics.PORT.consul",
+        "_shop._tcp.service.metrics.port.consul",
+        "shop.service.metrics.port.dc1.consul",
+        "shop.service.metrics.port.default.ns.dc1.dc.consul",
+        "shop.service.dc1.dc.metrics.port.consul",
+    ] {
+        assert_eq!(world.ask(name, Srv).values(), ["1 1 9102 n1.node.dc1.consul."], "{name}");
+    }
+    assert_eq!(world.ask("shop.service.metrics.port.consul", A).values(), ["10.0.0.1"]);
+    let like_a_kind = world.ask("shop.service.query.port.consul", Srv);
+    assert_eq!(like_a_kind.values(), ["1 1 7 n1.node.dc1.consul."]);
+    for name in [
+        "shop.service.grpc.port.consul",
+        "shop.service.http.port.http.port.consul",
+        "n1.node.http.port.consul",
+    ] {
+        assert_eq!(world.ask(name, A).status(), "NXDOMAIN", "{name}");
+    }
+}
+
+#[test]
+fn a_wan_address_translates_only_the_default_port_of_an_imported_instance() {
+    let mut world = World::new();
+    world.translate_wan = true;
+    let instance = shop("n1", "10.0.0.1", &[("http", 80), ("metrics", 9102)]);
+    world.import("east", "shop", &[instance.tagged("wan", "192.0.2.1", 8443)]);
+    for (name, port) in [("http", 8443), ("metrics", 9102)] {
+        let records =
+            world.ask(&format!("shop.service.{name}.port.east.peer.consul"), Srv).values();
+        assert!(records[0].starts_with(&format!("1 1 {port} ")), "{records:?}");
+    }
+}

@@ -1,0 +1,18 @@
+//! A node's ID in place of its name.
+
+use dns::RecordType::A;
+
+use crate::world::{Instance, World};
+
+#[test]
+fn a_node_is_resolved_by_its_id_or_a_prefix_of_it() {
+    let id = "ab12cd34-2222-3333-4444-555555555555";
+    let mut instance = Instance::new("n1", "10.0.0.1", "web", "");
+    instance.node.id = id.into();
+    let mut world = World::new();
+    world.register(&instance);
+    for label in [id, "AB12cd"] {
+        assert_eq!(world.ask(&format!("{label}.node.consul"), A).values(), ["10.0.0.1"]);
+    }
+    assert_eq!(world.ask("ab13.node.consul", A).status(), "NXDOMAIN");
+}
