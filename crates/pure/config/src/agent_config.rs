@@ -74,6 +74,8 @@ pub struct AgentConfig {
     pub data_dir: Option<PathBuf>,
     /// `pid_file`: where to write the process id.
     pub pid_file: Option<PathBuf>,
+    /// `auto_reload_config`: reload when a configuration file or a TLS file changes.
+    pub auto_reload: bool,
     /// Who this node is.
     pub node: NodeConfig,
     /// Addresses between agents: bind and advertise.
@@ -169,7 +171,7 @@ impl AgentConfig {
         let tls = TlsConfig::build(&settings, &ports, &mut warnings)?;
         let acl = acl::build(&settings)?;
         let is_closed = acl.enabled && acl.default_policy == DefaultPolicy::Deny;
-        warnings.extend(open_api(&listeners, &tls).filter(|_| !is_closed));
+        warnings.extend(open_api(&resolved, &listeners, &tls).filter(|_| !is_closed));
         let tagged = cluster.tagged(&resolved)?;
         let node = NodeConfig::build(&settings, environment, tagged, &mut warnings)?;
         let data_dir = data_dir(&settings, &mut warnings)?;
@@ -186,6 +188,7 @@ impl AgentConfig {
             bootstrap_expect,
             data_dir,
             pid_file: settings.text("pid_file").map(PathBuf::from),
+            auto_reload: switch(&settings, "auto_reload_config"),
             cluster,
             listeners,
             ports,
@@ -208,7 +211,7 @@ impl AgentConfig {
             logging: LogConfig::build(&settings)?,
             leave: LeaveRules::build(&settings, server),
             telemetry: TelemetryConfig::build(&settings, &mut warnings)?,
-            audit: audit::build(&settings)?,
+            audit: audit::build(&settings, &mut warnings)?,
             autopilot: autopilot::build(&settings)?,
             gossip_keys: GossipKeys::build(&settings, &mut warnings)?,
             disable_remote_exec: switch(&settings, "disable_remote_exec"),
@@ -237,14 +240,22 @@ impl AgentConfig {
 
 /// A warning if the HTTP API can be reached from elsewhere by anybody. HTTPS that asks for a
 /// certificate keeps strangers out.
-fn open_api(listeners: &Listeners, tls: &TlsConfig) -> Option<Warning> {
-    let https = listeners.https.iter().filter(|_| !tls.https.verify_incoming);
-    let open = listeners.http.iter().chain(https).filter(|address| match address {
+fn open_api(settings: &Settings, listeners: &Listeners, tls: &TlsConfig) -> Option<Warning> {
+    let http = listeners.http.iter().map(|address| ("addresses.http", address));
+    let https = listeners.https.iter().map(|address| ("addresses.https", address));
+    let all = http.chain(https.filter(|_| !tls.https.verify_incoming));
+    let open = all.filter(|(_, address)| match address {
         ListenAddr::Tcp(address) => !address.ip().to_canonical().is_loopback(),
         ListenAddr::Unix(_) => false,
     });
-    let addresses = open.map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    (!addresses.is_empty()).then_some(Warning::OpenApi { addresses })
+    let (mut keys, addresses): (Vec<_>, Vec<_>) = open
+        .map(|(key, address)| {
+            let is_inherited = settings.text_or_empty(key).trim().is_empty();
+            (if is_inherited { "client_addr" } else { key }, address.to_string())
+        })
+        .unzip();
+    keys.dedup();
+    (!keys.is_empty()).then(|| Warning::OpenApi { addresses: addresses.join(", "), keys })
 }
 
 /// `data_dir`: required, except in dev mode.

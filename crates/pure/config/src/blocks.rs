@@ -9,11 +9,16 @@ use serde_json::{Map, Value};
 const LISTS: &[&str] = &["checks", "upstreams", "paths", "envoyextensions"];
 
 /// Replaces every list of one object by that object, except where the field is a list by nature.
-pub(crate) fn unwrap(object: Map<String, Value>) -> Map<String, Value> {
+pub(crate) fn unwrap(definition: Map<String, Value>) -> Map<String, Value> {
+    // `ports` is a list only at the top; deeper, as in a proxy's `config`, the key is the user's.
+    unwrap_members(definition, |name| is_list(name) || name.eq_ignore_ascii_case("ports"))
+}
+
+fn unwrap_members(object: Map<String, Value>, stays_list: fn(&str) -> bool) -> Map<String, Value> {
     object
         .into_iter()
         .map(|(name, value)| {
-            let value = unwrap_field(is_list(&name), value);
+            let value = unwrap_field(stays_list(&name), value);
             (name, value)
         })
         .collect()
@@ -21,7 +26,7 @@ pub(crate) fn unwrap(object: Map<String, Value>) -> Map<String, Value> {
 
 fn unwrap_field(stays_list: bool, value: Value) -> Value {
     match value {
-        Value::Object(object) => Value::Object(unwrap(object)),
+        Value::Object(object) => Value::Object(unwrap_members(object, is_list)),
         Value::Array(mut items) => {
             if !stays_list && items.len() == 1 && items.iter().all(Value::is_object) {
                 return items.pop().map_or(Value::Null, |only| unwrap_field(false, only));

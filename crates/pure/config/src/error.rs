@@ -167,6 +167,16 @@ pub enum ConfigError {
         "check_output_max_size must be positive, to discard check output use the discard_check_output flag"
     )]
     CheckOutputMaxSize,
+    /// An empty range of sidecar ports.
+    #[error(
+        "sidecar_min_port must be less than sidecar_max_port. To disable, set both to zero. They are {min} and {max}."
+    )]
+    SidecarPortRange {
+        /// `ports.sidecar_min_port`.
+        min: u16,
+        /// `ports.sidecar_max_port`.
+        max: u16,
+    },
     /// `bootstrap` on a client.
     #[error("'bootstrap = true' requires 'server = true'")]
     BootstrapOnClient,
@@ -193,9 +203,6 @@ pub enum ConfigError {
     /// `encrypt` is no key.
     #[error("encrypt has invalid key: {0}")]
     Encrypt(model::keyring::KeyError),
-    /// The audit log is on, but goes nowhere.
-    #[error("audit.enabled is true, but no audit.sink says where to write: add one")]
-    AuditNowhere,
     /// A place for the audit log that cannot be used.
     #[error("audit.sink {name:?}: {cause}")]
     AuditSink {

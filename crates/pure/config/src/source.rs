@@ -76,8 +76,8 @@ impl Source {
 
 fn parse_root(text: &str, format: Format) -> Result<(Map<String, Value>, Places), HclError> {
     let (value, places) = match format {
-        Format::Hcl => hcl::parse_placed(text)?,
-        Format::Json => hcl::parse_json(text)?,
+        Format::Hcl if !text.trim_start().starts_with('{') => hcl::parse_placed(text)?,
+        Format::Hcl | Format::Json => hcl::parse_repeated_json(text)?,
     };
     match value {
         Value::Object(root) => Ok((root, places)),

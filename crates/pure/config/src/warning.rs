@@ -94,7 +94,11 @@ pub enum Warning {
     OpenApi {
         /// The addresses, separated by commas.
         addresses: String,
+        /// The settings that name them.
+        keys: Vec<&'static str>,
     },
+    /// `audit.enabled` is set, but there is no sink.
+    AuditWithoutSink,
     /// `enable_script_checks = true`: anyone who can register a check can run programs.
     RemoteScripts,
     /// An old spelling of a TLS version.
@@ -189,11 +193,15 @@ impl fmt::Display for Warning {
                 "bootstrap_expect = {servers}: this server does not wait for the others and is a \
                  cluster of its own, because this version has no clusters of several servers"
             ),
-            Self::OpenApi { addresses } => write!(
+            Self::OpenApi { addresses, keys } => write!(
                 f,
                 "the HTTP API listens on {addresses} without access control: whoever reaches it \
-                 may read and change everything; set client_addr = \"127.0.0.1\", or have a \
-                 firewall choose who comes"
+                 may read and change everything; set {} to \"127.0.0.1\", enable ACLs with \
+                 default_policy = \"deny\", or restrict access with a firewall",
+                keys.join(" and ")
+            ),
+            Self::AuditWithoutSink => f.write_str(
+                "audit.enabled is true, but there is no audit.sink: nothing is written; add a sink",
             ),
             Self::RemoteScripts => f.write_str(
                 "using enable-script-checks without ACLs and without allow_write_http_from is \

@@ -11,6 +11,7 @@ mod number;
 mod parser;
 mod places;
 mod quoted;
+mod repeated_json;
 mod token;
 mod unquoted;
 
@@ -20,6 +21,7 @@ pub use blocks::{as_list, as_object};
 pub use error::HclError;
 pub use json::parse as parse_json;
 pub use places::{Places, Position};
+pub use repeated_json::parse as parse_repeated_json;
 
 /// How deep blocks, labels and lists may nest. Deeper texts are refused, so that neither this
 /// parser nor whoever walks its values can exhaust the stack. Real files stay below 15.

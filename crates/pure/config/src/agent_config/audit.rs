@@ -10,6 +10,7 @@ use super::logging::LogFile;
 use crate::error::ConfigError;
 use crate::read::switch;
 use crate::settings::Settings;
+use crate::warning::Warning;
 
 /// Only the agent's own user may read the file, unless `mode` says otherwise.
 const MODE: u32 = 0o600;
@@ -36,7 +37,10 @@ struct Typed {
 }
 
 /// All sinks; none if the audit log is off.
-pub(super) fn build(settings: &Settings) -> Result<Vec<AuditSink>, ConfigError> {
+pub(super) fn build(
+    settings: &Settings,
+    warnings: &mut Vec<Warning>,
+) -> Result<Vec<AuditSink>, ConfigError> {
     if !switch(settings, "audit.enabled") {
         return Ok(Vec::new());
     }
@@ -50,7 +54,8 @@ pub(super) fn build(settings: &Settings) -> Result<Vec<AuditSink>, ConfigError> 
             sinks.push(AuditSink { name, file });
         }
     }
-    if sinks.is_empty() { Err(ConfigError::AuditNowhere) } else { Ok(sinks) }
+    warnings.extend(sinks.is_empty().then_some(Warning::AuditWithoutSink));
+    Ok(sinks)
 }
 
 fn sink(value: &Value) -> Result<LogFile, String> {
@@ -164,6 +169,5 @@ mod tests {
         assert!(wrong("path = \"/a\" rotate_duration = 24").contains("such as \"24h\""));
         let nameless = sinks("audit { enabled = true sink { path = \"/a\" } }").unwrap_err();
         assert!(nameless.contains("a sink needs a name"), "{nameless}");
-        assert!(sinks("audit { enabled = true }").unwrap_err().contains("audit.sink"));
     }
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use crate::address::{self, Address};
@@ -55,6 +56,9 @@ pub struct Ports {
     pub serf_lan: u16,
     /// 8302 by default.
     pub serf_wan: Option<u16>,
+    /// `sidecar_min_port` to `sidecar_max_port`, 21000 to 21255 by default: the ports assigned to
+    /// sidecars that are registered without one.
+    pub sidecar: Option<RangeInclusive<u16>>,
 }
 
 /// The default of `ports.grpc_tls` on servers.
@@ -77,7 +81,16 @@ impl Ports {
             server: required("ports.server", "server-port")?,
             serf_lan: required("ports.serf_lan", "serf-lan-port")?,
             serf_wan: read::port(settings, "ports.serf_wan")?,
+            sidecar: sidecar_range(settings)?,
         })
+    }
+}
+
+fn sidecar_range(settings: &Settings) -> Result<Option<RangeInclusive<u16>>, ConfigError> {
+    let min = read::port(settings, "ports.sidecar_min_port")?;
+    match min.zip(read::port(settings, "ports.sidecar_max_port")?) {
+        Some((min, max)) if min > max => Err(ConfigError::SidecarPortRange { min, max }),
+        range => Ok(range.map(|(min, max)| min..=max)),
     }
 }
 

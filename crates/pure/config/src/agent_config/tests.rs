@@ -2,7 +2,9 @@
 
 mod effect;
 mod errors;
+mod services;
 mod tls;
+mod warnings;
 
 use model::peering::PeeringSwitch;
 

@@ -87,11 +87,9 @@ pub(super) const KEYS: &[Key] = &[
         .default("20255")
         .later("managed proxies"),
     key("ports.sidecar_min_port", Port, "First port that a sidecar service without a port gets.")
-        .default("21000")
-        .later("a range of sidecar ports"),
+        .default("21000"),
     key("ports.sidecar_max_port", Port, "Last port that a sidecar service without a port gets.")
-        .default("21255")
-        .later("a range of sidecar ports"),
+        .default("21255"),
     key("ports.expose_min_port", Port, "First port for exposed check paths.")
         .default("21500")
         .later("exposed check paths"),

@@ -100,10 +100,9 @@ pub(super) const KEYS: &[Key] = &[
     .default("true")
     .flags(&["disable-host-node-id"])
     .later("node ids from the host"),
-    key("auto_reload_config", Bool, "Reload when a configuration file changes.")
+    key("auto_reload_config", Bool, "Reload when a configuration file or a TLS file changes.")
         .default("false")
-        .flags(&["auto-reload-config"])
-        .later("watching files"),
+        .flags(&["auto-reload-config"]),
     key("enable_debug", Bool, "Serve profiles under `/debug/pprof`: see profiles.md.")
         .default("false")
         .dev("true")

@@ -18,6 +18,7 @@ fn another(path: &str, kind: Kind, now: Option<&Value>) -> Value {
         "limits.txn_max_req_len" => json!(16 << 20),
         "dns_config.recursor_strategy" => json!("random"),
         "bootstrap_expect" => json!(3),
+        "ports.sidecar_max_port" => json!(22_000),
         "connect.ca_config.leaf_cert_ttl" => json!("2h"),
         "connect.ca_config.intermediate_cert_ttl" => json!("8000h"),
         "connect.ca_config.root_cert_ttl" => json!("9000h"),

@@ -1,0 +1,59 @@
+//! Service definitions in files, and the ports of their sidecars.
+
+use super::*;
+use crate::FileDefinitions;
+
+fn config_of(format: Format, text: &str) -> AgentConfig {
+    AgentConfig::build(settings(&["-data-dir", "/d"], format, text), &machine()).unwrap().0
+}
+
+#[test]
+fn repeated_keys_in_json_all_count() {
+    let text = r#"{"service": {"name": "s1"}, "service": {"name": "s2"},
+        "services": [{"name": "s3"}], "services": [{"name": "s4"}],
+        "check": {"id": "c1", "ttl": "9s"}, "check": {"id": "c2", "ttl": "9s"},
+        "acl": {"enabled": true}, "acl": {"default_policy": "deny"}}"#;
+    for format in [Format::Json, Format::Hcl] {
+        let config = config_of(format, text);
+        let read = FileDefinitions::read(&config).unwrap();
+        let mut names: Vec<&str> = read.services.iter().map(|service| &*service.name).collect();
+        names.sort_unstable();
+        assert_eq!(names, ["s1", "s2", "s3", "s4"]);
+        assert_eq!(read.checks.iter().map(|check| &*check.id).collect::<Vec<_>>(), ["c1", "c2"]);
+        assert!(config.acl.enabled && config.acl.default_policy == DefaultPolicy::Deny);
+    }
+}
+
+#[test]
+fn a_repeated_check_inside_a_service_is_rejected_as_in_hcl() {
+    let text = r#"{"service": {"name": "s", "check": {"ttl": "1s"}, "check": {"ttl": "2s"}}}"#;
+    let error = FileDefinitions::read(&config_of(Format::Json, text)).unwrap_err().to_string();
+    assert!(error.contains("\"check\" expected an object"), "{error}");
+}
+
+#[test]
+fn named_ports_are_read_in_every_syntax() {
+    for (text, count) in [
+        (r#"service { name = "s" ports = [{ name = "http" port = 80 default = true }] }"#, 1),
+        (r#"service { name = "s" ports { name = "http" port = 80 default = true } }"#, 1),
+        (r#"{"service": {"name": "s", "ports": [{"name": "a", "port": 80, "default": true}]}}"#, 1),
+        (
+            r#"service { name = "s" ports { name = "metrics" port = 81 }
+                ports { name = "http" port = 80 default = true } }"#,
+            2,
+        ),
+    ] {
+        let read = FileDefinitions::read(&client(text)).unwrap();
+        assert_eq!((read.services[0].port, read.services[0].ports.len()), (80, count), "{text}");
+    }
+}
+
+#[test]
+fn the_range_of_sidecar_ports_can_be_moved_or_disabled_but_not_reversed() {
+    let hcl = |min, max| format!("ports {{ sidecar_min_port = {min} sidecar_max_port = {max} }}");
+    assert_eq!(client("").ports.sidecar, Some(21_000..=21_255));
+    assert_eq!(client(&hcl(30_000, 30_000)).ports.sidecar, Some(30_000..=30_000));
+    assert_eq!(client(&hcl(0, 0)).ports.sidecar, None);
+    let error = build(&["-data-dir", "/d"], &hcl(30_001, 30_000)).unwrap_err().to_string();
+    assert!(error.ends_with("They are 30001 and 30000."), "{error}");
+}

@@ -1,0 +1,120 @@
+//! JSON in which a repeated key accumulates objects and lists, as repeated blocks do in HCL.
+
+use std::fmt;
+
+use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::{Map, Value};
+
+use super::{HclError, Places, json};
+
+/// Like [`json::parse`], but objects and lists under a repeated key are joined into one list. Of
+/// repeated scalars the last one counts.
+///
+/// # Errors
+/// A syntax error, with its position.
+pub fn parse(text: &str) -> Result<(Value, Places), HclError> {
+    let (_, places) = json::parse(text)?;
+    let Joined(value) = serde_json::from_str(text).map_err(|error| HclError {
+        line: error.line(),
+        column: error.column().max(1),
+        message: error.to_string(),
+    })?;
+    Ok((value, places))
+}
+
+struct Joined(Value);
+
+impl<'t> Deserialize<'t> for Joined {
+    fn deserialize<D: Deserializer<'t>>(json: D) -> Result<Self, D::Error> {
+        json.deserialize_any(Joining).map(Self)
+    }
+}
+
+struct Joining;
+
+impl<'t> Visitor<'t> for Joining {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("any JSON value")
+    }
+
+    fn visit_unit<E>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_i64<E>(self, value: i64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_u64<E>(self, value: u64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_f64<E>(self, value: f64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_seq<A: SeqAccess<'t>>(self, mut list: A) -> Result<Value, A::Error> {
+        let mut values = Vec::new();
+        while let Some(Joined(value)) = list.next_element()? {
+            values.push(value);
+        }
+        Ok(Value::Array(values))
+    }
+
+    fn visit_map<A: MapAccess<'t>>(self, mut object: A) -> Result<Value, A::Error> {
+        let mut members = Map::new();
+        while let Some((key, Joined(later))) = object.next_entry::<String, _>()? {
+            let slot = members.entry(key).or_insert(Value::Null);
+            *slot = join(slot.take(), later);
+        }
+        Ok(Value::Object(members))
+    }
+}
+
+fn join(earlier: Value, later: Value) -> Value {
+    let mut list = match earlier {
+        Value::Array(list) => list,
+        Value::Object(_) if later.is_null() => return earlier,
+        Value::Object(_) => vec![earlier],
+        _ => return later,
+    };
+    match later {
+        Value::Array(more) => list.extend(more),
+        Value::Null => {}
+        other => list.push(other),
+    }
+    Value::Array(list)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn nothing_but_a_scalar_is_replaced() {
+        let text =
+            r#"{"a": {"x": 1}, "a": {"x": 2, "l": [1], "l": [2]}, "a": null, "n": 1, "n": 2}"#;
+        let expected = json!({"a": [{"x": 1}, {"x": 2, "l": [1, 2]}], "n": 2});
+        assert_eq!(parse(text).unwrap().0, expected);
+    }
+
+    proptest! {
+        #[test]
+        fn it_accepts_the_texts_that_plain_json_accepts(text in r#"\{("[ab]":(1|null|\[\]|\{\}|\[),?){0,5}\}"#) {
+            prop_assert_eq!(parse(&text).is_ok(), json::parse(&text).is_ok());
+        }
+    }
+}
