@@ -16,7 +16,9 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     ApiListeners, AuditLog, Connections, Events, Keyrings, Leaves, LoadError, LogFeed, OwnTokens,
-    StartError, bootstrap_entries,
+    StartError,
+    auto_reload::FileWatcher,
+    bootstrap_entries,
     catalog_door::CatalogDoor,
     coordinate,
     data_dir::{DataDir, or_runs_already},
@@ -92,6 +94,8 @@ impl Agent {
         if !config.server {
             return Err(StartError::ClientMode);
         }
+        // Before the TLS files are read, so that no change of them is missed.
+        let watcher = config.auto_reload.then(|| FileWatcher::new(&args, &config.tls));
         let definitions = FileDefinitions::read(&config)?;
         let tls = TlsFiles::read(&config.tls)?;
         let data_dir = config.data_dir.clone();
@@ -118,6 +122,7 @@ impl Agent {
                     return Err(error);
                 }
                 agent.leave_former(former);
+                agent.reload_on_changes(watcher);
                 agent.watch_certificates();
                 agent.renew_leaves();
                 agent.tell_coordinate();
@@ -145,7 +150,7 @@ impl Agent {
             node: Node { partition: config.node.partition.as_str().into(), ..server.own_node() },
             data_dir: config.data_dir.clone(),
             checks: config.checks.clone(),
-            sidecar_ports: Some(Settings::SIDECAR_PORTS),
+            sidecar_ports: config.ports.sidecar.clone(),
             central_config: config.central_service_config,
         })?;
         let door = server.door();
@@ -261,6 +266,21 @@ impl Agent {
             let sleep = || tokio::time::sleep(tls_dates::EVERY);
             while agent.stopping().run_until_cancelled(sleep()).await.is_some() {
                 agent.shared.certificates.warn();
+            }
+        });
+    }
+
+    /// Reloads whenever the watcher reports a change; `None` without `auto_reload_config`.
+    fn reload_on_changes(&self, watcher: Option<FileWatcher>) {
+        let Some(mut watcher) = watcher else { return };
+        let agent = self.clone();
+        self.spawn(async move {
+            let tls = || agent.config().tls.clone();
+            while let Some(is_due) = agent.stopping().run_until_cancelled(watcher.poll(tls())).await
+            {
+                if is_due && let Err(error) = Box::pin(agent.reload()).await {
+                    tracing::error!(%error, "automatic reload failed; the old configuration stays");
+                }
             }
         });
     }

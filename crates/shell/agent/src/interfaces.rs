@@ -40,6 +40,11 @@ pub(crate) fn all() -> Vec<Interface> {
     found.into_iter().map(|(_, interface)| interface).collect()
 }
 
+/// The IP addresses of this machine's interfaces.
+pub fn machine_addresses() -> Vec<IpAddr> {
+    all().into_iter().map(|interface| interface.ip).collect()
+}
+
 fn read(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_default()
 }

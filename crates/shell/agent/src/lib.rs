@@ -6,6 +6,7 @@ mod load;
 mod log_file;
 
 mod audit;
+mod auto_reload;
 mod bind;
 mod bootstrap_entries;
 mod catalog_door;
@@ -44,6 +45,7 @@ pub use error::StartError;
 pub use events::Events;
 pub use handle::Agent;
 pub use https::Secured;
+pub use interfaces::machine_addresses;
 pub use keyrings::{KeyChange, Keyrings, Pool, PoolError};
 pub use leaves::{Leaf, Leaves};
 pub use listen::{ApiListeners, Listener};

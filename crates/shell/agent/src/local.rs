@@ -17,6 +17,8 @@ mod turned;
 
 mod aliases;
 mod registry;
+mod reserved;
+mod tag_override;
 mod wanted;
 
 mod diff;
@@ -46,6 +48,7 @@ pub use flush::FlushTimeout;
 pub use open::OpenError;
 pub use register::RegisterOptions;
 pub use registry_files::StoreError;
+pub(crate) use reserved::has_server_id;
 pub use settings::{Settings, Source};
 pub use shared::Local;
 pub use wanted::{Wanted, WantedCheck};

@@ -4,6 +4,7 @@
 use model::{
     Caller, HealthCheck, Str, Tenancy,
     agent::{CheckDefinition, RowId, ServiceDefinition, default_sidecar_checks},
+    catalog::{CONSUL, ReservedCheckId},
     rights::{
         Access::{self, Read, Write},
         Required, Resource, Right,
@@ -11,7 +12,7 @@ use model::{
 };
 use server::DoorError;
 
-use crate::Agent;
+use crate::{Agent, local::has_server_id};
 
 /// Something that a caller wants of the agent itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,8 +85,13 @@ impl Agent {
                 self.permit(caller, Act::ChangeService(&row.namespace, name))?;
             }
         }
+        // The server's instance is in the catalog only, so it is not among the known ones.
+        if has_server_id(&row, &local.node().partition) {
+            self.permit(caller, Act::ChangeService(&row.namespace, CONSUL))?;
+        }
         let checks = definition.planned_checks(&local.node().node, &row);
-        checks.iter().try_for_each(|check| self.permit_id(caller, &RowId::of_check(&check.row)))
+        let mut ids = checks.iter().map(|check| RowId::of_check(&check.row));
+        ids.try_for_each(|id| self.permit_id(caller, &id, &row.id))
     }
 
     /// Refuses a caller that may not register a check: that takes the right to its service or
@@ -98,13 +104,17 @@ impl Agent {
         caller: &Caller,
         definition: &CheckDefinition,
     ) -> Result<(), DoorError> {
-        self.permit_id(caller, &definition.row_id())?;
+        self.permit_id(caller, &definition.row_id(), &definition.service_id)?;
         let service = definition.service_row_id();
         self.permit_instance_called(caller, &service.namespace, &service.id)
     }
 
-    /// Refuses a caller that may not take this id away from the check that has it.
-    fn permit_id(&self, caller: &Caller, id: &RowId) -> Result<(), DoorError> {
+    /// Refuses a caller that may not take this id away from the check that has it, or for which it
+    /// is reserved. `service_id` is the instance of the new check.
+    fn permit_id(&self, caller: &Caller, id: &RowId, service_id: &str) -> Result<(), DoorError> {
+        if ReservedCheckId::is_foreign(&id.id, service_id) {
+            self.permit(caller, Act::ChangeNode)?;
+        }
         let known = self.local().checks_alike(id);
         known.iter().try_for_each(|check| self.permit_check(caller, check))
     }

@@ -95,6 +95,7 @@ impl From<LocalError> for Failure {
         let status = match &error {
             LocalError::Definition(_)
             | LocalError::Check(_)
+            | LocalError::ReservedServiceId(_)
             | LocalError::OtherPartition { .. } => StatusCode::BAD_REQUEST,
             LocalError::CheckOfUnknownService(_)
             | LocalError::UnknownService(_)

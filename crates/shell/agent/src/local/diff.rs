@@ -69,8 +69,7 @@ pub fn departure(node: &Node, partition: &str, rows: &CatalogRows) -> Vec<Comman
     }
     let node = Node { partition: partition.into(), ..node.clone() };
     if partition == DEFAULT {
-        let nothing = Wanted { node: Arc::new(node), services: Vec::new(), checks: Vec::new() };
-        return diff(&nothing, rows).commands;
+        return diff(&Wanted::only(Arc::new(node)), rows).commands;
     }
     vec![Command::Deregister(Deregistration {
         scope: Scope::local(partition),
@@ -186,7 +185,9 @@ impl<'a> Diff<'a> {
     /// Tags as the catalog has them, for instances with `enable_tag_override`.
     fn overridden_tags(&mut self) -> BTreeMap<Id<'a>, Vec<Str>> {
         let mut tags = BTreeMap::new();
-        for service in self.wanted.services.iter().filter(|service| service.enable_tag_override) {
+        let wanted = self.wanted;
+        for service in wanted.services.iter().filter(|service| wanted.follows_catalog_tags(service))
+        {
             let id = service_id(service);
             let Some(stored) = self.services.get(&id) else { continue };
             if stored.tags != service.tags {
@@ -216,7 +217,7 @@ impl<'a> Diff<'a> {
             Some(stored) if is_server => {
                 NodeService { tags: service.tags.clone(), ..stored.clone() }
             }
-            Some(stored) => merged(service, stored),
+            Some(stored) => merged(service, stored, self.wanted.follows_catalog_tags(service)),
         };
         if stored.is_some_and(|stored| stored.same_content(&service_row)) {
             return;
@@ -248,7 +249,8 @@ impl<'a> Diff<'a> {
         for (id, row) in &self.checks {
             let service = service_id_of(row);
             let goes_along = self.services.contains_key(&service) && goes(&service);
-            if !wanted_checks.contains(id) && *row.check_id != *SERF_HEALTH && !goes_along {
+            let is_servers = *row.check_id == *SERF_HEALTH && *row.namespace == *DEFAULT;
+            if !wanted_checks.contains(id) && !is_servers && !goes_along {
                 self.plan.commands.push(self.deregistration(&row.namespace, "", &row.check_id));
             }
         }
@@ -266,9 +268,9 @@ impl<'a> Diff<'a> {
 }
 
 /// The wanted instance, with the fields that others may set taken from the catalog.
-fn merged(wanted: &NodeService, stored: &NodeService) -> NodeService {
+fn merged(wanted: &NodeService, stored: &NodeService, keeps_tags: bool) -> NodeService {
     let mut row = wanted.clone();
-    if row.enable_tag_override {
+    if keeps_tags {
         row.tags.clone_from(&stored.tags);
     }
     for (tag, address) in &stored.tagged_addresses {

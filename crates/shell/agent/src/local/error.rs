@@ -27,6 +27,9 @@ pub enum LocalError {
         /// The agent's partition.
         own: Str,
     },
+    /// Another service than `consul` with the ID of the server's own instance; 400.
+    #[error("service ID {0:?} is reserved for the server's own instance; choose another ID")]
+    ReservedServiceId(Str),
     /// A check of an instance that is not here; 404.
     #[error("ServiceID \"{0}\" does not exist")]
     CheckOfUnknownService(RowId),

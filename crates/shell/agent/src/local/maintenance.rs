@@ -59,9 +59,13 @@ impl Shared {
         enable: bool,
         reason: &str,
     ) -> Result<(), LocalError> {
-        let enabled = self.with(|state| state.checks.contains_key(id));
-        match (enabled, enable) {
+        let existing = self.with(|state| Some(state.checks.get(id)?.definition.is_none()));
+        match (existing == Some(true), enable) {
             (false, true) => {
+                if existing.is_some() {
+                    // A client's check from an earlier release: its status must not carry over.
+                    self.deregister_check(disk, id)?;
+                }
                 let row = self.maintenance_row(id, service, reason);
                 self.add_check(disk, NewCheck { row, definition: None, source: Source::File })
             }

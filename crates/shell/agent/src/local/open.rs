@@ -11,6 +11,7 @@ use super::{
     report::unix_now,
     shared::{Disk, Shared},
     stored::{StoredCheck, StoredService},
+    tag_override::TagOverrides,
 };
 
 /// The data directory could not be made or listed.
@@ -51,12 +52,16 @@ impl Shared {
         checks: Vec<StoredCheck>,
     ) {
         let moment = self.moment();
+        let tag_overrides = self.settings.data_dir.as_deref().map(TagOverrides::load);
         let started = self.with(|state| {
+            state.tag_overrides = tag_overrides.unwrap_or_default();
             for StoredService { mut row, source, sidecar } in services {
                 // The agent may have been moved to another partition since.
                 row.partition = self.node.partition.clone();
                 let row = Arc::new(row);
-                state.put_service(ServiceEntry { row, source, sidecar }, moment);
+                state.put_service(ServiceEntry { row: Arc::clone(&row), source, sidecar }, moment);
+                let version = state.version();
+                state.tag_overrides.register(&row, version, false);
             }
             let has_service = |check: &StoredCheck| {
                 let service = RowId::of_service_of(&check.row);
@@ -69,6 +74,7 @@ impl Shared {
             self.put_checks(state, disk, whole, moment)
         });
         self.start_all(started);
+        self.with(|state| state.warn_of_reserved_ids());
     }
 
     /// A restored check is critical at first: nobody knows yet how its target is.

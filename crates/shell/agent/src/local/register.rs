@@ -11,6 +11,7 @@ use super::{
     Local, LocalError, Source,
     registry::{NewCheck, Registry, Removal, ServiceEntry},
     registry_files::Change,
+    reserved::misuses_server_id,
     shared::{Disk, Shared},
     stored::{StoredCheck, StoredService},
 };
@@ -49,6 +50,9 @@ impl Local {
         // The rules for proxies compare this partition with those of the upstreams.
         definition.partition = self.node().partition.clone();
         definition.validate()?;
+        if misuses_server_id(&definition.instance()) {
+            return Err(LocalError::ReservedServiceId(definition.id));
+        }
         if !is_dns_label(&definition.name) {
             let service = &definition.name;
             tracing::warn!(%service, "DNS cannot find this service: names there have 1 to 63 letters, digits and dashes");
@@ -107,7 +111,7 @@ impl Shared {
         if let Some(mut sidecar) = definition.sidecar() {
             if sidecar.port == 0 {
                 let id = RowId::of_service(&sidecar.instance());
-                sidecar.port = self.sidecar_port(state, &id, definition.port)?;
+                sidecar.port = self.sidecar_port(state, &id, &definition.instance())?;
             }
             if sidecar.checks.is_empty() {
                 sidecar.checks = default_sidecar_checks(&sidecar.instance());
@@ -138,16 +142,21 @@ impl Shared {
     }
 
     /// The port that the sidecar has already, or the lowest of the range that no instance here
-    /// uses. `parent` is the port of the instance that is being registered, which is not among the
+    /// uses. `parent` is the instance that is being registered, which is not among the
     /// rows yet.
-    fn sidecar_port(&self, state: &Registry, id: &RowId, parent: u16) -> Result<u16, LocalError> {
+    fn sidecar_port(
+        &self,
+        state: &Registry,
+        id: &RowId,
+        parent: &NodeService,
+    ) -> Result<u16, LocalError> {
         let range = self.settings.sidecar_ports.clone().ok_or(LocalError::SidecarPortsDisabled)?;
         if let Some(entry) = state.services.get(id).filter(|entry| range.contains(&entry.row.port))
         {
             return Ok(entry.row.port);
         }
-        let mut used: BTreeSet<u16> = state.services.values().map(|entry| entry.row.port).collect();
-        used.insert(parent);
+        let rows = state.services.values().map(|entry| &*entry.row).chain([parent]);
+        let used: BTreeSet<u16> = rows.flat_map(NodeService::port_numbers).collect();
         let (first, last) = (*range.start(), *range.end());
         let mut free = range.filter(|port| !used.contains(port));
         free.next().ok_or(LocalError::NoSidecarPort { first, last })
@@ -174,7 +183,12 @@ impl Shared {
         checks.extend(waited.map(|check| self.restored(check)));
         // One step under the lock, so that nobody sees the instance without its checks.
         let started = self.with(|state| {
+            let row = Arc::clone(&entry.row);
+            // Until now nobody else could set the tags, so the catalog's are no override.
+            let was_fixed = state.services.get(&id).is_some_and(|old| !old.row.enable_tag_override);
             state.put_service(entry, moment);
+            let version = state.version();
+            state.tag_overrides.register(&row, version, source == Source::Api || was_fixed);
             for id in &replaced {
                 state.remove_check(id, moment);
             }

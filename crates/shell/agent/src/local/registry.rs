@@ -15,7 +15,7 @@ use model::{
 };
 use tokio::time::Instant;
 
-use super::{Source, turned};
+use super::{Source, tag_override::TagOverrides, turned};
 use crate::checks::{Generation, Outcome, TtlClock, is_overdue, reap_after};
 
 /// A service instance of this node.
@@ -72,6 +72,7 @@ pub(super) struct Registry {
     pub(super) aliases: BTreeMap<RowId, BTreeSet<RowId>>,
     /// What is filled into proxies; `None` where nothing is.
     pub(super) central: Option<KnownEntries>,
+    pub(super) tag_overrides: TagOverrides,
     /// Counts the changes that the catalog must learn.
     version: u64,
     /// Whether a deadline may have come nearer since [`Self::take_deadlines_moved`].
@@ -89,6 +90,7 @@ impl Registry {
             by_service: BTreeMap::new(),
             aliases: BTreeMap::new(),
             central: None,
+            tag_overrides: TagOverrides::default(),
             version: 1,
             deadlines_moved: false,
             last_generation: 0,
@@ -129,8 +131,12 @@ impl Registry {
         }
     }
 
-    /// Takes over tags that others set in the catalog on an instance that allows it.
+    /// Takes over tags that others set in the catalog on an instance that allows it, unless it has
+    /// been registered again since the catalog was read.
     pub(super) fn adopt_tags(&mut self, id: &RowId, tags: Vec<Str>) {
+        if self.tag_overrides.is_pending(id) {
+            return;
+        }
         let Some(entry) = self.services.get_mut(id).filter(|entry| entry.row.enable_tag_override)
         else {
             return;
@@ -151,6 +157,7 @@ impl Registry {
         }
         for service in &removal.services {
             self.services.remove(service);
+            self.tag_overrides.forget(service);
             self.touch();
             self.refresh_aliases(service, moment);
         }

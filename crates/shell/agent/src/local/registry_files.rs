@@ -152,6 +152,13 @@ impl RegistryFiles {
     }
 }
 
+/// Replaces one file atomically and durably.
+pub(super) fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
+    write_beside(path, bytes)?;
+    fs::rename(beside(path), path).map_err(|reason| error("replace", path, reason))?;
+    path.parent().map_or(Ok(()), sync_directory)
+}
+
 fn encoded(path: &Path, bytes: serde_json::Result<Vec<u8>>) -> Result<Vec<u8>, StoreError> {
     bytes.map_err(|reason| error("encode", path, reason.into()))
 }

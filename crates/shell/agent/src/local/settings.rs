@@ -21,11 +21,6 @@ pub struct Settings {
     pub central_config: bool,
 }
 
-impl Settings {
-    /// The range of sidecar ports when none is configured.
-    pub const SIDECAR_PORTS: RangeInclusive<u16> = 21_000..=21_255;
-}
-
 /// Who registered something. Scripts from files need a narrower permission than scripts from the
 /// network, and definitions from files are not stored a second time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -101,6 +101,7 @@ impl StoredService {
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, Damage> {
         let file: ServiceFile<NodeService> = serde_json::from_slice(bytes)?;
         let mut row = file.service;
+        row.fill_default_port();
         if row.id.is_empty() {
             row.id = row.service.clone();
         }

@@ -1,14 +1,16 @@
 //! Bringing this node's rows into the catalog: at once after every change here, and every minute in
 //! any case, since the catalog may have changed (anti-entropy).
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use model::{Node, agent::RowId, catalog::Registration};
 use state::{Command, Refusal};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{Catalog, Local, central::wanted, diff, diff::node_command};
+use super::{
+    Catalog, Local, central::wanted, diff, diff::node_command, tag_override::TagOverrides,
+};
 
 /// Longest time between two complete comparisons.
 const FULL_PASS: Duration = Duration::from_secs(60);
@@ -166,7 +168,26 @@ async fn pass(
             Err(error) => failed = Some(Failure::Later(error)),
         }
     }
-    failed.map_or(Ok(version), Err)
+    if let Some(failure) = failed {
+        return Err(failure);
+    }
+    confirm_tags(local, version, refused).await;
+    Ok(version)
+}
+
+/// From here on, the catalog's tags win for instances that were registered up to `version`.
+async fn confirm_tags(local: &Local, version: u64, refused: &[Command]) {
+    let service = |command: &Command| match command {
+        Command::Register(registration) => registration.service.as_ref().map(RowId::of_service),
+        _ => None,
+    };
+    let rejected: BTreeSet<RowId> = refused.iter().filter_map(service).collect();
+    let record = local.shared.with(|state| {
+        state.tag_overrides.confirm(version, &rejected, |id| state.services.contains_key(id))
+    });
+    let Some((text, data_dir)) = record.zip(local.shared.settings.data_dir.clone()) else { return };
+    // Fails only while the agent stops; the next start then writes the same tags again.
+    drop(tokio::task::spawn_blocking(move || TagOverrides::save(&data_dir, &text)).await);
 }
 
 /// Logs a command that was carried out, in the official words.

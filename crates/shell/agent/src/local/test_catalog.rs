@@ -33,7 +33,7 @@ pub(super) fn settings() -> Settings {
             enable_remote_scripts: false,
             enable_local_scripts: false,
         },
-        sidecar_ports: Some(Settings::SIDECAR_PORTS),
+        sidecar_ports: Some(21_000..=21_255),
         central_config: true,
     }
 }

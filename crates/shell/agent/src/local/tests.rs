@@ -1,5 +1,7 @@
 //! The registry as the HTTP API and the start of the agent use it.
 
+mod reserved;
+mod tag_override;
 mod tenancy;
 
 use std::{fs, sync::Arc, time::Duration};

@@ -2,7 +2,7 @@
 
 use model::{
     NodeService,
-    catalog::{Connect, ConnectProxy, Locality, PeerMeta, ServiceAddress, Weights},
+    catalog::{Connect, ConnectProxy, Locality, PeerMeta, ServiceAddress, ServicePort, Weights},
     tolerant::Fields,
 };
 
@@ -15,7 +15,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> NodeService {
     service.address = fields.text("Address");
     service.tagged_addresses = fields.members("TaggedAddresses", ServiceAddress::read);
     service.meta = fields.text_map("Meta");
-    service.port = fields.number("Port");
+    (service.port, service.ports) = ServicePort::read_all(fields);
     service.socket_path = fields.text("SocketPath");
     service.weights = fields
         .nested("Weights", |weights| Weights {

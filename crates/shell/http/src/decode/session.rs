@@ -27,11 +27,14 @@ pub(crate) struct Body {
     ttl: Str,
     checks: Option<Vec<Str>>,
     node_checks: Option<Vec<Str>>,
+    /// Whether `Checks` or `NodeChecks` is `null`, which opts out of the default check.
+    has_null_checks: bool,
     service_checks: Vec<ServiceCheck>,
 }
 
 pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
     let body = Body {
+        has_null_checks: fields.is_null("Checks") || fields.is_null("NodeChecks"),
         partition: fields.text("Partition"),
         namespace: fields.text("Namespace"),
         name: fields.text("Name"),
@@ -62,7 +65,12 @@ impl Body {
         let behavior = Behavior::parse(&self.behavior).ok_or_else(|| {
             Failure::internal(format!("Invalid Behavior setting '{}'", self.behavior))
         })?;
-        let (checks, node_checks) = settled(self.checks, self.node_checks);
+        let (checks, node_checks) = if self.has_null_checks {
+            // Consul drops the other list too. A session that names a check must end with it.
+            (self.checks.unwrap_or_default(), self.node_checks.unwrap_or_default())
+        } else {
+            settled(self.checks, self.node_checks)
+        };
         let delay = self.lock_delay.map_or(LOCK_DELAY, |delay| {
             let seconds = || GoDuration::from_secs(delay.0);
             let delay = if delay.0 < FIRST_NANOSECONDS { seconds() } else { delay };
@@ -140,6 +148,18 @@ mod tests {
         let old = r#"{"Checks": ["web"]}"#;
         assert_eq!(checks(old), [vec!["web".to_owned()], serf]);
         assert_eq!(checks(r#"{"NodeChecks": ["web"]}"#), [none, vec!["web".to_owned()]]);
+    }
+
+    #[test]
+    fn null_opts_out_of_the_default_check_but_not_of_named_ones() {
+        let (none, web) = (Vec::<String>::new(), vec!["web".to_owned()]);
+        for null in [r#"{"Checks": null}"#, r#"{"node_checks": null}"#] {
+            assert_eq!(checks(null), [none.clone(), none.clone()], "{null}");
+        }
+        let named = r#"{"Checks": null, "NodeChecks": ["web"]}"#;
+        assert_eq!(checks(named), [none.clone(), web.clone()]);
+        assert_eq!(checks(r#"{"Checks": ["web"], "NodeChecks": null}"#), [web, none]);
+        assert_eq!(checks(r#"{"ServiceChecks": null}"#)[1], [SERF_HEALTH]);
     }
 
     #[test]

@@ -196,7 +196,7 @@ async fn read_node(
     wanted: impl FnOnce(Query) -> Query,
 ) -> Result<(Option<NodeWithServices>, Meta), Failure> {
     let (scope, namespace) = call.listed_rows()?;
-    let query = wanted(Query::Node { scope, namespace, node: call.named(MISSING_NODE)? });
+    let query = wanted(Query::NodeByNameOrId { scope, namespace, node: call.named(MISSING_NODE)? });
     let (found, meta) = rows!(call.read_telling(&query).await?, Node);
     let found = match found {
         Some((node, services)) => Some((node, call.filtered(services, NODE_SERVICE)?)),

@@ -1,7 +1,7 @@
 //! `/v1/agent/join/…` and `/v1/agent/force-leave/…`: who belongs to the cluster. A cluster is one
 //! server, which may join or expel itself without effect, and members that it lost by a restore.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use agent::Act;
 use state::Command;
@@ -29,15 +29,21 @@ pub(super) async fn join(call: Call) -> Result<Reply, Failure> {
         None => Ok(Vec::new()),
     };
     let found = found.map_err(|error| failed(format!("resolve {asked}: {error}")))?;
-    let is_own = |address: &SocketAddr| {
-        own.iter().any(|own| {
-            own.port() == address.port() && (own.ip() == address.ip() || own.ip().is_unspecified())
-        })
-    };
+    let machine = agent::machine_addresses();
+    let is_own = |address: &SocketAddr| own.iter().any(|own| reaches(*address, *own, &machine));
     if found.iter().any(is_own) {
         return Ok(Reply::done());
     }
     Err(failed(format!("join {asked}: this version cannot form a cluster with other agents")))
+}
+
+/// Whether `address` leads to a socket bound to `own`, on a machine with these IP addresses.
+fn reaches(address: SocketAddr, own: SocketAddr, machine: &[IpAddr]) -> bool {
+    let (ip, bound) = (address.ip().to_canonical(), own.ip().to_canonical());
+    // `::` accepts both families, `0.0.0.0` only IPv4.
+    let covers = bound.is_unspecified() && (bound.is_ipv6() || ip.is_ipv4());
+    let is_local = ip.is_loopback() || machine.contains(&ip);
+    address.port() == own.port() && (ip == bound || (covers && is_local))
 }
 
 /// The addresses of `host`, `host:port` or an IP address.
@@ -71,4 +77,27 @@ pub(super) async fn force_leave(call: Call) -> Result<Reply, Failure> {
     }
     let shown = if wide { "" } else { asked };
     Err(Failure::internal(format!("agent: No node found with name '{shown}'")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wildcard_bind_address_covers_only_the_addresses_of_this_machine() {
+        let machine = ["192.0.2.1".parse().unwrap()];
+        for (address, own, expected) in [
+            ("192.0.2.1:8301", "0.0.0.0:8301", true),
+            ("127.0.0.1:8301", "0.0.0.0:8301", true),
+            ("192.0.2.1:8301", "[::]:8301", true),
+            ("192.0.2.2:8301", "0.0.0.0:8301", false),
+            ("[2001:db8::1]:8301", "[::]:8301", false),
+            ("[::1]:8301", "0.0.0.0:8301", false),
+            ("192.0.2.1:8302", "0.0.0.0:8301", false),
+            ("127.0.0.1:8301", "192.0.2.1:8301", false),
+        ] {
+            let found = reaches(address.parse().unwrap(), own.parse().unwrap(), &machine);
+            assert_eq!(found, expected, "{address} at {own}");
+        }
+    }
 }

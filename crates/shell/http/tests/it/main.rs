@@ -24,6 +24,7 @@ mod queries;
 mod reads;
 mod rights;
 mod service_exports;
+mod services;
 mod sessions;
 mod snapshots;
 mod tenancy;

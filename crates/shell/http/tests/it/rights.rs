@@ -5,6 +5,7 @@ mod cluster;
 mod differences;
 mod hidden;
 mod queries;
+mod reserved_ids;
 mod table;
 
 use std::{collections::BTreeMap, time::SystemTime};

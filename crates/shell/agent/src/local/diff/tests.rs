@@ -22,7 +22,7 @@ fn node() -> Node {
 
 /// What an agent with these services wants; each check is `passing`.
 fn wanted(services: &[Value]) -> Wanted {
-    let mut wanted = Wanted { node: Arc::new(node()), services: Vec::new(), checks: Vec::new() };
+    let mut wanted = Wanted::only(Arc::new(node()));
     for body in services {
         let definition = ServiceDefinition::decode(body).unwrap();
         let row = definition.instance();

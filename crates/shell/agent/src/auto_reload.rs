@@ -1,0 +1,126 @@
+//! `auto_reload_config`: detecting changes of the configuration files and the TLS files.
+//!
+//! The files are polled. Unlike notifications, that also works on network file systems and when a
+//! symbolic link is swapped, as Kubernetes does for mounted secrets.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use config::{AgentArgs, Format, SourceRef, TlsAuthority, TlsConfig};
+
+/// Time between two polls.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Maximum depth of the directories in a `ca_path`, as when they are read.
+const MAX_DEPTH: usize = 16;
+
+/// Inode, size, and time of the last change in seconds and nanoseconds, of each file that exists.
+type Versions = BTreeMap<PathBuf, (u64, u64, i64, i64)>;
+
+/// Watches the files that a reload reads.
+#[derive(Debug)]
+pub(crate) struct FileWatcher {
+    args: AgentArgs,
+    /// The files as of the last change that was reported.
+    reported: Versions,
+    /// The files as of the last poll.
+    seen: Versions,
+}
+
+impl FileWatcher {
+    /// Starts from the files as they are now. Blocks.
+    pub(crate) fn new(args: &AgentArgs, tls: &TlsConfig) -> Self {
+        let seen = versions(args, tls);
+        Self { args: args.clone(), reported: seen.clone(), seen }
+    }
+
+    /// Waits one interval and returns whether a reload is due.
+    pub(crate) async fn poll(&mut self, tls: TlsConfig) -> bool {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let args = self.args.clone();
+        let now = tokio::task::spawn_blocking(move || versions(&args, &tls)).await;
+        now.is_ok_and(|now| self.observe(now))
+    }
+
+    /// A change counts once the files have been stable for an interval: a certificate and its key
+    /// are replaced one after the other.
+    fn observe(&mut self, now: Versions) -> bool {
+        let is_due = now == self.seen && now != self.reported;
+        if is_due {
+            self.reported.clone_from(&now);
+        }
+        self.seen = now;
+        is_due
+    }
+}
+
+fn versions(args: &AgentArgs, tls: &TlsConfig) -> Versions {
+    let mut paths = Vec::new();
+    for source in &args.sources {
+        let (SourceRef::File(path) | SourceRef::Directory(path)) = source else { continue };
+        let is_read =
+            |entry: &PathBuf| Format::of(&entry.to_string_lossy(), args.config_format).is_some();
+        paths.extend(entries(Path::new(path)).filter(is_read));
+        paths.push(PathBuf::from(path));
+    }
+    for section in [&tls.https, &tls.grpc, &tls.internal_rpc] {
+        let pair = section.identity.iter().flat_map(|pair| [&pair.certificate, &pair.key]);
+        paths.extend(pair.map(|file| file.path.clone()));
+        if let Some(TlsAuthority::File(file) | TlsAuthority::Directory(file)) = &section.authority {
+            collect_tree(file.path.clone(), MAX_DEPTH, &mut paths);
+        }
+    }
+    let version = |path: PathBuf| {
+        let file = fs::metadata(&path).ok().filter(fs::Metadata::is_file)?;
+        Some((path, (file.ino(), file.len(), file.ctime(), file.ctime_nsec())))
+    };
+    paths.into_iter().filter_map(version).collect()
+}
+
+/// The entries of a directory; none for a file.
+fn entries(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+fn collect_tree(path: PathBuf, depth: usize, paths: &mut Vec<PathBuf>) {
+    if let Some(depth) = depth.checked_sub(1) {
+        // A reload does not follow links to directories either; they may form a cycle.
+        let is_read = |entry: &PathBuf| !(entry.is_symlink() && entry.is_dir());
+        entries(&path).filter(is_read).for_each(|entry| collect_tree(entry, depth, paths));
+    }
+    paths.push(path);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_change_of_a_configuration_or_tls_file_is_reported_once_it_is_stable() {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().to_str().unwrap();
+        let hcl = format!(
+            r#"tls {{ defaults {{ cert_file = "{root}/c.pem" key_file = "{root}/k.pem"
+                ca_path = "{root}/ca" }} }}"#
+        );
+        fs::create_dir_all(dir.path().join("ca/old")).unwrap();
+        let args = config::parse_args(&["-dev", "-config-dir", root, "-hcl", &hcl]).unwrap();
+        let tls = crate::load(&args).unwrap().0.tls;
+        let mut watcher = FileWatcher::new(&args, &tls);
+        let mut polls = || [(); 3].map(|()| watcher.observe(versions(&args, &tls)));
+        for name in ["c.pem", "k.pem", "ca/old/a.pem", "a.hcl"] {
+            for text in ["1", "22"] {
+                fs::write(dir.path().join(name), text).unwrap();
+                assert_eq!(polls(), [false, true, false], "{name}");
+            }
+        }
+        fs::remove_file(dir.path().join("a.hcl")).unwrap();
+        assert_eq!(polls(), [false, true, false]);
+        fs::write(dir.path().join("agent.log"), "a line").unwrap();
+        assert_eq!(polls(), [false; 3], "a reload does not read this file");
+    }
+}

@@ -1,0 +1,45 @@
+//! IDs that the agent and the server use themselves.
+//!
+//! New registrations cannot take them. Rows that an earlier release stored under such an ID are
+//! loaded, so that their owners can see and deregister them, but they stay out of the catalog.
+
+use model::{
+    NodeService,
+    agent::RowId,
+    catalog::{CONSUL, ReservedCheckId},
+    tenancy::DEFAULT,
+};
+
+use super::registry::{CheckEntry, Registry};
+
+/// Whether the row has the ID of the server's own instance.
+pub(crate) fn has_server_id(row: &NodeService, partition: &str) -> bool {
+    partition == DEFAULT && RowId::of_service(row).is_alike(&RowId::plain(CONSUL))
+}
+
+/// Whether another service than `consul` has the ID of the server's own instance.
+pub(super) fn misuses_server_id(row: &NodeService) -> bool {
+    has_server_id(row, &row.partition) && !row.service.eq_ignore_ascii_case(CONSUL)
+}
+
+/// Only the agent's own maintenance checks have no definition.
+fn misuses_check_id(check: &CheckEntry) -> bool {
+    check.definition.is_some() && ReservedCheckId::of(&check.row.check_id).is_some()
+}
+
+impl Registry {
+    /// Whether the check may be written to the catalog.
+    pub(super) fn is_published(&self, check: &CheckEntry) -> bool {
+        let service = self.services.get(&RowId::of_service_of(&check.row));
+        !misuses_check_id(check) && !service.is_some_and(|entry| misuses_server_id(&entry.row))
+    }
+
+    pub(super) fn warn_of_reserved_ids(&self) {
+        for (id, _) in self.services.iter().filter(|(_, entry)| misuses_server_id(&entry.row)) {
+            tracing::warn!(service = %id, "a stored service has a reserved ID and is left out of the catalog; deregister it and choose another ID");
+        }
+        for (id, _) in self.checks.iter().filter(|(_, entry)| misuses_check_id(entry)) {
+            tracing::warn!(check = %id, "a stored check has a reserved ID and is left out of the catalog; deregister it and choose another ID");
+        }
+    }
+}

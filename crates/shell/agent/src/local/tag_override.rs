@@ -1,0 +1,131 @@
+//! Whose tags an instance with `EnableTagOverride` has.
+//!
+//! A registration at the agent writes its tags. From then on the catalog's tags win, until the next
+//! registration. A restart or a reload counts as one only if the registered tags differ from those
+//! last written, which a file in the data directory records.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    path::Path,
+};
+
+use model::{NodeService, Str, agent::RowId};
+
+use super::registry_files::replace_file;
+
+/// The record's file name in the data directory.
+const FILE: &str = "registered-tags.json";
+
+/// An entry of the file: namespace, service ID, tags.
+type Record = (Str, Str, Vec<Str>);
+
+/// The state of all instances that allow overrides.
+#[derive(Debug, Default)]
+pub(super) struct TagOverrides {
+    /// The tags of the last registration that reached the catalog.
+    written: BTreeMap<RowId, Vec<Str>>,
+    /// Registrations that have not: the registry's version after each, and its tags.
+    pending: BTreeMap<RowId, (u64, Vec<Str>)>,
+    /// Whether `written` differs from the file.
+    is_dirty: bool,
+}
+
+impl TagOverrides {
+    /// Reads the record. Without one, the catalog's tags win.
+    pub(super) fn load(data_dir: &Path) -> Self {
+        let path = data_dir.join(FILE);
+        let records: io::Result<Vec<Record>> = match fs::read(&path) {
+            Ok(bytes) => serde_json::from_slice(&bytes).map_err(io::Error::from),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            Err(error) => Err(error),
+        };
+        let records = records.unwrap_or_else(|error| {
+            tracing::warn!(%error, file = %path.display(), "file ignored: services with EnableTagOverride keep the catalog's tags until they are registered again");
+            Vec::new()
+        });
+        let entry = |(namespace, id, tags): Record| (RowId { namespace, id }, tags);
+        Self { written: records.into_iter().map(entry).collect(), ..Self::default() }
+    }
+
+    /// Writes what [`Self::confirm`] returned. Blocks.
+    pub(super) fn save(data_dir: &Path, text: &str) {
+        if let Err(error) = replace_file(&data_dir.join(FILE), text.as_bytes()) {
+            tracing::warn!(%error, "a restart may reset the tags of services with EnableTagOverride");
+        }
+    }
+
+    /// Notes that `row` entered the registry at `version`. `is_request` is false when an existing
+    /// definition is only loaded again.
+    pub(super) fn register(&mut self, row: &NodeService, version: u64, is_request: bool) {
+        let id = RowId::of_service(row);
+        if !row.enable_tag_override {
+            self.forget(&id);
+            return;
+        }
+        let is_changed = self.written.get(&id).is_some_and(|tags| *tags != row.tags);
+        if is_request || is_changed || self.is_pending(&id) {
+            self.pending.insert(id, (version, row.tags.clone()));
+        } else {
+            self.is_dirty |= self.written.insert(id, row.tags.clone()).is_none();
+        }
+    }
+
+    pub(super) fn forget(&mut self, id: &RowId) {
+        self.pending.remove(id);
+        self.is_dirty |= self.written.remove(id).is_some();
+    }
+
+    /// Whether the agent's tags still have to be written.
+    pub(super) fn is_pending(&self, id: &RowId) -> bool {
+        self.pending.contains_key(id)
+    }
+
+    pub(super) fn pending_ids(&self) -> BTreeSet<RowId> {
+        self.pending.keys().cloned().collect()
+    }
+
+    /// Notes that the catalog has the registrations up to `version`, except those of `rejected`.
+    /// Returns the file's new content if that has changed.
+    pub(super) fn confirm(
+        &mut self,
+        version: u64,
+        rejected: &BTreeSet<RowId>,
+        exists: impl Fn(&RowId) -> bool,
+    ) -> Option<String> {
+        for (id, (since, tags)) in std::mem::take(&mut self.pending) {
+            if since > version || rejected.contains(&id) {
+                self.pending.insert(id, (since, tags));
+            } else if self.written.get(&id) != Some(&tags) {
+                self.written.insert(id, tags);
+                self.is_dirty = true;
+            }
+        }
+        let count = self.written.len();
+        self.written.retain(|id, _| exists(id));
+        if !std::mem::take(&mut self.is_dirty) && self.written.len() == count {
+            return None;
+        }
+        let records = self.written.iter().map(|(id, tags)| (&id.namespace, &id.id, tags));
+        serde_json::to_string(&records.collect::<Vec<_>>()).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_registration_stays_pending_until_a_sync_that_saw_it_succeeds() {
+        let row =
+            NodeService { enable_tag_override: true, ..NodeService::new("a".into(), "a".into()) };
+        let (id, mut overrides) = (RowId::plain("a"), TagOverrides::default());
+        overrides.register(&row, 5, true);
+        overrides.confirm(4, &BTreeSet::new(), |_| true);
+        overrides.confirm(5, &BTreeSet::from([id.clone()]), |_| true);
+        assert!(overrides.is_pending(&id));
+        assert!(overrides.confirm(5, &BTreeSet::new(), |_| true).is_some());
+        assert!(!overrides.is_pending(&id));
+        assert_eq!(overrides.confirm(6, &BTreeSet::new(), |_| true), None, "no write per sync");
+    }
+}

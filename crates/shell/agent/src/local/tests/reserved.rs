@@ -1,0 +1,53 @@
+//! Reserved IDs in files of an earlier release, and ports that sidecars must not get.
+
+use super::*;
+use crate::local::{
+    registry_files::{Change, RegistryFiles},
+    stored::{StoredCheck, StoredService},
+};
+
+fn published_checks(local: &Local) -> Vec<(String, String)> {
+    let (_, wanted) = local.shared.with(|state| state.wanted(local.node()));
+    wanted.checks.iter().map(|c| (c.row.check_id.to_string(), c.row.status.to_string())).collect()
+}
+
+#[tokio::test]
+async fn stored_rows_with_reserved_ids_load_but_neither_reach_the_catalog_nor_block_maintenance() {
+    let dir = TestDir::new();
+    let mut changes = Vec::new();
+    let checks = ["serfHealth", "_node_maintenance"].map(|id| json!({"CheckID": id, "TTL": "1h"}));
+    for body in [
+        json!({"Name": "web", "Checks": checks}),
+        json!({"Name": "web", "ID": "consul", "Check": {"TTL": "1h"}}),
+    ] {
+        let definition = ServiceDefinition::decode(&body).unwrap();
+        let (row, source) = (definition.instance(), Source::Api);
+        for check in definition.planned_checks("alpha-node", &row) {
+            let stored = StoredCheck { row: check.row, definition: Some(check.definition), source };
+            changes.push(Change::PutCheck(Box::new(stored)));
+        }
+        changes.push(Change::PutService(Box::new(StoredService { row, source, sidecar: false })));
+    }
+    RegistryFiles::open(dir.path()).unwrap().commit(&changes).unwrap();
+
+    let local = open(&dir);
+    assert_eq!((local.services(DEFAULT).len(), local.checks(DEFAULT).len()), (2, 3));
+    assert!(published_checks(&local).is_empty());
+    assert_eq!(local.shared.with(|state| state.wanted(local.node())).1.services.len(), 1);
+    local.shared.with(|state| {
+        let passing = Outcome { status: CheckStatus::Passing, output: String::new() };
+        state.set_status(&RowId::plain("_node_maintenance"), passing, local.shared.moment());
+    });
+    local.set_node_maintenance(true, "").await.unwrap();
+    assert_eq!(published_checks(&local), [("_node_maintenance".into(), "critical".into())]);
+}
+
+#[tokio::test]
+async fn a_sidecar_gets_none_of_the_named_ports() {
+    let local = memory();
+    let ports = |first: u16| json!([{"Name": "a", "Port": first, "Default": true}, {"Name": "b", "Port": first + 1}]);
+    register(&local, json!({"Name": "db", "Ports": ports(21_000)})).await.unwrap();
+    let web = json!({"Name": "web", "Ports": ports(21_002), "Connect": {"SidecarService": {}}});
+    register(&local, web).await.unwrap();
+    assert_eq!(local.service(DEFAULT, "web-sidecar-proxy").unwrap().port, 21_004);
+}

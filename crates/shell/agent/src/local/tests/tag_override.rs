@@ -1,0 +1,75 @@
+//! `EnableTagOverride`: the latest writer of the tags wins, also across restarts.
+
+use model::{NodeService, Scope, catalog::Registration};
+use state::Command;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::*;
+use crate::local::test_catalog::TestCatalog;
+
+fn pg(tag: &str) -> Value {
+    json!({"Name": "pg", "Tags": [tag], "EnableTagOverride": true, "Check": {"TTL": "1h"}})
+}
+
+/// Syncs once, and returns the tag on which the agent, the catalog and the check then agree.
+async fn synced_tag(local: &Local, catalog: &Arc<TestCatalog>) -> String {
+    let stop = CancellationToken::new();
+    local.shared.with(registry::Registry::touch);
+    tokio::join!(local.run(Arc::clone(catalog), stop.clone()), async {
+        local.flush(Instant::now() + Duration::from_secs(30)).await.unwrap();
+        stop.cancel();
+    });
+    let rows = TestCatalog::node_rows(catalog, "alpha-node");
+    let tags = &rows.services[0].tags;
+    assert_eq!(&local.service(DEFAULT, "pg").unwrap().tags, tags);
+    assert_eq!(&rows.checks[0].service_tags, tags);
+    tags.join(",")
+}
+
+fn override_tag(catalog: &TestCatalog, tag: &str) {
+    let row = NodeService::clone(&catalog.node_rows("alpha-node").services[0]);
+    catalog.write(Command::Register(Registration {
+        scope: Scope::default(),
+        node: settings().node,
+        skip_node_update: true,
+        service: Some(NodeService { tags: vec![tag.into()], ..row }),
+        checks: Vec::new(),
+    }));
+}
+
+#[tokio::test]
+async fn a_registration_writes_its_tags_and_a_later_change_in_the_catalog_wins() {
+    let (local, catalog) = (memory(), Arc::default());
+    for tag in ["replica", "primary", "primary"] {
+        register(&local, pg(tag)).await.unwrap();
+        assert_eq!(synced_tag(&local, &catalog).await, tag);
+        override_tag(&catalog, "external");
+        assert_eq!(synced_tag(&local, &catalog).await, "external");
+    }
+}
+
+#[tokio::test]
+async fn a_restart_keeps_an_override_but_writes_a_registration_that_was_not_synced() {
+    let (dir, catalog) = (TestDir::new(), Arc::default());
+    let local = open(&dir);
+    register(&local, pg("replica")).await.unwrap();
+    synced_tag(&local, &catalog).await;
+    override_tag(&catalog, "external");
+    let local = open(&dir);
+    assert_eq!(synced_tag(&local, &catalog).await, "external");
+    register(&local, pg("primary")).await.unwrap();
+    assert_eq!(synced_tag(&open(&dir), &catalog).await, "primary");
+}
+
+#[tokio::test]
+async fn a_file_writes_its_tags_only_when_they_have_changed() {
+    let (dir, catalog) = (TestDir::new(), Arc::default());
+    for (in_file, expected) in [("a", "a"), ("a", "external"), ("b", "b")] {
+        let local = open(&dir);
+        let definition = ServiceDefinition::decode(&pg(in_file)).unwrap();
+        assert!(local.load_files(vec![definition], Vec::new()).await.is_empty());
+        assert_eq!(synced_tag(&local, &catalog).await, expected);
+        override_tag(&catalog, "external");
+    }
+}

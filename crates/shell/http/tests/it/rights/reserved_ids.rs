@@ -1,0 +1,27 @@
+//! A token for one service cannot take the IDs that the agent and the server use.
+
+use serde_json::json;
+
+use super::cluster::{Closed, MANAGEMENT};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_token_cannot_take_a_reserved_id() {
+    let closed = Closed::start().await;
+    let web = closed.token("web", r#"service "web" { policy = "write" }"#, json!({})).await;
+    let (service, check) = ("/v1/agent/service/register", "/v1/agent/check/register");
+    let registered = closed.call("PUT", service, r#"{"Name":"web"}"#.into(), Some(&web)).await;
+    assert_eq!(registered.status, 200);
+    let mut requests = vec![(service, json!({"Name": "web", "ID": "Consul"}))];
+    for id in ["serfHealth", "SerfHealth", "_node_maintenance", "_service_maintenance:db"] {
+        requests.push((service, json!({"Name": "web", "Check": {"CheckID": id, "TTL": "1h"}})));
+        requests.push((check, json!({"Name": id, "ServiceID": "web", "TTL": "1h"})));
+    }
+    for (path, body) in requests {
+        let denied = closed.call("PUT", path, body.to_string(), Some(&web)).await;
+        assert_eq!(denied.status, 403, "{body}: {denied:?}");
+        let invalid = closed.call("PUT", path, body.to_string(), Some(MANAGEMENT)).await;
+        assert!(invalid.status == 400 && invalid.body.contains("is reserved"), "{invalid:?}");
+    }
+    closed.put("/v1/session/create", json!({}), MANAGEMENT).await;
+    closed.agent.shutdown().await;
+}

@@ -1,0 +1,82 @@
+//! Services and nodes through the API: named ports, sidecar ports, node IDs and automatic reloads.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::{cluster::Cluster, peers::peered};
+
+const REGISTER: &str = "/v1/agent/service/register";
+
+async fn put(cluster: &Cluster, path: &str, body: Value) {
+    let answer = cluster.put(path, &body.to_string()).await;
+    assert_eq!(answer.status, 200, "{answer:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn named_ports_are_served_by_the_agent_the_catalog_and_a_peer() {
+    let (alpha, beta) = peered().await;
+    let ports = json!([{"Name": "metrics", "Port": 9102, "Default": false},
+        {"Name": "http", "Port": 8080, "Default": true}]);
+    put(&alpha, REGISTER, json!({"Name": "web", "Ports": ports})).await;
+    let external = json!({"Service": "db", "Ports": ports});
+    put(&alpha, "/v1/catalog/register", json!({"Node": "n", "Address": "a", "Service": external}))
+        .await;
+    for (cluster, path, field) in [
+        (&alpha, "/v1/agent/service/web", "/Port"),
+        (&alpha, "/v1/catalog/service/web", "/0/ServicePort"),
+        (&alpha, "/v1/health/service/web", "/0/Service/Port"),
+        (&alpha, "/v1/catalog/node/n", "/Services/db/Port"),
+        (&beta, "/v1/health/service/web?peer=east", "/0/Service/Port"),
+    ] {
+        let body = cluster.eventually(path, |answer| answer.body.contains("9102")).await.json();
+        assert_eq!(body.pointer(field), Some(&json!(8080)), "{path}");
+        assert_eq!(body.pointer(&format!("{field}s")), Some(&ports), "{path}");
+    }
+    let page = alpha.get("/ui/dc1/services/web").await.body;
+    assert!(page.contains(":8080 (metrics 9102, http 8080)"), "{page}");
+    let invalid = json!({"Service": "db", "Ports": [{"Name": "http", "Port": 80}]});
+    let body = json!({"Node": "n", "Address": "a", "Service": invalid}).to_string();
+    assert!(alpha.put("/v1/catalog/register", &body).await.body.contains("marked as Default"));
+    alpha.agent.shutdown().await;
+    beta.agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sidecars_get_their_ports_from_the_configured_range() {
+    let cluster =
+        Cluster::with("ports { sidecar_min_port = 30000 sidecar_max_port = 30000 }").await;
+    let service =
+        |name: &str| json!({"Name": name, "Connect": {"SidecarService": {"Check": {"TTL": "1h"}}}});
+    put(&cluster, REGISTER, service("web")).await;
+    assert_eq!(cluster.get("/v1/agent/service/web-sidecar-proxy").await.json()["Port"], 30_000);
+    let full = cluster.put(REGISTER, &service("db").to_string()).await;
+    assert!(full.body.contains("none left in the configured range [30000, 30000]"), "{full:?}");
+    cluster.agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renamed_node_is_found_by_its_id_under_its_new_name_only() {
+    let cluster = Cluster::recorded("alpha").await;
+    let id = "ab12cd34-2222-3333-4444-555555555555";
+    for name in ["old", "new"] {
+        put(&cluster, "/v1/catalog/register", json!({"ID": id, "Node": name, "Address": "a"}))
+            .await;
+    }
+    assert_eq!(cluster.get("/v1/catalog/node/old").await.json(), Value::Null);
+    for path in [format!("/v1/catalog/node/{id}"), "/v1/catalog/node-services/ab12".to_owned()] {
+        assert_eq!(cluster.get(&path).await.json()["Node"]["Node"], "new", "{path}");
+    }
+    cluster.agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_auto_reload_a_changed_file_takes_effect_by_itself() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("agent.hcl");
+    fs::write(&file, "auto_reload_config = true").unwrap();
+    let cluster = Cluster::of_file(&file).await;
+    fs::write(&file, "auto_reload_config = true service { name = \"web\" }").unwrap();
+    cluster.eventually("/v1/agent/service/web", |answer| answer.status == 200).await;
+    cluster.agent.shutdown().await;
+}
