@@ -74,12 +74,12 @@ fn a_field_that_a_row_gains_is_in_the_table_too() {
     const UNNAMED: [&str; 3] = ["CreateIndex", "ModifyIndex", "Locality"];
     let (node, service) = (node(), service());
     is_complete(&node, NODE, &UNNAMED);
-    is_complete(&service, NODE_SERVICE, &UNNAMED);
+    is_complete(&service, NODE_SERVICE, &[&UNNAMED[..], &["Ports"]].concat());
     is_complete(&service.proxy, PROXY, &["Config"]);
     is_complete(&HealthCheck::new("n".into(), "c".into()), HEALTH_CHECK, &UNNAMED[..2]);
     is_complete(
         &ServiceNode::new(&node, &service),
         SERVICE_NODE,
-        &["CreateIndex", "ModifyIndex", "ServiceLocality"],
+        &["CreateIndex", "ModifyIndex", "ServiceLocality", "ServicePorts"],
     );
 }
