@@ -32,6 +32,7 @@ mod terminating_gateway;
 mod entries;
 mod entry_tenancy;
 mod hash;
+mod ignored;
 pub mod rights;
 mod silent_exports;
 mod status;

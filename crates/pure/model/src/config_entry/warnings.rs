@@ -39,7 +39,7 @@ impl ConfigEntry {
             | Self::InlineCertificate(_)
             | Self::TcpRoute(_)
             | Self::TerminatingGateway(_) => "this version runs no such gateway",
-            _ => return None,
+            _ => return self.ignored_settings(),
         };
         Some(format!("{} {:?} is stored and has no effect: {missing}", self.kind(), &**self.name()))
     }

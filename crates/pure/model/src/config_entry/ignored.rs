@@ -1,0 +1,119 @@
+//! Settings of config entries and proxy registrations that are stored, but that neither the server
+//! nor the built-in proxy applies.
+
+use serde_json::Value;
+
+use super::ConfigEntry;
+use crate::catalog::ConnectProxy;
+
+/// Settings that `proxy-defaults`, `service-defaults` and a proxy's registration share.
+const OF_ANY_PROXY: &[&str] = &[
+    "Mode",
+    "TransparentProxy",
+    "MutualTLSMode",
+    "MeshGateway.Mode",
+    "Expose",
+    "EnvoyExtensions",
+    "AccessLogs.Enabled",
+];
+const OF_PROXY_DEFAULTS: &[&str] = &["FailoverPolicy", "PrioritizeByLocality"];
+const OF_SERVICE_DEFAULTS: &[&str] = &[
+    "ExternalSNI",
+    "Destination",
+    "MaxInboundConnections",
+    "LocalRequestTimeoutMs",
+    "BalanceInboundConnections",
+    "RateLimits",
+    "UpstreamConfig.Defaults.Limits",
+    "UpstreamConfig.Defaults.PassiveHealthCheck",
+    "UpstreamConfig.Defaults.MeshGateway.Mode",
+    "UpstreamConfig.Overrides.Limits",
+    "UpstreamConfig.Overrides.PassiveHealthCheck",
+    "UpstreamConfig.Overrides.MeshGateway.Mode",
+];
+const OF_RESOLVER: &[&str] = &[
+    "DefaultSubset",
+    "Subsets",
+    "Redirect",
+    "Failover",
+    "PrioritizeByLocality",
+    "ConnectTimeout",
+    "RequestTimeout",
+    "LoadBalancer",
+];
+const OF_MESH: &[&str] = &[
+    "Peering.PeerThroughMeshGateways",
+    "TransparentProxy.MeshDestinationsOnly",
+    "TLS",
+    "HTTP",
+    "ValidateClusters",
+];
+const OF_REGISTRATION: &[&str] = &["Upstreams.MeshGateway.Mode"];
+
+/// Modes that ask for what the built-in proxy does anyway.
+const SUPPORTED_MODES: [&str; 3] = ["direct", "none", "strict"];
+
+impl ConfigEntry {
+    /// A warning that names the entry's settings that have no effect, if it has any.
+    pub(super) fn ignored_settings(&self) -> Option<String> {
+        const PROXY: &str = "the built-in proxy does not support these settings";
+        let (paths, reason): (&[&[&str]], _) = match self {
+            Self::ProxyDefaults(_) => (&[OF_ANY_PROXY, OF_PROXY_DEFAULTS], PROXY),
+            Self::ServiceDefaults(_) => (&[OF_ANY_PROXY, OF_SERVICE_DEFAULTS], PROXY),
+            Self::ServiceResolver(_) => (
+                &[OF_RESOLVER],
+                "the built-in proxy calls the instances of its upstream directly; to fail over or \
+                 select by tag, use a prepared query as the upstream",
+            ),
+            Self::Mesh(_) => (
+                &[OF_MESH],
+                "this version runs neither mesh gateways nor Envoy, and servers dial their peers \
+                 directly",
+            ),
+            _ => return None,
+        };
+        let names = set_among(&serde_json::to_value(self).ok()?, paths);
+        let (kind, name) = (self.kind(), &**self.name());
+        let verb = if names.len() == 1 { "has" } else { "have" };
+        let list = names.join(", ");
+        (!names.is_empty())
+            .then(|| format!("{kind} {name:?} is stored, but {list} {verb} no effect: {reason}"))
+    }
+}
+
+impl ConnectProxy {
+    /// Names of the settings of this registration that the built-in proxy does not support.
+    pub fn ignored_settings(&self) -> Vec<&'static str> {
+        let json = serde_json::to_value(self).unwrap_or_default();
+        set_among(&json, &[OF_ANY_PROXY, OF_REGISTRATION])
+    }
+}
+
+fn set_among(json: &Value, paths: &[&[&'static str]]) -> Vec<&'static str> {
+    paths.iter().flat_map(|paths| paths.iter().copied()).filter(|path| is_set(json, path)).collect()
+}
+
+/// Whether anything at a dotted path differs from its default. Lists are searched item by item.
+fn is_set(json: &Value, path: &str) -> bool {
+    if let Value::Array(items) = json {
+        return items.iter().any(|item| is_set(item, path));
+    }
+    match path.split_once('.') {
+        Some((field, rest)) => is_set(&json[field], rest),
+        None if path.ends_with("Mode") => json[path]
+            .as_str()
+            .is_some_and(|mode| !mode.is_empty() && !SUPPORTED_MODES.contains(&mode)),
+        None => has_content(&json[path]),
+    }
+}
+
+fn has_content(json: &Value) -> bool {
+    match json {
+        Value::Null => false,
+        Value::Bool(flag) => *flag,
+        Value::Number(number) => number.as_i64() != Some(0),
+        Value::String(text) => !text.is_empty(),
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(fields) => fields.values().any(has_content),
+    }
+}
