@@ -18,6 +18,7 @@ mod export_list;
 mod frame;
 mod intake;
 mod outlet;
+mod oversized;
 mod queue;
 mod request;
 mod status;
@@ -166,7 +167,8 @@ impl Link {
             return None;
         }
         if self.timers.take_heartbeat(now) {
-            return Some(frame::heartbeat(self.outlet.proof(&self.status)));
+            let proof = self.outlet.proof(&self.status);
+            return Some(frame::heartbeat(proof, self.outlet.report(&self.status)));
         }
         if let Some(answer) = self.intake.next_answer() {
             self.timers.set_reading(self.intake.is_ready(), now);
@@ -177,7 +179,9 @@ impl Link {
             self.status.last_send = Some(now);
             return Some(frame::response(response));
         }
-        self.outlet.take_due_proof(&self.status).map(|proof| frame::heartbeat(Some(proof)))
+        let proof = self.outlet.take_due_proof(&self.status);
+        (proof.is_some() || self.outlet.owes_report(&self.status))
+            .then(|| frame::heartbeat(proof, self.outlet.report(&self.status)))
     }
 
     /// When [`Event::Timer`] is due, in the clock of `now`; `None` when the stream is over.
@@ -218,6 +222,8 @@ impl Link {
                 self.timers.heard_heartbeat(now);
                 if heartbeat.ask > 0 {
                     self.outlet.owe_proof(heartbeat.ask);
+                } else {
+                    self.status.too_large_at_peer = oversized::read(&heartbeat.oversized);
                 }
                 match heartbeat.proof {
                     Some(proof) => self.on_proof(&proof, now),

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use wire::peering::RemoteInfo;
 use wire::peerstream::ReplicationMessage;
 use wire::peerstream::replication_message::{
-    Abilities, Heartbeat, Open, Payload, Proof, Request, Response, Terminated,
+    Abilities, Heartbeat, Open, Oversized, Payload, Proof, Request, Response, Terminated,
 };
 
 use super::Role;
@@ -43,13 +43,16 @@ pub(super) fn first_frames(role: &Role, partition: &str) -> VecDeque<Replication
     frames
 }
 
-pub(super) const fn heartbeat(proof: Option<Proof>) -> ReplicationMessage {
-    frame(Payload::Heartbeat(Heartbeat { proof, ask: 0 }))
+pub(super) const fn heartbeat(
+    proof: Option<Proof>,
+    oversized: Vec<Oversized>,
+) -> ReplicationMessage {
+    frame(Payload::Heartbeat(Heartbeat { proof, ask: 0, oversized }))
 }
 
 /// Wants a proof now instead of with the peer's next heartbeat.
 pub(super) const fn ask(number: u64) -> ReplicationMessage {
-    frame(Payload::Heartbeat(Heartbeat { proof: None, ask: number }))
+    frame(Payload::Heartbeat(Heartbeat { proof: None, ask: number, oversized: Vec::new() }))
 }
 
 pub(super) const fn terminated() -> ReplicationMessage {

@@ -9,12 +9,13 @@ use std::collections::BTreeSet;
 
 use model::{CheckServiceNode, Str, catalog::SIDECAR_SUFFIX};
 use wire::peering::{PeeringServerAddresses, PeeringTrustBundle};
-use wire::peerstream::replication_message::{Abilities, Proof, Response};
+use wire::peerstream::replication_message::{Abilities, Oversized, Proof, Response};
 use wire::peerstream::{ExportedService, Operation};
 use wire::{Any, Message};
 
 use super::event::ExportsChanged;
 use super::export_list::{ExportList, Reading};
+use super::oversized;
 use super::queue::{Queue, ResourceKey};
 use super::status::LinkStatus;
 use super::window::Window;
@@ -36,6 +37,10 @@ pub(super) struct Outlet {
     wants_proofs: bool,
     /// Something was sent since the last proof, or the peer asked.
     unproved: bool,
+    /// The peer asked for a proof, and no heartbeat has followed.
+    is_asked: bool,
+    /// The oversized resources that the last heartbeat named.
+    reported: Vec<Oversized>,
     /// The highest number that the peer asked with.
     answers: u64,
     /// All changes up to this index of our store are in the queue, on their way or sent.
@@ -167,7 +172,26 @@ impl Outlet {
     /// The peer asked for a proof.
     pub(super) fn owe_proof(&mut self, number: u64) {
         self.unproved = true;
+        self.is_asked = true;
         self.answers = self.answers.max(number);
+    }
+
+    /// Whether a heartbeat is due although no proof is. After an oversized or rejected resource no
+    /// proof will follow, and a peer that asked for one would take silence for a hung server.
+    pub(super) fn owes_report(&self, status: &LinkStatus) -> bool {
+        let is_idle = self.window.len() == 0 && self.queue.len() == 0;
+        self.wants_proofs
+            && is_idle
+            && (self.is_asked || self.reported != oversized::write(&status.too_large))
+    }
+
+    /// The oversized resources for a heartbeat that is sent now.
+    pub(super) fn report(&mut self, status: &LinkStatus) -> Vec<Oversized> {
+        self.is_asked = false;
+        if self.wants_proofs {
+            self.reported = oversized::write(&status.too_large);
+        }
+        self.reported.clone()
     }
 
     /// The proof between heartbeats: due when something was sent since the last one, or the peer

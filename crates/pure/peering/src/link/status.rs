@@ -72,6 +72,8 @@ pub struct LinkStatus {
     /// Resources that are too large for the peer, with their size in bytes. The peer keeps what it
     /// had.
     pub too_large: BTreeMap<Str, usize>,
+    /// Resources that the peer reports as too large to send to us, with their size in bytes.
+    pub too_large_at_peer: BTreeMap<Str, u64>,
 }
 
 impl LinkStatus {

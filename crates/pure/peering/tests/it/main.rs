@@ -5,6 +5,7 @@ mod flow;
 mod leftovers;
 mod lists;
 mod namespaces;
+mod oversized;
 mod proofs;
 mod random;
 mod rules;

@@ -93,7 +93,10 @@ fn a_proof_of_something_else_ends_the_stream() {
     let mut link = importer();
     let proof = Proof { index: 9, digest: vec![7; 16], answers: 0 };
     link.handle(
-        Event::Frame(frame(Payload::Heartbeat(Heartbeat { proof: Some(proof), ask: 0 }))),
+        Event::Frame(frame(Payload::Heartbeat(Heartbeat {
+            proof: Some(proof),
+            ..Heartbeat::default()
+        }))),
         3,
     );
     let Some(Effect::Fail { message, .. }) = link.poll_effect() else { panic!("it goes on") };

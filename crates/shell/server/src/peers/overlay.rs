@@ -109,6 +109,18 @@ fn live(record: &StreamRecord, dial_failure: Option<DialFailure>, index: u64) ->
             "{service} is not sent: its {bytes} bytes are more than a peer takes (8 MiB), which keeps what it had"
         ))
     };
+    let too_large_at_peer = |link: &LinkStatus| {
+        let named = link.too_large_at_peer.iter();
+        let named: Vec<String> =
+            named.map(|(service, bytes)| format!("{:?} ({bytes} bytes)", &**service)).collect();
+        (!named.is_empty()).then(|| {
+            format!(
+                "the peer cannot send {}: the maximum for one service is 8 MiB; reduce its \
+                 instances or metadata there, or stop exporting it",
+                named.join(", ")
+            )
+        })
+    };
     Live {
         freshness,
         proved_before: proved(record.verified_before),
@@ -123,6 +135,7 @@ fn live(record: &StreamRecord, dial_failure: Option<DialFailure>, index: u64) ->
             .map(|failure| format!("no stream with {}: {}", failure.address, failure.text))
             .or_else(|| record.broken.clone())
             .or_else(|| link.and_then(too_large))
+            .or_else(|| link.and_then(too_large_at_peer))
             .or_else(|| link.and_then(refused)),
         broken_since: record.missed_since.map(Timestamp::from_millis),
         reconnects: record.streams_heard.saturating_sub(1),
