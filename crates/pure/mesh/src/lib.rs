@@ -39,5 +39,5 @@ pub use choose::choose;
 pub use plan::{Callee, Endpoint, Inbound, Obstacle, Plan, Upstream};
 pub use read::{NoPlan, Question, Who, plan, rules_for, trust_for};
 pub use rule::{Rule, rules};
-pub use sidecar::{Application, Listen, Sidecar, Wanted};
+pub use sidecar::{Application, Bind, Listen, Sidecar, Wanted};
 pub use trust::{Stranger, Trust};

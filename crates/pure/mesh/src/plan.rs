@@ -26,6 +26,9 @@ pub struct Plan {
     pub upstreams: Vec<Upstream>,
     /// Whose certificates count.
     pub trust: Trust,
+    /// Parts of the registration that have no effect, for the proxy's log.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl Plan {
@@ -96,9 +99,21 @@ pub struct Endpoint {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "PascalCase")]
 pub enum Obstacle {
-    /// Not one that this proxy can ask.
-    #[error("it is a prepared query: name a service instead")]
-    PreparedQuery,
+    /// No prepared query has this name or ID.
+    #[error("no prepared query matches this name: see GET /v1/query")]
+    NoQuery,
+    /// The prepared query finds nothing.
+    #[error("the prepared query finds no healthy instance with a sidecar")]
+    EmptyQuery,
+    /// ACLs hide instances, and the visible ones cannot be called.
+    #[error(
+        "ACLs hide its instances: the proxy's token needs service:read on the service and its \
+         sidecar, and node:read on their nodes"
+    )]
+    Hidden,
+    /// It is in another datacenter.
+    #[error("it is in another datacenter: peer the clusters and set destination_peer")]
+    OtherDatacenter,
     /// There is no such peering, or it is being deleted.
     #[error("there is no such peer: see `consul peering list`")]
     NoPeer,

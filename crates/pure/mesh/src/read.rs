@@ -12,17 +12,18 @@ use model::{
     connect::ServiceId,
     intention::{Service, names},
     peering::TrustBundle,
+    prepared_query::NEAR_ADDRESS,
     tenancy::covers,
 };
 use serde::{Deserialize, Serialize};
-use state::{Answer, Query, Reader, ServiceQuery};
+use state::{Answer, Execution, Query, Reader, ServiceQuery};
 
 use crate::{
     authorize::DefaultPolicy,
     identity::{service_sni, service_uri},
     plan::{Callee, Endpoint, Inbound, Obstacle, Plan, Upstream},
     rule::{Rule, rules},
-    sidecar::{Sidecar, Wanted},
+    sidecar::{Sidecar, Wanted, warnings},
     trust::Trust,
 };
 
@@ -67,18 +68,25 @@ pub enum NoPlan {
     /// The cluster has no CA yet.
     #[error("the cluster has no certificate authority yet")]
     NoAuthority,
+    /// The reader's token lacks a permission of [`Sidecar::requires`]. Never shown to the client.
+    #[error("Permission denied")]
+    Denied(Box<Sidecar>),
 }
 
-/// What a proxy does, as the store is now.
+/// What a proxy does, as the store is now. Instances that the reader's ACLs hide are left out.
+/// Intentions and roots are not filtered: they come with `service:write` on the proxy's service.
 ///
 /// # Errors
-/// While there is no such proxy, or no certificate authority.
+/// While there is no such proxy, no certificate authority, or no permission.
 pub fn plan(reader: &Reader<'_>, question: &Question) -> Result<Plan, NoPlan> {
-    let sidecar = match &question.who {
-        Who::Described(sidecar) => sidecar.clone(),
+    let (sidecar, warnings) = match &question.who {
+        Who::Described(sidecar) => (sidecar.clone(), Vec::new()),
         Who::Registered { tenancy, node, id } => registered(reader, tenancy, node, id)
             .ok_or_else(|| NoPlan::NoProxy { node: node.clone(), id: id.clone() })?,
     };
+    if reader.lack(&sidecar.requires()).is_some() {
+        return Err(NoPlan::Denied(Box::new(sidecar)));
+    }
     let Sidecar { service, tenancy, listen, upstreams, .. } = sidecar;
     let own = Service { name: service.clone(), tenancy: tenancy.clone() };
     let mut trust = match &listen {
@@ -96,13 +104,12 @@ pub fn plan(reader: &Reader<'_>, question: &Question) -> Result<Plan, NoPlan> {
         rules: rules_for(reader, &own),
         default: question.default,
     });
-    Ok(Plan { service, tenancy, inbound, upstreams, trust })
+    Ok(Plan { service, tenancy, inbound, upstreams, trust, warnings })
 }
 
 /// The intentions about calls to `service`, the one that decides first.
 pub fn rules_for(reader: &Reader<'_>, service: &Service) -> Vec<Rule> {
-    let Answer::Entries(entries) = reader.answer(&Query::IntentionsTo(vec![service.clone()]))
-    else {
+    let Answer::Entries(entries) = reader.whole(&Query::IntentionsTo(vec![service.clone()])) else {
         return Vec::new();
     };
     rules(entries.iter().map(|entry| &**entry), service)
@@ -125,17 +132,20 @@ pub fn trust_for(reader: &Reader<'_>, service: &Service) -> Option<Trust> {
     Some(trust)
 }
 
-fn registered(reader: &Reader<'_>, tenancy: &Tenancy, node: &Str, id: &str) -> Option<Sidecar> {
-    let Tenancy { partition, namespace } = tenancy;
-    let scope = Scope::local(partition);
-    let query = Query::Node { scope, namespace: namespace.clone(), node: node.clone() };
-    let Answer::Node(Some((node, services))) = reader.answer(&query) else { return None };
-    let service = services.iter().find(|service| service.id.eq_ignore_ascii_case(id))?;
-    Sidecar::of(&node, service)
+/// A registered proxy, and the warnings about its registration.
+fn registered(
+    reader: &Reader<'_>,
+    tenancy: &Tenancy,
+    node: &Str,
+    id: &str,
+) -> Option<(Sidecar, Vec<String>)> {
+    let scope = Scope::local(&tenancy.partition);
+    let (node, service) = reader.node_with_service(&scope, node, &tenancy.namespace, id)?;
+    Some((Sidecar::of(&node, &service)?, warnings(&service.proxy)))
 }
 
 fn own_trust(reader: &Reader<'_>) -> Option<Trust> {
-    let Answer::Roots(Some(roots)) = reader.answer(&Query::Roots) else { return None };
+    let Answer::Roots(Some(roots)) = reader.whole(&Query::Roots) else { return None };
     let own = TrustBundle {
         trust_domain: roots.trust_domain.into(),
         root_pems: roots.roots.into_iter().map(|root| root.root_cert).collect(),
@@ -151,7 +161,7 @@ fn entry(
     name: &str,
 ) -> Option<Arc<ConfigEntry>> {
     let query = Query::Entry { tenancy, kind: kind.into(), name: name.into() };
-    let Answer::Entry(entry) = reader.answer(&query) else { return None };
+    let Answer::Entry(entry) = reader.whole(&query) else { return None };
     entry
 }
 
@@ -173,71 +183,128 @@ fn exported_to(reader: &Reader<'_>, service: &Service) -> BTreeSet<Str> {
 /// The roots of a peer that is still one.
 fn bundle(reader: &Reader<'_>, partition: &Str, peer: &Str) -> Result<Arc<TrustBundle>, Obstacle> {
     let query = Query::Peering { partition: partition.clone(), name: peer.clone() };
-    let Answer::Peering(Some(row)) = reader.answer(&query) else { return Err(Obstacle::NoPeer) };
+    let Answer::Peering(Some(row)) = reader.whole(&query) else { return Err(Obstacle::NoPeer) };
     if !row.peering.state.is_live() {
         return Err(Obstacle::NoPeer);
     }
     let query = Query::TrustBundle { partition: partition.clone(), peer: peer.clone() };
-    match reader.answer(&query) {
+    match reader.whole(&query) {
         Answer::TrustBundle(Some(bundle)) => Ok(bundle),
         _ => Err(Obstacle::NoBundle),
     }
 }
 
 fn upstream(reader: &Reader<'_>, mut wanted: Wanted, trust: &mut Trust) -> Upstream {
-    match callees(reader, &mut wanted, trust) {
+    let found = match wanted.is_query {
+        true => callees_of_query(reader, &mut wanted, trust),
+        false => callees_of_service(reader, &mut wanted, trust),
+    };
+    match found {
         Ok(callees) => Upstream { wanted, callees, obstacle: None },
         Err(obstacle) => Upstream { wanted, callees: Vec::new(), obstacle: Some(obstacle) },
     }
 }
 
-fn callees(
+fn callees_of_service(
     reader: &Reader<'_>,
     wanted: &mut Wanted,
     trust: &mut Trust,
 ) -> Result<Vec<Callee>, Obstacle> {
-    if wanted.is_query {
-        return Err(Obstacle::PreparedQuery);
-    }
-    let partition = &wanted.tenancy.partition;
-    if !wanted.peer.is_empty() {
-        let bundle = bundle(reader, partition, &wanted.peer)?;
-        // People write a peer's name in any case.
-        wanted.peer = bundle.peer_name.clone();
-        trust.peers.insert(wanted.peer.clone(), bundle);
-        trust.of_called(&wanted.peer).ok_or(Obstacle::FalseBundle)?;
-    }
-    let scope = match &*wanted.peer {
-        "" => Scope::local(partition),
-        peer => Scope::peer(partition, peer),
-    };
+    trust_peer(reader, wanted, trust)?;
     let query = Query::Service(ServiceQuery {
-        scope,
+        scope: Scope::peer(&wanted.tenancy.partition, &wanted.peer),
         namespace: wanted.tenancy.namespace.clone(),
         name: wanted.name.clone(),
         connect: true,
         tags: Vec::new(),
     });
-    let Answer::Instances(instances) = reader.answer(&query) else {
-        return Err(Obstacle::NoInstance);
+    let instances = |answer| match answer {
+        Answer::Instances(instances) => instances,
+        _ => Vec::new(),
     };
+    let visible = instances(reader.answer(&query));
+    callees(&visible, wanted, trust).map_err(|obstacle| {
+        let is_filtered = reader.is_cut() && instances(reader.whole(&query)).len() > visible.len();
+        if is_filtered { Obstacle::Hidden } else { obstacle }
+    })
+}
+
+/// The instances that a prepared query finds. `wanted.peer` becomes the peer that they are imported
+/// from, because its roots verify them.
+fn callees_of_query(
+    reader: &Reader<'_>,
+    wanted: &mut Wanted,
+    trust: &mut Trust,
+) -> Result<Vec<Callee>, Obstacle> {
+    let execution = Execution {
+        partition: wanted.tenancy.partition.clone(),
+        query: wanted.name.clone(),
+        limit: 0,
+        connect: true,
+        // Without an address this turns sorting off: a plan has no order, and must not be woken by
+        // network coordinates.
+        near: NEAR_ADDRESS.into(),
+        agent: Str::default(),
+        address: None,
+        seed: 0,
+    };
+    // The state of a stream is not in the store, so peers are tried in the query's order.
+    let found = reader.execute(&execution, &|_| true).map_err(|_| Obstacle::NoQuery)?;
+    if found.nodes.is_empty() {
+        let unfiltered = || Reader::new(reader.store()).execute(&execution, &|_| true);
+        let is_hidden = reader.is_cut() && unfiltered().is_ok_and(|all| !all.nodes.is_empty());
+        return Err(if is_hidden { Obstacle::Hidden } else { Obstacle::EmptyQuery });
+    }
+    let mut target = Wanted {
+        name: found.service,
+        tenancy: Tenancy { partition: found.scope.partition, namespace: found.namespace },
+        peer: found.scope.peer,
+        ..wanted.clone()
+    };
+    trust_peer(reader, &mut target, trust)?;
+    wanted.peer = target.peer.clone();
+    callees(&found.nodes, &target, trust)
+}
+
+/// Adds the roots of the upstream's peer, if it has one.
+fn trust_peer(reader: &Reader<'_>, wanted: &mut Wanted, trust: &mut Trust) -> Result<(), Obstacle> {
+    if wanted.peer.is_empty() {
+        return Ok(());
+    }
+    let bundle = bundle(reader, &wanted.tenancy.partition, &wanted.peer)?;
+    // People write a peer's name in any case.
+    wanted.peer = bundle.peer_name.clone();
+    // A peer of the same name in another partition must not replace the roots that verify callers.
+    if **trust.peers.entry(wanted.peer.clone()).or_insert_with(|| Arc::clone(&bundle)) != *bundle {
+        return Err(Obstacle::NoPeer);
+    }
+    trust.of_called(&wanted.peer).map(drop).ok_or(Obstacle::FalseBundle)
+}
+
+fn callees(
+    instances: &[CheckServiceNode],
+    wanted: &Wanted,
+    trust: &Trust,
+) -> Result<Vec<Callee>, Obstacle> {
     let trust_domain = &trust.own.trust_domain;
     let mut seen = false;
     // Sorted, so that an order of rows that changes is no change of the plan.
     let mut found: BTreeMap<(Str, Vec<Str>), BTreeSet<Endpoint>> = BTreeMap::new();
-    for instance in &instances {
+    for instance in instances {
         let identity = match &*wanted.peer {
             "" => of_ours(instance, wanted, trust_domain),
             _ => instance.service.connect.peer_meta.as_ref().and_then(of_peers),
         };
         let Some(identity) = identity else { continue };
         seen = true;
-        if let Some(endpoint) = endpoint(instance, !wanted.peer.is_empty()) {
+        if let Some(endpoint) = endpoint(instance, wanted) {
             found.entry(identity).or_default().insert(endpoint);
         }
     }
+    let is_elsewhere = wanted.peer.is_empty() && !instances.is_empty();
     match (found.is_empty(), seen) {
         (true, true) => Err(Obstacle::Unhealthy),
+        (true, false) if is_elsewhere => Err(Obstacle::OtherDatacenter),
         (true, false) => Err(Obstacle::NoInstance),
         (false, _) => Ok(found
             .into_iter()
@@ -287,11 +354,14 @@ fn of_peers(meta: &PeerMeta) -> Option<(Str, Vec<Str>)> {
 
 /// Where an instance is called, unless it is critical or has no share of the calls. An imported one
 /// is first looked for where its exporter is reached from outside.
-fn endpoint(instance: &CheckServiceNode, is_imported: bool) -> Option<Endpoint> {
+fn endpoint(instance: &CheckServiceNode, wanted: &Wanted) -> Option<Endpoint> {
+    let is_imported = !wanted.peer.is_empty();
     let CheckServiceNode { node, service, .. } = instance;
     let weight = match instance.status() {
         CheckStatus::Passing => service.weights.passing,
         CheckStatus::Warning => service.weights.warning,
+        // A query has judged health already, and may ignore the failing check.
+        _ if wanted.is_query => service.weights.passing,
         CheckStatus::Critical | CheckStatus::Maintenance => 0,
     };
     let (address, port) = match service.tagged_addresses.get("wan").filter(|_| is_imported) {

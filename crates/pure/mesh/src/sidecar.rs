@@ -43,6 +43,22 @@ pub struct Listen {
     pub port: u16,
 }
 
+/// Where a proxy listens for the calls of its own service.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Bind {
+    /// A TCP address.
+    Tcp(Listen),
+    /// A Unix socket.
+    #[serde(rename_all = "PascalCase")]
+    Unix {
+        /// Path of the socket file.
+        path: Str,
+        /// Its permissions in octal; empty to leave them to the umask.
+        mode: Str,
+    },
+}
+
 /// Where the local application listens.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -72,7 +88,7 @@ pub struct Wanted {
     #[serde(default)]
     pub is_query: bool,
     /// Where the proxy listens for its callers.
-    pub listen: Listen,
+    pub listen: Bind,
     /// How long reaching one instance may take, handshake included.
     pub connect_timeout: Duration,
 }
@@ -82,14 +98,15 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The rights to the plan of a proxy of this service. The plan says where the called services are.
-/// Those of peers are shown to whoever may speak for any service.
+/// Those of peers are shown to whoever may speak for any service. What a prepared query finds is
+/// filtered instead, because its service is not known beforehand.
 pub(crate) fn to_follow<'w>(
     tenancy: &Tenancy,
     service: &Str,
     called: impl Iterator<Item = &'w Wanted>,
 ) -> Required {
     let own = Right::to(Resource::Service, Write, tenancy, service);
-    let called = called.filter(|called| called.peer.is_empty());
+    let called = called.filter(|called| called.peer.is_empty() && !called.is_query);
     let seen =
         called.map(|called| Right::to(Resource::Service, Read, &called.tenancy, &called.name));
     Required::All([own].into_iter().chain(seen).collect())
@@ -135,15 +152,24 @@ impl Wanted {
             peer: "".into(),
             datacenter: "".into(),
             is_query: false,
-            listen,
+            listen: Bind::Tcp(listen),
             connect_timeout: CONNECT_TIMEOUT,
         }
     }
 
-    /// Reads an upstream of a service in `home`; `None` for one without a port, which only
-    /// transparent proxies use.
+    /// Reads an upstream of a service in `home`; `None` for one with neither port nor socket,
+    /// which only transparent proxies use.
     fn of(upstream: &Upstream, home: &Tenancy) -> Option<Self> {
-        let port = Some(upstream.local_bind_port).filter(|port| *port != 0)?;
+        let listen = match (upstream.local_bind_port, &upstream.local_bind_socket_path) {
+            (0, path) if path.is_empty() => return None,
+            (0, path) => {
+                Bind::Unix { path: path.clone(), mode: upstream.local_bind_socket_mode.clone() }
+            }
+            (port, _) => Bind::Tcp(Listen {
+                address: first(&[&upstream.local_bind_address, &"127.0.0.1".into()]),
+                port,
+            }),
+        };
         Some(Self {
             name: upstream.destination_name.clone(),
             tenancy: Tenancy {
@@ -153,10 +179,7 @@ impl Wanted {
             peer: upstream.destination_peer.clone(),
             datacenter: upstream.datacenter.clone(),
             is_query: &*upstream.destination_type == "prepared_query",
-            listen: Listen {
-                address: first(&[&upstream.local_bind_address, &"127.0.0.1".into()]),
-                port,
-            },
+            listen,
             connect_timeout: millis(&upstream.config, "connect_timeout_ms", CONNECT_TIMEOUT),
         })
     }
@@ -167,6 +190,15 @@ impl fmt::Display for Listen {
         match self.address.contains(':') {
             true => write!(f, "[{}]:{}", self.address, self.port),
             false => write!(f, "{}:{}", self.address, self.port),
+        }
+    }
+}
+
+impl fmt::Display for Bind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Tcp(at) => at.fmt(f),
+            Self::Unix { path, .. } => f.write_str(path),
         }
     }
 }
@@ -186,6 +218,22 @@ impl fmt::Display for Application {
             Self::Unix(path) => f.write_str(path),
         }
     }
+}
+
+/// One warning for each part of a registration that the built-in proxy does not apply.
+pub(crate) fn warnings(proxy: &ConnectProxy) -> Vec<String> {
+    let settings = proxy.ignored_settings().into_iter();
+    let settings = settings.map(|name| format!("the built-in proxy does not support {name}"));
+    let is_unbound = |upstream: &&Upstream| {
+        upstream.local_bind_port == 0
+            && upstream.local_bind_socket_path.is_empty()
+            && !upstream.centrally_configured
+    };
+    let unbound = proxy.upstreams.iter().filter(is_unbound).map(|upstream| {
+        let name = &*upstream.destination_name;
+        format!("upstream {name:?} is ignored: set local_bind_port or local_bind_socket_path")
+    });
+    settings.chain(unbound).collect()
 }
 
 fn application(proxy: &ConnectProxy) -> Application {

@@ -272,9 +272,8 @@ impl Question {
             }
             Self::Plan(question) => match &question.who {
                 mesh::Who::Described(sidecar) => sidecar.requires(),
-                // The service is known only from the answer: the agent asks, and shows the answer
-                // to those who have the rights to it.
-                mesh::Who::Registered { .. } => Required::Agency,
+                // The service is known only from the catalog: `mesh::plan` checks the permissions.
+                mesh::Who::Registered { .. } => Required::Nothing,
             },
             Self::Callers(Service { name, tenancy }) => {
                 Right::to(Resource::Service, Read, tenancy, name)
@@ -303,8 +302,8 @@ impl Question {
         match self {
             Self::Store(query) => query.is_cut_by_rights(),
             Self::All(questions) => questions.iter().any(Self::is_cut_by_rights),
-            Self::Catalogs { .. } | Self::Execute(_) | Self::Page(_) => true,
-            Self::Overview { .. } | Self::Plan(_) | Self::Callers(_) | Self::PeerState(_) => false,
+            Self::Catalogs { .. } | Self::Execute(_) | Self::Plan(_) | Self::Page(_) => true,
+            Self::Overview { .. } | Self::Callers(_) | Self::PeerState(_) => false,
         }
     }
 

@@ -145,6 +145,7 @@ fn a_plan_wakes_for_what_concerns_it_only() {
     cluster.register("node-3", &json!({"ID": "x", "Service": "x", "Port": 1}), "passing");
     let other = json!({"Kind": "service-intentions", "Name": "x", "Sources": [{"Name": "y", "Action": "deny"}]});
     cluster.write(&other);
+    cluster.register("node-1", &json!({"ID": "neighbour", "Service": "y", "Port": 1}), "passing");
     assert_eq!(index(&cluster), before);
     cluster.register("node-2", &proxy_of_db("a", 1), "passing");
     let instance = index(&cluster);

@@ -58,6 +58,19 @@ impl Reader<'_> {
         Some((row, services.collect()))
     }
 
+    /// One instance with its node, not filtered by ACLs. Depends on these two rows only.
+    pub fn node_with_service(
+        &self,
+        scope: &Scope,
+        node: &str,
+        namespace: &str,
+        id: &str,
+    ) -> Option<(Arc<Node>, Arc<NodeService>)> {
+        let key = crate::keys::service_key(scope, node, namespace, id);
+        let service = self.get(&self.store.services, &key)?.clone();
+        Some((self.get(&self.store.nodes, &node_key(scope, node))?.clone(), service))
+    }
+
     /// All instances of a scope, in the order of node name, namespace and service id. Whoever wants
     /// them all depends on whole ranges.
     pub(crate) fn all_instances(&self, scope: &Scope, namespace: &str) -> Vec<CheckServiceNode> {

@@ -1,0 +1,182 @@
+//! Upstreams in a plan: what ACLs hide, prepared queries, Unix sockets, and warnings.
+
+use mesh::{Bind, NoPlan, Obstacle, Plan};
+use model::rights::{Authorizer, DefaultPolicy, Rules};
+use serde_json::{Value, json};
+use state::Reader;
+
+use crate::cluster::{Cluster, question};
+
+const WEB: &str = r#"service "web" { policy = "write" }"#;
+const SERVICES: &str = r#"service_prefix "" { policy = "read" }"#;
+
+/// The sidecar of `web`, and one of `db` on each of `node-2` (port 2) and `node-3` (port 3).
+fn cluster(mut proxy: Value) -> Cluster {
+    let mut cluster = Cluster::new();
+    proxy["DestinationServiceName"] = json!("web");
+    let web = json!({
+        "ID": "web-sidecar-proxy", "Service": "web-sidecar-proxy", "Kind": "connect-proxy",
+        "Port": 21000, "Proxy": proxy,
+    });
+    cluster.register("node-1", &web, "passing");
+    for (port, tag) in [(2, "primary"), (3, "replica")] {
+        cluster.register(&format!("node-{port}"), &db(port, tag), "passing");
+    }
+    cluster
+}
+
+fn db(port: u16, tag: &str) -> Value {
+    json!({
+        "ID": "db-sidecar-proxy", "Service": "db-sidecar-proxy", "Kind": "connect-proxy",
+        "Port": port, "Tags": [tag], "Proxy": {"DestinationServiceName": "db"},
+    })
+}
+
+fn calling(kind: &str, name: &str) -> Cluster {
+    let upstream = json!({"DestinationType": kind, "DestinationName": name, "LocalBindPort": 1});
+    cluster(json!({"Upstreams": [upstream]}))
+}
+
+fn put_query(cluster: &mut Cluster, service: &Value) {
+    let query =
+        json!({"ID": "8f246b77-f3e1-ff88-5b48-8ec93abf3e05", "Name": "best", "Service": service});
+    cluster.run(&json!({"PreparedQueryPut": {"query": query, "create": true}}));
+}
+
+fn plan(cluster: &Cluster) -> Plan {
+    mesh::plan(&cluster.reader(), &question("web-sidecar-proxy")).unwrap()
+}
+
+fn plan_with(cluster: &Cluster, rules: &[&str]) -> Result<Plan, NoPlan> {
+    let acl = Authorizer::new(Rules::parse(&rules.join("\n")).unwrap(), DefaultPolicy::Deny);
+    mesh::plan(&Reader::with_rights(&cluster.store, &acl), &question("web-sidecar-proxy"))
+}
+
+fn ports(plan: &Plan) -> Result<Vec<u16>, Obstacle> {
+    let upstream = &plan.upstreams[0];
+    let endpoints = upstream.callees.iter().flat_map(|callee| &callee.endpoints);
+    upstream.obstacle.map_or_else(|| Ok(endpoints.map(|one| one.port).collect()), Err)
+}
+
+#[test]
+fn instances_on_nodes_without_node_read_are_hidden() {
+    for (kind, name) in [("service", "db"), ("prepared_query", "best")] {
+        let mut cluster = calling(kind, name);
+        put_query(&mut cluster, &json!({"Service": "db"}));
+        cluster.write(&json!({
+            "Kind": "service-intentions", "Name": "*", "Sources": [{"Name": "x", "Action": "deny"}],
+        }));
+        let seen = |nodes| plan_with(&cluster, &[WEB, SERVICES, nodes]).unwrap();
+        assert_eq!(ports(&seen("")), Err(Obstacle::Hidden), "{kind}");
+        assert_eq!(ports(&seen(r#"node "node-3" { policy = "read" }"#)), Ok(vec![3]), "{kind}");
+        assert_eq!(seen(r#"node_prefix "" { policy = "read" }"#), plan(&cluster), "{kind}");
+        assert_eq!(seen("").inbound, plan(&cluster).inbound, "intentions are never hidden");
+        assert!(matches!(plan_with(&cluster, &[SERVICES]), Err(NoPlan::Denied(_))), "{kind}");
+    }
+}
+
+#[test]
+fn a_prepared_query_selects_by_tag_and_health() {
+    let mut cluster = calling("prepared_query", "best");
+    assert_eq!(ports(&plan(&cluster)), Err(Obstacle::NoQuery));
+    put_query(&mut cluster, &json!({"Service": "db", "Tags": ["replica"], "OnlyPassing": true}));
+    let found = plan(&cluster);
+    assert_eq!(ports(&found), Ok(vec![3]));
+    let id = &found.upstreams[0].callees[0].ids[0];
+    assert_eq!(&**id, "spiffe://home.consul/ns/default/dc/dc1/svc/db");
+    cluster.register("node-3", &db(3, "replica"), "warning");
+    assert_eq!(ports(&plan(&cluster)), Err(Obstacle::EmptyQuery));
+}
+
+#[test]
+fn a_prepared_query_fails_over_to_a_peer() {
+    let mut cluster = calling("prepared_query", "best");
+    put_query(&mut cluster, &json!({"Service": "db", "Failover": {"Targets": [{"Peer": "east"}]}}));
+    let epoch = cluster.peer("east", "east.consul");
+    let mut imported = db(9, "far");
+    imported["Connect"] =
+        json!({"PeerMeta": {"SNI": ["db.sni"], "SpiffeID": ["spiffe://east.consul/db"]}});
+    let node = json!({"Node": "far", "Address": "192.0.2.1", "Datacenter": "dc2"});
+    cluster.run(&json!({"ReplaceImported": {"id": "east", "epoch": epoch, "services": [{
+        "name": "db-sidecar-proxy", "instances": [{"Node": node, "Service": imported, "Checks": []}],
+    }]}}));
+    assert_eq!(ports(&plan(&cluster)), Ok(vec![2, 3]));
+    for port in [2, 3] {
+        cluster.register(&format!("node-{port}"), &db(port, "down"), "critical");
+    }
+    let plan = plan_with(&cluster, &[WEB]).unwrap();
+    assert_eq!(ports(&plan), Ok(vec![9]));
+    let roots = plan.trust.of_called(&plan.upstreams[0].wanted.peer).unwrap();
+    assert_eq!(roots.root_pems, ["east root"]);
+    assert_eq!(plan.trust.of_callers().len(), 1, "a peer that is called may not call");
+}
+
+#[test]
+fn a_unix_socket_is_bound_and_unsupported_settings_are_named() {
+    let plan = plan(&cluster(json!({
+        "Mode": "transparent", "MeshGateway": {"Mode": "none"},
+        "Upstreams": [
+            {"DestinationName": "db", "LocalBindSocketPath": "/run/db", "LocalBindSocketMode": "0600"},
+            {"DestinationName": "db", "Datacenter": "dc2", "LocalBindPort": 1, "MeshGateway": {"Mode": "local"}},
+            {"DestinationName": "ledger"},
+        ],
+    })));
+    assert_eq!(
+        plan.upstreams[0].wanted.listen,
+        Bind::Unix { path: "/run/db".into(), mode: "0600".into() }
+    );
+    assert_eq!(ports(&plan), Ok(vec![2, 3]));
+    assert_eq!(plan.upstreams[1].obstacle, Some(Obstacle::OtherDatacenter));
+    let warnings = [
+        "the built-in proxy does not support Mode",
+        "the built-in proxy does not support Upstreams.MeshGateway.Mode",
+        "upstream \"ledger\" is ignored: set local_bind_port or local_bind_socket_path",
+    ];
+    assert_eq!(plan.warnings, warnings);
+    assert_eq!(serde_json::from_value::<Plan>(json!(plan)).unwrap(), plan);
+}
+
+#[test]
+fn a_config_entry_names_the_settings_that_no_plan_applies() {
+    let warning = |typed: Value| {
+        let mut entry = model::ConfigEntry::decode(&typed).unwrap();
+        entry.set_tenancy(&model::Tenancy::default());
+        entry.normalise().unwrap();
+        entry.without_effect()
+    };
+    let limits = json!({"Overrides": [{"Name": "x", "Limits": {"MaxConnections": 3}}]});
+    for (kind, field, value, named) in [
+        (
+            "service-resolver",
+            "Failover",
+            json!({"*": {"Targets": [{"Peer": "e"}]}}),
+            Some("Failover"),
+        ),
+        ("service-resolver", "Redirect", json!({"Service": "x", "Peer": "e"}), Some("Redirect")),
+        ("service-resolver", "Meta", json!({"a": "b"}), None),
+        (
+            "mesh",
+            "Peering",
+            json!({"PeerThroughMeshGateways": true}),
+            Some("Peering.PeerThroughMeshGateways"),
+        ),
+        ("mesh", "Peering", json!({"PeerThroughMeshGateways": false}), None),
+        ("mesh", "TLS", json!({"Incoming": {"TLSMinVersion": "TLSv1_3"}}), Some("TLS")),
+        ("proxy-defaults", "MeshGateway", json!({"Mode": "local"}), Some("MeshGateway.Mode")),
+        ("proxy-defaults", "Mode", json!("direct"), None),
+        ("service-defaults", "MaxInboundConnections", json!(5), Some("MaxInboundConnections")),
+        ("service-defaults", "UpstreamConfig", limits, Some("UpstreamConfig.Overrides.Limits")),
+        ("service-defaults", "Protocol", json!("http"), None),
+    ] {
+        let mut typed = json!({"Kind": kind, field: value});
+        if kind != "mesh" {
+            typed["Name"] = json!(if kind == "proxy-defaults" { "global" } else { "db" });
+        }
+        let warning = warning(typed);
+        let found = warning.as_deref().map(|text| {
+            let (_, rest) = text.split_once(" is stored, but ").unwrap();
+            rest.split_once(" has no effect: ").unwrap().0
+        });
+        assert_eq!(found, named, "{kind} {field}");
+    }
+}
