@@ -1,11 +1,11 @@
 //! What all connections share, and how one ends.
 
-use std::{future::Future, sync::Arc};
-
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
+use std::{
+    future::Future,
+    sync::Arc,
+    task::{Context, Poll},
 };
+
 use tokio_rustls::TlsStream;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -14,11 +14,18 @@ use crate::{
     limits::Limits,
     read_ahead::ReadAhead,
     relay::{Broken, Tally, relay},
-    socket::Abort,
+    socket::{Abort, Local, Transmit},
+    suspension::Suspension,
 };
 
 /// A verified connection with another proxy.
-pub(crate) type Encrypted = TlsStream<ReadAhead<TcpStream>>;
+pub(crate) type Encrypted = TlsStream<ReadAhead>;
+
+impl Transmit for Encrypted {
+    fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.get_ref().0.get_ref().poll_transmitted(cx)
+    }
+}
 
 /// How a connection ended.
 #[derive(Debug)]
@@ -42,26 +49,25 @@ pub(crate) struct Connections {
     pub(crate) tasks: TaskTracker,
     /// Cancelled when connections may go on no longer.
     pub(crate) end: CancellationToken,
+    pub(crate) suspension: Suspension,
 }
 
 impl Connections {
     /// Passes bytes on until both ends have ended, one fails, or `cut` is done. Unless all was
     /// said, both ends are reset.
-    pub(crate) async fn carry<P>(
+    pub(crate) async fn carry(
         &self,
-        mut plain: P,
+        mut plain: Local,
         mut tls: Encrypted,
         tally: Tally<'_>,
         cut: impl Future<Output = ()>,
-    ) -> End
-    where
-        P: AsyncRead + AsyncWrite + Abort + Unpin,
-    {
+    ) -> End {
         let _open = Open::new(&self.counters);
         let end = tokio::select! {
-            result = relay(&mut plain, &mut tls, tally) => result.map_or_else(End::Broken, |()| End::Whole),
+            result = relay(&mut plain, &mut tls, tally, self.limits.linger) => result.map_or_else(End::Broken, |()| End::Whole),
             () = cut => End::Cut,
             () = self.end.cancelled() => End::Late,
+            () = self.suspension.clone().outlasts(self.limits.drain) => End::Late,
         };
         if !matches!(end, End::Whole) {
             plain.abort();

@@ -208,6 +208,14 @@ impl<A: Authority> Shared<A> {
     /// The authority decides, or when it is away the plan.
     async fn decide(&self, uri: &str, gate: &watch::Receiver<Option<Arc<Gate>>>) -> Decision {
         let answer = timeout(self.connections.limits.authority, self.authority.ask(uri)).await;
+        // A handshake may have begun before the listener was closed.
+        if self.connections.suspension.is_active() {
+            return Decision {
+                allowed: false,
+                reason: "The proxy is suspended".into(),
+                rule: None,
+            };
+        }
         answer.ok().flatten().unwrap_or_else(|| by_plan(uri, gate.borrow().as_deref()))
     }
 

@@ -7,6 +7,7 @@
 //!   certificate with its key ([`pki::ServiceIdentity`]). Send new ones when either changes:
 //!   listeners follow, connections stay. The last settings hold when the sender is gone.
 //! * an [`Authority`], which is asked about each caller; the plan decides when there is no answer.
+//! * optionally a flag that suspends it ([`Proxy::suspended_while`]).
 //! * a token that ends it.
 //!
 //! ```no_run
@@ -25,6 +26,7 @@
 mod authority;
 mod limits;
 mod settings;
+mod suspension;
 
 // What it tells.
 mod counters;
@@ -32,8 +34,11 @@ mod remark;
 
 // Sockets and bytes.
 mod buffer;
-mod read_ahead;
+mod records;
 mod socket;
+mod unix_listener;
+
+mod read_ahead;
 
 mod relay;
 

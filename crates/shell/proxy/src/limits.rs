@@ -16,8 +16,10 @@ pub struct Limits {
     pub avoid: Duration,
     /// Instances that are tried for one call.
     pub tries: usize,
-    /// How long connections may go on when the proxy is to end.
+    /// How long connections may go on when the proxy is to end, or is suspended.
     pub drain: Duration,
+    /// Maximum time to deliver the bytes that one end sent before it failed to the other end.
+    pub linger: Duration,
 }
 
 impl Default for Limits {
@@ -29,6 +31,7 @@ impl Default for Limits {
             avoid: Duration::from_secs(10),
             tries: 5,
             drain: Duration::from_secs(10),
+            linger: Duration::from_secs(600),
         }
     }
 }

@@ -6,9 +6,9 @@ mod keyring;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use mesh::{Listen, Upstream};
+use mesh::{Bind, Upstream};
 use rustls::ClientConfig;
-use tokio::{net::TcpStream, sync::watch};
+use tokio::sync::watch;
 
 use self::{dial::Dialer, keyring::Keyring};
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
     listener::Listener,
     relay::{Broken, Tally},
     settings::Settings,
-    socket::Abort,
+    socket::{Abort, Local},
 };
 
 /// Where calls to one upstream go now.
@@ -34,7 +34,7 @@ pub(crate) struct Upstreams {
     connections: Connections,
     dialer: Arc<Dialer>,
     keyring: Keyring,
-    listeners: BTreeMap<Listen, (watch::Sender<Arc<Route>>, Listener)>,
+    listeners: BTreeMap<Bind, (watch::Sender<Arc<Route>>, Listener)>,
 }
 
 impl Upstreams {
@@ -52,7 +52,7 @@ impl Upstreams {
                 tracing::warn!("several upstreams listen on {at}: the last one has it");
             }
         }
-        let gone: Vec<Listen> =
+        let gone: Vec<Bind> =
             self.listeners.keys().filter(|at| !wanted.contains_key(at)).cloned().collect();
         for at in gone {
             if let Some((_, listener)) = self.listeners.remove(&at) {
@@ -87,21 +87,21 @@ impl Upstreams {
         Arc::new(route)
     }
 
-    fn listen(&mut self, at: Listen, route: Arc<Route>) {
+    fn listen(&mut self, at: Bind, route: Arc<Route>) {
         let what = format!("calls from here to {}", route.upstream.wanted);
         let (sender, route) = watch::channel(route);
         let dialer = Arc::clone(&self.dialer);
         let tasks = self.connections.tasks.clone();
-        let take = move |stream, _| {
+        let take = move |stream| {
             let (dialer, route) = (Arc::clone(&dialer), Arc::clone(&route.borrow()));
             tasks.spawn(async move { call(&dialer, stream, &route).await });
         };
-        let listener = Listener::start(&self.connections, at.clone(), what, take);
+        let listener = Listener::start_local(&self.connections, at.clone(), what, take);
         self.listeners.insert(at, (sender, listener));
     }
 }
 
-async fn call(dialer: &Dialer, caller: TcpStream, route: &Route) {
+async fn call(dialer: &Dialer, caller: Local, route: &Route) {
     let connections = &dialer.connections;
     let counters = &connections.counters;
     let Some(tls) = dialer.dial(route).await else {

@@ -7,31 +7,36 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::TcpStream,
+};
 
-use crate::buffer::Buffer;
+use crate::{buffer::Buffer, records::Records, socket::Transmit};
 
 /// A stream that reads as much as there is. Writing goes straight through.
+/// An end inside a TLS record is an error.
 #[derive(Debug)]
-pub(crate) struct ReadAhead<S> {
-    stream: S,
+pub(crate) struct ReadAhead {
+    stream: TcpStream,
+    records: Records,
     /// What was read and not asked for yet: `bytes[at..end]`.
     bytes: Option<Buffer>,
     at: usize,
     end: usize,
 }
 
-impl<S> ReadAhead<S> {
-    pub(crate) const fn new(stream: S) -> Self {
-        Self { stream, bytes: None, at: 0, end: 0 }
+impl ReadAhead {
+    pub(crate) fn new(stream: TcpStream) -> Self {
+        Self { stream, records: Records::default(), bytes: None, at: 0, end: 0 }
     }
 
-    pub(crate) const fn get_ref(&self) -> &S {
+    pub(crate) const fn get_ref(&self) -> &TcpStream {
         &self.stream
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for ReadAhead<S> {
+impl AsyncRead for ReadAhead {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -44,6 +49,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for ReadAhead<S> {
                 let mut bytes = Buffer::take();
                 let mut read = ReadBuf::new(&mut bytes);
                 ready!(Pin::new(&mut this.stream).poll_read(cx, &mut read))?;
+                if read.filled().is_empty() && !this.records.is_at_boundary() {
+                    let text = "the connection ended inside a TLS record";
+                    return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, text)));
+                }
+                this.records.advance(read.filled());
                 (this.at, this.end) = (0, read.filled().len());
                 bytes
             }
@@ -58,7 +68,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for ReadAhead<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for ReadAhead<S> {
+impl AsyncWrite for ReadAhead {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -84,6 +94,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ReadAhead<S> {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.stream.poll_transmitted(cx));
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }

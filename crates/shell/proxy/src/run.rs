@@ -7,7 +7,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     authority::Authority, connection::Connections, counters::Counters, inbound::Callers,
-    limits::Limits, outbound::Upstreams, settings::Settings,
+    limits::Limits, outbound::Upstreams, settings::Settings, suspension::Suspension,
 };
 
 /// A proxy that is ready to run.
@@ -17,18 +17,28 @@ pub struct Proxy<A> {
     authority: A,
     limits: Limits,
     counters: Arc<Counters>,
+    suspension: Suspension,
 }
 
 impl<A: Authority> Proxy<A> {
     /// With the usual limits.
     pub fn new(settings: watch::Receiver<Settings>, authority: A) -> Self {
-        Self { settings, authority, limits: Limits::default(), counters: Arc::default() }
+        let (limits, suspension) = (Limits::default(), Suspension::never());
+        Self { settings, authority, limits, counters: Arc::default(), suspension }
     }
 
     /// With other limits.
     #[must_use]
     pub fn with_limits(self, limits: Limits) -> Self {
         Self { limits, ..self }
+    }
+
+    /// While `suspended` is true, all listeners are closed, so that TCP checks of the proxy fail.
+    /// Open connections are reset after [`Limits::drain`], because no change of intentions can
+    /// reach them.
+    #[must_use]
+    pub fn suspended_while(self, suspended: watch::Receiver<bool>) -> Self {
+        Self { suspension: Suspension(suspended), ..self }
     }
 
     /// What it will have done.
@@ -39,23 +49,34 @@ impl<A: Authority> Proxy<A> {
     /// Runs until `stop` is cancelled. Then nothing new is accepted, and connections have
     /// [`Limits::drain`] to end. When it returns every socket is closed.
     pub async fn run(self, stop: CancellationToken) {
-        let Self { mut settings, authority, limits, counters } = self;
+        let Self { mut settings, authority, limits, counters, mut suspension } = self;
         let (tasks, end) = (TaskTracker::new(), CancellationToken::new());
         // Also when this future is dropped instead.
         let _end = end.clone().drop_guard();
-        let connections = Connections { counters, limits, tasks: tasks.clone(), end: end.clone() };
+        let connections = Connections {
+            counters,
+            limits,
+            tasks: tasks.clone(),
+            end: end.clone(),
+            suspension: suspension.clone(),
+        };
         let mut callers = Callers::new(authority, connections.clone());
         let mut upstreams = Upstreams::new(connections);
         loop {
+            let is_suspended = suspension.is_active();
             let now = settings.borrow_and_update().clone();
-            callers.apply(&now).await;
-            upstreams.apply(&now).await;
+            if is_suspended {
+                callers.close().await;
+                upstreams.close().await;
+            } else {
+                callers.apply(&now).await;
+                upstreams.apply(&now).await;
+            }
             tokio::select! {
                 () = stop.cancelled() => break,
-                changed = settings.changed() => if changed.is_err() {
-                    stop.cancelled().await;
-                    break;
-                },
+                () = suspension.becomes(!is_suspended) => {}
+                // Without a sender this branch is disabled, and the last settings hold.
+                Ok(()) = settings.changed() => {}
             }
         }
         callers.close().await;

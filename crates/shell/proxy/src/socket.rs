@@ -3,7 +3,7 @@
 use std::{
     io,
     pin::Pin,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -14,11 +14,8 @@ use tokio::{
     net::{TcpStream, UnixStream},
 };
 
-/// How long a machine may be silent that has something to acknowledge. Without this, Linux sends it
-/// the same bytes for a quarter of an hour.
-#[cfg(target_os = "linux")]
-const UNACKNOWLEDGED: Duration = Duration::from_secs(120);
-/// A machine that vanished while nothing was on its way is noticed after some two minutes too.
+/// Detects a vanished machine on an idle connection after two minutes. `TCP_USER_TIMEOUT` must not
+/// be added: it also counts time at a zero window, and would reset a reader that merely pauses.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(60))
     .with_interval(Duration::from_secs(15))
@@ -28,6 +25,14 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 pub(crate) trait Abort {
     /// Dropping it then resets the connection.
     fn abort(&self);
+}
+
+/// A stream whose written bytes may still wait in the kernel. A reset discards those at once, and
+/// the kernel gives up on those of a closed socket after some minutes.
+pub(crate) trait Transmit {
+    /// Ready when all written bytes have been sent, or the connection has failed. Nothing more
+    /// should be written afterwards.
+    fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()>;
 }
 
 /// A connection with the local application.
@@ -54,10 +59,50 @@ impl Local {
 /// connection that has just ended, which reading will tell.
 pub(crate) fn prepare(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
-    let socket = SockRef::from(stream);
-    let _ = socket.set_tcp_keepalive(&KEEPALIVE);
+    let _ = SockRef::from(stream).set_tcp_keepalive(&KEEPALIVE);
+}
+
+impl Transmit for TcpStream {
+    /// With a low-water mark of one byte, a socket is writable only when nothing is left unsent.
     #[cfg(target_os = "linux")]
-    let _ = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED));
+    fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()> {
+        use std::os::fd::AsFd;
+
+        use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+
+        if SockRef::from(self).set_tcp_notsent_lowat(1).is_err() {
+            return Poll::Ready(());
+        }
+        // The runtime's readiness may predate the mark, so the kernel is asked.
+        let is_writable = || {
+            let mut socket = [PollFd::new(self.as_fd(), PollFlags::POLLOUT)];
+            match poll(&mut socket, PollTimeout::ZERO) {
+                Ok(0) => Err(io::Error::from(io::ErrorKind::WouldBlock)),
+                _ => Ok(()),
+            }
+        };
+        while is_writable().is_err() && ready!(self.poll_write_ready(cx)).is_ok() {
+            if self.try_io(tokio::io::Interest::WRITABLE, is_writable).is_ok() {
+                break;
+            }
+        }
+        Poll::Ready(())
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn poll_transmitted(&self, _: &mut Context<'_>) -> Poll<()> {
+        Poll::Ready(())
+    }
+}
+
+impl Transmit for Local {
+    fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()> {
+        match self {
+            Self::Tcp(stream) => stream.poll_transmitted(cx),
+            // A write has put the bytes into the receiver's queue.
+            Self::Unix(_) => Poll::Ready(()),
+        }
+    }
 }
 
 impl Abort for TcpStream {
@@ -113,6 +158,22 @@ impl AsyncWrite for Local {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_transmitted(cx));
         either!(self, stream => stream.poll_shutdown(cx))
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_reader_that_pauses_is_not_timed_out() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        prepare(&stream);
+        let socket = SockRef::from(&stream);
+        assert_eq!(socket.tcp_user_timeout().unwrap(), None);
+        assert!(socket.keepalive().unwrap());
     }
 }

@@ -110,7 +110,7 @@ async fn new_certificates_and_places_cut_no_connection() {
     for (sidecar, name) in [(&db, "db"), (&web, "web")] {
         sidecar.settings.send_modify(|settings| settings.identity = home.identity(name));
     }
-    web.change(|plan| plan.upstreams[0].wanted.listen.port = next);
+    web.change(|plan| plan.upstreams[0].wanted.listen = mesh::Bind::Tcp(crate::sidecar::at(next)));
     assert_eq!(say(&mut connect(next).await, "hello").await.unwrap(), "hello");
     let is_gone = || async { tokio::net::TcpStream::connect(("127.0.0.1", local)).await.err() };
     until("the old listener is gone", is_gone).await;

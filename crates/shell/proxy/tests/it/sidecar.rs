@@ -20,6 +20,7 @@ use crate::{backend::say, cluster::Cluster, patience::until};
 
 pub(crate) struct Sidecar {
     pub(crate) settings: watch::Sender<Settings>,
+    pub(crate) suspended: watch::Sender<bool>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) stop: DropGuard,
     pub(crate) task: JoinHandle<()>,
@@ -38,10 +39,13 @@ impl Sidecar {
     ) -> Self {
         let (settings, receiver) = watch::channel(Settings { plan: Arc::new(plan), identity });
         let stop = CancellationToken::new();
-        let proxy = Proxy::new(receiver, authority).with_limits(limits);
+        let suspended = watch::Sender::new(false);
+        let proxy = Proxy::new(receiver, authority)
+            .with_limits(limits)
+            .suspended_while(suspended.subscribe());
         let counters = proxy.counters();
         let task = tokio::spawn(proxy.run(stop.clone()));
-        Self { settings, counters, stop: stop.drop_guard(), task }
+        Self { settings, suspended, counters, stop: stop.drop_guard(), task }
     }
 
     /// Changes the plan while it runs.
@@ -67,6 +71,7 @@ pub(crate) fn plan(service: &str, cluster: &Cluster) -> Plan {
         inbound: None,
         upstreams: Vec::new(),
         trust: Trust { own: cluster.bundle(""), ..Trust::default() },
+        warnings: Vec::new(),
     }
 }
 

@@ -1,0 +1,53 @@
+//! A listening Unix socket that owns its file.
+
+use std::{
+    fs::{self, Permissions},
+    io,
+    os::unix::fs::{FileTypeExt, PermissionsExt},
+    path::PathBuf,
+};
+
+use tokio::net::{UnixListener, UnixSocket, UnixStream};
+
+/// Dropping it removes the socket file.
+#[derive(Debug)]
+pub(crate) struct SocketFile {
+    pub(crate) listener: UnixListener,
+    path: PathBuf,
+}
+
+impl SocketFile {
+    /// Listens at `path`. `mode` is octal, or empty for what the umask leaves. A socket that a
+    /// killed process left behind is replaced; any other file is an error.
+    pub(crate) async fn bind(path: &str, mode: &str, backlog: u32) -> io::Result<Self> {
+        let mode = (!mode.is_empty()).then(|| permissions(mode)).transpose()?;
+        let is_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
+        let is_refused = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
+        if is_socket && UnixStream::connect(path).await.is_err_and(is_refused) {
+            fs::remove_file(path)?;
+        }
+        let socket = UnixSocket::new_stream()?;
+        socket.bind(path)?;
+        // Before listening, so that no client connects under wider permissions.
+        if let Some(mode) = mode {
+            fs::set_permissions(path, mode)?;
+        }
+        Ok(Self { listener: socket.listen(backlog)?, path: path.into() })
+    }
+}
+
+impl Drop for SocketFile {
+    fn drop(&mut self) {
+        // A file that stays is replaced by the next `bind`.
+        let _ = fs::remove_file(&self.path);
+    }
+}
+
+fn permissions(mode: &str) -> io::Result<Permissions> {
+    let bits = u32::from_str_radix(mode, 8).ok().filter(|bits| *bits <= 0o777);
+    bits.map(Permissions::from_mode).ok_or_else(|| {
+        io::Error::other(format!(
+            "local_bind_socket_mode {mode:?} is not an octal mode such as 0600"
+        ))
+    })
+}

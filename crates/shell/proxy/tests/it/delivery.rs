@@ -1,0 +1,92 @@
+//! Every byte that a sender got out reaches a slow reader, however the sender ends.
+
+use std::io::{self, ErrorKind};
+
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpSocket, TcpStream},
+};
+use tokio_rustls::client::TlsStream;
+
+use crate::{
+    cluster::Cluster,
+    patience::{soon, until},
+    sidecar::{Sidecar, connect, free_port, knock, open_plan, plan, upstream},
+};
+
+/// More than the reader's receive buffer, so that most of it waits in the proxy's send buffer.
+const SIZE: usize = 40_000;
+
+/// A socket whose reader takes only a few kilobytes without reading.
+fn narrow() -> TcpSocket {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(2_048).unwrap();
+    socket
+}
+
+/// How many bytes arrive, and how they end.
+async fn read_all(stream: &mut TcpStream) -> (usize, Result<(), ErrorKind>) {
+    let mut bytes = Vec::new();
+    let end: io::Result<usize> = soon("the end", stream.read_to_end(&mut bytes)).await;
+    (bytes.len(), end.map(drop).map_err(|error| error.kind()))
+}
+
+/// A caller that has sent [`SIZE`] bytes, and an application that has read none of them.
+async fn upload() -> (Sidecar, TlsStream<TcpStream>, TcpStream) {
+    let (home, port, application) = (Cluster::new("home"), free_port().await, narrow());
+    application.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let application = application.listen(1).unwrap();
+    let own = application.local_addr().unwrap().port();
+    let db = Sidecar::start(open_plan("db", &home, port, own), home.identity("db"));
+    let mut caller = knock(port, &home.identity("web"), &home, "db").await.unwrap();
+    let (mut stream, _) = soon("the call", application.accept()).await.unwrap();
+    // Reading consumes session tickets, which would turn the caller's close into a reset.
+    stream.write_all(b"x").await.unwrap();
+    caller.read_u8().await.unwrap();
+    caller.write_all(&vec![7; SIZE]).await.unwrap();
+    caller.flush().await.unwrap();
+    let is_relayed = || async { (db.counters.read().inbound_bytes_received > 0).then_some(()) };
+    until("the proxy relays", is_relayed).await;
+    (db, caller, stream)
+}
+
+#[tokio::test]
+async fn an_end_without_close_notify_delivers_everything_and_is_an_end() {
+    let (_db, caller, mut application) = upload().await;
+    drop(caller.into_inner());
+    assert_eq!(read_all(&mut application).await, (SIZE, Ok(())));
+}
+
+#[tokio::test]
+async fn an_end_inside_a_record_delivers_the_whole_records_and_is_a_reset() {
+    let (_db, caller, mut application) = upload().await;
+    let (mut tcp, _) = caller.into_inner();
+    tcp.write_all(&[23, 3, 3, 1, 0, 7]).await.unwrap();
+    drop(tcp);
+    assert_eq!(read_all(&mut application).await, (SIZE, Err(ErrorKind::ConnectionReset)));
+}
+
+#[tokio::test]
+async fn a_response_that_precedes_a_reset_passes_both_proxies() {
+    let (home, public, local) = (Cluster::new("home"), free_port().await, free_port().await);
+    let application = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let own = application.local_addr().unwrap().port();
+    let db = Sidecar::start(open_plan("db", &home, public, own), home.identity("db"));
+    drop(connect(public).await);
+    let mut of_web = plan("web", &home);
+    of_web.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
+    let _web = Sidecar::start(of_web, home.identity("web"));
+    let dial = || async { narrow().connect(([127, 0, 0, 1], local).into()).await.ok() };
+    let mut caller = until("connecting", dial).await;
+    let (mut stream, _) = soon("the call", application.accept()).await.unwrap();
+    stream.write_all(&vec![7; SIZE]).await.unwrap();
+    let is_relayed =
+        || async { (db.counters.read().inbound_bytes_sent == SIZE as u64).then_some(()) };
+    until("the response has left the application", is_relayed).await;
+    stream.set_zero_linger().unwrap();
+    drop(stream);
+    until("the far proxy is done", || async { (db.counters.read().open == 0).then_some(()) }).await;
+    // The caller is still sending its request.
+    caller.write_all(b"more").await.unwrap();
+    assert_eq!(read_all(&mut caller).await, (SIZE, Err(ErrorKind::ConnectionReset)));
+}

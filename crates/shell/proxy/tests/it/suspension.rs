@@ -1,0 +1,54 @@
+//! A suspended proxy listens nowhere, and ends its open connections after the drain timeout.
+
+use std::time::Duration;
+
+use proxy::{Limits, PlanAlone};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
+
+use crate::{
+    backend::{Backend, say},
+    cluster::Cluster,
+    patience::{PATIENCE, soon, until},
+    sidecar::{Sidecar, connect, free_port, open_plan, upstream},
+};
+
+/// Suspends a proxy that is its own upstream. Returns it with the upstream's port, and a connection
+/// that was open before.
+async fn suspended(backend: &Backend, drain: Duration) -> (Sidecar, u16, TcpStream) {
+    let (home, public, local) = (Cluster::new("home"), free_port().await, free_port().await);
+    let mut plan = open_plan("db", &home, public, backend.port);
+    plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
+    let limits = Limits { drain, ..Limits::default() };
+    let db = Sidecar::with(plan, home.identity("db"), PlanAlone, limits);
+    drop(connect(public).await);
+    let mut open = connect(local).await;
+    open.write_all(b"x").await.unwrap();
+    assert_eq!(open.read_u8().await.unwrap(), b'x');
+    db.suspended.send_replace(true);
+    for port in [public, local] {
+        let refused = || async { TcpStream::connect(("127.0.0.1", port)).await.err() };
+        until("the listener is closed", refused).await;
+    }
+    (db, local, open)
+}
+
+#[tokio::test]
+async fn a_short_suspension_closes_listeners_and_keeps_connections() {
+    let backend = Backend::start("").await;
+    let (db, local, mut open) = suspended(&backend, PATIENCE).await;
+    db.suspended.send_replace(false);
+    let call = || async { say(&mut connect(local).await, "new").await.ok() };
+    assert_eq!(until("calls work again", call).await, "new");
+    assert_eq!(say(&mut open, "old").await.unwrap(), "old");
+}
+
+#[tokio::test]
+async fn a_long_suspension_resets_open_connections() {
+    let backend = Backend::start("").await;
+    let (_db, _, mut open) = suspended(&backend, Duration::from_millis(50)).await;
+    let end = soon("the reset", open.read_u8()).await.unwrap_err();
+    assert_eq!(end.kind(), std::io::ErrorKind::ConnectionReset);
+}

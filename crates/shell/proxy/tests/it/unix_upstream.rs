@@ -1,0 +1,42 @@
+//! An upstream that listens at a Unix socket.
+
+use std::os::unix::fs::PermissionsExt;
+
+use mesh::Bind;
+use tokio::net::UnixStream;
+
+use crate::{
+    backend::{Backend, say},
+    cluster::Cluster,
+    patience::{soon, until},
+    sidecar::{Sidecar, connect, free_port, open_plan, plan, upstream},
+};
+
+#[tokio::test]
+async fn a_stale_socket_is_replaced_and_any_other_file_is_kept() {
+    let (home, backend, public) =
+        (Cluster::new("home"), Backend::start("").await, free_port().await);
+    let _db = Sidecar::start(open_plan("db", &home, public, backend.port), home.identity("db"));
+    drop(connect(public).await);
+    let folder = tempfile::tempdir().unwrap();
+    let [file, invalid, socket] =
+        ["a-file", "b-invalid", "c-socket"].map(|name| folder.path().join(name));
+    std::fs::write(&file, "data").unwrap();
+    drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
+    let mut of_web = plan("web", &home);
+    for (path, mode) in [(&file, ""), (&invalid, "rw"), (&socket, "0640")] {
+        let mut one = upstream("db", "", 0, &home.uri("db"), &[public]);
+        one.wanted.listen = Bind::Unix { path: path.to_str().unwrap().into(), mode: mode.into() };
+        of_web.upstreams.push(one);
+    }
+    let web = Sidecar::start(of_web, home.identity("web"));
+    let mut caller =
+        until("connecting", || async { UnixStream::connect(&socket).await.ok() }).await;
+    assert_eq!(say(&mut caller, "hello").await.unwrap(), "hello");
+    assert_eq!(socket.metadata().unwrap().permissions().mode() & 0o777, 0o640);
+    assert!(!invalid.exists());
+    drop(web.stop);
+    soon("the end", web.task).await.unwrap();
+    assert!(!socket.exists());
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), "data");
+}
