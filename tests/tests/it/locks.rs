@@ -1,5 +1,7 @@
 //! `consul lock` against a real agent: one program at a time, or a few.
 
+mod jobs;
+
 use std::io::Read;
 use std::net::TcpListener;
 use std::process::Command;
@@ -133,7 +135,7 @@ fn a_program_is_stopped_when_its_lock_is_lost() {
     let id = all[0]["ID"].as_str().unwrap();
     agent.ask("PUT", &format!("/v1/session/destroy/{id}"), "").unwrap();
     appears(&scratch, "told");
-    assert!(holder.wait(PATIENCE).unwrap().success());
+    assert_eq!(holder.wait(PATIENCE).unwrap().code(), Some(1));
     assert!(holder.log().contains("Lock lost, killing child"), "{}", holder.log());
 }
 

@@ -35,6 +35,7 @@ mod config_files;
 mod input;
 mod interrupt;
 mod private_file;
+mod process_tree;
 
 // What they give back.
 pub mod report;
@@ -76,4 +77,5 @@ mod version;
 mod watch;
 
 pub use environment::Environment;
+pub use lock::{SUPERVISOR, supervise};
 pub use run::{commands, run, run_in};

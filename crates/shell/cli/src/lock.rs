@@ -3,9 +3,11 @@
 mod child;
 mod contest;
 mod entry;
+mod job;
 mod mutex;
 mod semaphore;
 mod session;
+mod supervisor;
 
 use std::time::Duration;
 
@@ -13,11 +15,12 @@ use syntax::duration::GoDuration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use self::child::Child;
+use self::child::{Child, Outcome};
 use self::contest::{Contest, lost};
 use self::mutex::Mutex;
 use self::semaphore::Semaphore;
 pub(crate) use self::session::Session;
+pub use self::supervisor::{SUPERVISOR, supervise};
 
 use crate::client::Client;
 use crate::client_flags::{ClientFlags, Groups};
@@ -33,6 +36,7 @@ const CHILD_FAILED: u8 = 2;
 const PARTING: Duration = Duration::from_secs(5);
 /// Why there is no lock, in the official words.
 const GIVEN_UP: &str = "Shutdown triggered or timeout during lock acquisition";
+const LOCK_LOST: &str = "The lock was lost while the child was running; it may not have finished";
 
 pub(crate) struct Lock {
     http: ClientFlags,
@@ -72,9 +76,9 @@ impl Verb for Lock {
         usage: &["[options] PREFIX child..."],
         about: &[
             "Waits for the lock at PREFIX in the key-value store, runs the program, and gives the \
-             lock back when the program has ended. If the lock is lost meanwhile, the program is \
-             asked to stop with SIGTERM, and killed five seconds later. With -n, several may hold \
-             the lock at the same time.",
+             lock back when the program has ended. If the lock is lost meanwhile, the program and \
+             all its descendants get SIGTERM, then SIGKILL five seconds later, and the exit code \
+             is 1. With -n, several may hold the lock at the same time.",
             "$ consul lock jobs/backup ./backup.sh",
         ],
     };
@@ -213,55 +217,72 @@ impl Lock {
         if !acquired.doing("Lock acquisition failed")? {
             return Err(Failure::new(GIVEN_UP));
         }
-        let code = self.guard(call, interrupt, contest, (session, ended)).await;
+        let mut outcome = self.guard(call, interrupt, contest, (session, ended)).await;
         let parting = async {
-            contest.release(client, &session.id).await.doing("Lock release failed")?;
+            // The child may have ended before the loss was noticed.
+            if !contest.release(client, &session.id).await.doing("Lock release failed")? {
+                outcome = Outcome::LockLost;
+            }
             contest.clean_up(client).await.doing("Lock cleanup failed")
         };
         let is_clean = timeout(PARTING, parting).await.unwrap_or_else(|_| {
             let text = "Lock release failed: the agent does not answer; the lock is free when its \
                         session has ended";
             Err(Failure::new(text))
-        })?;
+        });
+        if outcome == Outcome::LockLost {
+            return Err(Failure::new(LOCK_LOST));
+        }
+        let is_clean = is_clean?;
         self.tell(
             call,
             if is_clean { "Cleanup succeeded" } else { "Cleanup aborted, lock in use" },
         );
-        Ok(Report::silent().exit(if self.child_exit_code { code } else { 0 }))
+        let has_failed = self.child_exit_code && outcome == Outcome::Failed;
+        Ok(Report::silent().exit(if has_failed { CHILD_FAILED } else { 0 }))
     }
 
-    /// Runs the program until it ends, or must end. Returns its exit code as this command shows it.
+    /// Runs the program until it ends, or must end.
     async fn guard(
         &self,
         call: &mut Call<'_>,
         interrupt: &mut Interrupt,
         contest: &impl Contest,
         (session, ended): (&Session, &Notify),
-    ) -> u8 {
-        let watcher = self.client(call);
+    ) -> Outcome {
         let program = call.args.get(1..).unwrap_or_default();
-        let child = Child::start(program, self.shell, self.pass_stdin, call.environment);
-        let (watcher, mut child) = match (watcher, child) {
-            (Ok(watcher), Ok(child)) => (watcher, child),
-            (Err(failure), _) | (_, Err(failure)) => {
+        let started = self.client(call).and_then(|watcher| {
+            Ok((watcher, Child::start(program, self.shell, self.pass_stdin, call.environment)?))
+        });
+        let (watcher, mut child) = match started {
+            Ok(started) => started,
+            Err(failure) => {
                 call.say(&failure.to_string());
-                return CHILD_FAILED;
+                return Outcome::Failed;
             }
         };
         let retries = self.monitor_retry.unsigned_abs();
-        let why = tokio::select! {
+        let outcome = tokio::select! {
+            biased;
+            () = interrupt.wait() => Outcome::Succeeded,
+            () = ended.notified() => Outcome::LockLost,
+            () = lost(contest, &watcher, &session.id, retries) => Outcome::LockLost,
             ended = child.ended() => {
                 self.tell(call, "Child terminated, releasing lock");
-                let Err(failure) = ended else { return 0 };
-                call.say(&failure.to_string());
-                return CHILD_FAILED;
+                return ended.unwrap_or_else(|failure| {
+                    call.say(&failure.to_string());
+                    Outcome::Failed
+                });
             }
-            () = lost(contest, &watcher, &session.id, retries) => "Lock lost, killing child",
-            () = ended.notified() => "Lock lost, killing child",
-            () = interrupt.wait() => "Shutdown triggered, killing child",
+        };
+        let why = match outcome {
+            Outcome::LockLost => "Lock lost, killing child",
+            _ => "Shutdown triggered, killing child",
         };
         self.tell(call, why);
-        child.stop().await;
-        0
+        if let Err(failure) = child.stop().await {
+            call.say(&failure.to_string());
+        }
+        outcome
     }
 }

@@ -23,6 +23,9 @@ fn main() -> ExitCode {
     if name == agent::checks::LAUNCHER {
         return exit_code(agent::checks::launch(words));
     }
+    if name == cli::SUPERVISOR {
+        return exit_code(cli::supervise(words));
+    }
     if name == profiles::OBSERVER {
         return exit_code(profiles::observe(words));
     }

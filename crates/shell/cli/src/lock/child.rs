@@ -1,18 +1,32 @@
-//! The program that runs while the lock is held.
+//! The program that runs while the lock is held, as `consul lock` sees it through its supervisor.
 
 use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
+use tokio::time::timeout;
 
+use super::job::{self, Scope};
+use super::supervisor::{ABANDONED, HEARTBEAT, SUPERVISOR};
 use crate::environment::Environment;
 use crate::report::{Doing, Failure};
 
-/// How long the program may take to end when it is asked to. A lost lock is free for others after
-/// 15 seconds, so that two must not overlap.
-const GRACE: Duration = Duration::from_secs(5);
+/// This binary, even if its file was replaced.
+const OWN: &str = "/proc/self/exe";
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How a job ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Succeeded,
+    /// The reason is on stderr.
+    Failed,
+    /// It was ended because the lock was lost, or was about to be.
+    LockLost,
+}
+
+/// The supervisor of a running job.
 pub(super) struct Child(tokio::process::Child);
 
 impl Child {
@@ -22,42 +36,51 @@ impl Child {
         pass_stdin: bool,
         environment: &Environment,
     ) -> Result<Self, Failure> {
-        let mut command = match words.split_first() {
-            Some((program, arguments)) if !shell => {
-                let mut command = Command::new(program);
-                command.args(arguments);
-                command
-            }
-            _ => {
-                let mut command = Command::new(environment.variable("SHELL").unwrap_or("/bin/sh"));
-                command.arg("-c").arg(words.join(" "));
-                command
-            }
-        };
+        job::adopt_orphans()?;
+        let mut command = Command::new(OWN);
+        command.arg0(SUPERVISOR).arg(std::process::id().to_string());
+        if shell {
+            command.arg(environment.variable("SHELL").unwrap_or("/bin/sh"));
+            command.arg("-c").arg(words.join(" "));
+        } else {
+            command.args(words);
+        }
         command.env("CONSUL_LOCK_HELD", "true");
         command.stdin(if pass_stdin { Stdio::inherit() } else { Stdio::null() });
         command.spawn().map(Self).doing("Error starting handler")
     }
 
-    /// Waits until it ends by itself; an error if it fails.
-    pub(super) async fn ended(&mut self) -> Result<(), Failure> {
-        let status = self.0.wait().await.doing("Error running handler")?;
+    /// Waits until the job has ended, and sends heartbeats meanwhile. Safe to drop and call again.
+    pub(super) async fn ended(&mut self) -> Result<Outcome, Failure> {
+        let status = loop {
+            match timeout(HEARTBEAT_INTERVAL, self.0.wait()).await {
+                Ok(status) => break status.doing("Error running handler")?,
+                Err(_) => self.signal(HEARTBEAT),
+            }
+        };
         match status.code() {
-            Some(0) => Ok(()),
-            Some(code) => Err(Failure::new(format!("Error running handler: exit status {code}"))),
-            None => Err(Failure::new(format!("Error running handler: {status}"))),
+            Some(0) => Ok(Outcome::Succeeded),
+            Some(code) if code == i32::from(ABANDONED) => Ok(Outcome::LockLost),
+            Some(_) => Ok(Outcome::Failed),
+            None => {
+                // The job's processes are this one's orphans now.
+                job::terminate(Scope::All).await?;
+                Err(Failure::new(format!("Error running handler: its supervisor ended: {status}")))
+            }
         }
     }
 
-    /// Asks it to end, and ends it if it does not.
-    pub(super) async fn stop(&mut self) {
+    /// Ends the job, and returns when all its processes are gone.
+    pub(super) async fn stop(&mut self) -> Result<Outcome, Failure> {
+        self.signal(Signal::TERM);
+        self.ended().await
+    }
+
+    fn signal(&self, signal: Signal) {
         let pid = self.0.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
         if let Some(pid) = pid {
             // It may have ended by itself in the meantime.
-            let _ = kill_process(pid, Signal::TERM);
-        }
-        if tokio::time::timeout(GRACE, self.0.wait()).await.is_err() {
-            drop(self.0.kill().await);
+            let _ = kill_process(pid, signal);
         }
     }
 }

@@ -32,8 +32,8 @@ pub(super) trait Contest {
     /// Whether the session holds the lock.
     fn is_held(&self, entries: &[Entry], session: &str) -> bool;
 
-    /// Gives the lock back.
-    async fn release(&self, client: &Client, session: &str) -> Result<(), Failure>;
+    /// Gives the lock back; false if the session no longer held it.
+    async fn release(&self, client: &Client, session: &str) -> Result<bool, Failure>;
 
     /// Removes what nobody uses any more; false if somebody does.
     async fn clean_up(&self, client: &Client) -> Result<bool, Failure>;

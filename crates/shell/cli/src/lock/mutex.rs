@@ -89,8 +89,8 @@ impl Contest for Mutex {
         entries.iter().any(|entry| entry.session == session)
     }
 
-    async fn release(&self, client: &Client, session: &str) -> Result<(), Failure> {
-        self.put(client, "release", session).await.map(drop)
+    async fn release(&self, client: &Client, session: &str) -> Result<bool, Failure> {
+        self.put(client, "release", session).await
     }
 
     async fn clean_up(&self, client: &Client) -> Result<bool, Failure> {

@@ -116,18 +116,19 @@ impl Contest for Semaphore {
         self.shared(entries).is_ok_and(|(shared, _)| shared.holders.contains_key(session))
     }
 
-    async fn release(&self, client: &Client, session: &str) -> Result<(), Failure> {
-        loop {
+    async fn release(&self, client: &Client, session: &str) -> Result<bool, Failure> {
+        let was_held = loop {
             let (entries, _) = self.read(client, Wait::default()).await?;
             let (mut shared, version) = self.shared(&entries)?;
             if shared.holders.remove(session).is_none()
                 || self.write(client, &shared, version).await?
             {
-                break;
+                break self.is_held(&entries, session);
             }
-        }
+        };
         let request = client.delete(&path(&join(&self.prefix, session)));
-        request.send_ok().await.map(drop).doing("failed to remove contender entry")
+        request.send_ok().await.doing("failed to remove contender entry")?;
+        Ok(was_held)
     }
 
     async fn clean_up(&self, client: &Client) -> Result<bool, Failure> {

@@ -10,8 +10,9 @@ use crate::client::{Client, ClientError};
 
 /// How long the session lives at least without being renewed, in seconds.
 const TTL: u64 = 15;
-/// How long it lives at most.
-const LONGEST: Duration = Duration::from_secs(2 * TTL);
+/// How long it counts as alive without a renewal: the server ends it after twice the TTL, and by
+/// then the job must be gone.
+const LONGEST: Duration = Duration::from_secs(2 * TTL - super::job::GRACE.as_secs() - 1);
 /// Pause between two renewals, and how long one may take.
 const BETWEEN: Duration = Duration::from_secs(TTL / 2);
 /// How long its end may take.

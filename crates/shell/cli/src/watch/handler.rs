@@ -9,6 +9,7 @@ use tokio::process::{Child, Command};
 
 use crate::environment::Environment;
 use crate::go_json::{self, Layout};
+use crate::process_tree::descendants;
 use crate::report::{Doing, Failure};
 
 /// A program and its arguments.
@@ -53,15 +54,19 @@ impl Handler {
     }
 }
 
-/// A program that is asked to stop when the watch stops before it.
+/// A program that is asked to stop, with all that it started, when the watch stops before it.
 struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
         let pid = self.0.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
         if let Some(pid) = pid {
-            // It may have ended by itself in the meantime.
-            let _ = kill_process(pid, Signal::TERM);
+            // Listed first: orphans can no longer be traced to the handler.
+            let started = descendants(pid).into_iter().map(|process| process.id);
+            for pid in [pid].into_iter().chain(started) {
+                // It may have ended by itself in the meantime.
+                let _ = kill_process(pid, Signal::TERM);
+            }
         }
     }
 }

@@ -1,0 +1,116 @@
+//! No process of a job outlives its lock, and a job can use its terminal.
+
+use std::path::Path;
+
+use product_tests::agent::Agent;
+use product_tests::poll::{self, PATIENCE};
+use product_tests::scratch::Scratch;
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+
+use super::{agent, lock, start};
+use crate::consul;
+
+/// `sh worker NAME` writes its PID to the file NAME, and runs until the scratch folder is gone.
+const WORKER: &str = "echo $$ > $1; while [ -e worker ]; do sleep 0.1; done";
+
+fn setup(purpose: &str) -> (Scratch, Agent) {
+    let scratch = Scratch::new(purpose).unwrap();
+    scratch.write("worker", WORKER).unwrap();
+    let agent = agent(&scratch);
+    (scratch, agent)
+}
+
+fn pid_in(scratch: &Scratch, file: &str) -> Pid {
+    let read = || std::fs::read_to_string(scratch.path(file)).ok()?.trim().parse().ok();
+    Pid::from_raw(poll::until(PATIENCE, || read().ok_or(file)).unwrap()).unwrap()
+}
+
+fn is_running(pid: Pid) -> bool {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_pid()));
+    stat.is_ok_and(|stat| !stat.contains(") Z "))
+}
+
+fn ends(pid: Pid, why: &str) {
+    poll::until(PATIENCE, || if is_running(pid) { Err(why) } else { Ok(()) }).unwrap();
+}
+
+#[test]
+fn all_processes_of_a_job_end_however_the_command_does() {
+    let (scratch, agent) = setup("lock-job");
+    for how in ["lost", "TERM", "INT", "HUP", "KILL", "group", "supervisor"] {
+        let job = format!(
+            "echo $PPID > {how}.0; (setsid sh worker {how}.1 &); cd . && sh worker {how}.2 | cat"
+        );
+        let mut holder = lock(&scratch, &agent, how, &[how, &job]);
+        let processes = [0, 1, 2].map(|number| pid_in(&scratch, &format!("{how}.{number}")));
+        let command = Pid::from_raw(holder.id().cast_signed()).unwrap();
+        match how {
+            "lost" => drop(agent.ask("DELETE", "/v1/kv/lost/.lock", "").unwrap()),
+            "group" => kill_process_group(command, Signal::KILL).unwrap(),
+            "supervisor" => kill_process(processes[0], Signal::KILL).unwrap(),
+            signal => holder.signal(signal).unwrap(),
+        }
+        let status = holder.wait(PATIENCE).unwrap();
+        for pid in processes {
+            // A command that exits by itself has released the lock, so the job must be gone.
+            assert!(status.code().is_none() || !is_running(pid), "{how}: {}", holder.log());
+            ends(pid, how);
+        }
+        let is_reported = holder.log().contains("The lock was lost");
+        assert_eq!(
+            (is_reported, status.code() == Some(1)),
+            (how == "lost", how == "lost"),
+            "{how}"
+        );
+    }
+}
+
+#[test]
+fn a_job_that_exits_leaves_only_its_daemons_behind() {
+    let (scratch, agent) = setup("lock-leftovers");
+    let job = "sh worker background & setsid sh worker daemon & \
+               until [ -s background ] && [ -s daemon ]; do sleep 0.02; done";
+    let mut holder = lock(&scratch, &agent, "holder", &["jobs/x", job]);
+    assert!(holder.wait(PATIENCE).unwrap().success(), "{}", holder.log());
+    assert!(holder.log().contains("Terminated background processes"), "{}", holder.log());
+    assert!(!is_running(pid_in(&scratch, "background")));
+    let daemon = pid_in(&scratch, "daemon");
+    assert!(is_running(daemon));
+    kill_process(daemon, Signal::KILL).unwrap();
+}
+
+#[test]
+fn a_lock_that_is_lost_as_the_job_exits_is_not_a_success() {
+    let (_scratch, agent) = setup("lock-late");
+    for holders in ["-n=1", "-n=2"] {
+        let binary = consul();
+        let job = [binary.to_str().unwrap(), "kv", "delete", "-recurse", "jobs"];
+        let done = agent.cli(&[&["lock", "-shell=false", holders, "jobs/x"], &job[..]].concat());
+        assert_eq!(done.unwrap().status.code(), Some(1), "{holders}");
+    }
+}
+
+#[test]
+fn a_job_reads_from_its_terminal() {
+    let (scratch, agent) = setup("lock-terminal");
+    scratch.write("job", "read one; read two < /dev/tty; echo $one $two > typed").unwrap();
+    // `script` of util-linux provides the terminal.
+    let line = r#"printf 'a\nb\n' | script -qec '"$CONSUL" lock -pass-stdin x sh job' /dev/null"#;
+    let mut command = agent::consul(Path::new("sh"));
+    command.args(["-c", line]).env("CONSUL", consul()).env("SHELL", "/bin/sh");
+    command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.plan.http));
+    command.current_dir(scratch.folder());
+    let mut terminal = scratch.spawn("terminal", command).unwrap();
+    assert!(terminal.wait(PATIENCE).unwrap().success(), "{}", terminal.log());
+    assert_eq!(std::fs::read_to_string(scratch.path("typed")).unwrap(), "a b\n");
+}
+
+#[test]
+fn a_watch_that_is_terminated_ends_all_processes_of_its_handler() {
+    let (scratch, agent) = setup("watch-handler");
+    let args = ["watch", "-type=nodes", "cd . && sh worker handler | cat"];
+    let watch = start(&scratch, agent.plan.http, "watch", &args);
+    let handler = pid_in(&scratch, "handler");
+    watch.signal("TERM").unwrap();
+    ends(handler, "the handler's child runs on");
+}
