@@ -2,8 +2,10 @@
 //! backend, and of a call that is refused the backend sees nothing.
 
 mod crowd;
+mod default_deny;
 mod new_roots;
 mod permission;
+mod pprof;
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};

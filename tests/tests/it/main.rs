@@ -9,6 +9,7 @@ mod exec;
 mod https;
 mod interop;
 mod locks;
+mod oversized_export;
 mod packaging;
 mod profiles;
 mod released;

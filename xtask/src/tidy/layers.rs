@@ -53,7 +53,10 @@ const LAYERS: &[(&str, &[&str])] = &[
             "log-lines",
         ],
     ),
-    ("cli", &["syntax", "model", "config", "state", "mesh", "pki", "proxy", "log-lines"]),
+    (
+        "cli",
+        &["syntax", "model", "config", "state", "mesh", "pki", "profiles", "proxy", "log-lines"],
+    ),
     ("consul", &["config", "server", "agent", "http-api", "cli", "log-lines", "profiles"]),
     ("product-tests", &[]),
     (

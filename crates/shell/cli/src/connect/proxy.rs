@@ -1,13 +1,19 @@
 //! `consul connect proxy`: the built-in sidecar, told by the agent what to do.
 
+mod access;
+mod agent_client;
 mod authority;
 mod described;
+mod errors;
 mod follow;
 mod log;
 mod lookup;
+mod pprof;
 mod registration;
 mod session;
 
+use self::access::Access;
+use self::agent_client::AgentClient;
 use self::described::{Described, upstream};
 use self::registration::Registration;
 use self::session::Whose;
@@ -24,6 +30,7 @@ pub(crate) struct Proxy {
     http: ClientFlags,
     log_level: String,
     log_json: bool,
+    pprof_address: String,
     proxy_id: String,
     sidecar_for: String,
     service: String,
@@ -40,6 +47,7 @@ impl Default for Proxy {
             http: ClientFlags::default(),
             log_level: "INFO".to_owned(),
             log_json: false,
+            pprof_address: String::new(),
             proxy_id: String::new(),
             sidecar_for: String::new(),
             service: String::new(),
@@ -96,7 +104,8 @@ impl Verb for Proxy {
             &mut self.upstreams,
             "upstream",
             "A service to call and the local port for it, as db:9191, db:127.0.0.1:9191 or \
-             peer:NAME/db:9191. May be given several times.",
+             peer:NAME/db:9191; a prepared query as NAME.query:9191. May be given \
+             several times.",
         );
         set.switch(
             &mut self.register,
@@ -107,6 +116,12 @@ impl Verb for Proxy {
             &mut self.register_id,
             "register-id",
             "The ID for -register. Default: the service's name with -proxy.",
+        );
+        set.string(
+            &mut self.pprof_address,
+            "pprof-addr",
+            "Serve profiles of the proxy under /debug/pprof/ at this host:port, without \
+             authentication.",
         );
         set.string(&mut self.log_level, "log-level", "trace, debug, info, warn or err.");
         set.switch(&mut self.log_json, "log-json", "Log in JSON.");
@@ -120,6 +135,8 @@ impl Verb for Proxy {
         let proxy_id = variable(&self.proxy_id, "CONNECT_PROXY_ID");
         let sidecar_for = variable(&self.sidecar_for, "CONNECT_SIDECAR_FOR");
         let registration = self.registration()?;
+        let pprof =
+            described::optional(&self.pprof_address, "0.0.0.0").doing("Invalid -pprof-addr")?;
         let whose = match (&*self.service, &*proxy_id, &*sidecar_for) {
             ("", "", "") => {
                 let text = "Say whose proxy this is: with -sidecar-for, -proxy-id or -service";
@@ -138,14 +155,20 @@ impl Verb for Proxy {
         log::start(&self.log_level, self.log_json)?;
         let mut interrupt = Interrupt::listen().doing("Error waiting for signals")?;
         let client = || call.client(&self.http);
-        let session = Box::pin(session::run(client, &whose, &mut interrupt));
+        let access = Access::default();
+        let session = Box::pin(async {
+            tokio::select! {
+                ended = session::run(&client, &whose, &access, &mut interrupt) => ended,
+                failed = pprof::serve(pprof.as_ref()) => failed,
+            }
+        });
         match registration {
             None => session.await?,
             Some(registration) => {
-                let agent = client()?;
+                let agent = AgentClient::new(&client)?;
                 tokio::select! {
                     ended = session => ended?,
-                    () = registration.keep(&agent) => {}
+                    () = registration.keep(agent, access.subscribe()) => {}
                 }
                 // Over a connection of its own: the other one may be in the middle of a request.
                 registration.end(&client()?).await;

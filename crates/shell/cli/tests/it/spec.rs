@@ -86,7 +86,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     (
         "connect proxy",
         "CSM",
-        "listen log-json log-level proxy-id register register-id service service-addr sidecar-for upstream",
+        "listen log-json log-level pprof-addr proxy-id register register-id service service-addr sidecar-for upstream",
     ),
     // Without `-since`, for which the official command runs another program.
     ("debug", "C", "archive capture duration interval output"),

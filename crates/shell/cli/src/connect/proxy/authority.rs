@@ -6,7 +6,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, mpsc, oneshot};
 
-use crate::client::{Client, ClientError};
+use super::access::Access;
+use super::agent_client::{AgentClient, is_rejection};
+use crate::client::ClientError;
 
 /// Callers that wait for their turn to be asked about.
 const QUEUE: usize = 64;
@@ -48,18 +50,25 @@ impl Authority for Agent {
 /// Answers questions, one after the other, until there can be none any more. Several of these share
 /// the work, each over a connection of its own.
 pub(super) async fn answer(
-    client: &Client,
+    mut client: AgentClient<'_>,
     questions: &Mutex<mpsc::Receiver<Question>>,
     plan: &Plan,
+    access: &Access,
 ) {
     while let Some(Question { uri, answer }) = next(questions).await {
         let body = json!({
             "Target": plan.service, "ClientCertURI": uri, "ClientCertSerial": "",
             "Namespace": plan.tenancy.namespace, "Partition": plan.tenancy.partition,
         });
-        let decision = match ask(client, &body).await {
+        let decision = match ask(&mut client, &body).await {
             Ok(Verdict { authorized, reason }) => {
                 Some(Decision { allowed: authorized, reason, rule: None })
+            }
+            Err(error) if is_rejection(&error) => {
+                access.suspend();
+                access.recheck.notify_one();
+                let reason = format!("the agent rejects the proxy's token: {error}");
+                Some(Decision { allowed: false, reason, rule: None })
             }
             Err(error) => {
                 tracing::debug!(
@@ -77,6 +86,6 @@ async fn next(questions: &Mutex<mpsc::Receiver<Question>>) -> Option<Question> {
     questions.lock().await.recv().await
 }
 
-async fn ask(client: &Client, body: &Value) -> Result<Verdict, ClientError> {
-    client.post("/v1/agent/connect/authorize").json(body).fetch().await
+async fn ask(client: &mut AgentClient<'_>, body: &Value) -> Result<Verdict, ClientError> {
+    client.send(|client| client.post("/v1/agent/connect/authorize").json(body)).await?.json()
 }

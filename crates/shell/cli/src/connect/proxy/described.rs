@@ -62,7 +62,8 @@ pub(super) fn optional(typed: &str, host: &str) -> Result<Option<Listen>, Addres
     if typed.is_empty() { Ok(None) } else { address(typed, host).map(Some) }
 }
 
-/// `SERVICE:port`, `SERVICE:host:port`, either with `peer:NAME/` before it.
+/// `SERVICE:port`, `SERVICE:host:port`, either with `peer:NAME/` before it. `NAME.query` is a
+/// prepared query, and `NAME.service` is the same as `NAME`.
 pub(super) fn upstream(typed: &str, home: &Tenancy) -> Result<Wanted, AddressError> {
     let wrong = || AddressError::Upstream(typed.to_owned());
     let (peer, rest) = match typed.strip_prefix("peer:") {
@@ -70,11 +71,15 @@ pub(super) fn upstream(typed: &str, home: &Tenancy) -> Result<Wanted, AddressErr
         _ => ("", typed),
     };
     let (name, at) = rest.split_once(':').ok_or_else(wrong)?;
+    let (name, is_query) = match name.strip_suffix(".query").filter(|_| peer.is_empty()) {
+        Some(query) => (query, true),
+        None => (name.strip_suffix(".service").unwrap_or(name), false),
+    };
     if name.is_empty() || (peer.is_empty() && typed.contains('/')) {
         return Err(wrong());
     }
     let listen = address(at, "127.0.0.1")?;
-    Ok(Wanted { peer: peer.into(), tenancy: home.clone(), ..Wanted::plain(name, listen) })
+    Ok(Wanted { peer: peer.into(), tenancy: home.clone(), is_query, ..Wanted::plain(name, listen) })
 }
 
 #[cfg(test)]
@@ -105,5 +110,13 @@ mod tests {
         for wrong in ["db", ":9191", "db:x", "peer:/db:1", "a/db:9191"] {
             assert!(text(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_suffix_gives_the_type_of_an_upstream() {
+        let read = |typed| upstream(typed, &Tenancy::default()).map(|one| (one.name, one.is_query));
+        assert_eq!(read("best-db.query:1"), Ok(("best-db".into(), true)));
+        assert_eq!(read("db.service:1"), Ok(("db".into(), false)));
+        assert!(read(".query:1").is_err());
     }
 }

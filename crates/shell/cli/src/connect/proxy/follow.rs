@@ -1,5 +1,6 @@
 //! An answer of the agent that is read again as soon as it changes, however long the agent is away.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use model::Str;
@@ -7,7 +8,9 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
-use crate::client::{Client, ClientError, Response};
+use super::agent_client::{AgentClient, is_rejection};
+use super::errors::LastError;
+use crate::client::{ClientError, Response};
 
 /// How long one read waits for a change.
 const WAIT: Duration = Duration::from_secs(60);
@@ -17,9 +20,13 @@ const PATIENCE: Duration = Duration::from_secs(90);
 const PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
+/// The agent has rejected the token.
+#[derive(Debug)]
+pub(super) struct Rejected;
+
 /// What is read.
-pub(super) struct Followed {
-    client: Client,
+pub(super) struct Followed<'c> {
+    client: AgentClient<'c>,
     what: &'static str,
     path: String,
     /// Sent along with each read, if there is one.
@@ -30,17 +37,19 @@ pub(super) struct Followed {
     index: u64,
     /// In a row.
     failures: u32,
+    last_error: LastError,
 }
 
-impl Followed {
+impl<'c> Followed<'c> {
     /// `what` is the answer's name in the log.
     pub(super) fn new(
-        client: Client,
+        client: AgentClient<'c>,
         what: &'static str,
         path: String,
         body: Option<Value>,
     ) -> Self {
-        Self { client, what, path, body, namespace: Str::default(), index: 0, failures: 0 }
+        let (namespace, last_error) = Default::default();
+        Self { client, what, path, body, namespace, index: 0, failures: 0, last_error }
     }
 
     /// The same in this namespace.
@@ -48,56 +57,63 @@ impl Followed {
         Self { namespace: namespace.clone(), ..self }
     }
 
-    /// The first answer, then each other one.
-    pub(super) async fn next<T: DeserializeOwned>(&mut self) -> T {
+    /// Makes the next read return without waiting for a change.
+    pub(super) const fn restart(&mut self) {
+        self.index = 0;
+    }
+
+    /// The first answer, then one after each change or timeout. Retries after any error but a
+    /// rejection, which the caller must act on before it calls again.
+    pub(super) async fn next<T: DeserializeOwned>(&mut self) -> Result<T, Rejected> {
         loop {
-            let answer = self.read().await.and_then(|answer| {
-                let index = answer.index().unwrap_or_default();
-                if index == self.index && index != 0 {
-                    Ok(None)
-                } else {
-                    answer.json().map(|value| Some((index, value)))
-                }
-            });
-            match answer {
-                Ok(news) => {
-                    if std::mem::take(&mut self.failures) > 0 {
+            self.back_off().await;
+            let response = self.read().await;
+            let error = match response.and_then(|one| Ok((one.index(), one.json()?))) {
+                Ok((index, value)) => {
+                    (self.index, self.failures) = (index.unwrap_or_default(), 0);
+                    if self.last_error.clear() {
                         tracing::info!("the agent answers again about {}", self.what);
                     }
-                    if let Some((index, value)) = news {
-                        self.index = index;
-                        return value;
-                    }
+                    return Ok(value);
                 }
-                Err(error) => self.pause(&error).await,
+                Err(error) => error,
+            };
+            if let Some(line) = self.last_error.changed_to(&error) {
+                tracing::warn!("cannot read {}, retrying: {line}", self.what);
+            }
+            // Another run of the agent may count anew.
+            self.restart();
+            self.failures = self.failures.saturating_add(1);
+            if is_rejection(&error) {
+                return Err(Rejected);
             }
         }
     }
 
-    async fn read(&self) -> Result<Response, ClientError> {
-        let request = match &self.body {
-            None => self.client.get(&self.path),
-            Some(body) => self.client.post(&self.path).json(body),
-        };
-        let request = request.instead("ns", &self.namespace);
-        let request = match self.index {
-            0 => request,
-            index => request
-                .query("index", index.to_string())
-                .query("wait", format!("{}s", WAIT.as_secs())),
-        };
+    async fn read(&mut self) -> Result<Response, ClientError> {
+        let Self { client, path, body, namespace, index, .. } = self;
+        // Only the first attempt blocks: whether another token is accepted must be known at once.
+        let index = Cell::new(*index);
+        let response = client.send(|client| {
+            let request = match &*body {
+                None => client.get(path),
+                Some(body) => client.post(path).json(body),
+            };
+            let request = request.instead("ns", namespace);
+            match index.take() {
+                0 => request,
+                index => request
+                    .query("index", index.to_string())
+                    .query("wait", format!("{}s", WAIT.as_secs())),
+            }
+        });
         let away = |_| ClientError::Decode(format!("there was none within {PATIENCE:?}"));
-        timeout(PATIENCE, request.send_ok()).await.map_err(away)?
+        timeout(PATIENCE, response).await.map_err(away)?
     }
 
-    async fn pause(&mut self, error: &ClientError) {
-        if self.failures == 0 {
-            tracing::warn!("cannot read {}, trying again and again: {error}", self.what);
-        }
-        // Another run of the agent may count anew.
-        self.index = 0;
-        let pause = PAUSE.saturating_mul(1 << self.failures.min(10)).min(LONGEST_PAUSE);
-        self.failures = self.failures.saturating_add(1);
+    async fn back_off(&self) {
+        let Some(doublings) = self.failures.checked_sub(1) else { return };
+        let pause = PAUSE.saturating_mul(1 << doublings.min(10)).min(LONGEST_PAUSE);
         // Not all proxies of a machine at the same moment.
         sleep(pause.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
     }

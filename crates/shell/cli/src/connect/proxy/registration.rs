@@ -4,8 +4,11 @@ use std::time::Duration;
 
 use mesh::Listen;
 use serde_json::{Value, json};
-use tokio::time::sleep;
+use tokio::sync::watch;
+use tokio::time::timeout;
 
+use super::agent_client::AgentClient;
+use super::errors::LastError;
 use crate::client::{Client, ClientError};
 
 /// Time between two signs of life; the agent waits for three of them.
@@ -28,22 +31,37 @@ impl Registration {
             "Proxy": {"DestinationServiceName": service},
             "Check": {
                 "CheckID": check_id(&id), "Name": "Connect Proxy Alive",
-                "TTL": format!("{}s", BEAT.as_secs() * 3), "Status": "passing",
+                "TTL": format!("{}s", BEAT.as_secs() * 3),
             },
         });
         Self { id, body }
     }
 
-    /// Registers it, again when the agent has forgotten it, and says that it lives. Never returns.
-    pub(super) async fn keep(&self, client: &Client) {
-        let mut is_known = false;
+    /// Registers it, again when the agent has forgotten it, and updates its check, which is
+    /// critical while `suspended` is true. Never returns.
+    pub(super) async fn keep(
+        &self,
+        mut client: AgentClient<'_>,
+        mut suspended: watch::Receiver<bool>,
+    ) {
+        let (mut is_known, mut last_error) = (false, LastError::default());
         loop {
-            let done = if is_known { self.beat(client).await } else { self.register(client).await };
-            if let Err(error) = &done {
-                tracing::warn!("the proxy is not registered, trying again: {error}");
+            let is_suspended = *suspended.borrow_and_update();
+            let done = match is_known {
+                true => self.beat(&mut client, is_suspended).await,
+                false => self.register(&mut client, is_suspended).await,
+            };
+            match &done {
+                Ok(()) => last_error = LastError::default(),
+                Err(error) => {
+                    if let Some(line) = last_error.changed_to(error) {
+                        tracing::warn!("the proxy is not registered, trying again: {line}");
+                    }
+                }
             }
             is_known = done.is_ok();
-            sleep(BEAT).await;
+            // The sender outlives this loop.
+            let _ = timeout(BEAT, suspended.changed()).await;
         }
     }
 
@@ -55,13 +73,27 @@ impl Registration {
         }
     }
 
-    async fn register(&self, client: &Client) -> Result<(), ClientError> {
-        client.put("/v1/agent/service/register").json(&self.body).send_ok().await.map(drop)
+    async fn register(
+        &self,
+        client: &mut AgentClient<'_>,
+        is_suspended: bool,
+    ) -> Result<(), ClientError> {
+        let mut body = self.body.clone();
+        body["Check"]["Status"] = json!(if is_suspended { "critical" } else { "passing" });
+        client.send(|client| client.put("/v1/agent/service/register").json(&body)).await.map(drop)
     }
 
-    async fn beat(&self, client: &Client) -> Result<(), ClientError> {
-        let path = format!("/v1/agent/check/pass/{}", check_id(&self.id));
-        client.put(&path).send_ok().await.map(drop)
+    async fn beat(
+        &self,
+        client: &mut AgentClient<'_>,
+        is_suspended: bool,
+    ) -> Result<(), ClientError> {
+        let (verb, note) = match is_suspended {
+            true => ("fail", "The agent rejects the proxy's token; see the proxy's log"),
+            false => ("pass", ""),
+        };
+        let path = format!("/v1/agent/check/{verb}/{}", check_id(&self.id));
+        client.send(|client| client.put(&path).query_opt("note", note)).await.map(drop)
     }
 }
 

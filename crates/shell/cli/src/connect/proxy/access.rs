@@ -1,0 +1,39 @@
+//! Whether the agent accepts the proxy's token. Cached rules are only for an agent that cannot be
+//! reached: after a rejection the proxy is suspended until the agent sends a plan again.
+
+use tokio::sync::{Notify, watch};
+
+#[derive(Debug, Default)]
+pub(super) struct Access {
+    suspended: watch::Sender<bool>,
+    /// Asks for the plan to be read at once, instead of by a blocking query.
+    pub(super) recheck: Notify,
+}
+
+impl Access {
+    /// True while the proxy is suspended.
+    pub(super) fn subscribe(&self) -> watch::Receiver<bool> {
+        self.suspended.subscribe()
+    }
+
+    pub(super) fn suspend(&self) {
+        if self.set(true) {
+            tracing::error!(
+                "the agent rejects the proxy's token: new connections are refused, and open ones \
+                 are closed in {:?}, unless the token is accepted again",
+                proxy::Limits::default().drain
+            );
+        }
+    }
+
+    pub(super) fn resume(&self) {
+        if self.set(false) {
+            tracing::info!("the agent accepts the proxy's token: accepting connections");
+        }
+    }
+
+    /// Returns whether the value has changed.
+    fn set(&self, suspended: bool) -> bool {
+        self.suspended.send_if_modified(|now| std::mem::replace(now, suspended) != suspended)
+    }
+}

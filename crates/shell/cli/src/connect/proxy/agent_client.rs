@@ -1,0 +1,42 @@
+//! A connection to the agent that picks up a replaced token file.
+
+use crate::client::{Client, ClientError, Request, Response};
+use crate::report::Failure;
+
+/// Makes a client from flags and environment, which reads the token file.
+pub(super) type Connect<'c> = &'c dyn Fn() -> Result<Client, Failure>;
+
+pub(super) struct AgentClient<'c> {
+    connect: Connect<'c>,
+    client: Client,
+}
+
+impl<'c> AgentClient<'c> {
+    pub(super) fn new(connect: Connect<'c>) -> Result<Self, Failure> {
+        Ok(Self { connect, client: connect()? })
+    }
+
+    /// Sends a request. If the token is rejected, sends it once more with the token that is
+    /// configured now, so that rotating a token file interrupts nothing.
+    pub(super) async fn send(
+        &mut self,
+        request: impl Fn(&Client) -> Request<'_>,
+    ) -> Result<Response, ClientError> {
+        let first = request(&self.client).send_ok().await;
+        if !first.as_ref().is_err_and(is_rejection) {
+            return first;
+        }
+        let Ok(client) = (self.connect)() else { return first };
+        self.client = client;
+        match request(&self.client).send_ok().await {
+            // The rejection stands unless the agent takes it back.
+            Err(error) if !is_rejection(&error) => first,
+            second => second,
+        }
+    }
+}
+
+/// Whether the agent was reached and rejects the proxy's credentials.
+pub(super) const fn is_rejection(error: &ClientError) -> bool {
+    matches!(error, ClientError::Status { code: 401 | 403, .. })
+}

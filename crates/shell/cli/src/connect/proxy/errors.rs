@@ -1,0 +1,81 @@
+//! Errors of a repeated request to the agent: each is logged once, with its remedy.
+
+use super::agent_client::is_rejection;
+use crate::client::ClientError;
+
+/// The last error of one kind of request.
+#[derive(Debug, Default)]
+pub(super) struct LastError(Option<String>);
+
+impl LastError {
+    /// The line to log, unless the previous attempt failed in the same way.
+    pub(super) fn changed_to(&mut self, error: &ClientError) -> Option<String> {
+        // The URL of a blocking query changes with its index.
+        let cause = match error {
+            ClientError::Transport { reason, .. } => reason.clone(),
+            other => other.to_string(),
+        };
+        let is_new = self.0.as_ref() != Some(&cause);
+        self.0 = Some(cause);
+        is_new.then(|| format!("{error}; {}", remedy(error)))
+    }
+
+    /// Records a success; true if it follows an error.
+    pub(super) fn clear(&mut self) -> bool {
+        self.0.take().is_some()
+    }
+}
+
+fn remedy(error: &ClientError) -> &'static str {
+    match error {
+        ClientError::Status { body, .. } if body.contains("lacks permission") => {
+            "grant that permission, or use a token from `consul acl token create \
+             -service-identity SERVICE` with -token-file"
+        }
+        _ if is_rejection(error) => {
+            "the token is missing, deleted or expired: create one with `consul acl token create \
+             -service-identity SERVICE` and put it in the -token-file, or restart the proxy with it"
+        }
+        ClientError::Status { code: 404, .. } => {
+            "check that the sidecar is registered with this agent and that its CA is initialized"
+        }
+        ClientError::Status { .. } => "see the agent's log",
+        _ => "check that the agent is running at -http-addr",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_change_of_error_is_logged_once_with_its_remedy() {
+        let status = |code, body: &str| ClientError::Status { code, body: body.to_owned() };
+        let down = |url: &str| ClientError::Transport {
+            method: "Get".to_owned(),
+            url: url.to_owned(),
+            reason: "connection refused".to_owned(),
+        };
+        let mut last = LastError::default();
+        for (error, remedy) in [
+            (status(503, "the agent is shutting down"), Some("see the agent's log")),
+            (down("/plan?index=7"), Some("-http-addr")),
+            (down("/plan"), None),
+            (status(403, "ACL not found"), Some("deleted or expired")),
+            (status(403, "ACL not found"), None),
+            (status(403, "token lacks permission 'service:write'"), Some("grant that permission")),
+        ] {
+            match (last.changed_to(&error), remedy) {
+                (Some(line), Some(remedy)) => {
+                    assert!(
+                        line.starts_with(&error.to_string()) && line.contains(remedy),
+                        "{line}"
+                    );
+                }
+                (None, None) => {}
+                other => panic!("{error}: {other:?}"),
+            }
+        }
+        assert_eq!((last.clear(), last.clear()), (true, false));
+    }
+}

@@ -1,0 +1,115 @@
+//! `-pprof-addr`: profiles of the proxy, under the names that `go tool pprof` expects.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderValue, Response, StatusCode, Uri, header::CONTENT_TYPE};
+use http_body_util::Full;
+use hyper::{server::conn::http1, service::service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use mesh::Listen;
+use profiles::{Form, Profile};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::report::{Doing, Failure};
+
+/// Maximum number of connections that are served at once; others wait in the backlog.
+const MAX_CONNECTIONS: usize = 8;
+/// Length of a CPU profile, in seconds: the default, and the maximum.
+const DEFAULT_SECONDS: u64 = 30;
+const MAX_SECONDS: u64 = 3_600;
+/// Pause after a failed `accept`, which usually means that file descriptors have run out.
+const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
+
+const TEXT: &str = "text/plain; charset=utf-8";
+const BINARY: &str = "application/octet-stream";
+const INDEX: &str = "\
+/debug/pprof/profile?seconds=30  CPU time by function
+/debug/pprof/goroutine           stacks of all threads; text with ?debug=1
+/debug/pprof/heap                resident memory by mapping
+";
+
+/// Serves profiles at this address, if there is one. Returns only if it cannot be bound.
+pub(super) async fn serve(at: Option<&Listen>) -> Result<(), Failure> {
+    let Some(at) = at else { return std::future::pending().await };
+    let listener = TcpListener::bind((&*at.address, at.port)).await;
+    let listener = listener.doing(&format!("Error listening on -pprof-addr {at}"))?;
+    tracing::info!("serving profiles on http://{at}/debug/pprof/");
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            Some(_) = connections.join_next() => {}
+            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
+                Ok((stream, _)) => drop(connections.spawn(connection(stream))),
+                Err(_) => sleep(ACCEPT_PAUSE).await,
+            },
+        }
+    }
+}
+
+async fn connection(stream: TcpStream) {
+    let service = service_fn(|request: http::Request<hyper::body::Incoming>| {
+        let uri = request.uri().clone();
+        async move {
+            let (status, kind, body) = match profile(&uri).await {
+                Ok((kind, body)) => (StatusCode::OK, kind, body),
+                Err((status, text)) => (status, TEXT, text.into_bytes()),
+            };
+            let mut response = Response::new(Full::new(Bytes::from(body)));
+            *response.status_mut() = status;
+            response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+            Ok::<_, Infallible>(response)
+        }
+    });
+    let mut builder = http1::Builder::new();
+    // The timer enables the timeout for request headers.
+    builder.timer(TokioTimer::new()).keep_alive(false);
+    // A client that goes away concerns only itself.
+    let _ = builder.serve_connection(TokioIo::new(stream), service).await;
+}
+
+/// The content type and body of a profile.
+async fn profile(uri: &Uri) -> Result<(&'static str, Vec<u8>), (StatusCode, String)> {
+    let parameter = |name: &str| {
+        let pairs = uri.query().unwrap_or_default().split('&');
+        pairs
+            .filter_map(|pair| pair.split_once('='))
+            .find(|(key, _)| *key == name)
+            .map(|(_, value)| value)
+    };
+    let (kind, body) = match uri.path().strip_prefix("/debug/pprof") {
+        Some("" | "/") => (TEXT, Ok(INDEX.into())),
+        Some("/profile") => {
+            let seconds =
+                parameter("seconds").map_or(Some(DEFAULT_SECONDS), |text| text.parse().ok());
+            let seconds = seconds.filter(|seconds| (1..=MAX_SECONDS).contains(seconds));
+            let invalid =
+                || (StatusCode::BAD_REQUEST, format!("seconds must be 1 to {MAX_SECONDS}"));
+            let profile = profiles::cpu_time(Duration::from_secs(seconds.ok_or_else(invalid)?));
+            (BINARY, profile.await.map_err(|error| error.to_string()))
+        }
+        Some("/goroutine" | "/threadcreate") => {
+            let (kind, form) = match parameter("debug") {
+                None | Some("" | "0") => (BINARY, Form::Packed),
+                Some(_) => (TEXT, Form::Text),
+            };
+            (kind, profiles::stacks("", form).await.map_err(|error| error.to_string()))
+        }
+        Some("/heap" | "/allocs") => (BINARY, heap()),
+        _ => {
+            return Err((StatusCode::NOT_FOUND, format!("Unknown profile; these exist:\n{INDEX}")));
+        }
+    };
+    Ok((kind, body.map_err(|text| (StatusCode::INTERNAL_SERVER_ERROR, text))?))
+}
+
+fn heap() -> Result<Vec<u8>, String> {
+    let mut profile = Profile::new(&[("inuse_space", "bytes")]);
+    for (stack, bytes) in profiles::resident().map_err(|error| error.to_string())? {
+        profile.add(&stack, vec![i64::try_from(bytes).unwrap_or(i64::MAX)], None);
+    }
+    profile.packed().map_err(|error| error.to_string())
+}

@@ -1,0 +1,250 @@
+//! Calls under default-deny ACLs with the minimal tokens of docs/mesh.md, and what happens when a
+//! sidecar's token stops being accepted.
+
+use std::net::{Ipv4Addr, TcpStream};
+
+use product_tests::agent::{self, Agent, Plan};
+use product_tests::poll::{self, PATIENCE};
+use product_tests::process::Process;
+use product_tests::scratch::Scratch;
+use product_tests::{peers, ports};
+use serde_json::{Value, json};
+
+use super::{Backend, call, echo};
+use crate::consul;
+
+/// Only creates and revokes tokens, and observes.
+const MANAGEMENT: &str = "7e57f00d-0000-4000-8000-00000000c0de";
+
+struct Secured<'s> {
+    agent: Agent,
+    scratch: &'s Scratch,
+}
+
+struct Token {
+    accessor: String,
+    secret: String,
+}
+
+impl<'s> Secured<'s> {
+    fn start(scratch: &'s Scratch, node: &str) -> Self {
+        let mut plan = Plan::new(&consul(), node, &format!("dc-{node}"));
+        let tokens = format!("tokens {{ initial_management = \"{MANAGEMENT}\" }}");
+        plan.more = format!("acl {{ enabled = true default_policy = \"deny\" {tokens} }}");
+        let cluster = Self { agent: Agent::start(scratch, plan).unwrap(), scratch };
+        cluster.see("/v1/acl/token/self?", |token| token["SecretID"] == MANAGEMENT);
+        cluster.see("/v1/connect/ca/roots?", |roots| roots["Roots"][0]["Active"] == true);
+        cluster
+    }
+
+    fn ask(&self, secret: &str, method: &str, path: &str, body: &Value) -> Value {
+        self.agent.ask(method, &format!("{path}?token={secret}"), &body.to_string()).unwrap()
+    }
+
+    /// `path` has a query string, which may be empty.
+    fn see(&self, path: &str, holds: impl FnMut(&Value) -> bool) {
+        self.agent
+            .await_json(&format!("{path}&token={MANAGEMENT}"), PATIENCE, path, holds)
+            .unwrap();
+    }
+
+    fn token(&self, grants: &Value) -> Token {
+        let token = self.ask(MANAGEMENT, "PUT", "/v1/acl/token", grants);
+        let field = |name: &str| token[name].as_str().unwrap().to_owned();
+        Token { accessor: field("AccessorID"), secret: field("SecretID") }
+    }
+
+    /// The secret of a new token with these rules.
+    fn with_rules(&self, name: &str, rules: &str) -> String {
+        self.ask(MANAGEMENT, "PUT", "/v1/acl/policy", &json!({"Name": name, "Rules": rules}));
+        self.token(&json!({"Policies": [{"Name": name}]})).secret
+    }
+
+    /// A new token with a service identity, which is also written to the sidecar's token file.
+    fn identity(&self, service: &str) -> Token {
+        let token = self.token(&identity(service));
+        self.scratch.write(&format!("{service}.token"), &token.secret).unwrap();
+        token
+    }
+
+    fn change(&self, method: &str, token: &Token, grants: &Value) {
+        self.ask(MANAGEMENT, method, &format!("/v1/acl/token/{}", token.accessor), grants);
+    }
+
+    /// Registers a service and starts its sidecar, both with the service's token.
+    fn sidecar(&self, service: &str, port: u16, upstreams: &Value) -> (Process, Token) {
+        let (token, public) = (self.identity(service), ports::one());
+        // The default check, but more frequent.
+        let check = json!({"TCP": format!("127.0.0.1:{public}"), "Interval": "1s"});
+        let sidecar = json!({"Port": public, "Check": check, "Proxy": {"Upstreams": upstreams}});
+        let body = json!({"Name": service, "Port": port, "Connect": {"SidecarService": sidecar}});
+        self.ask(&token.secret, "PUT", "/v1/agent/service/register", &body);
+        (self.proxy(service, &["-sidecar-for", service]), token)
+    }
+
+    fn proxy(&self, service: &str, args: &[&str]) -> Process {
+        let mut command = agent::consul(&consul());
+        command.args(["connect", "proxy"]).args(args);
+        command.arg("-token-file").arg(self.scratch.path(&format!("{service}.token")));
+        command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", self.agent.plan.http));
+        self.scratch.spawn(&format!("{service}-proxy"), command).unwrap()
+    }
+
+    /// Waits until the sidecar of `db` has this status.
+    fn see_db(&self, query: &str, status: &str) {
+        self.see(&format!("/v1/health/connect/db?{query}"), |rows| {
+            let Some(checks) = rows[0]["Checks"].as_array() else { return false };
+            checks.iter().any(|check| check["Status"] == "critical") == (status == "critical")
+        });
+    }
+}
+
+fn identity(service: &str) -> Value {
+    json!({"ServiceIdentities": [{"ServiceName": service}]})
+}
+
+fn intentions(source: &Value) -> Value {
+    json!({"Kind": "service-intentions", "Name": "db", "Sources": [source]})
+}
+
+fn answered(port: u16, proxies: [&Process; 2]) -> TcpStream {
+    poll::until(PATIENCE, || call(port))
+        .unwrap_or_else(|error| panic!("{error}\n{}\n{}", proxies[0].log(), proxies[1].log()))
+}
+
+fn refused(port: u16, backend: &Backend, why: &str) {
+    let before = backend.accepted();
+    assert!(call(port).is_err(), "{why}: the call was answered");
+    assert_eq!(backend.accepted(), before, "{why}: the backend was called");
+}
+
+fn logs(proxy: &Process, text: &str) {
+    let found = || Some(proxy.log()).filter(|log| !log.contains(text)).map_or(Ok(()), Err);
+    poll::until(PATIENCE, found).unwrap_or_else(|log| panic!("no {text:?} in\n{log}"));
+}
+
+#[test]
+fn peer_export_authorize_call_deny_and_revoke_with_minimal_tokens() {
+    let scratch = Scratch::new("default-deny").unwrap();
+    let (alpha, beta) = (Secured::start(&scratch, "alpha"), Secured::start(&scratch, "beta"));
+    let [generates, dials] =
+        [&alpha, &beta].map(|one| one.with_rules("peer", r#"peering = "write""#));
+    let token = alpha.ask(&generates, "POST", "/v1/peering/token", &json!({"PeerName": "west"}));
+    let body = json!({"PeerName": "east", "PeeringToken": token["PeeringToken"]});
+    beta.ask(&dials, "POST", "/v1/peering/establish", &body);
+
+    let (backend, local) = (Backend::start(), ports::one());
+    let (db, db_token) = alpha.sidecar("db", backend.port, &json!([]));
+    let upstream =
+        json!({"DestinationName": "db", "DestinationPeer": "east", "LocalBindPort": local});
+    let (web, web_token) = beta.sidecar("web", ports::one(), &json!([upstream]));
+    let exports = serde_json::from_str(&peers::exports(&["db"], &["west"])).unwrap();
+    alpha.ask(&alpha.with_rules("export", r#"mesh = "write""#), "PUT", "/v1/config", &exports);
+    beta.see_db("peer=east", "passing");
+    refused(local, &backend, "without an intention");
+
+    let owner =
+        alpha.with_rules("owner", r#"service "db" { policy = "read" intentions = "write" }"#);
+    let set = |action: &str| {
+        let source = json!({"Name": "web", "Peer": "west", "Action": action});
+        alpha.ask(&owner, "PUT", "/v1/config", &intentions(&source));
+    };
+    set("allow");
+    let mut open = answered(local, [&db, &web]);
+    set("deny");
+    refused(local, &backend, "denied");
+    poll::until(PATIENCE, || echo(&mut open, b"x").err().ok_or("the connection stays")).unwrap();
+    set("allow");
+    answered(local, [&db, &web]);
+
+    alpha.change("DELETE", &db_token, &Value::Null);
+    refused(local, &backend, "the callee's token is deleted");
+    logs(&db, "ACL not found); the token is missing, deleted or expired");
+    alpha.see_db("", "critical");
+    beta.see_db("peer=east", "critical");
+
+    // An intention that changed meanwhile holds from the first connection on.
+    set("deny");
+    alpha.identity("db");
+    beta.see_db("peer=east", "passing");
+    refused(local, &backend, "denied during the suspension");
+    set("allow");
+    answered(local, [&db, &web]);
+
+    beta.change("DELETE", &web_token, &Value::Null);
+    let is_closed = || TcpStream::connect((Ipv4Addr::LOCALHOST, local)).err().ok_or("it listens");
+    poll::until(PATIENCE, is_closed).unwrap();
+    let logs = db.log() + &web.log();
+    assert!(!logs.contains(&db_token.secret) && !logs.contains(&web_token.secret), "{logs}");
+}
+
+#[test]
+fn a_sidecar_is_suspended_while_its_token_lacks_permission_and_survives_a_rotation() {
+    let scratch = Scratch::new("lost-permission").unwrap();
+    let mut alpha = Secured::start(&scratch, "alpha");
+    let (backend, local) = (Backend::start(), ports::one());
+    let (db, token) = alpha.sidecar("db", backend.port, &json!([]));
+    let web_token = alpha.identity("web");
+    let query = json!({"Name": "best", "Service": {"Service": "db"}});
+    alpha.ask(MANAGEMENT, "POST", "/v1/query", &query);
+    let web = alpha.proxy("web", &["-service=web", &format!("-upstream=best.query:{local}")]);
+    alpha.see_db("", "passing");
+    refused(local, &backend, "a local caller without an intention");
+    alpha.ask(
+        MANAGEMENT,
+        "PUT",
+        "/v1/config",
+        &intentions(&json!({"Name": "web", "Action": "allow"})),
+    );
+    answered(local, [&db, &web]);
+
+    // The file is replaced before the old token is deleted.
+    let (old, token) = (token, alpha.identity("db"));
+    alpha.change("DELETE", &old, &Value::Null);
+    call(local).unwrap();
+    assert!(!db.log().contains("rejects"), "{}", db.log());
+
+    alpha.change("PUT", &token, &identity("other"));
+    refused(local, &backend, "without service:write");
+    logs(&db, "lacks permission 'service:write' on \"db\"); grant that permission");
+
+    // Cached rules do not return when the agent goes away.
+    alpha.agent.process.kill().unwrap();
+    logs(&db, "check that the agent is running");
+    refused(local, &backend, "rejected, and then without an agent");
+    alpha.agent = Agent::start(&scratch, alpha.agent.plan.clone()).unwrap();
+    alpha.change("PUT", &token, &identity("db"));
+    answered(local, [&db, &web]);
+
+    // Without node:read, the caller's sidecar is not told where `db` is.
+    let rules = r#"service "web" { policy = "write" } service_prefix "" { policy = "read" }"#;
+    alpha.with_rules("no-nodes", rules);
+    alpha.change("PUT", &web_token, &json!({"Policies": [{"Name": "no-nodes"}]}));
+    let is_hidden = || match call(local).is_err() && web.log().contains("ACLs hide its instances") {
+        true => Ok(()),
+        false => Err(web.log()),
+    };
+    poll::until(PATIENCE, is_hidden).unwrap();
+}
+
+#[test]
+fn a_proxy_that_registers_itself_fails_its_check_while_it_is_suspended() {
+    let scratch = Scratch::new("suspended-register").unwrap();
+    let alpha = Secured::start(&scratch, "alpha");
+    alpha.with_rules("own", r#"service "db-proxy" { policy = "write" }"#);
+    let (token, only_own) = (alpha.identity("db"), json!({"Policies": [{"Name": "own"}]}));
+    let mut both = identity("db");
+    both["Policies"] = only_own["Policies"].clone();
+    alpha.change("PUT", &token, &both);
+    let listen = format!("-listen=127.0.0.1:{}", ports::one());
+    let application = format!("-service-addr=127.0.0.1:{}", ports::one());
+    let _db = alpha.proxy("db", &["-service=db", "-register", &listen, &application]);
+    alpha.see_db("", "passing");
+    alpha.change("PUT", &token, &only_own);
+    alpha.see("/v1/health/checks/db-proxy?", |checks| {
+        checks[0]["Output"].as_str().is_some_and(|output| output.contains("rejects"))
+    });
+    alpha.see_db("", "critical");
+    alpha.change("PUT", &token, &both);
+    alpha.see_db("", "passing");
+}

@@ -1,0 +1,28 @@
+//! The importer's doctor names an exported service that is too large to send.
+
+use product_tests::peers::{self, Cluster};
+use product_tests::poll::{self, PATIENCE};
+use product_tests::scratch::Scratch;
+use serde_json::json;
+
+use crate::consul;
+
+#[test]
+fn the_importer_s_doctor_names_a_service_above_the_maximum_size() {
+    let scratch = Scratch::new("oversized").unwrap();
+    let alpha = Cluster::start(&scratch, &consul(), "alpha", "west");
+    let beta = Cluster::start(&scratch, &consul(), "beta", "east");
+    peers::connect(&alpha, &beta);
+    for node in 0..20 {
+        let service = json!({"Service": "huge", "Tags": ["x".repeat(450_000)]});
+        let row = json!({"Node": format!("n{node}"), "Address": "192.0.2.1", "Service": service});
+        alpha.ask("PUT", "/v1/catalog/register", &row.to_string());
+    }
+    alpha.export(&["huge"]);
+    let named = poll::until(PATIENCE, || {
+        let report = String::from_utf8(beta.agent.cli(&["peering", "doctor"])?.stdout).unwrap();
+        if report.contains("the peer cannot send \"huge\"") { Ok(report) } else { Err(report) }
+    });
+    let report = named.unwrap();
+    assert!(report.contains("8 MiB") && !report.contains("BROKEN"), "{report}");
+}
