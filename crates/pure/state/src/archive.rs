@@ -1,22 +1,26 @@
 //! Archives: a version of the store in one file, for people to keep. It is a `.tar.gz` with the
 //! members of the official ones: `meta.json`, `state.bin`, and `SHA256SUMS`.
 
+mod checksum;
 mod contents;
 mod limits;
+mod rows;
 mod tar;
+mod verify;
+mod write;
 
-use std::{
-    collections::BTreeMap,
-    io::{self, Read, Write},
-};
+use std::io::{self, Read};
 
 pub use contents::Record;
-use flate2::{Compression, read::GzDecoder, write::GzEncoder};
-pub use limits::MAX_ARCHIVE_BYTES;
+use flate2::read::GzDecoder;
+use limits::Limits;
+pub use limits::{MAX_ARCHIVE_BYTES, MAX_STATE_BYTES};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
+pub use write::PreparedArchive;
 
-use crate::{APPLY_VERSION, ArchiveError, Restored, Store, TableId, apply::adopt, table::Table};
+use crate::{
+    APPLY_VERSION, ArchiveError, ArchiveSource, Restored, apply::adopt, restored::read_store,
+};
 
 const META: &str = "meta.json";
 const STATE: &str = "state.bin";
@@ -44,102 +48,77 @@ pub struct ArchiveMeta {
     pub size: u64,
 }
 
-/// An archive that is whole: its sums are right. What it holds is not read yet.
-#[derive(Clone)]
-pub struct Archive {
-    meta: ArchiveMeta,
-    state: Vec<u8>,
-}
-
-impl Store {
-    /// Writes an archive of this version, taken at `now` (milliseconds since 1970) in `term`.
-    ///
-    /// # Errors
-    /// Those of `to`.
-    pub fn write_archive(&self, term: u64, now: u64, to: impl Write) -> io::Result<()> {
-        let mut kept = self.clone();
-        // Replies and parts of another archive are about what goes on here.
-        kept.replies = Default::default();
-        kept.restores = Table::new(TableId::Restores);
-        let mut sum = Sum::default();
-        kept.write_snapshot_to(&mut sum)?;
-        let (index, size) = (self.index(), sum.length);
-        let meta =
-            ArchiveMeta { version: OURS, id: format!("{term}-{index}-{now}"), index, term, size };
-        let mut meta = serde_json::to_vec(&meta)?;
-        meta.push(b'\n');
-        let sums = format!("{}  {META}\n{}  {STATE}\n", hex(&Sha256::digest(&meta)), sum.hex());
-        let mut to = GzEncoder::new(to, Compression::default());
-        tar::write(&mut to, META, &meta)?;
-        tar::begin(&mut to, STATE, size)?;
-        // Written twice, because a member's size stands before it.
-        kept.write_snapshot_to(&mut to)?;
-        tar::end(&mut to, size)?;
-        tar::write(&mut to, SUMS, sums.as_bytes())?;
-        tar::finish(&mut to)?;
-        to.finish()?.flush()
+impl ArchiveMeta {
+    /// Parses the `meta.json` of a `state.bin` that has `size` bytes.
+    fn read(json: &[u8], size: u64) -> Result<Self, ArchiveError> {
+        let meta: Self = serde_json::from_slice(json)
+            .map_err(|_| ArchiveError::Damaged(format!("{META} is not what it should be")))?;
+        if meta.size != size {
+            let why = format!("{STATE} has {size} bytes instead of {}", meta.size);
+            return Err(ArchiveError::Damaged(why));
+        }
+        match meta.version {
+            OURS | OFFICIAL => Ok(meta),
+            other => Err(ArchiveError::Version(other)),
+        }
     }
 }
 
+/// An archive whose checksums were verified. Its rows stay in the source until they are asked for.
+pub struct Archive {
+    meta: ArchiveMeta,
+    /// The content of `state.bin`.
+    state: Box<dyn ArchiveSource>,
+}
+
 impl Archive {
-    /// Unpacks a file and checks its sums.
+    /// Verifies an archive of any size in one pass, and returns its metadata.
+    ///
+    /// # Errors
+    /// See [`ArchiveError`].
+    pub fn verify(packed: &mut dyn Read) -> Result<ArchiveMeta, ArchiveError> {
+        verify::verify(packed, Limits::NONE)
+    }
+
+    /// Verifies an archive of any size, to look into it.
+    ///
+    /// # Errors
+    /// See [`ArchiveError`].
+    pub fn open(packed: Box<dyn ArchiveSource>) -> Result<Self, ArchiveError> {
+        Self::within(Limits::NONE, packed)
+    }
+
+    /// Verifies an archive that is to be restored, which is limited by [`MAX_STATE_BYTES`].
+    ///
+    /// # Errors
+    /// See [`ArchiveError`].
+    pub fn open_for_restore(packed: Box<dyn ArchiveSource>) -> Result<Self, ArchiveError> {
+        Self::within(Limits::RESTORE, packed)
+    }
+
+    /// [`Self::open_for_restore`] for an archive in memory, which is copied.
     ///
     /// # Errors
     /// See [`ArchiveError`].
     pub fn read(packed: &[u8]) -> Result<Self, ArchiveError> {
-        if packed.is_empty() {
-            return Err(ArchiveError::Foreign("it is empty".into()));
-        }
-        if !packed.starts_with(&[0x1f, 0x8b]) {
-            return Err(ArchiveError::Foreign("it is not compressed with gzip".into()));
-        }
-        let limit = limits::unpacked(packed.len());
-        let mut plain = GzDecoder::new(packed).take(limit);
-        let read = members(&mut plain);
-        if plain.limit() == 0 {
-            return Err(ArchiveError::TooLarge(limit));
-        }
-        // What a damaged archive seems to hold says nothing; its own sum stands at the very end.
-        if matches!(read, Err(ArchiveError::Foreign(_)))
-            && let Err(error) = io::copy(&mut plain, &mut io::sink())
-        {
-            return Err(ArchiveError::broken(&error));
-        }
-        let mut members = read?;
-        let sums = members.remove(SUMS).unwrap_or_default();
-        let sums = String::from_utf8_lossy(&sums).into_owned();
-        let mut checked = |name: &str| {
-            let missing = || ArchiveError::Foreign(format!("it has no {name}"));
-            let member = members.remove(name).ok_or_else(missing)?;
-            let sum = hex(&Sha256::digest(&member));
-            let is_right = sums.lines().any(|line| {
-                line.split_once(char::is_whitespace)
-                    .is_some_and(|(said, of)| said == sum && of.trim() == name)
-            });
-            match is_right {
-                true => Ok(member),
-                false => Err(ArchiveError::Damaged(format!("{name} does not match its sum"))),
-            }
-        };
-        let (meta, state) = (checked(META)?, checked(STATE)?);
-        Self::of(&meta, state)
+        Self::open_for_restore(Box::new(packed.to_vec()))
+    }
+
+    fn within(limits: Limits, packed: Box<dyn ArchiveSource>) -> Result<Self, ArchiveError> {
+        let mut reader = packed.open().map_err(|error| ArchiveError::broken(&error))?;
+        let meta = verify::verify(&mut reader, limits)?;
+        drop(reader);
+        Ok(Self { meta, state: Box::new(PackedState(packed)) })
     }
 
     /// The archive with these members, as a server keeps them in its own folder.
     ///
     /// # Errors
     /// See [`ArchiveError`].
-    pub fn of(meta: &[u8], state: Vec<u8>) -> Result<Self, ArchiveError> {
-        let meta: ArchiveMeta = serde_json::from_slice(meta)
-            .map_err(|_| ArchiveError::Damaged(format!("{META} is not what it should be")))?;
-        if meta.size != state.len() as u64 {
-            let why = format!("{STATE} has {} bytes instead of {}", state.len(), meta.size);
-            return Err(ArchiveError::Damaged(why));
-        }
-        match meta.version {
-            OURS | OFFICIAL => Ok(Self { meta, state }),
-            other => Err(ArchiveError::Version(other)),
-        }
+    pub fn of(meta: &[u8], state: impl ArchiveSource + 'static) -> Result<Self, ArchiveError> {
+        let size = state.open().and_then(|mut reader| io::copy(&mut reader, &mut io::sink()));
+        let size = size.map_err(|error| ArchiveError::broken(&error))?;
+        Ok(Self { meta: ArchiveMeta::read(meta, size)?, state: Box::new(state) })
     }
 
     /// What it says of itself.
@@ -152,19 +131,15 @@ impl Archive {
     /// # Errors
     /// See [`ArchiveError`].
     pub fn restored(&self) -> Result<Restored, ArchiveError> {
-        match self.meta.version {
-            OFFICIAL => adopt(self.meta.index, &self.state),
-            _ => self.own_store().map(|store| Restored { store, remarks: Vec::new() }),
+        if self.meta.version == OFFICIAL {
+            return adopt(self.meta.index, &*self.state);
         }
-    }
-
-    fn own_store(&self) -> Result<Store, ArchiveError> {
-        let store = Store::read_snapshot(&self.state).map_err(ArchiveError::unreadable)?;
+        let store = read_store(&*self.state)?;
         // It may have rows that would get lost here.
         if store.apply_version() > APPLY_VERSION {
             return Err(ArchiveError::Newer);
         }
-        Ok(store)
+        Ok(Restored { store, remarks: Vec::new() })
     }
 }
 
@@ -174,58 +149,20 @@ impl std::fmt::Debug for Archive {
     }
 }
 
-/// The members of an archive by name. Others than the three are refused.
-fn members(from: &mut impl Read) -> Result<BTreeMap<String, Vec<u8>>, ArchiveError> {
-    let broken = |error: io::Error| ArchiveError::broken(&error);
-    let mut members = BTreeMap::new();
-    while let Some(head) = tar::next(from).map_err(broken)? {
-        // Those who pack one by hand get a member for the folder, and names that begin with it.
-        let name = head.name.trim_start_matches("./");
-        if !head.is_file {
-            tar::skip(from, head.size).map_err(broken)?;
-            continue;
+/// The `state.bin` inside a compressed archive.
+struct PackedState(Box<dyn ArchiveSource>);
+
+impl ArchiveSource for PackedState {
+    fn open(&self) -> io::Result<Box<dyn Read + '_>> {
+        let mut plain = GzDecoder::new(self.0.open()?);
+        while let Some(head) = tar::next(&mut plain)? {
+            if head.is_file && head.name == STATE {
+                return Ok(Box::new(plain.take(head.size)));
+            }
+            tar::skip(&mut plain, head.size)?;
         }
-        if ![META, STATE, SUMS].contains(&name) {
-            let name: String = name.escape_debug().take(60).collect();
-            return Err(ArchiveError::Foreign(format!("unexpected file \"{name}\" in it")));
-        }
-        let member = tar::read(from, head.size).map_err(broken)?;
-        if members.insert(name.to_owned(), member).is_some() {
-            return Err(ArchiveError::Foreign(format!("it has {name} twice")));
-        }
+        Err(io::ErrorKind::UnexpectedEof.into())
     }
-    // The sum of the whole stands behind the last byte.
-    io::copy(from, &mut io::sink()).map_err(broken)?;
-    Ok(members)
-}
-
-/// Counts and sums up what is written to it.
-#[derive(Default)]
-struct Sum {
-    length: u64,
-    hash: Sha256,
-}
-
-impl Sum {
-    fn hex(self) -> String {
-        hex(&self.hash.finalize())
-    }
-}
-
-impl Write for Sum {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.length += bytes.len() as u64;
-        self.hash.update(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

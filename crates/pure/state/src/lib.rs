@@ -24,7 +24,9 @@ mod store;
 mod apply;
 mod snapshot;
 
+mod framing;
 mod official;
+mod source;
 
 mod archive;
 mod restored;
@@ -41,7 +43,9 @@ mod usage;
 pub use answer::{AclQuery, Answer, ExpandedToken, Listed, NoQuery, Query, TokenFilter};
 pub use apply::{Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES};
 pub use apply_version::APPLY_VERSION;
-pub use archive::{Archive, ArchiveMeta, MAX_ARCHIVE_BYTES, Record};
+pub use archive::{
+    Archive, ArchiveMeta, MAX_ARCHIVE_BYTES, MAX_STATE_BYTES, PreparedArchive, Record,
+};
 pub use command::{Accepted, AclCommand, Command, ImportedService, NODE_GRACE, Reply};
 pub use envelope::{Envelope, FORMAT, RequestId, StoredBytesError};
 pub use execution::{Executed, Execution};
@@ -51,6 +55,7 @@ pub use restored::{ArchiveError, Restored, pack_for_log};
 pub use rights::{Seen, Sight};
 pub use service_query::ServiceQuery;
 pub use snapshot::SnapshotError;
+pub use source::ArchiveSource;
 pub use store::Store;
 pub use table::TableId;
 pub use tracker::{Dependency, Reader, Touched};

@@ -7,6 +7,11 @@ mod value;
 pub(crate) use protobuf::Message;
 pub(crate) use value::{Unreadable, Value};
 
+use crate::{ArchiveError, ArchiveSource, framing::Values};
+
+/// Maximum number of msgpack values in one record. Each takes about 50 bytes when it is decoded.
+const MAX_RECORD_ITEMS: u64 = 2 << 20;
+
 /// The types of records.
 pub(crate) mod kinds {
     pub(crate) const REGISTER: u8 = 0;
@@ -32,11 +37,13 @@ pub(crate) mod kinds {
 
     /// Whether there are tokens, keys or the like in such a record.
     pub(crate) const fn has_secret(kind: u8) -> bool {
-        // 31: the servers' own token.
+        // 29: parts of any large write. 31: the servers' own token.
         matches!(
             kind,
             PREPARED_QUERY
+                | 29
                 | 31
+                | CA_CONFIG
                 | CA_PROVIDER
                 | ACL_TOKEN
                 | ACL_AUTH_METHOD
@@ -80,27 +87,38 @@ pub(crate) mod kinds {
     }
 }
 
-/// One record.
-#[derive(Debug)]
-pub(crate) struct OfficialRecord<'b> {
-    /// One of [`kinds`].
-    pub(crate) kind: u8,
-    /// Size in bytes.
-    pub(crate) size: u64,
-    pub(crate) value: Value<'b>,
+/// The records of a `state.bin`, read one at a time.
+pub(crate) struct Records<'s> {
+    /// The highest index, as the header names it.
+    pub(crate) last_index: u64,
+    /// Size of the header in bytes.
+    pub(crate) header_size: u64,
+    values: Values<'s>,
+    current: Vec<u8>,
 }
 
-/// All records, in their order, and the highest index that the header names.
-pub(crate) fn records(state: &[u8]) -> Result<(u64, Vec<OfficialRecord<'_>>), Unreadable> {
-    let mut rest = state;
-    let header = Value::read(&mut rest)?;
-    let last = header.get("LastIndex").and_then(Value::number).ok_or(Unreadable)?;
-    let mut records = Vec::new();
-    while let Some((&kind, content)) = rest.split_first() {
-        let before = rest.len();
-        rest = content;
-        let value = Value::read(&mut rest)?;
-        records.push(OfficialRecord { kind, size: (before - rest.len()) as u64, value });
+impl<'s> Records<'s> {
+    pub(crate) fn open(state: &'s dyn ArchiveSource) -> Result<Self, ArchiveError> {
+        let unreadable = |error| ArchiveError::of_rows(&error);
+        let mut values = Values::new(state.open().map_err(unreadable)?);
+        let mut current = Vec::new();
+        values.copy(&mut current, MAX_RECORD_ITEMS).map_err(unreadable)?;
+        let last_index = decode(&current)?.get("LastIndex").and_then(Value::number);
+        let last_index = last_index.ok_or_else(ArchiveError::bad_rows)?;
+        Ok(Self { last_index, header_size: current.len() as u64, values, current })
     }
-    Ok((last, records))
+
+    /// The next record: one of [`kinds`], and its encoded value.
+    pub(crate) fn read_next(&mut self) -> Result<Option<(u8, &[u8])>, ArchiveError> {
+        let unreadable = |error| ArchiveError::of_rows(&error);
+        let Some(kind) = self.values.byte().map_err(unreadable)? else { return Ok(None) };
+        self.current.clear();
+        self.values.copy(&mut self.current, MAX_RECORD_ITEMS).map_err(unreadable)?;
+        Ok(Some((kind, &self.current)))
+    }
+}
+
+/// The value of a record.
+pub(crate) fn decode(mut encoded: &[u8]) -> Result<Value<'_>, ArchiveError> {
+    Value::read(&mut encoded).map_err(|Unreadable| ArchiveError::bad_rows())
 }

@@ -4,7 +4,7 @@ use std::io::{self, Read};
 
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 
-use crate::{SnapshotError, Store};
+use crate::{ArchiveSource, SnapshotError, Store, framing::MAX_ROW_BYTES, source::Rewindable};
 
 /// What an archive makes here.
 #[derive(Clone, Debug)]
@@ -27,9 +27,19 @@ pub enum ArchiveError {
     /// Its bytes are not those that were written.
     #[error("the archive is damaged: {0}; copy or save it again")]
     Damaged(String),
-    /// It would fill the memory.
-    #[error("the archive unpacks to more than {0} bytes, which none of this size does")]
+    /// Its rows have more than this many bytes.
+    #[error(
+        "the archive holds more than {0} bytes of data, the maximum for a restore: delete data in its cluster and save it again"
+    )]
     TooLarge(u64),
+    /// One of its rows exceeds the limits.
+    #[error(
+        "a row of the archive has more than {MAX_ROW_BYTES} bytes or too many fields: delete it in its cluster and save the archive again"
+    )]
+    RowTooLarge,
+    /// The operating system could not read the file.
+    #[error("the archive cannot be read: {0}")]
+    Io(String),
     /// Written by another program.
     #[error("the archive has format {0}, which this release cannot read")]
     Version(u64),
@@ -41,9 +51,23 @@ pub enum ArchiveError {
 impl ArchiveError {
     pub(crate) fn broken(error: &io::Error) -> Self {
         match error.kind() {
+            _ if error.raw_os_error().is_some() => Self::Io(error.to_string()),
             io::ErrorKind::UnexpectedEof => Self::Truncated,
             _ => Self::Damaged("it cannot be unpacked".into()),
         }
+    }
+
+    /// For an error while a verified `state.bin` is split into rows.
+    pub(crate) fn of_rows(error: &io::Error) -> Self {
+        match error.kind() {
+            _ if error.raw_os_error().is_some() => Self::Io(error.to_string()),
+            io::ErrorKind::FileTooLarge => Self::RowTooLarge,
+            _ => Self::bad_rows(),
+        }
+    }
+
+    pub(crate) fn bad_rows() -> Self {
+        Self::Damaged("its rows cannot be read".into())
     }
 
     pub(crate) fn unreadable(error: SnapshotError) -> Self {
@@ -64,10 +88,42 @@ pub fn pack_for_log(store: &Store) -> io::Result<Vec<u8>> {
     to.finish()
 }
 
-/// What [`pack_for_log`] packed.
-pub(crate) fn unpack_from_log(packed: &[u8]) -> Result<Store, ArchiveError> {
-    let mut plain = Vec::new();
-    let read = GzDecoder::new(packed).read_to_end(&mut plain);
-    read.map_err(|error| ArchiveError::broken(&error))?;
-    Store::read_snapshot(&plain).map_err(ArchiveError::unreadable)
+/// What [`pack_for_log`] packed, from consecutive parts. They are neither joined nor unpacked in
+/// memory.
+pub(crate) fn unpack_from_log(parts: &[&[u8]]) -> Result<Store, ArchiveError> {
+    read_store(&LogParts { current: &[], rest: parts })
+}
+
+/// Decodes a snapshot of ours, row by row.
+pub(crate) fn read_store(state: &dyn ArchiveSource) -> Result<Store, ArchiveError> {
+    let broken = |error: io::Error| ArchiveError::broken(&error);
+    let mut reader = Rewindable::open(state).map_err(broken)?;
+    let store = Store::read_snapshot_from(&mut reader);
+    // Reaches gzip's checksum, and tells a failing source from rows that cannot be decoded.
+    io::copy(&mut reader, &mut io::sink()).map_err(broken)?;
+    store.map_err(ArchiveError::unreadable)
+}
+
+/// Reads as the concatenation of the parts, and opens as what that unpacks to.
+#[derive(Clone, Copy)]
+struct LogParts<'p> {
+    current: &'p [u8],
+    rest: &'p [&'p [u8]],
+}
+
+impl Read for LogParts<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.current.is_empty()
+            && let Some((next, rest)) = self.rest.split_first()
+        {
+            (self.current, self.rest) = (*next, rest);
+        }
+        self.current.read(buffer)
+    }
+}
+
+impl ArchiveSource for LogParts<'_> {
+    fn open(&self) -> io::Result<Box<dyn Read + '_>> {
+        Ok(Box::new(GzDecoder::new(*self)))
+    }
 }

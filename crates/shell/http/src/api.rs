@@ -7,7 +7,10 @@ use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Request, Response, header::VARY};
 use hyper::body::Body;
 
-use crate::{cached::Questions, gzip, read_options::WaitLimits, reply::ReplyBody, views::Views};
+use crate::{
+    body_budget::BodyBudgets, cached::Questions, gzip, read_options::WaitLimits, reply::ReplyBody,
+    views::Views,
+};
 
 /// The HTTP API of one agent. Clones share it.
 #[derive(Clone, Debug)]
@@ -21,6 +24,7 @@ struct Shared {
     waits: WaitLimits,
     questions: Questions,
     views: Views,
+    body_budgets: BodyBudgets,
     response_headers: Vec<(HeaderName, HeaderValue)>,
 }
 
@@ -55,6 +59,7 @@ impl HttpApi {
                 waits,
                 questions: Questions::default(),
                 views: Views::new(scheme),
+                body_budgets: BodyBudgets::default(),
                 response_headers,
                 agent,
             }),
@@ -119,6 +124,11 @@ impl HttpApi {
     /// What open pages of the web UI show.
     pub(crate) fn views(&self) -> &Views {
         &self.shared.views
+    }
+
+    /// The memory that clients' request bodies hold.
+    pub(crate) fn body_budgets(&self) -> &BodyBudgets {
+        &self.shared.body_budgets
     }
 
     /// Resolves when the agent stops.

@@ -1,7 +1,7 @@
 //! The body of a request: bounded, and read as the official decoder reads it: keys in any case and
 //! spelling, unknown keys refused.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use http::StatusCode;
@@ -18,6 +18,10 @@ pub(crate) const MAX_JSON: usize = 1 << 20;
 /// Bytes that are read and thrown away from a body that is too large: a client that still sends
 /// when the connection closes would not see the answer.
 const DISCARDED: u64 = 16 << 20;
+/// How long the body of a rejected request is read and thrown away.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum size of a body that is read without further checks, in bytes.
+const MAX_SMALL_BODY: u64 = 64 << 10;
 /// How long a client may take to send its body, and for each MiB that it may have besides.
 const PATIENCE: Duration = Duration::from_secs(60);
 const FOR_EACH_MIB: Duration = Duration::from_secs(1);
@@ -40,7 +44,14 @@ pub(crate) enum Received {
 
 /// Reads a body of at most `limit` bytes. The rest of a larger one is read too, as far as
 /// [`DISCARDED`] allows, so that the client sees the refusal.
-pub(crate) async fn receive<B>(mut body: B, limit: usize) -> Result<Received, Failure>
+///
+/// `admit` is awaited before more than [`MAX_SMALL_BODY`] is kept. It may reject the request; what
+/// it yields is held until the body has arrived.
+pub(crate) async fn receive<B, Permit>(
+    mut body: B,
+    limit: usize,
+    admit: impl Future<Output = Result<Permit, Failure>>,
+) -> Result<Received, Failure>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: std::fmt::Display,
@@ -54,7 +65,18 @@ where
     };
     let read = async {
         let (mut bytes, mut size) = (BytesMut::new(), 0);
-        while let Some(frame) = body.frame().await {
+        let (mut admit, mut permit) = (pin!(admit), None);
+        loop {
+            if permit.is_none() && (MAX_SMALL_BODY + 1..=limit as u64).contains(&said.max(size)) {
+                match admit.as_mut().await {
+                    Ok(granted) => permit = Some(granted),
+                    Err(failure) => {
+                        discard(&mut body).await;
+                        return Err(failure);
+                    }
+                }
+            }
+            let Some(frame) = body.frame().await else { break };
             let Ok(data) = frame.map_err(broken)?.into_data() else { continue };
             size += data.len() as u64;
             if said.max(size) <= limit as u64 {
@@ -78,6 +100,22 @@ where
         let text = format!("the request's body did not arrive within {} s", patience.as_secs());
         Err(Failure::new(StatusCode::REQUEST_TIMEOUT, text))
     })
+}
+
+/// Throws away the rest of a rejected request's body, as far as [`DISCARDED`] allows, so that the
+/// client sees the response.
+pub(crate) async fn discard<B: Body<Data = Bytes> + Unpin>(body: &mut B) {
+    if body.size_hint().lower() > DISCARDED {
+        return;
+    }
+    let read = async {
+        let mut size = 0;
+        while size <= DISCARDED {
+            let Some(Ok(frame)) = body.frame().await else { break };
+            size += frame.data_ref().map_or(0, Bytes::len) as u64;
+        }
+    };
+    let _ = tokio::time::timeout(DISCARD_TIMEOUT, read).await;
 }
 
 /// A body that is not what it should be. No text repeats a value: it may be a token.
@@ -229,16 +267,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_body_that_does_not_come_is_given_up() {
-        let failure = receive(Stalled, 5).await.unwrap_err();
+        let failure = receive(Stalled, 5, async { Ok(()) }).await.unwrap_err();
         assert_eq!(failure.status, StatusCode::REQUEST_TIMEOUT);
         assert_eq!(failure.text, "the request's body did not arrive within 60 s");
     }
 
     #[tokio::test]
     async fn bodies_are_bounded() {
-        let whole = receive(Full::from("12345"), 5).await.unwrap();
+        let whole = receive(Full::from("12345"), 5, async { Ok(()) }).await.unwrap();
         assert_eq!(whole, Received::Whole(Bytes::from("12345")));
-        let large = receive(Full::from("123456"), 5).await.unwrap();
+        let large = receive(Full::from("123456"), 5, async { Ok(()) }).await.unwrap();
         assert_eq!(large, Received::TooLarge { size: 6, limit: 5 });
     }
 

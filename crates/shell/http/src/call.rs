@@ -20,6 +20,7 @@ use crate::{
     read_options::require_datacenter,
     reply::{self, Reply},
     tenancy::Asked,
+    upload::Upload,
 };
 
 /// A request that found its endpoint, with its body.
@@ -45,6 +46,8 @@ pub(crate) struct Call {
     pub(crate) caller: Caller,
     /// The body; empty for methods without one.
     pub(crate) body: Received,
+    /// The unread body, in place of `body`, for an endpoint that takes an archive.
+    pub(crate) upload: Option<Box<Upload>>,
 }
 
 impl Call {

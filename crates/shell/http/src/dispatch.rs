@@ -21,7 +21,9 @@ use crate::{
     reply::Reply,
     routes::{TABLE, debug, root::UI_OFF},
     tenancy::Asked,
-    token, web,
+    token,
+    upload::Upload,
+    web,
 };
 
 const POLICY: &str = "x-consul-default-acl-policy";
@@ -162,26 +164,33 @@ impl HttpApi {
             address: parts.extensions.get::<ClientAddress>().map(|client| client.0.ip()),
             caller,
             body: Received::Whole(Bytes::new()),
+            upload: None,
         };
         if call.method == Method::GET {
             return Ok((endpoint.handler)(call));
         }
-        let limit = self.body_limit(endpoint);
+        let Some(limit) = self.body_limit(endpoint) else {
+            call.upload = Some(Box::new(Upload::new(body)));
+            return Ok((endpoint.handler)(call));
+        };
         Ok(Box::pin(async move {
-            call.body = receive(body, limit).await?;
+            let announced = body.size_hint().upper().and_then(|size| usize::try_from(size).ok());
+            let admit = call.admit_large_body(endpoint.takes, announced.unwrap_or(limit));
+            call.body = receive(body, limit, admit).await?;
             (endpoint.handler)(call).await
         }))
     }
 
-    fn body_limit(&self, endpoint: &Endpoint) -> usize {
+    /// Maximum size of a body that is read into memory. `None` if the handler streams it.
+    fn body_limit(&self, endpoint: &Endpoint) -> Option<usize> {
         let limits = &self.agent().config().limits;
         let limit = match endpoint.takes {
-            Takes::Object => return MAX_JSON,
-            Takes::Archive => return state::MAX_ARCHIVE_BYTES,
+            Takes::Object => return Some(MAX_JSON),
+            Takes::Archive => return None,
             Takes::Value => limits.kv_max_value_size,
             Takes::Transaction => limits.txn_max_req_len,
         };
-        usize::try_from(limit).unwrap_or(usize::MAX)
+        Some(usize::try_from(limit).unwrap_or(usize::MAX))
     }
 }
 

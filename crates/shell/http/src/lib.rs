@@ -35,7 +35,10 @@ mod tenancy;
 mod token;
 
 mod body;
+mod body_budget;
 mod decode;
+mod large_body;
+mod upload;
 
 mod filter;
 mod meta;

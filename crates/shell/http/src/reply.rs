@@ -1,10 +1,10 @@
 //! What a handler answers: a status, headers, and a body with its type.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{convert::Infallible, io, sync::Arc};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header::CONTENT_TYPE};
-use http_body_util::{Either, Full, combinators::UnsyncBoxBody};
+use http_body_util::{BodyExt, Either, Full, combinators::UnsyncBoxBody};
 use serde::Serialize;
 use server::{CachedAnswer, Identity};
 
@@ -35,8 +35,11 @@ const NO_SNIFF: [(HeaderName, &str); 2] = [
 
 /// A body that is sent piece by piece.
 pub(crate) type Stream = UnsyncBoxBody<Bytes, Infallible>;
+/// A body that is sent piece by piece and may fail. Then the response is aborted, so that the
+/// client does not take a part for the whole.
+pub(crate) type Download = UnsyncBoxBody<Bytes, io::Error>;
 /// The body of an answer: bytes, or a stream of them.
-pub type ReplyBody = Either<Full<Bytes>, Stream>;
+pub type ReplyBody = Either<Full<Bytes>, Download>;
 
 /// An answer.
 #[derive(Debug)]
@@ -49,6 +52,8 @@ pub(crate) struct Reply {
     pub(crate) body: Bytes,
     /// Sent instead of `body`, piece by piece, if it is there.
     pub(crate) stream: Option<Stream>,
+    /// Sent instead of `body`, if it is there.
+    pub(crate) download: Option<Download>,
     /// Where the body is kept for the next reader, if it is.
     pub(crate) kept: Option<Kept>,
 }
@@ -78,6 +83,7 @@ impl Reply {
             headers: HeaderMap::with_capacity(HEADERS),
             body: body.into(),
             stream: None,
+            download: None,
             kept: None,
         }
     }
@@ -215,7 +221,8 @@ impl Reply {
 
     /// The answer as hyper sends it.
     pub(crate) fn into_response(self) -> Response<ReplyBody> {
-        let body = match self.stream {
+        let fallible = |stream: Stream| stream.map_err(|never| match never {}).boxed_unsync();
+        let body = match self.stream.map(fallible).or(self.download) {
             Some(stream) => Either::Right(stream),
             None => Either::Left(Full::new(self.body)),
         };

@@ -5,6 +5,7 @@
 //! A request gets its id here, where it enters the cluster, and keeps it. So it is applied once,
 //! however often it is sent.
 
+mod archives;
 mod transact;
 
 use std::sync::{Arc, LazyLock};
@@ -18,8 +19,8 @@ use state::{
 };
 
 use crate::{
-    ClusterStatus, DoorError, Identity, Operate, Operation, Question, ReadAnswer, ReadOptions,
-    SaveArchive, Server, ServerHealth, gateway_certificate, rt,
+    ClusterStatus, DoorError, Identity, Operate, Question, ReadAnswer, ReadOptions, Server,
+    ServerHealth, gateway_certificate, rt,
 };
 
 pub use transact::Transacted;
@@ -191,10 +192,8 @@ impl Door {
         operation: O,
     ) -> Result<O::Outcome, DoorError> {
         let operation = operation.into();
-        // As for a command. Only an archive of what is here can be had without a leader.
-        if !matches!(operation, Operation::SaveArchive(SaveArchive { is_stale: true })) {
-            self.server.ready_soon().await?;
-        }
+        // As for a command.
+        self.server.ready_soon().await?;
         self.require(caller, &operation.requires(&self.server.store()))?;
         let outcome = self.server.operate(rt::request_id(), operation).await?;
         let mismatch =

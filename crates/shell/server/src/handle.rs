@@ -25,6 +25,10 @@ use crate::{
     streams::Registry,
 };
 
+/// Maximum number of archives that are written at once; further requests wait. Each holds a thread
+/// and a version of the store.
+const MAX_CONCURRENT_SAVES: usize = 8;
+
 /// A running server. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Server {
@@ -49,7 +53,9 @@ struct Shared {
     signing: Pace,
     provider_keys: ProviderKeys,
     /// Held by the restore that is under way: there is one at a time.
-    restoring: rt::channel::Mutex<()>,
+    restoring: Arc<rt::channel::Mutex<()>>,
+    /// Limits the number of archives that are written at once.
+    saving: Arc<rt::channel::Semaphore>,
     tasks: TaskTracker,
     stopping: CancellationToken,
 }
@@ -86,7 +92,8 @@ impl Server {
                 metrics: Metrics::default(),
                 signing: Pace::default(),
                 provider_keys: ProviderKeys::default(),
-                restoring: rt::channel::Mutex::default(),
+                restoring: Arc::default(),
+                saving: Arc::new(rt::channel::Semaphore::new(MAX_CONCURRENT_SAVES)),
                 tasks: TaskTracker::new(),
                 stopping: CancellationToken::new(),
             }),
@@ -241,8 +248,12 @@ impl Server {
     }
 
     /// Who holds this restores an archive, or removes what another restore has left.
-    pub(crate) fn restoring(&self) -> &rt::channel::Mutex<()> {
+    pub(crate) fn restoring(&self) -> &Arc<rt::channel::Mutex<()>> {
         &self.shared.restoring
+    }
+
+    pub(crate) fn saving(&self) -> &Arc<rt::channel::Semaphore> {
+        &self.shared.saving
     }
 
     /// The time by the clock that measures when a peer was last heard. It does not follow changes

@@ -27,6 +27,7 @@ mod session_timers;
 mod signing_pace;
 mod streams;
 
+mod archives;
 mod duties;
 mod peers;
 
@@ -41,6 +42,7 @@ pub mod dial;
 pub mod rt;
 pub mod watch;
 
+pub use archives::{ArchiveUpload, RestoreArchive, SaveArchive, SavedArchive};
 pub use cached_answer::CachedAnswer;
 pub use consensus::OpenError;
 pub use door::{Door, Transacted};
@@ -52,8 +54,8 @@ pub use metrics::{Kind, Labels, Measured, Metrics, Quantity, Reading, Series};
 pub use operation::{
     AclObject, AskForProof, BeginOidc, BootstrapAcl, ChangeIntention, CreateSession, DeletePeering,
     Establish, ExaminePeerings, GenerateToken, GeneratedToken, LogIn, Operate, Operation, Outcome,
-    Proof, RemoveServer, RenewSession, RestoreArchive, RetryPeering, SaveArchive, SavedArchive,
-    SetAclObject, SetCa, SetPreparedQuery, SetToken, SignLeaf, SignedLeaf, TransferLeadership,
+    Proof, RemoveServer, RenewSession, RetryPeering, SetAclObject, SetCa, SetPreparedQuery,
+    SetToken, SignLeaf, SignedLeaf, TransferLeadership,
 };
 pub use options::ServerOptions;
 pub use question::{Answer, Clusters, Question, RowSet};

@@ -17,9 +17,7 @@ mod intention;
 mod login;
 mod prepared_query;
 mod proof;
-mod restore;
 mod retry;
-mod save;
 mod servers;
 mod session;
 mod sign_leaf;
@@ -52,9 +50,7 @@ pub use intention::ChangeIntention;
 pub use login::{BeginOidc, LogIn, Proof};
 pub use prepared_query::SetPreparedQuery;
 pub use proof::AskForProof;
-pub use restore::RestoreArchive;
 pub use retry::RetryPeering;
-pub use save::{SaveArchive, SavedArchive};
 pub use servers::{RemoveServer, TransferLeadership};
 pub use session::{CreateSession, RenewSession};
 pub use sign_leaf::{SignLeaf, SignedLeaf};
@@ -142,11 +138,6 @@ operations! {
     LogIn => Arc<Token>,
     /// Find out where a browser can log in. Yields the URL.
     BeginOidc => String,
-    /// Write all that the cluster knows into an archive.
-    SaveArchive => SavedArchive,
-    /// Replace all that the cluster knows by what an archive holds. Yields what there is to say
-    /// about it.
-    RestoreArchive => Vec<String>,
     /// Take a server out of the cluster.
     RemoveServer => (),
     /// Have another server lead.
@@ -178,10 +169,6 @@ impl Operation {
             Self::BootstrapAcl(_) | Self::LogIn(_) | Self::BeginOidc(_) => Required::Nothing,
             Self::SetCa(_) | Self::RemoveServer(_) | Self::TransferLeadership(_) => {
                 Right::to_all(Resource::Operator, Write, &Tenancy::default())
-            }
-            // An archive has every secret, and who restores one may put any token into it.
-            Self::SaveArchive(_) | Self::RestoreArchive(_) => {
-                Right::to_all(Resource::Acl, Write, &Tenancy::default())
             }
         }
     }
@@ -246,12 +233,6 @@ impl Server {
             }
             Operation::LogIn(wanted) => Outcome::LogIn(self.log_in(request, wanted).await?),
             Operation::BeginOidc(wanted) => Outcome::BeginOidc(self.begin_oidc(wanted).await?),
-            Operation::SaveArchive(wanted) => {
-                Outcome::SaveArchive(self.save_archive(wanted).await?)
-            }
-            Operation::RestoreArchive(wanted) => {
-                Outcome::RestoreArchive(self.restore_archive(request, wanted).await?)
-            }
             Operation::RemoveServer(wanted) => Outcome::RemoveServer(self.remove_server(&wanted)?),
             Operation::TransferLeadership(wanted) => {
                 Outcome::TransferLeadership(self.transfer_leadership(&wanted)?)

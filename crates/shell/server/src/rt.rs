@@ -23,7 +23,8 @@ pub use worker::{Closed, Worker};
 /// Channels between tasks, and between tasks and [`Worker`]s.
 pub mod channel {
     pub use tokio::sync::{
-        Mutex, Notify, OwnedSemaphorePermit, Semaphore, broadcast, mpsc, oneshot, watch,
+        Mutex, Notify, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore, broadcast, mpsc, oneshot,
+        watch,
     };
 }
 

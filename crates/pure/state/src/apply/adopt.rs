@@ -8,6 +8,7 @@ mod catalog;
 mod config;
 mod peering;
 mod prepared_query;
+mod text;
 mod virtual_addresses;
 
 use std::collections::BTreeMap;
@@ -17,8 +18,8 @@ use serde::de::DeserializeOwned;
 
 use super::Transaction;
 use crate::{
-    Key, Store,
-    official::{self, OfficialRecord, Value, kinds},
+    ArchiveSource, Key, Store,
+    official::{self, Records, Value, kinds},
     restored::{ArchiveError, Restored},
     table::Table,
 };
@@ -35,19 +36,34 @@ struct Adoption<'b> {
     remarks: Vec<String>,
 }
 
-/// Reads `state.bin` of an archive that was taken at `index`.
-pub(crate) fn adopt(index: u64, state: &[u8]) -> Result<Restored, ArchiveError> {
-    let unreadable = |_| ArchiveError::Damaged("its rows cannot be read".into());
-    let (last, mut records) = official::records(state).map_err(unreadable)?;
-    records.sort_by_key(|record| rank(record.kind));
+/// Reads `state.bin` of an archive that was taken at `index`. It takes two passes, so that the
+/// catalog, keys and tokens are never held in their encoded form.
+pub(crate) fn adopt(index: u64, state: &dyn ArchiveSource) -> Result<Restored, ArchiveError> {
+    let mut held: Vec<(u8, Vec<u8>)> = Vec::new();
+    let mut records = Records::open(state)?;
+    let last = records.last_index;
     let mut adoption = Adoption { last, ..Adoption::default() };
-    for OfficialRecord { kind, value, .. } in &records {
-        adoption.take(*kind, value).map_err(|why| {
-            ArchiveError::Damaged(format!(
-                "a row of type {} cannot be read: {why}",
-                kinds::name(*kind)
-            ))
-        })?;
+    while let Some((kind, encoded)) = records.read_next()? {
+        match rank(kind) {
+            0 => adoption.take_encoded(kind, encoded)?,
+            LAST_RANK => {}
+            _ => held.push((kind, encoded.to_vec())),
+        }
+    }
+    held.sort_by_key(|(kind, _)| rank(*kind));
+    for (kind, encoded) in &held {
+        match *kind {
+            kinds::CA_ROOT | kinds::CA_PROVIDER | kinds::CA_CONFIG => {
+                adoption.ca.add(*kind, official::decode(encoded)?);
+            }
+            _ => adoption.take_encoded(*kind, encoded)?,
+        }
+    }
+    let mut records = Records::open(state)?;
+    while let Some((kind, encoded)) = records.read_next()? {
+        if rank(kind) == LAST_RANK {
+            adoption.take_encoded(kind, encoded)?;
+        }
     }
     adoption.take_ca();
     adoption.store.index = index.max(last);
@@ -61,6 +77,9 @@ pub(crate) fn adopt(index: u64, state: &[u8]) -> Result<Restored, ArchiveError> 
     Ok(Restored { store: adoption.store, remarks: adoption.remarks })
 }
 
+/// The rank of records that no other record depends on.
+const LAST_RANK: u8 = 4;
+
 /// What others point to comes before them; in the file tokens stand before their policies.
 const fn rank(kind: u8) -> u8 {
     match kind {
@@ -68,12 +87,24 @@ const fn rank(kind: u8) -> u8 {
         kinds::SESSION => 1,
         kinds::ACL_POLICY | kinds::ACL_AUTH_METHOD => 2,
         kinds::ACL_ROLE | kinds::ACL_BINDING_RULE => 3,
-        _ => 4,
+        kinds::CA_ROOT | kinds::CA_PROVIDER | kinds::CA_CONFIG => 3,
+        _ => LAST_RANK,
     }
 }
 
-impl<'b> Adoption<'b> {
-    fn take(&mut self, kind: u8, value: &Value<'b>) -> Result<(), String> {
+impl Adoption<'_> {
+    fn take_encoded(&mut self, kind: u8, encoded: &[u8]) -> Result<(), ArchiveError> {
+        let value = official::decode(encoded)?;
+        if !self.accepts_text(kind, &value) {
+            return Ok(());
+        }
+        self.take(kind, &value).map_err(|why| {
+            let name = kinds::name(kind);
+            ArchiveError::Damaged(format!("a row of type {name} cannot be read: {why}"))
+        })
+    }
+
+    fn take(&mut self, kind: u8, value: &Value<'_>) -> Result<(), String> {
         let what = match kind {
             kinds::REGISTER => return self.register(value),
             kinds::SESSION => return self.session(value),
@@ -85,10 +116,6 @@ impl<'b> Adoption<'b> {
             kinds::ACL_AUTH_METHOD => return self.auth_method(value),
             kinds::ACL_BINDING_RULE => return self.binding_rule(value),
             kinds::ACL_TOKEN => return self.token(value),
-            kinds::CA_ROOT | kinds::CA_PROVIDER | kinds::CA_CONFIG => {
-                self.ca.add(kind, value.clone());
-                return Ok(());
-            }
             kinds::CONFIG_ENTRY => return self.config_entry(value),
             kinds::VIRTUAL_ADDRESS => return self.virtual_address(value),
             kinds::PEERING => return self.peering(value),

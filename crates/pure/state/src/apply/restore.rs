@@ -55,7 +55,7 @@ impl Transaction<'_> {
         if here.len() != parts as usize {
             return Err(Refusal::Restore("another restore has begun meanwhile".into()));
         }
-        let restored = unpack_from_log(&here.concat());
+        let restored = unpack_from_log(&here);
         self.replace_with(restored.map_err(|error| Refusal::Restore(error.to_string()))?)?;
         self.await_agents(node_grace);
         Ok(Reply::Index(self.index()))
@@ -103,11 +103,21 @@ impl Store {
         !self.restores.rows.is_empty()
     }
 
+    /// Removes the CA from a store that is about to be restored, so that the leader creates one.
+    pub fn discard_ca(&mut self) {
+        self.ca = Table::new(TableId::Ca);
+    }
+
+    /// The nodes that are registered as servers, except `own`.
+    pub fn servers_other_than(&self, own: &str) -> Vec<String> {
+        self.servers().into_iter().filter(|node| !node.eq_ignore_ascii_case(own)).collect()
+    }
+
     /// Puts this server in the place of those of the cluster that the rows come from. Their nodes
     /// go, unless there is something else on them. Returns how many nodes have agents that are not
     /// here: they are kept for a while after the restore.
     pub fn replace_servers(&mut self, mut own: Registration) -> usize {
-        self.index += 1;
+        self.index = self.index.saturating_add(1);
         let scope = Scope::default();
         let mut transaction = Transaction::new(self);
         for node in transaction.store.servers() {

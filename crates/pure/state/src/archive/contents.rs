@@ -3,10 +3,10 @@
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{Archive, ArchiveError, OFFICIAL};
+use super::{Archive, ArchiveError, OFFICIAL, rows};
 use crate::{
     Key, Store,
-    official::{self, OfficialRecord, kinds},
+    official::{self, Records, kinds},
     table::Row,
     tables::tables,
 };
@@ -68,24 +68,28 @@ fn shown(kind: u8, value: &official::Value<'_>) -> Value {
 }
 
 impl Archive {
-    /// Shows each row.
+    /// Shows each row, in memory that does not grow with the archive.
     ///
     /// # Errors
     /// See [`ArchiveError`].
     pub fn each_record(&self, mut see: impl FnMut(Record)) -> Result<(), ArchiveError> {
-        if self.meta.version != OFFICIAL {
-            self.own_store()?.each_record(see);
-            return Ok(());
+        match self.meta.version {
+            OFFICIAL => self.each_consul_record(&mut see),
+            _ => rows::each_record(&*self.state, &mut see),
         }
-        let unreadable = |_| ArchiveError::Damaged("its rows cannot be read".into());
-        let (_, records) = official::records(&self.state).map_err(unreadable)?;
+    }
+
+    fn each_consul_record(&self, see: &mut dyn FnMut(Record)) -> Result<(), ArchiveError> {
+        let mut records = Records::open(&*self.state)?;
         // Official builds count the header with the first row.
-        let rows: u64 = records.iter().map(|record| record.size).sum();
-        let mut header = self.state.len() as u64 - rows;
-        for OfficialRecord { kind, size, value } in &records {
-            let key = (*kind == kinds::KEY).then(|| value.text("Key").to_owned());
-            let size = size + std::mem::take(&mut header);
-            see(Record { kind: kinds::name(*kind), size, key, data: shown(*kind, value) });
+        let mut header = records.header_size;
+        while let Some((kind, encoded)) = records.read_next()? {
+            let value = official::decode(encoded)?;
+            let key = value.get("Key").and_then(official::Value::bytes);
+            let key = key.filter(|_| kind == kinds::KEY);
+            let key = key.map(|key| String::from_utf8_lossy(key).into_owned());
+            let size = 1 + encoded.len() as u64 + std::mem::take(&mut header);
+            see(Record { kind: kinds::name(kind), size, key, data: shown(kind, &value) });
         }
         Ok(())
     }

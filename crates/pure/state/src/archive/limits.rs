@@ -1,28 +1,27 @@
-//! How large archives may be, so that none fills the memory.
+//! The size limits of a restore. They are absolute: how well an archive is compressed says nothing
+//! about its content.
 
-/// The largest archive that is taken, in bytes.
-pub const MAX_ARCHIVE_BYTES: usize = 512 << 20;
+/// Maximum size of `state.bin`, in bytes. A server needs about as much memory for the rows.
+pub const MAX_STATE_BYTES: u64 = 8 << 30;
 
-/// The largest content, in bytes.
-const MOST: u64 = 2 << 30;
-/// Content up to this size is always fine, in bytes; less in tests, like their archives.
-pub(super) const LITTLE: u64 = if cfg!(test) { 1 << 20 } else { 64 << 20 };
-/// What real content is packed to is at least this part of it: names and JSON repeat themselves,
-/// but not like zeros.
-const RATIO: u64 = 100;
+/// Maximum size of an archive, compressed or not, in bytes. An incompressible `state.bin` of the
+/// maximum size fits.
+pub const MAX_ARCHIVE_BYTES: u64 = 9 << 30;
 
-/// The largest content of an archive with `packed` bytes.
-pub(super) fn unpacked(packed: usize) -> u64 {
-    (packed as u64).saturating_mul(RATIO).clamp(LITTLE, MOST)
+/// Maximum size of `meta.json` and of `SHA256SUMS`, in bytes.
+pub(super) const MAX_METADATA_BYTES: u64 = 1 << 20;
+
+/// The limits of one pass over an archive, in bytes.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    /// Maximum size of `state.bin`.
+    pub(super) state: u64,
+    /// Maximum size of the whole tar stream.
+    pub(super) unpacked: u64,
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_content_may_be_larger_as_the_archive_is_larger_up_to_a_limit() {
-        let sizes = [0, 1 << 20, usize::MAX].map(unpacked);
-        assert_eq!(sizes, [LITTLE, RATIO << 20, MOST]);
-    }
+impl Limits {
+    pub(super) const RESTORE: Self = Self { state: MAX_STATE_BYTES, unpacked: MAX_ARCHIVE_BYTES };
+    /// Verifying and inspecting need no memory that grows with the archive.
+    pub(super) const NONE: Self = Self { state: u64::MAX, unpacked: u64::MAX };
 }

@@ -4,6 +4,9 @@ use std::io::{self, Read, Write};
 
 /// The unit of the format, in bytes.
 const BLOCK: usize = 512;
+/// Marks a size that is written in binary (an extension of GNU tar), as it has more than the eleven
+/// octal digits that fit: 8 GiB or more.
+const BINARY_SIZE: u8 = 0x80;
 
 /// What stands before a member.
 pub(super) struct Head {
@@ -24,33 +27,31 @@ pub(super) fn next(from: &mut impl Read) -> io::Result<Option<Head>> {
         let end = field.iter().position(|byte| *byte == 0).unwrap_or(field.len());
         String::from_utf8_lossy(&field[..end]).trim().to_owned()
     };
-    let size = u64::from_str_radix(&text(&block[124..136]), 8);
+    let size = match block[124] {
+        BINARY_SIZE => Ok(block[128..136].iter().fold(0, |all, byte| all << 8 | u64::from(*byte))),
+        _ => u64::from_str_radix(&text(&block[124..136]), 8),
+    };
     Ok(Some(Head {
-        name: text(&block[..100]),
+        // Those who pack one by hand get a member for the folder, and names that begin with it.
+        name: text(&block[..100]).trim_start_matches("./").to_owned(),
         size: size.map_err(|_| io::Error::from(io::ErrorKind::InvalidData))?,
         is_file: matches!(block[156], 0 | b'0'),
     }))
 }
 
-/// The content of a member. Takes no more memory than there are bytes.
-pub(super) fn read(from: &mut impl Read, size: u64) -> io::Result<Vec<u8>> {
-    let mut content = Vec::new();
-    from.take(size).read_to_end(&mut content)?;
-    if content.len() as u64 != size {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    pass(from, padding(size) as u64)?;
-    Ok(content)
+/// Copies the content of a member.
+pub(super) fn copy(from: &mut impl Read, size: u64, to: &mut dyn Write) -> io::Result<()> {
+    copy_exactly(from, size, to)?;
+    copy_exactly(from, padding(size) as u64, &mut io::sink())
 }
 
 /// Passes over the content of a member.
 pub(super) fn skip(from: &mut impl Read, size: u64) -> io::Result<()> {
-    pass(from, size)?;
-    pass(from, padding(size) as u64)
+    copy(from, size, &mut io::sink())
 }
 
-fn pass(from: &mut impl Read, bytes: u64) -> io::Result<()> {
-    match io::copy(&mut from.take(bytes), &mut io::sink())? == bytes {
+fn copy_exactly(from: &mut impl Read, bytes: u64, to: &mut dyn Write) -> io::Result<()> {
+    match io::copy(&mut from.take(bytes), to)? == bytes {
         true => Ok(()),
         false => Err(io::ErrorKind::UnexpectedEof.into()),
     }
@@ -71,7 +72,12 @@ pub(super) fn begin(to: &mut impl Write, name: &str, size: u64) -> io::Result<()
     put(100, b"0000600\0");
     put(108, b"0000000\0");
     put(116, b"0000000\0");
-    put(124, format!("{size:011o}\0").as_bytes());
+    if size < 1 << 33 {
+        put(124, format!("{size:011o}\0").as_bytes());
+    } else {
+        put(124, &[BINARY_SIZE]);
+        put(128, &size.to_be_bytes());
+    }
     put(136, b"00000000000\0");
     // The sum counts its own place as spaces.
     put(148, b"        ");

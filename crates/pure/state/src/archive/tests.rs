@@ -1,6 +1,6 @@
 //! Archives are written, read and restored; bad ones are refused.
 
-use std::io::Read;
+use std::io::{Read, Write};
 
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use model::{KvEntry, Tenancy};
@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
-use crate::{Command, Envelope, FORMAT, Reply, RequestId, pack_for_log};
+use crate::{Command, Envelope, FORMAT, Reply, RequestId, Store, pack_for_log};
 
 fn apply(store: &mut Store, index: u64, command: Command) -> Reply {
     let envelope = Envelope { format: FORMAT, now: 5, request_id: RequestId(index, 1), command };
@@ -126,20 +126,115 @@ fn what_is_no_archive_is_named_in_one_line() {
 fn an_archive_that_was_packed_by_hand_is_fine() {
     let mut plain = Vec::new();
     GzDecoder::new(&archive(&store(1, "a"))[..]).read_to_end(&mut plain).unwrap();
-    let mut members = members(&mut &plain[..]).unwrap();
-    let [meta, state, sums] = [META, STATE, SUMS].map(|name| members.remove(name).unwrap());
+    let mut rest = &plain[..];
+    let [meta, state, sums] = [META, STATE, SUMS].map(|name| {
+        let (head, mut content) = (tar::next(&mut rest).unwrap().unwrap(), Vec::new());
+        assert_eq!(head.name, name);
+        tar::copy(&mut rest, head.size, &mut content).unwrap();
+        content
+    });
     let by_hand =
         packed(&[("./SHA256SUMS", &sums), ("./state.bin", &state), ("./meta.json", &meta)]);
     assert_eq!(keys(&Archive::read(&by_hand).unwrap().restored().unwrap().store).0, ["a"]);
 }
 
 #[test]
-fn a_bomb_is_refused_before_it_fills_the_memory() {
-    let mut to = GzEncoder::new(Vec::new(), Compression::best());
-    tar::begin(&mut to, STATE, 1 << 33).unwrap();
-    to.write_all(&vec![0; 4 << 20]).unwrap();
-    let bomb = to.finish().unwrap();
-    assert_eq!(Archive::read(&bomb).unwrap_err(), ArchiveError::TooLarge(limits::LITTLE));
+fn an_archive_above_the_limit_is_rejected_by_its_header_but_can_be_verified() {
+    let announcing = |size| {
+        let mut to = GzEncoder::new(Vec::new(), Compression::best());
+        tar::begin(&mut to, STATE, size).unwrap();
+        to.finish().unwrap()
+    };
+    let (largest, larger) = (announcing(MAX_STATE_BYTES), announcing(MAX_STATE_BYTES + 1));
+    assert_eq!(Archive::read(&largest).unwrap_err(), ArchiveError::Truncated);
+    assert_eq!(Archive::read(&larger).unwrap_err(), ArchiveError::TooLarge(8 << 30));
+    assert_eq!(Archive::verify(&mut &larger[..]).unwrap_err(), ArchiveError::Truncated);
+}
+
+#[test]
+fn metadata_and_padding_are_limited_too() {
+    let error = Archive::read(&packed(&[(META, &vec![b' '; (1 << 20) + 1])])).unwrap_err();
+    assert_eq!(error, ArchiveError::Foreign("its meta.json has more than 1048576 bytes".into()));
+    let limits = Limits { state: 1_000, unpacked: 2_000 };
+    let error = verify::verify(&mut &packed(&[])[..], limits).unwrap_err();
+    assert_eq!(error, ArchiveError::TooLarge(1_000));
+}
+
+/// A store with `count` values of 100 kB that compress almost a thousandfold.
+fn repetitive(count: u64) -> Store {
+    let mut store = Store::default();
+    for index in 1..=count {
+        apply(&mut store, index, put(&format!("{index:03}"), &"a".repeat(100_000)));
+    }
+    store
+}
+
+#[test]
+fn highly_compressible_data_are_restored() {
+    let saved = repetitive(30);
+    let bytes = archive(&saved);
+    let read = Archive::read(&bytes).unwrap();
+    assert!(read.meta().size > 300 * bytes.len() as u64, "{read:?} in {} bytes", bytes.len());
+    let mut here = Store::default();
+    restore(&mut here, 1, &read.restored().unwrap().store, 1_000);
+    assert_eq!(keys(&here).0, keys(&saved).0);
+    assert!(here.kv.rows.values().all(|row| row.value.value == [b'a'; 100_000]));
+}
+
+#[test]
+fn rows_are_shown_while_the_archive_is_read() {
+    /// Counts the bytes that have been read in the current pass.
+    struct Counted(Vec<u8>, std::rc::Rc<std::cell::Cell<usize>>);
+    impl Read for &Counted {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            let length = (&self.0[self.1.get()..]).read(buffer)?;
+            self.1.set(self.1.get() + length);
+            Ok(length)
+        }
+    }
+    impl ArchiveSource for Counted {
+        fn open(&self) -> io::Result<Box<dyn Read + '_>> {
+            self.1.set(0);
+            Ok(Box::new(self))
+        }
+    }
+    let store = repetitive(30);
+    let (state, position) = (store.write_snapshot().unwrap(), std::rc::Rc::default());
+    let meta = json!({"Version": OURS, "Size": state.len()}).to_string();
+    let archive = Archive::of(meta.as_bytes(), Counted(state, std::rc::Rc::clone(&position)));
+    let (mut shown, mut expected) = (Vec::new(), Vec::new());
+    let see = |record| {
+        assert!(position.get() < shown.len() * 100_100 + 500_000, "read too far ahead");
+        shown.push(record);
+    };
+    archive.unwrap().each_record(see).unwrap();
+    store.each_record(|record| expected.push(record));
+    assert!(shown.len() == 30 && shown == expected);
+}
+
+#[test]
+fn the_rows_of_every_table_are_shown_as_the_store_has_them() {
+    let consul = include_bytes!("../../tests/archives/1.22-accepts.snap");
+    let store = Archive::read(consul).unwrap().restored().unwrap().store;
+    let (mut shown, mut expected) = (Vec::new(), Vec::new());
+    Archive::read(&archive(&store)).unwrap().each_record(|record| shown.push(record)).unwrap();
+    store.each_record(|record| expected.push(record));
+    assert_eq!(shown, expected);
+}
+
+#[test]
+fn an_archive_of_a_newer_release_is_neither_restored_nor_shown() {
+    let mut store = store(1, "a");
+    store.apply_version = APPLY_VERSION + 1;
+    let read = Archive::read(&archive(&store)).unwrap();
+    assert_eq!(read.restored().unwrap_err(), ArchiveError::Newer);
+    assert_eq!(read.each_record(drop), Err(ArchiveError::Newer));
+    // Its rows need not be readable here.
+    let state = rmp_serde::to_vec_named(&json!({"format": FORMAT + 1, "nodes": 7})).unwrap();
+    let meta = json!({"Version": OURS, "Size": state.len()}).to_string();
+    let read = Archive::of(meta.as_bytes(), state).unwrap();
+    assert_eq!(read.restored().unwrap_err(), ArchiveError::Newer);
+    assert_eq!(read.each_record(drop), Err(ArchiveError::Newer));
 }
 
 #[test]

@@ -12,6 +12,9 @@ const MAX_DEPTH: usize = 64;
 /// Seconds from the year 1, from which Go counts, to 1970.
 const TO_1970: i64 = 62_135_596_800;
 
+/// The fields of records that hold bytes instead of text.
+const BINARY_FIELDS: [&[u8]; 3] = [b"Hash", b"IP", b"Value"];
+
 /// A value. Texts and bytes are those of the archive.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Value<'b> {
@@ -126,10 +129,36 @@ impl<'b> Value<'b> {
         std::str::from_utf8(bytes).unwrap_or_default()
     }
 
-    /// As the JSON of the official API has it: times are texts. Fields without a value are left
-    /// out, and so are bytes that are no text.
+    /// The name of a field of this record, at any depth, that should be text and is not UTF-8.
+    pub(crate) fn field_with_invalid_text(&self) -> Option<&'b [u8]> {
+        let Self::Map(fields) = self else { return None };
+        let mut texts = fields.iter().filter(|(name, _)| !BINARY_FIELDS.contains(name));
+        texts.find_map(|(name, value)| value.invalid_text_in(name))
+    }
+
+    fn invalid_text_in(&self, field: &'b [u8]) -> Option<&'b [u8]> {
+        match self {
+            Self::List(items) => items.iter().find_map(|item| item.invalid_text_in(field)),
+            Self::Map(fields) => {
+                fields.iter().find_map(|(name, value)| match std::str::from_utf8(name) {
+                    Ok(_) => value.invalid_text_in(name),
+                    Err(_) => Some(field),
+                })
+            }
+            other => other.is_binary().then_some(field),
+        }
+    }
+
+    /// Whether these are bytes that are neither UTF-8 nor a time.
+    fn is_binary(&self) -> bool {
+        let is_binary = |bytes| time(bytes).is_none() && std::str::from_utf8(bytes).is_err();
+        self.bytes().is_some_and(is_binary)
+    }
+
+    /// As the JSON of the official API has it: times are texts, and invalid UTF-8 in a text becomes
+    /// U+FFFD. Fields without a value are left out, and so is binary data.
     pub(crate) fn json(&self) -> Option<serde_json::Value> {
-        self.json_of(false)
+        if self.is_binary() { None } else { self.json_of(false) }
     }
 
     /// In settings that users may choose freely (`is_free`), `null` is a value.
@@ -149,12 +178,16 @@ impl<'b> Value<'b> {
             Self::Float(float) => Number::from_f64(*float)?.into(),
             Self::Bytes(bytes) => match time(bytes) {
                 Some(time) => json!(time?),
-                None => json!(std::str::from_utf8(bytes).ok()?),
+                None => json!(String::from_utf8_lossy(bytes)),
             },
             Self::List(items) => items.iter().filter_map(|item| item.json_of(is_free)).collect(),
             Self::Map(fields) => {
                 let field = |(key, value): &(&[u8], Self)| {
-                    let is_free = is_free || *key == b"Config" && *value != Self::Nil;
+                    if BINARY_FIELDS.contains(key) && value.is_binary() {
+                        return None;
+                    }
+                    let is_free =
+                        is_free || matches!(*key, b"Config" | b"Arguments") && *value != Self::Nil;
                     Some((String::from_utf8_lossy(key).into_owned(), value.json_of(is_free)?))
                 };
                 fields.iter().filter_map(field).collect::<Map<_, _>>().into()
@@ -166,8 +199,8 @@ impl<'b> Value<'b> {
 /// A time in Go's binary form as an RFC 3339 text: none if it is no time, and none inside for the
 /// zero time, which means "never".
 fn time(bytes: &[u8]) -> Option<Option<model::Timestamp>> {
-    let (1, 0) = (*bytes.first()?, *bytes.get(1)?) else { return None };
-    if bytes.len() != 15 {
+    // Version 2 has one more byte, for the seconds of a zone's offset.
+    if !matches!((bytes, bytes.len()), ([1, 0, ..], 15) | ([2, 0, ..], 16)) {
         return None;
     }
     let seconds = i64::from_be_bytes(bytes[1..9].try_into().ok()?);
@@ -215,6 +248,8 @@ mod tests {
         assert_eq!(read(b"\xda\x00\x02hi"), Some(json!("hi")));
         assert_eq!(read(b"\xa2\xff\xfe"), None, "these bytes are no text");
         let time = b"\xaf\x01\0\0\0\x0e\x77\x91\xf7\x01\0\0\0\0\xff\xff";
+        assert_eq!(read(time), Some(json!("1970-01-01T00:00:01Z")));
+        let time = b"\xb0\x02\0\0\0\x0e\x77\x91\xf7\x01\0\0\0\0\0\x01\x1e";
         assert_eq!(read(time), Some(json!("1970-01-01T00:00:01Z")));
         assert_eq!(read(b"\xaf\x01\0\0\0\0\0\0\0\0\0\0\0\0\xff\xff"), None, "never");
     }

@@ -2,49 +2,99 @@
 
 use std::time::Duration;
 
-use http::Method;
+use futures_util::TryStreamExt;
+use http::{Method, StatusCode};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame;
 use model::tenancy::ALL_NAMESPACES;
-use server::{RestoreArchive, SaveArchive};
+use server::{ArchiveUpload, RestoreArchive, SaveArchive};
 use syntax::duration::GoDuration;
 
 use crate::{
     call::Call,
     error::Failure,
     reply::{ARCHIVE, Reply},
+    upload::Upload,
 };
+
+/// Maximum number of a restore's warnings in headers, and their maximum total size in bytes.
+/// Clients and proxies reject a response with too many or too large headers.
+const MAX_WARNING_HEADERS: usize = 20;
+const MAX_WARNING_HEADER_BYTES: usize = 3_000;
 
 /// `GET` takes an archive, `PUT` restores one.
 pub(super) async fn archive(call: Call) -> Result<Reply, Failure> {
-    call.require_datacenter()?;
     match call.method {
         Method::GET => save(&call).await,
-        _ => restore(&call).await,
+        _ => restore(call).await,
     }
 }
 
 async fn save(call: &Call) -> Result<Reply, Failure> {
-    let saved = call.operate(SaveArchive { is_stale: call.params.has("stale") }).await?;
+    call.require_datacenter()?;
+    let wanted = SaveArchive { is_stale: call.params.has("stale") };
+    let saved = call.door().save_archive(&call.caller, wanted).await?;
     let knows_leader = call.door().status().leader.is_some();
+    let download = Some(StreamBody::new(saved.chunks.map_ok(Frame::data)).boxed_unsync());
     // The official client wants these three.
-    Ok(Reply::of_type(ARCHIVE, saved.bytes.expose().to_vec())
+    let reply = Reply { download, ..Reply::of_type(ARCHIVE, "") }
         .with_header("x-consul-index", &saved.index.to_string())
         .with_header("x-consul-knownleader", &knows_leader.to_string())
-        .with_header("x-consul-lastcontact", "0"))
+        .with_header("x-consul-lastcontact", "0");
+    Ok(saved.warning.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
 }
 
-async fn restore(call: &Call) -> Result<Reply, Failure> {
+async fn restore(mut call: Call) -> Result<Reply, Failure> {
+    let mut body = call.upload.take().ok_or_else(Failure::mismatch)?;
+    let (upload, wanted) = match receive(&call, &mut body).await {
+        Ok(received) => received,
+        Err(failure) => {
+            body.discard().await;
+            return Err(failure);
+        }
+    };
+    let wanted = wanted.beside(call.api.agent().local().services(ALL_NAMESPACES).into_keys());
+    Ok(restored(&call.door().finish_restore(&call.caller, upload, wanted).await?))
+}
+
+/// Checks the request and its permission, and only then reads the archive.
+async fn receive(
+    call: &Call,
+    body: &mut Upload,
+) -> Result<(ArchiveUpload, RestoreArchive), Failure> {
+    call.require_datacenter()?;
     if call.params.has("stale") {
         return Err(Failure::internal("stale not allowed for restore"));
     }
-    let own = call.api.agent().local().services(ALL_NAMESPACES);
-    let mut wanted = RestoreArchive::new(call.bytes()?.to_vec()).beside(own.into_keys());
+    let mut wanted = RestoreArchive::default();
     if let Some(text) = call.params.value("node-grace") {
         wanted = wanted.keeping_nodes_for(grace(text)?);
     }
-    let remarks = call.operate(wanted).await?;
-    Ok(remarks
-        .iter()
-        .fold(Reply::bare(http::StatusCode::OK), |reply, remark| reply.with_warning(remark)))
+    let mut upload = call.door().begin_restore(&call.caller).await?;
+    ArchiveUpload::check_size(body.announced_size())?;
+    while let Some(chunk) = body.next_chunk().await? {
+        upload = upload.append(&chunk).await?;
+    }
+    Ok((upload, wanted))
+}
+
+/// The response to a restore: all warnings in the body, a line each, and the first ones in headers.
+fn restored(warnings: &[String]) -> Reply {
+    if warnings.is_empty() {
+        return Reply::bare(StatusCode::OK);
+    }
+    let (mut reply, mut size) = (Reply::text(warnings.join("\n") + "\n"), 0);
+    for (sent, warning) in warnings.iter().enumerate() {
+        size += warning.len();
+        if sent == MAX_WARNING_HEADERS || size > MAX_WARNING_HEADER_BYTES {
+            let rest = warnings.len() - sent;
+            let text =
+                format!("{rest} more warnings are in the response body and the server's log");
+            return reply.with_warning(&text);
+        }
+        reply = reply.with_warning(warning);
+    }
+    reply
 }
 
 /// How long nodes are kept whose agents do not join.

@@ -44,7 +44,9 @@ async fn another_cluster_goes_on_where_the_archive_was_taken() {
         tokio::task::yield_now().await;
         restore(&new, "", archive).await
     });
-    assert_eq!((restored.status, &*restored.body), (200, ""));
+    let warning = "former servers lose the service consul, and their nodes are removed unless they \
+                   have other services, checks or sessions: old\n";
+    assert_eq!((restored.status, &*restored.body), (200, warning));
     assert_eq!(woken.json(), json!(["a"]), "who waits is told");
     assert!(woken.index() > keys.index().max(old.get("/v1/kv/a").await.index()));
     assert_eq!(new.get("/v1/kv/a?raw").await.body, "kept");

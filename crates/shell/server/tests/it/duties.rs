@@ -166,9 +166,9 @@ async fn a_restored_node_goes_when_its_agent_does_not_join_in_a_day_and_a_restar
     }});
     let door = server.door();
     door.command(&Caller::Server, serde_json::from_value(register).unwrap()).await.unwrap();
-    let saved = door.operate(&Caller::Server, SaveArchive { is_stale: false }).await.unwrap();
-    let wanted = RestoreArchive::new(saved.bytes.expose().to_vec());
-    let remarks = door.operate(&Caller::Server, wanted).await.unwrap();
+    let saved = door.save_archive(&Caller::Server, SaveArchive { is_stale: false }).await.unwrap();
+    let chunks: Vec<_> = futures_util::TryStreamExt::try_collect(saved.chunks).await.unwrap();
+    let remarks = restore(&door, chunks.concat()).await.unwrap();
     let remark = "1 node of another agent: kept with all services until ";
     assert!(remarks.len() == 1 && remarks[0].starts_with(remark), "{remarks:?}");
     server.shutdown().await;
@@ -199,13 +199,32 @@ fn archive(key: &str) -> Vec<u8> {
     archive
 }
 
+async fn restore(door: &server::Door, archive: Vec<u8>) -> Result<Vec<String>, DoorError> {
+    let upload = door.begin_restore(&Caller::Server).await?.append(&archive).await?;
+    door.finish_restore(&Caller::Server, upload, RestoreArchive::default()).await
+}
+
+#[tokio::test]
+async fn a_restore_is_finished_after_its_client_has_left() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = started(directory.path(), FIRST).await;
+    let door = server.door();
+    let upload = door.begin_restore(&Caller::Server).await.unwrap();
+    let upload = upload.append(&archive("one")).await.unwrap();
+    let finishing = door.finish_restore(&Caller::Server, upload, RestoreArchive::default());
+    assert!(futures_util::FutureExt::now_or_never(finishing).is_none());
+    // The next restore can begin once that one has ended.
+    drop(door.begin_restore(&Caller::Server).await.unwrap());
+    assert!(server.store().restored_at() > 0 && !server.store().is_being_restored());
+    server.shutdown().await;
+}
+
 #[tokio::test]
 async fn restores_at_once_wait_for_each_other() {
     let directory = tempfile::tempdir().unwrap();
     let server = started(directory.path(), FIRST).await;
     let door = server.door();
-    let restore = |key: &str| door.operate(&Caller::Server, RestoreArchive::new(archive(key)));
-    let (one, two) = tokio::join!(restore("one"), restore("two"));
+    let (one, two) = tokio::join!(restore(&door, archive("one")), restore(&door, archive("two")));
     assert!(one.is_ok() && two.is_ok(), "{one:?} {two:?}");
     let query = Query::KvPrefix { tenancy: model::Tenancy::default(), prefix: "".into() };
     let Answer::Keys(keys) = server.store().answer(&query).0 else { panic!("wrong answer") };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use model::{
     Secret, Str, Timestamp,
-    connect::{CaRoot, CaState},
+    connect::{CaRoot, CaSettings, CaState},
 };
 
 use super::{Adoption, json, row};
@@ -38,19 +38,36 @@ impl Adoption<'_> {
     /// its own, and says so.
     pub(super) fn take_ca(&mut self) {
         let Parts { roots, keys, config } = std::mem::take(&mut self.ca);
-        let Some(config) = config else { return };
-        let read = |root: &Value<'_>| row::<CaRoot>(json(root)).ok();
-        let known: Vec<CaRoot> = roots.iter().filter_map(read).collect();
-        let active = known.iter().find(|root| root.active);
-        let signs = |key: &&Value<'_>| {
-            active.is_some_and(|root| key.text("RootCert").trim() == root.root_cert.trim())
+        let Some(config) = config else {
+            if !roots.is_empty() {
+                self.remark_new_ca("the archive has CA roots, but no CA configuration");
+            }
+            return;
         };
-        let key = keys.iter().find(signs).map(|key| key.text("PrivateKey"));
-        let Some(key) = key.filter(|key| !key.is_empty()) else {
+        let mut known: Vec<CaRoot> = Vec::new();
+        for root in &roots {
+            match row(json(root)) {
+                Ok(root) => known.push(root),
+                Err(why) => {
+                    self.remark(&format!("left out: the CA root {}: {why}", root.text("ID")));
+                }
+            }
+        }
+        let active = known.iter().find(|root| root.active);
+        let is_of_active = |key: &&Value<'_>| {
+            active.is_some_and(|root| key.text("RootCert").trim() == root.root_cert.trim())
+                && !key.text("PrivateKey").is_empty()
+        };
+        // In a secondary datacenter the root is the primary's, and the key is the intermediate's.
+        let is_secondary = |key: &&Value<'_>| !key.text("IntermediateCert").is_empty();
+        let (secondary, primary): (Vec<_>, Vec<_>) =
+            keys.iter().filter(is_of_active).partition(is_secondary);
+        let Some(key) = primary.first().map(|key| key.text("PrivateKey")) else {
             let provider = config.text("Provider");
-            self.remark(&format!(
-                "the key of the CA is not in the archive (provider \"{provider}\"): this cluster has a new CA, and peers need new tokens"
-            ));
+            self.remark_new_ca(&match secondary.is_empty() {
+                true => format!("the key of the CA is not in the archive (provider \"{provider}\")"),
+                false => "the archive is of a secondary datacenter, and the key of its CA root is in the primary one".to_owned(),
+            });
             return;
         };
         let retired = |root: &Value<'_>| -> Option<(String, Timestamp)> {
@@ -58,6 +75,11 @@ impl Adoption<'_> {
             Some((root.text("ID").to_owned(), serde_json::from_value(since).ok()?))
         };
         let settings = config.get("Config").map(json).unwrap_or_default();
+        if settings.is_object() && CaSettings::read("", &settings).is_err() {
+            self.remark(
+                "changed: the CA configuration is not valid in this release, so the defaults apply; review it with consul connect ca get-config",
+            );
+        }
         let settings: BTreeMap<Str, serde_json::Value> = row(settings).unwrap_or_default();
         let number = |field| config.get(field).and_then(Value::number).unwrap_or_default();
         let ca = CaState {
@@ -70,5 +92,9 @@ impl Adoption<'_> {
         };
         let modify = number("ModifyIndex");
         self.at(modify, |to| to.put(|store| &mut store.ca, Key::of(&[]), ca));
+    }
+
+    fn remark_new_ca(&mut self, reason: &str) {
+        self.remark(&format!("{reason}: this cluster has a new CA, and peers need new tokens"));
     }
 }

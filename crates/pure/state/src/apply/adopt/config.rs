@@ -4,10 +4,17 @@ use model::{ConfigEntry, Tenancy, intention};
 use serde_json::Value as Json;
 
 use super::{Adoption, fields, keep_creation};
-use crate::{keys::config_key, official::Value};
+use crate::{
+    keys::config_key,
+    official::{Value, kinds},
+};
 
 /// Kinds that official servers derive from others. So do ours.
 const DERIVED: [&str; 1] = ["bound-api-gateway"];
+
+/// Fields whose keys and values are the user's own: metadata, opaque settings and HTTP headers. An
+/// empty string is a value there.
+const USER_MAPS: [&str; 6] = ["Meta", "LegacyMeta", "Config", "Arguments", "Add", "Set"];
 
 impl Adoption<'_> {
     /// The record is two values in a row of bytes: the kind, and a request with the entry, which
@@ -26,6 +33,9 @@ impl Adoption<'_> {
             Some(entry) => entry.clone(),
             None => return Err("it is damaged".into()),
         };
+        if !self.accepts_text(kinds::CONFIG_ENTRY, &entry) {
+            return Ok(());
+        }
         let number = |field| entry.get(field).and_then(Value::number).unwrap_or_default();
         let (create, modify) = (number("CreateIndex"), number("ModifyIndex"));
         let mut fields = fields(&entry)?;
@@ -76,7 +86,11 @@ fn drop_empty_texts(value: &mut Json) {
     match value {
         Json::Object(fields) => {
             fields.retain(|_, value| value != "");
-            fields.values_mut().for_each(drop_empty_texts);
+            for (name, value) in fields {
+                if !USER_MAPS.contains(&name.as_str()) {
+                    drop_empty_texts(value);
+                }
+            }
         }
         Json::Array(items) => items.iter_mut().for_each(drop_empty_texts),
         _ => {}

@@ -1,5 +1,7 @@
 //! Official archives of several releases become stores.
 
+mod reported;
+
 use model::Tenancy;
 
 use super::adopt;

@@ -7,38 +7,33 @@ use std::time::Duration;
 use model::{
     Scope, Secret, Str, Timestamp, agent::RowId, catalog::CONSUL, tenancy::ALL_NAMESPACES,
 };
-use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use state::{
-    Answer, Archive, ArchiveError, Command, NODE_GRACE, Query, RequestId, Restored, Store,
-    pack_for_log,
+    Answer, Archive, ArchiveError, Command, NODE_GRACE, Query, Restored, Store, pack_for_log,
 };
 
+use super::upload::ArchiveUpload;
 use crate::{DoorError, Server, rt, streams::Control};
 
 /// Size of the parts that go through the log, in bytes: as large as the largest values of keys.
 const PART: usize = 512 << 10;
 
-/// A request to restore an archive.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// The options of a restore.
+#[derive(Clone, Debug)]
 pub struct RestoreArchive {
-    archive: Secret<ByteBuf>,
     /// How long nodes are kept whose agents do not join.
     node_grace: Duration,
     /// Namespaces and ids of the services that this server's own agent has.
     own_services: Vec<(Str, Str)>,
 }
 
-impl RestoreArchive {
-    /// Restores this file.
-    pub fn new(archive: Vec<u8>) -> Self {
-        Self {
-            archive: Secret::new(ByteBuf::from(archive)),
-            node_grace: Duration::from_millis(NODE_GRACE),
-            own_services: Vec::new(),
-        }
+impl Default for RestoreArchive {
+    fn default() -> Self {
+        Self { node_grace: Duration::from_millis(NODE_GRACE), own_services: Vec::new() }
     }
+}
 
+impl RestoreArchive {
     /// The same, at a server whose agent has these services.
     #[must_use]
     pub fn beside(self, services: impl IntoIterator<Item = RowId>) -> Self {
@@ -58,21 +53,22 @@ impl Server {
     ///
     /// # Errors
     /// When the archive cannot be used, or the log did not take all of it. Then nothing is changed.
-    pub(super) async fn restore_archive(
-        &self,
-        request: RequestId,
+    pub(crate) async fn restore_archive(
+        self,
+        upload: ArchiveUpload,
         wanted: RestoreArchive,
     ) -> Result<Vec<String>, DoorError> {
-        self.ready_soon().await?;
-        if self.has_done(request)? {
-            return Ok(Vec::new());
-        }
+        let (spool, under_way) = (upload.spool, upload.lock);
         let own = self.own_registration();
         let node_grace = u64::try_from(wanted.node_grace.as_millis()).unwrap_or(u64::MAX);
-        let until = self.clock().millis().saturating_add(node_grace);
+        let now = self.clock().millis();
+        let until = now.saturating_add(node_grace);
+        // The decoded store is dropped here, so that it is gone when the log builds its own.
         let prepared = rt::blocking(move || {
-            let archive = Archive::read(wanted.archive.expose())?;
+            let archive = Archive::open_for_restore(Box::new(spool))?;
             let Restored { mut store, mut remarks } = archive.restored()?;
+            remarks.extend(check_ca(&mut store, Timestamp::from_millis(now)));
+            remarks.extend(about_former_servers(&store.servers_other_than(&own.node.node)));
             remarks.extend(about_lost_services(&store, &own.node.node, &wanted.own_services));
             let waiting = store.replace_servers(own);
             remarks.extend(about_absent_agents(waiting, node_grace, until));
@@ -83,8 +79,7 @@ impl Server {
             .map_err(|error| DoorError::Invalid(format!("nothing was restored: {error}")))?;
         let packed = packed.map_err(|error| DoorError::failed(&error))?;
         let restore: Str = uuid::Uuid::new_v4().to_string().into();
-        let under_way = self.restoring().lock().await;
-        let restored = self.send_parts(request, &restore, &packed, node_grace).await;
+        let restored = self.send_parts(&restore, packed, node_grace).await;
         if restored.is_err() {
             self.forget_parts().await;
         }
@@ -100,9 +95,8 @@ impl Server {
 
     async fn send_parts(
         &self,
-        request: RequestId,
         restore: &Str,
-        packed: &[u8],
+        packed: Vec<u8>,
         node_grace: u64,
     ) -> Result<(), DoorError> {
         let mut parts = 0;
@@ -112,8 +106,10 @@ impl Server {
             self.command(part).await?;
             parts += 1;
         }
+        // The store has the parts now, and is about to decode them.
+        drop(packed);
         let last = Command::Restore { restore: restore.clone(), parts, node_grace };
-        self.commit(request, last).await.map(drop)
+        self.command(last).await.map(drop)
     }
 
     /// Drops what an earlier leader's restore has left that did not come to its end.
@@ -156,6 +152,35 @@ impl Server {
     }
 }
 
+/// Discards a CA that cannot sign, such as one with a P-224 key or with the key of another
+/// certificate, so that the leader creates one that can. Returns the warning, if one is due.
+fn check_ca(store: &mut Store, now: Timestamp) -> Option<String> {
+    let ca = store.ca_state()?;
+    let Some(root) = ca.active().filter(|root| pki::is_key_of(&ca.private_key, root)) else {
+        store.discard_ca();
+        return Some(
+            "the CA in the archive cannot sign, because its key is of an unsupported type (such as P-224) or does not belong to its active root: this cluster has a new CA, and peers need new tokens".to_owned(),
+        );
+    };
+    (root.not_after < now).then(|| {
+        format!(
+            "the CA root in the archive expired at {}, and signs no certificates: set another with consul connect ca set-config",
+            root.not_after
+        )
+    })
+}
+
+/// The warning about the servers of the archive's cluster, whose place this server takes.
+fn about_former_servers(nodes: &[String]) -> Option<String> {
+    let names: Vec<String> = nodes.iter().map(|node| node.escape_default().to_string()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "former servers lose the service consul, and their nodes are removed unless they have other services, checks or sessions: {}",
+            names.join(", ")
+        )
+    })
+}
+
 /// What is to be said of services of this server's node that its agent does not have: it will take
 /// them out of the catalog.
 fn about_lost_services(store: &Store, node: &Str, known: &[(Str, Str)]) -> Option<String> {
@@ -192,3 +217,6 @@ fn about_absent_agents(nodes: usize, grace: u64, until: u64) -> Option<String> {
         "{nodes}: kept with all services until {until}, then removed; consul members shows which, and docs/snapshots.md how to keep them"
     ))
 }
+
+#[cfg(test)]
+mod tests;

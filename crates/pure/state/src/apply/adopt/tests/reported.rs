@@ -1,0 +1,166 @@
+//! What a restore of a Consul archive leaves out or changes is reported, and the rest is kept.
+
+use rmpv::Value as Packed;
+use serde_json::{Value as Json, json};
+
+use super::adopt;
+use crate::{Archive, Restored, official::kinds};
+
+/// As msgpack. `¤` in a string stands for the byte 0xE9, which is not UTF-8.
+fn packed(value: &Json) -> Packed {
+    match value {
+        Json::Null => Packed::Nil,
+        Json::Bool(flag) => Packed::from(*flag),
+        Json::Number(number) => Packed::from(number.as_u64().unwrap()),
+        Json::String(text) => {
+            Packed::Binary(text.split('¤').map(str::as_bytes).collect::<Vec<_>>().join(&0xe9))
+        }
+        Json::Array(items) => Packed::Array(items.iter().map(packed).collect()),
+        Json::Object(fields) => Packed::Map(
+            fields.iter().map(|(name, value)| (name.as_str().into(), packed(value))).collect(),
+        ),
+    }
+}
+
+fn encoded(value: &Packed) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    rmpv::encode::write_value(&mut bytes, value).unwrap();
+    bytes
+}
+
+fn state(rows: &[(u8, Json)]) -> Vec<u8> {
+    let mut state = encoded(&packed(&json!({"LastIndex": 9})));
+    for (kind, row) in rows {
+        state.push(*kind);
+        state.extend(encoded(&match *kind {
+            kinds::CONFIG_ENTRY => {
+                let parts = [&row["Kind"], &json!({"Entry": row})];
+                Packed::Binary(parts.map(|part| encoded(&packed(part))).concat())
+            }
+            _ => packed(row),
+        }));
+    }
+    state
+}
+
+fn restored(rows: &[(u8, Json)]) -> Restored {
+    adopt(9, &state(rows)).unwrap()
+}
+
+#[test]
+fn a_key_that_is_not_utf8_is_left_out_and_named() {
+    let Restored { store, remarks } = restored(&[
+        (kinds::KEY, json!({"Key": "menu/caf¤ 100%", "Value": "x"})),
+        (kinds::KEY, json!({"Key": "menu/tea", "Value": "th¤"})),
+    ]);
+    let kept = store.kv.rows.values().map(|row| (&*row.value.key, &row.value.value[..]));
+    assert_eq!(kept.collect::<Vec<_>>(), [("menu/tea", &b"th\xe9"[..])]);
+    assert_eq!(
+        remarks,
+        [
+            "left out: the key menu/caf%E9%20100%25: its name (percent-encoded here) is not UTF-8; write it again under one that is"
+        ]
+    );
+}
+
+#[test]
+fn catalog_rows_are_left_out_for_an_invalid_name_and_repaired_for_other_text() {
+    let on_node = |field: &str, row| (kinds::REGISTER, json!({"Node": "n", field: row}));
+    let check = |id: &str, service: &str, output: &str| {
+        let check = json!({
+            "Node": "n", "CheckID": id, "Status": "passing", "ServiceID": service, "Output": output
+        });
+        on_node("Check", check)
+    };
+    let Restored { store, remarks } = restored(&[
+        on_node("Address", json!("10.0.0.1")),
+        on_node("Service", json!({"ID": "w¤b", "Service": "web"})),
+        check("alive", "w¤b", ""),
+        check("disk", "", "d¤j¤ vu"),
+    ]);
+    assert_eq!((store.nodes.rows.len(), store.services.rows.len()), (1, 0));
+    let outputs: Vec<&str> = store.checks.rows.values().map(|row| &*row.value.output).collect();
+    assert_eq!(outputs, ["d\u{fffd}j\u{fffd} vu"]);
+    let expected = [
+        "left out: the service instance w%E9b of service web of node n: ",
+        "left out: the check alive of service instance w%E9b of node n: ",
+        "changed: the check disk of node n: bytes of Output that are not UTF-8 were replaced",
+    ];
+    assert_eq!(remarks.len(), 3, "{remarks:?}");
+    assert!(remarks.iter().zip(expected).all(|(is, start)| is.starts_with(start)), "{remarks:?}");
+}
+
+#[test]
+fn empty_values_of_users_are_kept() {
+    let empty = json!({"a": "", "b": "x"});
+    let headers = json!({"Add": empty, "Set": empty});
+    let config = json!({"prefix": "", "nested": empty});
+    let Restored { store, remarks } = restored(&[
+        (
+            kinds::CONFIG_ENTRY,
+            json!({"Kind": "proxy-defaults", "Name": "global", "Mode": "", "Meta": empty, "Config": config}),
+        ),
+        (
+            kinds::CONFIG_ENTRY,
+            json!({"Kind": "service-router", "Name": "web", "Routes": [
+                {"Destination": {"Service": "api", "PrefixRewrite": "", "RequestHeaders": headers}}
+            ]}),
+        ),
+    ]);
+    assert_eq!(remarks, [""; 0]);
+    let entries: Vec<Json> = store.config.rows.values().map(|row| json!(row.value)).collect();
+    assert_eq!((&entries[0]["Meta"], &entries[0]["Config"]), (&empty, &config));
+    let kept = &entries[1]["Routes"][0]["Destination"]["RequestHeaders"];
+    assert_eq!((&kept["Add"], &kept["Set"]), (&empty, &empty));
+}
+
+fn ca(intermediate: &str, config: &Json) -> Vec<(u8, Json)> {
+    let root = json!({
+        "ID": "aa", "Name": "root", "SerialNumber": 7, "SigningKeyID": "bb",
+        "ExternalTrustDomain": "id", "NotBefore": "2020-01-01T00:00:00Z",
+        "NotAfter": "2040-01-01T00:00:00Z", "RootCert": "ROOT", "Active": true,
+        "PrivateKeyType": "ec", "PrivateKeyBits": 256,
+    });
+    let provider =
+        json!({"PrivateKey": "KEY", "RootCert": "ROOT", "IntermediateCert": intermediate});
+    vec![
+        (kinds::CA_ROOT, root),
+        (kinds::CA_PROVIDER, provider),
+        (kinds::CA_CONFIG, json!({"ClusterID": "id", "Provider": "consul", "Config": config})),
+    ]
+}
+
+#[test]
+fn the_ca_of_a_secondary_datacenter_is_left_out_and_that_is_reported() {
+    let primary = restored(&ca("", &json!({})));
+    assert_eq!(primary.store.ca_state().unwrap().private_key.expose(), "KEY");
+    assert_eq!(primary.remarks, [""; 0]);
+    let secondary = restored(&ca("INTERMEDIATE", &json!({})));
+    assert!(secondary.store.ca_state().is_none());
+    assert_eq!(
+        secondary.remarks,
+        [
+            "the archive is of a secondary datacenter, and the key of its CA root is in the primary one: this cluster has a new CA, and peers need new tokens"
+        ]
+    );
+}
+
+#[test]
+fn ca_roots_and_settings_that_cannot_be_read_are_reported() {
+    let mut rows = ca("", &json!({"LeafCertTTL": "soon"}));
+    rows.push((kinds::CA_ROOT, json!({"ID": "cc"})));
+    let Restored { store, remarks } = restored(&rows);
+    assert_eq!(store.ca_state().unwrap().roots.len(), 1);
+    assert_eq!(remarks[0], "left out: the CA root cc: missing field `Name`");
+    assert!(remarks[1].starts_with("changed: the CA configuration is not valid"), "{remarks:?}");
+}
+
+#[test]
+fn the_ca_configuration_is_not_shown_because_it_may_hold_a_key() {
+    let state = state(&ca("", &json!({"PrivateKey": "hunter2"})));
+    let meta = json!({"Version": 1, "Size": state.len()}).to_string();
+    let mut shown = Vec::new();
+    let archive = Archive::of(meta.as_bytes(), state).unwrap();
+    archive.each_record(|record| shown.push(record.data)).unwrap();
+    assert_eq!(shown[2], "has a secret");
+}

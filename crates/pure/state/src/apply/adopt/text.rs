@@ -1,0 +1,76 @@
+//! Text that is not UTF-8. Go's strings are arbitrary bytes, so Consul stores a key such as
+//! `caf%E9`; here all text is UTF-8.
+
+use super::Adoption;
+use crate::official::{Value, kinds};
+
+/// Maximum length of a name in a warning, in bytes before escaping.
+const MAX_NAME_BYTES: usize = 256;
+
+/// The fields that identify a row of this kind, each as a noun and a path. `None` if rows of the
+/// kind have no text that is restored. No secret is among them, and no session ID.
+const fn names(kind: u8) -> Option<&'static [(&'static str, &'static [&'static str])]> {
+    Some(match kind {
+        kinds::KEY => &[("key", &["Key"])],
+        kinds::REGISTER => &[
+            ("check", &["Check", "CheckID"]),
+            ("service instance", &["Check", "ServiceID"]),
+            ("service", &["Check", "ServiceName"]),
+            ("service instance", &["Service", "ID"]),
+            ("service", &["Service", "Service"]),
+            ("node", &["Node"]),
+        ],
+        kinds::SESSION => &[("session on node", &["Node"])],
+        kinds::VIRTUAL_ADDRESS => &[("virtual IP of service", &["Service", "ServiceName", "Name"])],
+        kinds::CONFIG_ENTRY => &[("config entry", &["Name"])],
+        kinds::PREPARED_QUERY => &[("prepared query", &["Name"])],
+        kinds::ACL_POLICY => &[("policy", &["Name"])],
+        kinds::ACL_ROLE => &[("role", &["Name"])],
+        kinds::ACL_AUTH_METHOD => &[("auth method", &["Name"])],
+        kinds::ACL_BINDING_RULE => &[("binding rule", &["ID"])],
+        kinds::ACL_TOKEN => &[("token", &["AccessorID"])],
+        _ => return None,
+    })
+}
+
+impl Adoption<'_> {
+    /// Whether the row can be restored. It is left out if its name is not UTF-8, because a
+    /// repaired name would be another one. Elsewhere invalid bytes become U+FFFD, as in the JSON
+    /// of Consul's API. Both are reported.
+    pub(super) fn accepts_text(&mut self, kind: u8, row: &Value<'_>) -> bool {
+        let Some(names) = names(kind) else { return true };
+        let Some(field) = row.field_with_invalid_text() else { return true };
+        let (mut described, mut has_valid_name) = (Vec::new(), true);
+        for (noun, path) in names {
+            let name = path.iter().try_fold(row, |value, field| value.get(field));
+            if let Some(name) = name.and_then(Value::bytes).filter(|name| !name.is_empty()) {
+                has_valid_name &= std::str::from_utf8(name).is_ok();
+                described.push(format!("{noun} {}", percent_encoded(name)));
+            }
+        }
+        let row = match described.is_empty() {
+            true => format!("{} row", kinds::name(kind)),
+            false => described.join(" of "),
+        };
+        self.remark(&match has_valid_name {
+            true => format!(
+                "changed: the {row}: bytes of {} that are not UTF-8 were replaced",
+                percent_encoded(field)
+            ),
+            false => format!(
+                "left out: the {row}: its name (percent-encoded here) is not UTF-8; write it again under one that is"
+            ),
+        });
+        has_valid_name
+    }
+}
+
+/// The name as it would stand in a URL.
+fn percent_encoded(name: &[u8]) -> String {
+    let encode = |byte: &u8| match byte.is_ascii_graphic() && *byte != b'%' {
+        true => char::from(*byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    let shown: String = name.iter().take(MAX_NAME_BYTES).map(encode).collect();
+    if name.len() > MAX_NAME_BYTES { format!("{shown}...") } else { shown }
+}

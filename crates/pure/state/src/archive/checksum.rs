@@ -1,0 +1,36 @@
+//! The size and SHA-256 checksum of an archive's member, computed as its bytes pass.
+
+use std::io::{self, Write};
+
+use sha2::{Digest, Sha256};
+
+/// Counts and hashes what is written to it.
+#[derive(Default)]
+pub(super) struct Checksum {
+    /// In bytes.
+    pub(super) size: u64,
+    hash: Sha256,
+}
+
+impl Checksum {
+    pub(super) fn of(bytes: &[u8]) -> Self {
+        Self { size: bytes.len() as u64, hash: Sha256::new_with_prefix(bytes) }
+    }
+
+    /// As `sha256sum` prints it.
+    pub(super) fn hex(self) -> String {
+        self.hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+}
+
+impl Write for Checksum {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.size += bytes.len() as u64;
+        self.hash.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,109 @@
+//! Reads the rows of our own `state.bin` in batches, without building the whole store.
+
+use std::io;
+
+use super::Record;
+use crate::{
+    APPLY_VERSION, ArchiveError, ArchiveSource, FORMAT, Store, framing::Values, official::Value,
+    tables::tables,
+};
+
+/// Size at which a batch of rows is decoded, in bytes.
+const BATCH_BYTES: usize = 256 << 10;
+
+macro_rules! table_names {
+    ($($(#[$key:meta])* $table:ident: $id:ident of $row:ty,)*) => {
+        const TABLES: &[&str] = &[$(stringify!($table)),*];
+    };
+}
+
+tables!(table_names);
+
+/// Shows each row of `state`, in the order of the file.
+pub(super) fn each_record(
+    state: &dyn ArchiveSource,
+    see: &mut dyn FnMut(Record),
+) -> Result<(), ArchiveError> {
+    let mut values = Values::new(state.open().map_err(unreadable)?);
+    for _ in 0..values.enter_map().map_err(unreadable)? {
+        let field = field_name(&mut values)?;
+        let newest = match &*field {
+            "format" => u64::from(FORMAT),
+            "apply_version" => u64::from(APPLY_VERSION),
+            table if TABLES.contains(&table) => {
+                each_of_table(&mut values, table, see)?;
+                continue;
+            }
+            _ => {
+                values.skip().map_err(unreadable)?;
+                continue;
+            }
+        };
+        if scalar(&mut values, |value| value.number())? > newest {
+            return Err(ArchiveError::Newer);
+        }
+    }
+    Ok(())
+}
+
+fn each_of_table(
+    values: &mut Values<'_>,
+    table: &str,
+    see: &mut dyn FnMut(Record),
+) -> Result<(), ArchiveError> {
+    for _ in 0..values.enter_map().map_err(unreadable)? {
+        if field_name(values)? != "rows" {
+            values.skip().map_err(unreadable)?;
+            continue;
+        }
+        let mut remaining = values.enter_array().map_err(unreadable)?;
+        while remaining > 0 {
+            let (mut rows, mut count) = (Vec::new(), 0);
+            while remaining > 0 && rows.len() < BATCH_BYTES {
+                values.copy(&mut rows, u64::MAX).map_err(unreadable)?;
+                remaining -= 1;
+                count += 1;
+            }
+            // Loading a store also derives rows of other tables.
+            store_of(table, count, &rows)?.each_record(|record| {
+                if record.kind == table {
+                    see(record);
+                }
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Decodes `count` rows as a snapshot that has only this table. That reuses the snapshot's
+/// decoder: a second instantiation for all row types would add minutes of compile time.
+fn store_of(table: &str, count: u32, rows: &[u8]) -> Result<Store, ArchiveError> {
+    let snapshot: [&[u8]; 6] = [
+        b"\x81\xdb",
+        &(table.len() as u32).to_be_bytes(),
+        table.as_bytes(),
+        b"\x83\xa5floor\x00\xa6graves\x90\xa4rows\xdd",
+        &count.to_be_bytes(),
+        rows,
+    ];
+    Store::read_snapshot(&snapshot.concat()).map_err(ArchiveError::unreadable)
+}
+
+fn field_name(values: &mut Values<'_>) -> Result<String, ArchiveError> {
+    scalar(values, |value| Some(String::from_utf8_lossy(value.bytes()?).into_owned()))
+}
+
+/// Reads a value that is neither an array nor a map.
+fn scalar<T>(
+    values: &mut Values<'_>,
+    convert: impl FnOnce(&Value<'_>) -> Option<T>,
+) -> Result<T, ArchiveError> {
+    let mut encoded = Vec::new();
+    values.copy(&mut encoded, 1).map_err(unreadable)?;
+    let value = Value::read(&mut &encoded[..]).ok();
+    value.as_ref().and_then(convert).ok_or_else(ArchiveError::bad_rows)
+}
+
+fn unreadable(error: io::Error) -> ArchiveError {
+    ArchiveError::of_rows(&error)
+}

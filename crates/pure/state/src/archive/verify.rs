@@ -1,0 +1,110 @@
+//! Verifies an archive in one pass and in constant memory.
+
+use std::{
+    collections::BTreeMap,
+    io::{self, Read},
+};
+
+use flate2::read::GzDecoder;
+
+use super::{
+    ArchiveMeta, META, STATE, SUMS,
+    checksum::Checksum,
+    limits::{Limits, MAX_METADATA_BYTES},
+    tar,
+};
+use crate::ArchiveError;
+
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+
+/// What is kept of the members of an archive.
+#[derive(Default)]
+struct Members {
+    checksums: BTreeMap<&'static str, Checksum>,
+    meta: Vec<u8>,
+    sums: Vec<u8>,
+}
+
+/// Checks the structure and the checksums of an archive, and returns its metadata.
+pub(super) fn verify(packed: &mut dyn Read, limits: Limits) -> Result<ArchiveMeta, ArchiveError> {
+    let broken = |error: io::Error| ArchiveError::broken(&error);
+    let mut magic = Vec::new();
+    (&mut *packed).take(2).read_to_end(&mut magic).map_err(broken)?;
+    if magic.is_empty() {
+        return Err(ArchiveError::Foreign("it is empty".into()));
+    }
+    if magic != GZIP_MAGIC {
+        return Err(ArchiveError::Foreign("it is not compressed with gzip".into()));
+    }
+    let mut plain = GzDecoder::new(magic.as_slice().chain(packed)).take(limits.unpacked);
+    let members = Members::read(&mut plain, limits.state);
+    // gzip's checksum is at the very end, and what a damaged archive seems to hold means nothing.
+    let drained = match members {
+        Ok(_) | Err(ArchiveError::Foreign(_)) => io::copy(&mut plain, &mut io::sink()),
+        Err(_) => Ok(0),
+    };
+    if plain.limit() == 0 {
+        return Err(ArchiveError::TooLarge(limits.state));
+    }
+    drained.map_err(broken)?;
+    members?.check()
+}
+
+impl Members {
+    /// Reads to the end of the tar stream. Files other than the three are rejected.
+    fn read(from: &mut impl Read, max_state: u64) -> Result<Self, ArchiveError> {
+        let broken = |error: io::Error| ArchiveError::broken(&error);
+        let mut members = Self::default();
+        while let Some(head) = tar::next(from).map_err(broken)? {
+            if !head.is_file {
+                tar::skip(from, head.size).map_err(broken)?;
+                continue;
+            }
+            let Some(name) = [META, STATE, SUMS].into_iter().find(|name| *name == head.name) else {
+                let name: String = head.name.escape_debug().take(60).collect();
+                return Err(ArchiveError::Foreign(format!("unexpected file \"{name}\" in it")));
+            };
+            let mut checksum = Checksum::default();
+            if name == STATE {
+                // Consul writes a size of 8 GiB or more to an extended header, which is skipped.
+                let announced = serde_json::from_slice::<ArchiveMeta>(&members.meta);
+                if head.size.max(announced.map_or(0, |meta| meta.size)) > max_state {
+                    return Err(ArchiveError::TooLarge(max_state));
+                }
+                tar::copy(from, head.size, &mut checksum).map_err(broken)?;
+            } else {
+                if head.size > MAX_METADATA_BYTES {
+                    let why = format!("its {name} has more than {MAX_METADATA_BYTES} bytes");
+                    return Err(ArchiveError::Foreign(why));
+                }
+                let mut content = Vec::new();
+                tar::copy(from, head.size, &mut content).map_err(broken)?;
+                checksum = Checksum::of(&content);
+                *(if name == META { &mut members.meta } else { &mut members.sums }) = content;
+            }
+            if members.checksums.insert(name, checksum).is_some() {
+                return Err(ArchiveError::Foreign(format!("it has {name} twice")));
+            }
+        }
+        Ok(members)
+    }
+
+    fn check(mut self) -> Result<ArchiveMeta, ArchiveError> {
+        let sums = String::from_utf8_lossy(&self.sums);
+        let mut verified_size = |name: &str| {
+            let missing = || ArchiveError::Foreign(format!("it has no {name}"));
+            let checksum = self.checksums.remove(name).ok_or_else(missing)?;
+            let (size, hex) = (checksum.size, checksum.hex());
+            let matches = sums.lines().any(|line| {
+                line.split_once(char::is_whitespace)
+                    .is_some_and(|(listed, of)| listed == hex && of.trim() == name)
+            });
+            match matches {
+                true => Ok(size),
+                false => Err(ArchiveError::Damaged(format!("{name} does not match its sum"))),
+            }
+        };
+        verified_size(META)?;
+        ArchiveMeta::read(&self.meta, verified_size(STATE)?)
+    }
+}

@@ -1,0 +1,75 @@
+//! Writes a version of the store as an archive, row by row.
+
+use std::io::{self, Write};
+
+use flate2::{Compression, write::GzEncoder};
+
+use super::{ArchiveMeta, META, OURS, STATE, SUMS, checksum::Checksum, tar};
+use crate::{Store, TableId, table::Table};
+
+/// A version of the store whose size and checksum are known, ready to be written as an archive.
+pub struct PreparedArchive {
+    store: Store,
+    meta: ArchiveMeta,
+    state_checksum: String,
+}
+
+impl Store {
+    /// Measures this version for an archive taken at `now` (milliseconds since 1970) in `term`.
+    /// This takes a pass over all rows, because a member's size precedes its content.
+    ///
+    /// # Errors
+    /// Only when a row cannot be serialized, which does not happen to ours.
+    pub fn prepare_archive(&self, term: u64, now: u64) -> io::Result<PreparedArchive> {
+        let mut store = self.clone();
+        // Replies and parts of another archive are about what goes on here.
+        store.replies = Default::default();
+        store.restores = Table::new(TableId::Restores);
+        let mut checksum = Checksum::default();
+        store.write_snapshot_to(&mut checksum)?;
+        let (index, size) = (self.index(), checksum.size);
+        let meta =
+            ArchiveMeta { version: OURS, id: format!("{term}-{index}-{now}"), index, term, size };
+        Ok(PreparedArchive { store, meta, state_checksum: checksum.hex() })
+    }
+
+    /// Prepares an archive and writes it.
+    ///
+    /// # Errors
+    /// Those of `to`.
+    pub fn write_archive(&self, term: u64, now: u64, mut to: impl Write) -> io::Result<()> {
+        self.prepare_archive(term, now)?.write_to(&mut to)
+    }
+}
+
+impl PreparedArchive {
+    /// What `meta.json` will say.
+    pub const fn meta(&self) -> &ArchiveMeta {
+        &self.meta
+    }
+
+    /// Writes the archive.
+    ///
+    /// # Errors
+    /// Those of `to`.
+    pub fn write_to(&self, to: &mut dyn Write) -> io::Result<()> {
+        let mut meta = serde_json::to_vec(&self.meta)?;
+        meta.push(b'\n');
+        let meta_checksum = Checksum::of(&meta).hex();
+        let sums = format!("{meta_checksum}  {META}\n{}  {STATE}\n", self.state_checksum);
+        let mut to = GzEncoder::new(to, Compression::default());
+        tar::write(&mut to, META, &meta)?;
+        tar::begin(&mut to, STATE, self.meta.size)?;
+        self.store.write_snapshot_to(&mut to)?;
+        tar::end(&mut to, self.meta.size)?;
+        tar::write(&mut to, SUMS, sums.as_bytes())?;
+        tar::finish(&mut to)?;
+        to.finish()?.flush()
+    }
+}
+
+impl std::fmt::Debug for PreparedArchive {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PreparedArchive").field("meta", &self.meta).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,50 @@
+//! Limits the memory that one client's large request bodies hold while they arrive. Most
+//! permissions depend on what a body says, so they cannot be checked before it is read.
+
+use std::{
+    collections::HashMap,
+    net::IpAddr,
+    sync::{Arc, Mutex, PoisonError, Weak},
+};
+
+use http::StatusCode;
+use model::Str;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::error::Failure;
+
+/// Maximum total size of the large bodies that one client is sending, in bytes. It is more than
+/// 250 bodies of the default maximum size, which is what one HTTP/2 connection can carry at once.
+const MAX_BYTES_PER_CLIENT: usize = 256 << 20;
+
+/// A client's address and the accessor ID of its token, where it has them.
+pub(crate) type ClientKey = (Option<IpAddr>, Option<Str>);
+
+/// The budgets of the clients that are sending large bodies.
+#[derive(Debug, Default)]
+pub(crate) struct BodyBudgets(Mutex<HashMap<ClientKey, Weak<Semaphore>>>);
+
+impl BodyBudgets {
+    /// Reserves `size` bytes until the permit is dropped. It does not wait: an unread HTTP/2 body
+    /// would fill the connection's window and stall the bodies that hold the budget.
+    pub(crate) fn reserve(
+        &self,
+        client: ClientKey,
+        size: usize,
+    ) -> Result<OwnedSemaphorePermit, Failure> {
+        let mut budgets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let budget = budgets.get(&client).and_then(Weak::upgrade).unwrap_or_else(|| {
+            budgets.retain(|_, budget| budget.strong_count() > 0);
+            let budget = Arc::new(Semaphore::new(MAX_BYTES_PER_CLIENT));
+            budgets.insert(client, Arc::downgrade(&budget));
+            budget
+        });
+        budget.try_acquire_many_owned(u32::try_from(size).unwrap_or(u32::MAX)).map_err(|_| {
+            let text = format!(
+                "this client is sending more than {} MiB of request bodies at once; retry when some have been sent",
+                MAX_BYTES_PER_CLIENT >> 20
+            );
+            Failure::new(StatusCode::TOO_MANY_REQUESTS, text)
+        })
+    }
+}

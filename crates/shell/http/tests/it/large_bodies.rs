@@ -1,0 +1,138 @@
+//! Large request bodies: the permission is checked first, and their memory is bounded.
+
+use std::{
+    convert::Infallible,
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use http::Request;
+use http_body_util::{BodyExt, Full};
+use hyper::body::{Body, Frame, SizeHint};
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
+
+use crate::{acl::Guarded, cluster::Cluster};
+
+const TOKEN: &str = "5e11f00d-0000-4000-8000-00000000c0de";
+
+/// A body that announces a size, reports when it is first read, and then waits for its content.
+struct Announced {
+    size: u64,
+    on_read: Option<oneshot::Sender<()>>,
+    content: Option<oneshot::Receiver<Bytes>>,
+}
+
+fn announced(size: u64) -> (Announced, oneshot::Receiver<()>, oneshot::Sender<Bytes>) {
+    let ((on_read, read), (send, content)) = (oneshot::channel(), oneshot::channel());
+    (Announced { size, on_read: Some(on_read), content: Some(content) }, read, send)
+}
+
+impl Body for Announced {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        if let Some(on_read) = self.on_read.take() {
+            let _ = on_read.send(());
+        }
+        let Some(content) = &mut self.content else { return Poll::Ready(None) };
+        let bytes = std::task::ready!(content.poll_unpin(context));
+        self.content = None;
+        Poll::Ready(bytes.ok().map(|bytes| Ok(Frame::data(bytes))))
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.size)
+    }
+}
+
+fn put<B>(path: &str, token: &str, body: B) -> Request<B> {
+    Request::put(path).header("x-consul-token", token).body(body).unwrap()
+}
+
+/// The status for a body of this size, and whether any of it was read.
+async fn attempt(cluster: &Cluster, path: &str, token: &str, size: u64) -> (u16, bool) {
+    let (body, read, send) = announced(size);
+    drop(send);
+    let status = cluster.api.answer(put(path, token, body)).await.status();
+    (status.as_u16(), read.await.is_ok())
+}
+
+/// An agent that denies by default and accepts values of 32 MiB.
+async fn guarded() -> Cluster {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("agent.json");
+    let config = json!({
+        "acl": {"enabled": true, "default_policy": "deny", "tokens": {"initial_management": TOKEN}},
+        "limits": {"kv_max_value_size": 32 << 20},
+    });
+    std::fs::write(&file, config.to_string()).unwrap();
+    let cluster = Cluster::of_file(&file).await;
+    let own = format!("/v1/acl/token/self?token={TOKEN}");
+    cluster.eventually(&own, |answer| answer.status == 200).await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_archive_or_a_value_is_not_read_without_the_permission() {
+    let cluster = guarded().await;
+    assert_eq!(attempt(&cluster, "/v1/snapshot", "", 100 << 20).await, (403, false));
+    assert_eq!(attempt(&cluster, "/v1/kv/a", "", 32 << 20).await, (403, false));
+    assert_eq!(attempt(&cluster, "/v1/kv/a", TOKEN, 32 << 20).await, (200, true));
+    let too_large = state::MAX_ARCHIVE_BYTES + 1;
+    assert_eq!(attempt(&cluster, "/v1/snapshot", TOKEN, too_large).await, (413, false));
+    assert_eq!(attempt(&cluster, "/v1/snapshot", TOKEN, 1 << 30).await, (500, true));
+    let denied = |size| cluster.send(put("/v1/kv/a", "", Full::from(vec![0; size])));
+    let (small, large) = (denied(1).await, denied(1 << 20).await);
+    assert_eq!(large.error(), small.error());
+    cluster.agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_large_bodies_of_one_client_are_limited_and_others_are_served() {
+    let cluster = guarded().await;
+    let mut stalled = Vec::new();
+    for _ in 0..8 {
+        let (body, read, send) = announced(32 << 20);
+        let request = tokio::spawn(cluster.api.answer(put("/v1/txn", "", body)));
+        read.await.unwrap();
+        stalled.push((request, send));
+    }
+    assert_eq!(attempt(&cluster, "/v1/txn", "", 32 << 20).await, (429, false));
+    assert_eq!(attempt(&cluster, "/v1/catalog/register", "", 1 << 20).await.0, 429);
+    assert_eq!(attempt(&cluster, "/v1/kv/small", "", 10).await.0, 403);
+    assert_eq!(attempt(&cluster, "/v1/kv/large", TOKEN, 32 << 20).await.0, 200);
+    let (request, send) = stalled.pop().unwrap();
+    drop(send);
+    request.await.unwrap();
+    assert!(attempt(&cluster, "/v1/txn", "", 32 << 20).await.1, "the budget is given back");
+    cluster.agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_that_is_deleted_during_the_upload_restores_nothing() {
+    let guarded = Guarded::start().await;
+    let policies = json!({"Policies": [{"Name": "global-management"}]});
+    let token = guarded.put("/v1/acl/token", policies).await;
+    let [accessor, secret] = ["AccessorID", "SecretID"].map(|id| token[id].as_str().unwrap());
+    let api = &guarded.cluster.api;
+    let save = Request::get("/v1/snapshot").header("x-consul-token", secret);
+    let saved = api.answer(save.body(Full::default()).unwrap()).await;
+    let archive = saved.into_body().collect().await.unwrap().to_bytes();
+
+    let (body, read, send) = announced(archive.len() as u64);
+    let restore = tokio::spawn(api.answer(put("/v1/snapshot", secret, body)));
+    read.await.unwrap();
+    let path = format!("/v1/acl/token/{accessor}");
+    assert_eq!(guarded.call("DELETE", &path, Value::Null).await.status, 200);
+    send.send(archive).unwrap();
+    assert_eq!(restore.await.unwrap().status(), 403);
+    assert_ne!(guarded.get(&path).await.status, 200);
+    guarded.cluster.agent.shutdown().await;
+}

@@ -1,0 +1,120 @@
+//! Turns a blocking writer into a stream of chunks that advances at its reader's pace.
+
+use std::{
+    io::{self, Write},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
+
+use crate::rt::{self, channel::mpsc};
+
+/// Maximum size of a chunk, in bytes. A few chunks are buffered.
+const CHUNK_BYTES: usize = 128 << 10;
+
+/// Runs `write` on a blocking thread and yields what it writes. Its writes fail once the stream is
+/// dropped, or has not been read for `stall_timeout`. An incomplete stream ends with an error.
+pub(super) fn chunks(
+    stall_timeout: Duration,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
+) -> BoxStream<'static, io::Result<Bytes>> {
+    let (to_reader, chunks) = mpsc::channel(1);
+    let task = rt::spawn(async move {
+        let (sender, written) = mpsc::channel(1);
+        let writing = rt::blocking(move || write(&mut ChunkWriter(sender)));
+        let (result, forwarded) = tokio::join!(writing, forward(written, to_reader, stall_timeout));
+        let result = forwarded.and_then(|()| result.map_err(io::Error::other)?);
+        if let Err(error) = &result {
+            tracing::warn!(%error, "a snapshot was not sent completely");
+        }
+        result
+    });
+    let end = stream::once(task).filter_map(|ended| {
+        let result = ended.map_err(io::Error::other).and_then(|result| result);
+        std::future::ready(result.err().map(Err))
+    });
+    tokio_stream::wrappers::ReceiverStream::new(chunks).map(Ok).chain(end).boxed()
+}
+
+/// Applies the timeout, for which the blocking thread has no timer.
+async fn forward(
+    mut from: mpsc::Receiver<Bytes>,
+    to: mpsc::Sender<Bytes>,
+    stall_timeout: Duration,
+) -> io::Result<()> {
+    while let Some(chunk) = from.recv().await {
+        let sent = rt::timeout_at(rt::now() + stall_timeout, to.send(chunk)).await;
+        let stalled = |_| {
+            let text = format!("the client read nothing for {} s", stall_timeout.as_secs());
+            io::Error::new(io::ErrorKind::TimedOut, text)
+        };
+        sent.map_err(stalled)?.map_err(|_| disconnected())?;
+    }
+    Ok(())
+}
+
+fn disconnected() -> io::Error {
+    io::Error::new(io::ErrorKind::BrokenPipe, "the client disconnected")
+}
+
+struct ChunkWriter(mpsc::Sender<Bytes>);
+
+impl Write for ChunkWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let chunk = &bytes[..bytes.len().min(CHUNK_BYTES)];
+        self.0.blocking_send(Bytes::copy_from_slice(chunk)).map_err(|_| disconnected())?;
+        Ok(chunk.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rt::channel::oneshot;
+
+    /// A stream without an end, and the number of chunks after which its writer was stopped.
+    fn endless(
+        stall_timeout: Duration,
+    ) -> (BoxStream<'static, io::Result<Bytes>>, oneshot::Receiver<usize>) {
+        let (report, stopped) = oneshot::channel();
+        let stream = chunks(stall_timeout, |to| {
+            report.send((0..).take_while(|_| to.write_all(b"x").is_ok()).count()).unwrap();
+            Ok(())
+        });
+        (stream, stopped)
+    }
+
+    #[tokio::test]
+    async fn a_stalled_reader_stops_the_writer_and_gets_an_error() {
+        let (stream, stopped) = endless(Duration::from_millis(10));
+        assert!(stopped.await.unwrap() <= 3, "only a few chunks are buffered");
+        let last = stream.collect::<Vec<_>>().await.pop().unwrap();
+        assert_eq!(last.unwrap_err().kind(), io::ErrorKind::TimedOut);
+    }
+
+    #[tokio::test]
+    async fn a_dropped_stream_stops_the_writer() {
+        let (stream, stopped) = endless(Duration::from_secs(3_600));
+        drop(stream);
+        assert!(stopped.await.unwrap() <= 3);
+    }
+
+    #[tokio::test]
+    async fn an_error_of_the_writer_follows_its_bytes() {
+        let stream = chunks(Duration::from_secs(3_600), |to| {
+            to.write_all(&vec![7; CHUNK_BYTES + 1])?;
+            Err(io::ErrorKind::InvalidData.into())
+        });
+        let items = stream.map(|item| item.map(|chunk| chunk.len()).map_err(|error| error.kind()));
+        let expected = [Ok(CHUNK_BYTES), Ok(1), Err(io::ErrorKind::InvalidData)];
+        assert_eq!(items.collect::<Vec<_>>().await, expected);
+    }
+}

@@ -1,0 +1,81 @@
+//! Write all that the cluster knows into an archive.
+
+use std::{fmt, io, time::Duration};
+
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use state::MAX_STATE_BYTES;
+
+use super::download;
+use crate::{DoorError, Server, rt};
+
+/// How long a client may read nothing before its download is aborted.
+const STALL_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// A request for an archive.
+#[derive(Clone, Copy, Debug)]
+pub struct SaveArchive {
+    /// Any server may answer, from the data that it has, even if there is no leader.
+    pub is_stale: bool,
+}
+
+/// An archive, which is written while it is read.
+pub struct SavedArchive {
+    /// Its bytes. They hold tokens and keys. An error means that the archive is incomplete.
+    pub chunks: BoxStream<'static, io::Result<Bytes>>,
+    /// The index of the last change that is in it.
+    pub index: u64,
+    /// Why a restore would reject it.
+    pub warning: Option<String>,
+}
+
+impl fmt::Debug for SavedArchive {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SavedArchive").field("index", &self.index).finish_non_exhaustive()
+    }
+}
+
+impl Server {
+    /// Takes an archive. Writes go on meanwhile, since a version of the store never changes.
+    pub(crate) async fn save_archive(&self) -> Result<SavedArchive, DoorError> {
+        let permit = self.saving().clone().acquire_owned().await;
+        let permit = permit.map_err(|error| DoorError::failed(&error))?;
+        let (store, term) = (self.store(), self.consensus().leadership().borrow().term);
+        // The thread holds the permit, because it goes on if the request is cancelled.
+        let prepared =
+            rt::blocking(move || (store.prepare_archive(term, rt::unix_millis()), permit));
+        let (prepared, permit) = prepared.await.map_err(|error| DoorError::failed(&error))?;
+        let prepared = prepared.map_err(|error| DoorError::failed(&error))?;
+        let (index, warning) = (prepared.meta().index, size_warning(prepared.meta().size));
+        if let Some(warning) = &warning {
+            tracing::warn!("{warning}");
+        }
+        let chunks = download::chunks(STALL_TIMEOUT, move |to| {
+            let _permit = permit;
+            prepared.write_to(to)
+        });
+        Ok(SavedArchive { chunks, index, warning })
+    }
+}
+
+/// The warning for an archive whose `state.bin` has `size` bytes, if a restore would reject it.
+fn size_warning(size: u64) -> Option<String> {
+    (size > MAX_STATE_BYTES).then(|| {
+        format!(
+            "this snapshot cannot be restored: it holds {size} bytes of data, and the maximum for a restore is {MAX_STATE_BYTES}; delete data and save again, or back up the data directory of the stopped server"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_save_warns_of_exactly_the_sizes_that_a_restore_rejects() {
+        assert_eq!(size_warning(MAX_STATE_BYTES), None);
+        let warning = size_warning(MAX_STATE_BYTES + 1).unwrap();
+        let start = "this snapshot cannot be restored: it holds 8589934593 bytes";
+        assert!(warning.starts_with(start), "{warning}");
+    }
+}

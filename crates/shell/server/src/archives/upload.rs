@@ -1,0 +1,159 @@
+//! An archive that is being received. It goes to an unlinked file in the data directory, because a
+//! restore reads it several times.
+
+use std::{
+    fmt,
+    fs::{self, File, OpenOptions},
+    io::{self, Read, Seek, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+};
+
+use state::{ArchiveSource, MAX_ARCHIVE_BYTES};
+
+use crate::{
+    DoorError, Server,
+    rt::{self, channel::OwnedMutexGuard},
+};
+
+/// Number of bytes that are collected before they are written to the file.
+const BUFFER_BYTES: usize = 1 << 20;
+
+/// The archive of a restore that has begun. Other restores wait until it is restored or dropped,
+/// so a server holds one archive at most.
+pub struct ArchiveUpload {
+    pub(super) spool: Spool,
+    pub(super) lock: OwnedMutexGuard<()>,
+    /// `None` for a server that keeps everything in memory.
+    data_dir: Option<PathBuf>,
+    size: u64,
+}
+
+/// The bytes received: those in the file, then those in the buffer.
+#[derive(Default)]
+pub(super) struct Spool {
+    file: Option<File>,
+    buffer: Vec<u8>,
+}
+
+impl Server {
+    /// Begins a restore, after the one that is under way has ended.
+    pub(crate) async fn begin_upload(&self) -> ArchiveUpload {
+        let lock = self.restoring().clone().lock_owned().await;
+        let data_dir = self.options().data_dir.clone();
+        ArchiveUpload { spool: Spool::default(), lock, data_dir, size: 0 }
+    }
+}
+
+impl ArchiveUpload {
+    /// Checks the size of an archive, in bytes.
+    ///
+    /// # Errors
+    /// [`DoorError::TooLarge`] above [`MAX_ARCHIVE_BYTES`].
+    pub fn check_size(size: u64) -> Result<(), DoorError> {
+        if size <= MAX_ARCHIVE_BYTES {
+            return Ok(());
+        }
+        Err(DoorError::TooLarge(format!(
+            "nothing was restored: the archive has more than {MAX_ARCHIVE_BYTES} bytes, the maximum for a restore: delete data in its cluster and save it again"
+        )))
+    }
+
+    /// Adds the next bytes of the archive.
+    ///
+    /// # Errors
+    /// When the archive is too large, or cannot be written to the data directory.
+    pub async fn append(mut self, bytes: &[u8]) -> Result<Self, DoorError> {
+        self.size += bytes.len() as u64;
+        Self::check_size(self.size)?;
+        self.spool.buffer.extend_from_slice(bytes);
+        let is_full = self.spool.buffer.len() >= BUFFER_BYTES;
+        let Some(directory) = self.data_dir.as_ref().filter(|_| is_full).cloned() else {
+            return Ok(self);
+        };
+        let written = rt::blocking(move || match self.spool.write_buffer(&directory) {
+            Ok(()) => Ok(self),
+            Err(error) => Err(DoorError::Failed(format!(
+                "nothing was restored: the archive cannot be written to {}: {error}; a restore needs free space there for it",
+                directory.display()
+            ))),
+        });
+        written.await.map_err(|error| DoorError::failed(&error))?
+    }
+}
+
+impl fmt::Debug for ArchiveUpload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ArchiveUpload").field("size", &self.size).finish_non_exhaustive()
+    }
+}
+
+impl Spool {
+    fn write_buffer(&mut self, directory: &Path) -> io::Result<()> {
+        let file = match self.file.take() {
+            Some(file) => file,
+            None => unlinked_file(directory)?,
+        };
+        self.file.insert(file).write_all(&self.buffer)?;
+        self.buffer.clear();
+        Ok(())
+    }
+}
+
+impl ArchiveSource for Spool {
+    fn open(&self) -> io::Result<Box<dyn Read + '_>> {
+        let Some(mut file) = self.file.as_ref() else { return self.buffer.open() };
+        file.rewind()?;
+        Ok(Box::new(file.chain(self.buffer.as_slice())))
+    }
+}
+
+/// A file without a name, so that a crash leaves no secrets behind.
+fn unlinked_file(directory: &Path) -> io::Result<File> {
+    let path = directory.join(format!("restore-{:016x}.tmp", rt::random()));
+    let file =
+        OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+    fs::remove_file(&path)?;
+    Ok(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::rt::channel::Mutex;
+
+    async fn upload(data_dir: &Path, size: u64) -> ArchiveUpload {
+        let lock = Arc::new(Mutex::new(())).lock_owned().await;
+        ArchiveUpload { spool: Spool::default(), lock, data_dir: Some(data_dir.into()), size }
+    }
+
+    #[tokio::test]
+    async fn an_upload_is_kept_in_a_file_without_a_name_and_can_be_read_twice() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut upload = upload(directory.path(), 0).await;
+        let chunks: Vec<Vec<u8>> = (0..9).map(|number| vec![number; 300_000]).collect();
+        for chunk in &chunks {
+            upload = upload.append(chunk).await.unwrap();
+            assert!(upload.spool.buffer.len() < BUFFER_BYTES);
+        }
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
+        for _ in 0..2 {
+            let mut read = Vec::new();
+            upload.spool.open().unwrap().read_to_end(&mut read).unwrap();
+            assert!(read == chunks.concat());
+        }
+    }
+
+    #[tokio::test]
+    async fn an_upload_ends_at_the_limit_and_names_a_directory_that_it_cannot_write() {
+        let directory = tempfile::tempdir().unwrap();
+        let full = upload(directory.path(), MAX_ARCHIVE_BYTES - 1).await.append(b"x").await;
+        assert!(matches!(full.unwrap().append(b"x").await, Err(DoorError::TooLarge(_))));
+        let missing = directory.path().join("missing");
+        let error = upload(&missing, 0).await.append(&vec![0; BUFFER_BYTES]).await.unwrap_err();
+        let named = format!("cannot be written to {}: ", missing.display());
+        assert!(error.to_string().contains(&named), "{error}");
+    }
+}
