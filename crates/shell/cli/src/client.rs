@@ -10,18 +10,18 @@ mod options;
 mod request;
 mod response;
 mod tls;
+mod upload;
 
 pub(crate) use encode::query as encode_query;
 pub(crate) use error::ClientError;
 pub(crate) use options::{ClientOptions, pick, tenancy};
 pub(crate) use request::Request;
 pub(crate) use response::Response;
+pub(crate) use upload::Upload;
 
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use http_body_util::Full;
 use hyper::client::conn::http1::SendRequest;
 use rustls::ClientConfig;
 
@@ -31,7 +31,7 @@ pub(crate) struct Client {
     /// For https only.
     tls: Option<Arc<ClientConfig>>,
     /// The connection of the last request, when it can carry another.
-    idle: RefCell<Option<SendRequest<Full<Bytes>>>>,
+    idle: RefCell<Option<SendRequest<upload::Outgoing>>>,
 }
 
 impl Client {

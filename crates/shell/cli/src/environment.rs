@@ -2,7 +2,7 @@
 //! tests need no process of their own.
 
 use std::collections::BTreeMap;
-use std::io::Read;
+use std::io::{IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
 use crate::report::Console;
@@ -33,12 +33,11 @@ impl Environment {
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .collect();
-        Self {
-            variables,
-            stdin: Box::new(std::io::stdin()),
-            console: Console::new(Box::new(std::io::stdout()), Box::new(std::io::stderr())),
-            directory: PathBuf::new(),
+        let mut console = Console::new(Box::new(std::io::stdout()), Box::new(std::io::stderr()));
+        if std::io::stderr().is_terminal() {
+            console = console.with_terminal(Box::new(std::io::stderr()));
         }
+        Self { variables, stdin: Box::new(std::io::stdin()), console, directory: PathBuf::new() }
     }
 
     /// The value of a variable; none when it is unset or empty.

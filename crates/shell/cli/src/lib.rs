@@ -41,6 +41,7 @@ pub mod report;
 
 mod columns;
 mod go_json;
+mod progress;
 
 // The commands.
 mod acl;

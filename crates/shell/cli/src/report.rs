@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use serde_json::Value;
 
 use crate::go_json::{self, Layout};
+use crate::progress::Terminal;
 
 /// The outcome of a command: data for stdout, remarks for stderr, an exit code.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -112,6 +113,8 @@ pub struct Console {
     err: Box<dyn Write>,
     /// Why stdout takes no more.
     broken: Option<io::ErrorKind>,
+    /// Where progress is shown.
+    pub(crate) terminal: Terminal,
 }
 
 impl std::fmt::Debug for Console {
@@ -123,7 +126,13 @@ impl std::fmt::Debug for Console {
 impl Console {
     /// Data goes to `out`, talk to `err`.
     pub fn new(out: Box<dyn Write>, err: Box<dyn Write>) -> Self {
-        Self { out, err, broken: None }
+        Self { out, err, broken: None, terminal: Terminal::default() }
+    }
+
+    /// The same, with progress shown on `terminal`.
+    #[must_use]
+    pub fn with_terminal(self, terminal: Box<dyn Write + Send>) -> Self {
+        Self { terminal: Terminal::new(terminal), ..self }
     }
 
     /// Prints a report; its exit code. A reader that went away ends the output and is no failure.

@@ -100,7 +100,9 @@ fn execute(action: Action, argv: Vec<String>, environment: &mut Environment) -> 
             return environment.console.fail(&Failure::new(text));
         }
     };
-    match runtime.block_on((action.run)(argv, environment)) {
+    let outcome = runtime.block_on((action.run)(argv, environment));
+    environment.console.terminal.close();
+    match outcome {
         Ok(report) => environment.console.print(&report),
         Err(failure) => environment.console.fail(&failure),
     }

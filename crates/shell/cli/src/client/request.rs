@@ -1,10 +1,12 @@
 //! Building and sending one request.
 
+mod transfer;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use http::{HeaderName, Method, header};
-use http_body_util::Full;
+use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
@@ -15,6 +17,7 @@ use super::asking_first::AskingFirst;
 use super::dial::dial;
 use super::error::{ClientError, broken};
 use super::response::{Lines, Response};
+use super::upload::{Outgoing, Upload};
 use super::{Client, encode};
 
 const TOKEN: HeaderName = HeaderName::from_static("x-consul-token");
@@ -29,6 +32,8 @@ pub(crate) struct Request<'a> {
     /// Beside those that every request has.
     headers: Vec<(String, String)>,
     body: Option<Bytes>,
+    /// Sent in place of `body`.
+    upload: Option<Box<Upload>>,
 }
 
 impl<'a> Request<'a> {
@@ -40,6 +45,7 @@ impl<'a> Request<'a> {
             query: BTreeMap::new(),
             headers: Vec::new(),
             body: None,
+            upload: None,
         };
         for (name, value) in &client.options.defaults {
             request = request.query(name, value);
@@ -140,10 +146,13 @@ impl<'a> Request<'a> {
     }
 
     async fn exchange(
-        self,
-    ) -> Result<(http::Response<Incoming>, SendRequest<Full<Bytes>>), ClientError> {
+        mut self,
+    ) -> Result<(http::Response<Incoming>, SendRequest<Outgoing>), ClientError> {
         let describe = self.describe();
-        let request = self.build()?;
+        let request = self.build()?.map(|bytes| match self.upload.take() {
+            Some(upload) => Either::Right(*upload),
+            None => Either::Left(bytes),
+        });
         let mut sender = match self.client.reusable().await {
             Some(sender) => sender,
             None => self.client.connect().await.map_err(&describe)?,
@@ -185,13 +194,13 @@ impl<'a> Request<'a> {
 
 impl Client {
     /// The connection of the request before, if the agent has not closed it.
-    async fn reusable(&self) -> Option<SendRequest<Full<Bytes>>> {
+    async fn reusable(&self) -> Option<SendRequest<Outgoing>> {
         let mut sender = self.idle.take()?;
         sender.ready().await.ok()?;
         Some(sender)
     }
 
-    async fn connect(&self) -> Result<SendRequest<Full<Bytes>>, String> {
+    async fn connect(&self) -> Result<SendRequest<Outgoing>, String> {
         let stream = dial(&self.options, self.tls.as_ref()).await?;
         let stream = TokioIo::new(AskingFirst::new(stream));
         let (sender, connection) =

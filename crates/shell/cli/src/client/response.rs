@@ -2,13 +2,14 @@
 
 use bytes::Bytes;
 use http::HeaderMap;
-use http_body_util::{BodyExt, Full};
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::error::{ClientError, broken};
+use super::upload::Outgoing;
 
 /// An answer with all of its body.
 #[derive(Debug)]
@@ -23,6 +24,10 @@ impl Response {
         let (parts, body) = response.into_parts();
         let body = body.collect().await.map_err(|error| broken(&error))?.to_bytes();
         Ok(Self { status: parts.status.as_u16(), headers: parts.headers, body })
+    }
+
+    pub(super) fn without_body(parts: http::response::Parts) -> Self {
+        Self { status: parts.status.as_u16(), headers: parts.headers, body: Bytes::new() }
     }
 
     /// The answer if it is a 200.
@@ -71,14 +76,11 @@ pub(crate) struct Lines {
     body: Incoming,
     buffer: Vec<u8>,
     /// Holds the connection open.
-    _sender: SendRequest<Full<Bytes>>,
+    _sender: SendRequest<Outgoing>,
 }
 
 impl Lines {
-    pub(super) fn new(
-        response: http::Response<Incoming>,
-        sender: SendRequest<Full<Bytes>>,
-    ) -> Self {
+    pub(super) fn new(response: http::Response<Incoming>, sender: SendRequest<Outgoing>) -> Self {
         Self { body: response.into_body(), buffer: Vec::new(), _sender: sender }
     }
 

@@ -2,12 +2,15 @@
 
 use serde_json::json;
 
-use super::{archive, file};
+use super::{file, source::archive};
 use crate::go_json::{self, Layout};
 use crate::goflag::FlagSet;
 use crate::help::Page;
 use crate::report::{Doing, Failure, Report};
 use crate::verb::{Arguments, Call, Verb};
+
+/// Size at which the lines collected so far are printed, in bytes.
+const BATCH_BYTES: usize = 64 << 10;
 
 #[derive(Default)]
 pub(crate) struct Decode;
@@ -32,10 +35,23 @@ impl Verb for Decode {
         let line = |kind: &str, data| {
             go_json::to_text(&json!({"Data": data, "Type": kind}), Layout::Compact)
         };
+        // The rows show the progress from here on, and may go to the same terminal.
+        call.environment.console.terminal.close();
         let mut lines = vec![line("SnapshotHeader", json!(archive.meta()))];
-        archive
-            .each_record(|record| lines.push(line(record.kind, record.data)))
-            .doing("Error extracting snapshot data")?;
+        let (mut size, mut is_read) = (0, true);
+        let decoded = archive.each_record(|record| {
+            if !is_read {
+                return;
+            }
+            let text = line(record.kind, record.data);
+            size += text.len();
+            lines.push(text);
+            if size >= BATCH_BYTES {
+                is_read = call.print(&Report::lines(lines.drain(..)));
+                size = 0;
+            }
+        });
+        decoded.doing("Error extracting snapshot data")?;
         Ok(Report::lines(lines))
     }
 }

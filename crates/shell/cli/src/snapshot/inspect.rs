@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use state::{Archive, ArchiveMeta, Record};
 
-use super::{archive, file};
+use super::{file, source::archive};
 use crate::columns::tab_table;
 use crate::go_json::Layout;
 use crate::goflag::FlagSet;

@@ -1,6 +1,7 @@
 //! `consul snapshot restore`.
 
-use super::{file, read};
+use super::{file, source};
+use crate::client::Upload;
 use crate::client_flags::{ClientFlags, Groups};
 use crate::goflag::FlagSet;
 use crate::help::Page;
@@ -34,11 +35,20 @@ impl Verb for Restore {
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let archive = read(call.environment, &file(call)?)?;
+        let (file, size) = source::open(call.environment, &file(call)?)?;
         let client = call.client(&self.http)?;
+        let progress = call.environment.console.terminal.start("Uploading snapshot", size);
+        let waiting = "The server is verifying and restoring the snapshot";
         let request = client.put("/v1/snapshot").query_opt("node-grace", &self.node_grace);
-        let restored = request.bytes(archive).send_ok().await;
-        let restored = restored.doing("Error restoring snapshot")?;
-        Ok(Report::text("Restored snapshot").warnings(restored.warnings()))
+        let request = request.upload(Upload { file, remaining: size, progress, waiting });
+        let restored = request.send_ok().await.doing("Error restoring snapshot")?;
+        let report = Report::text("Restored snapshot");
+        // The headers have only the first warnings; earlier releases send no others.
+        if restored.body.is_empty() {
+            return Ok(report.warnings(restored.warnings()));
+        }
+        let body = String::from_utf8_lossy(&restored.body);
+        let body = body.replace(|letter: char| letter.is_control() && letter != '\n', "\u{fffd}");
+        Ok(report.warnings(body.lines()))
     }
 }

@@ -1,17 +1,18 @@
 //! `consul snapshot save`.
 
-use std::path::Path;
+use std::{io, path::Path};
 
 use serde_json::Value;
-use state::Archive;
 
-use super::file;
+use super::{file, verifier::Verifier};
 use crate::client::Client;
 use crate::client_flags::{ClientFlags, Groups};
 use crate::goflag::FlagSet;
 use crate::help::Page;
 use crate::input::reason;
-use crate::private_file;
+use crate::interrupt::Interrupt;
+use crate::private_file::PrivateFile;
+use crate::progress::Terminal;
 use crate::report::{Doing, Failure, Report};
 use crate::verb::{Arguments, Call, Verb};
 
@@ -28,7 +29,8 @@ impl Verb for Save {
         usage: &["[options] FILE"],
         about: &[
             "Saves all that the cluster knows, at one moment, into a file that only its owner can \
-             read. A file of that name is replaced when the new one is complete and checked.",
+             read. A file of that name is replaced when the new one is complete and checked; a \
+             named pipe or a device is written into.",
             "$ consul snapshot save backup.snap",
             "With -stale any server answers, even if there is no leader.",
         ],
@@ -48,14 +50,50 @@ impl Verb for Save {
             "" => typed,
             appended => extended(&client, &typed, appended).await?,
         };
-        let saved = client.get("/v1/snapshot").send_ok().await.doing("Error saving snapshot")?;
-        let archive = Archive::read(&saved.body).doing("Error verifying snapshot file")?;
-        private_file::write(&call.environment.path(&name), &saved.body)
-            .map_err(|error| format!("{name}: {}", reason(&error)))
-            .doing("Error writing snapshot file")?;
-        let index = saved.index().unwrap_or_else(|| archive.meta().index);
-        Ok(Report::text(format!("Saved and verified snapshot to index {index}")))
+        let file = writing(&name, PrivateFile::create(&call.environment.path(&name)))?;
+        // A signal must remove the temporary file. Without one it keeps its default action, since
+        // a write into a pipe may block for ever.
+        let interrupt = file.is_temporary().then(Interrupt::listen).transpose();
+        let interrupt = interrupt.doing("Error saving snapshot")?;
+        let saving = save(&client, &name, file, &call.environment.console.terminal);
+        let Some(mut interrupt) = interrupt else { return saving.await };
+        let interrupted = || Err(Failure::new("Error saving snapshot: interrupted"));
+        interrupt.or(saving).await.unwrap_or_else(interrupted)
     }
+}
+
+/// Downloads the archive into `file` and verifies it on the way.
+async fn save(
+    client: &Client,
+    name: &str,
+    mut file: PrivateFile,
+    terminal: &Terminal,
+) -> Result<Report, Failure> {
+    let mut progress = terminal.start("Saving snapshot", None);
+    let download = client.get("/v1/snapshot").download().await;
+    let mut download = download.doing("Error saving snapshot")?;
+    let verifier = Verifier::start();
+    while let Some(chunk) = download.next_chunk().await.doing("Error saving snapshot")? {
+        writing(name, file.append(&chunk))?;
+        progress.advance(chunk.len());
+        if !verifier.push(chunk).await {
+            break;
+        }
+    }
+    let meta = verifier.finish().await.doing("Error verifying snapshot file")?;
+    let is_stdout = file.is_stdout();
+    writing(name, file.commit())?;
+    let index = download.head.index().unwrap_or(meta.index);
+    let text = format!("Saved and verified snapshot to index {index}");
+    // On stdout the text would become part of the archive.
+    let report = if is_stdout { Report::silent().remark(text) } else { Report::text(text) };
+    Ok(report.warnings(download.head.warnings()))
+}
+
+fn writing<T>(name: &str, result: io::Result<T>) -> Result<T, Failure> {
+    result
+        .map_err(|error| format!("{name}: {}", reason(&error)))
+        .doing("Error writing snapshot file")
 }
 
 /// The file's name with what the agent says of itself before the extension.

@@ -21,6 +21,7 @@ mod peering;
 mod services;
 mod shell;
 mod snapshot;
+mod snapshot_streams;
 mod spec;
 mod streaming;
 mod tenancy;

@@ -7,7 +7,7 @@ use crate::server::{Answer, Server};
 use serde_json::json;
 
 /// An archive with two keys.
-fn archive() -> Vec<u8> {
+pub(crate) fn archive() -> Vec<u8> {
     let mut store = state::Store::default();
     for (index, key) in [(7, "app/a/1"), (8, "app/b")] {
         let command = json!({"KvPut": {"entry": {"Key": key}, "cas": null}});

@@ -1,0 +1,54 @@
+//! The body of a request: bytes, or a file that is too large for memory.
+
+use std::{
+    fs::File,
+    io::{self, Read},
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use bytes::Bytes;
+use http_body_util::{Either, Full};
+use hyper::body::{Body, Frame, SizeHint};
+
+use crate::progress::Progress;
+
+/// Number of bytes that are read from a file at a time.
+const CHUNK_BYTES: u64 = 256 << 10;
+
+/// The body of a request.
+pub(super) type Outgoing = Either<Full<Bytes>, Upload>;
+
+/// A file as the body of a request. Reads block, which holds up nothing else in a command.
+pub(crate) struct Upload {
+    pub(crate) file: File,
+    /// Number of bytes that are left to send; unknown for a pipe.
+    pub(crate) remaining: Option<u64>,
+    pub(crate) progress: Progress,
+    /// Shown in place of the progress once all is sent.
+    pub(crate) waiting: &'static str,
+}
+
+impl Body for Upload {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        let wanted = self.remaining.map_or(CHUNK_BYTES, |remaining| remaining.min(CHUNK_BYTES));
+        let mut chunk = Vec::with_capacity(wanted as usize);
+        let length = (&self.file).take(wanted).read_to_end(&mut chunk)?;
+        self.remaining = self.remaining.map(|remaining| remaining - length as u64);
+        self.progress.advance(length);
+        if length == 0 || self.remaining == Some(0) {
+            self.progress.finish(self.waiting);
+        }
+        Poll::Ready((length > 0).then(|| Ok(Frame::data(chunk.into()))))
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.remaining.map(SizeHint::with_exact).unwrap_or_default()
+    }
+}

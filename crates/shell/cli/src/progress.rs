@@ -1,0 +1,100 @@
+//! A line on the terminal that shows how far a long transfer has come. Scripts never see it.
+
+use std::{
+    io::{self, Read, Write},
+    sync::{Arc, Mutex, PoisonError},
+};
+
+/// Where progress is shown: stderr if that is a terminal, otherwise nowhere.
+#[derive(Clone, Default)]
+pub(crate) struct Terminal(Option<Arc<Mutex<Screen>>>);
+
+struct Screen {
+    to: Box<dyn Write + Send>,
+    line: String,
+}
+
+impl Terminal {
+    pub(crate) fn new(to: Box<dyn Write + Send>) -> Self {
+        Self(Some(Arc::new(Mutex::new(Screen { to, line: String::new() }))))
+    }
+
+    /// Begins a transfer of `total` bytes, if that is known.
+    pub(crate) fn start(&self, label: &'static str, total: Option<u64>) -> Progress {
+        let mut progress = Progress { terminal: self.clone(), label, done: 0, total };
+        progress.advance(0);
+        progress
+    }
+
+    /// Replaces the line. Spaces erase the old one, so that no escape sequence is needed.
+    fn show(&self, line: &str) {
+        let Some(screen) = &self.0 else { return };
+        let mut screen = screen.lock().unwrap_or_else(PoisonError::into_inner);
+        if screen.line == line {
+            return;
+        }
+        let (width, end) = (screen.line.len(), if line.is_empty() { "\r" } else { "" });
+        // A terminal that has gone does not stop the transfer.
+        drop(screen.to.write_all(format!("\r{line:width$}{end}").as_bytes()));
+        drop(screen.to.flush());
+        line.clone_into(&mut screen.line);
+    }
+
+    /// Erases the line for good, also for transfers that another task still holds.
+    pub(crate) fn close(&self) {
+        self.show("");
+        if let Some(screen) = &self.0 {
+            screen.lock().unwrap_or_else(PoisonError::into_inner).to = Box::new(io::sink());
+        }
+    }
+}
+
+/// One transfer.
+pub(crate) struct Progress {
+    terminal: Terminal,
+    label: &'static str,
+    /// In bytes, as is `total`.
+    done: u64,
+    total: Option<u64>,
+}
+
+impl Progress {
+    /// Adds bytes. The line changes once per MiB or percent at most.
+    pub(crate) fn advance(&mut self, bytes: usize) {
+        self.done += bytes as u64;
+        if self.terminal.0.is_none() {
+            return;
+        }
+        let (label, done) = (self.label, self.done >> 20);
+        self.terminal.show(&match self.total.filter(|total| *total > 0) {
+            Some(total) => {
+                let percent = (self.done * 100 / total).min(100);
+                format!("{label}: {done} of {} MiB ({percent}%)", total >> 20)
+            }
+            None => format!("{label}: {done} MiB"),
+        });
+    }
+
+    /// Shows what happens after the transfer.
+    pub(crate) fn finish(&self, next: &str) {
+        self.terminal.show(next);
+    }
+
+    /// Counts what is read from `from`.
+    pub(crate) fn reading(self, from: impl Read) -> impl Read {
+        Counted { from, progress: self }
+    }
+}
+
+struct Counted<R> {
+    from: R,
+    progress: Progress,
+}
+
+impl<R: Read> Read for Counted<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.from.read(buffer)?;
+        self.progress.advance(length);
+        Ok(length)
+    }
+}

@@ -1,0 +1,57 @@
+//! Verifies an archive while it is downloaded, because a pipe cannot be read back.
+
+use std::io::{self, Read};
+
+use bytes::Bytes;
+use state::{Archive, ArchiveError, ArchiveMeta};
+use tokio::{sync::mpsc, task::JoinHandle};
+
+/// Number of chunks that may wait for the verifier. Each has a few hundred kB at most.
+const QUEUED_CHUNKS: usize = 4;
+
+/// A thread that verifies the chunks it is given. It ends when this is dropped.
+pub(super) struct Verifier {
+    chunks: mpsc::Sender<Bytes>,
+    thread: JoinHandle<Result<ArchiveMeta, ArchiveError>>,
+}
+
+impl Verifier {
+    pub(super) fn start() -> Self {
+        let (chunks, queue) = mpsc::channel(QUEUED_CHUNKS);
+        let thread = tokio::task::spawn_blocking(move || {
+            let mut reader = ChunkReader { queue, current: Bytes::new() };
+            let meta = Archive::verify(&mut reader)?;
+            while reader.queue.blocking_recv().is_some() {}
+            Ok(meta)
+        });
+        Self { chunks, thread }
+    }
+
+    /// Adds the next bytes. False once the archive has been found invalid.
+    pub(super) async fn push(&self, chunk: Bytes) -> bool {
+        self.chunks.send(chunk).await.is_ok()
+    }
+
+    /// The result for the bytes so far.
+    pub(super) async fn finish(self) -> Result<ArchiveMeta, ArchiveError> {
+        drop(self.chunks);
+        self.thread.await.map_err(|error| ArchiveError::Io(error.to_string()))?
+    }
+}
+
+struct ChunkReader {
+    queue: mpsc::Receiver<Bytes>,
+    current: Bytes,
+}
+
+impl Read for ChunkReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.current.is_empty() {
+            let Some(next) = self.queue.blocking_recv() else { return Ok(0) };
+            self.current = next;
+        }
+        let part = self.current.split_to(buffer.len().min(self.current.len()));
+        buffer[..part.len()].copy_from_slice(&part);
+        Ok(part.len())
+    }
+}

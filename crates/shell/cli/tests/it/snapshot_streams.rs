@@ -1,0 +1,119 @@
+//! `consul snapshot` with pipes, devices and terminals, and the warnings that it passes on.
+
+use std::{
+    fs::{self, File},
+    io,
+    os::unix::fs::FileTypeExt,
+    path::PathBuf,
+    process::Command,
+    thread,
+};
+
+use cli::{Environment, report::Console};
+
+use crate::run::{Run, Scratch, failure, success};
+use crate::server::{Answer, Server};
+use crate::snapshot::archive;
+
+const SAVED: &str = "Saved and verified snapshot to index 8\n";
+
+fn named_pipe(scratch: &Scratch) -> PathBuf {
+    let path = scratch.path().join("pipe");
+    assert!(Command::new("mkfifo").arg(&path).status().unwrap().success());
+    path
+}
+
+fn serving_archive() -> Answer {
+    Answer::bytes("GET", "/v1/snapshot", &archive())
+}
+
+#[test]
+fn save_writes_into_a_named_pipe_and_does_not_replace_it() {
+    let (scratch, server) = (Scratch::new("save-pipe"), Server::start(vec![serving_archive()]));
+    let pipe = named_pipe(&scratch);
+    let reader = thread::spawn(move || fs::read(pipe).unwrap());
+    let run = Run::against(&server).directory(scratch.path());
+    assert_eq!(run.consul(&["snapshot", "save", "pipe"]), success(SAVED));
+    assert!(scratch.path().join("pipe").symlink_metadata().unwrap().file_type().is_fifo());
+    assert_eq!(reader.join().unwrap(), archive());
+}
+
+/// Through a link, so that a regression replaces the link and not the device.
+#[cfg(target_os = "linux")]
+#[test]
+fn save_reports_a_device_that_is_full_and_a_directory() {
+    let (scratch, server) = (Scratch::new("save-device"), Server::start(vec![serving_archive()]));
+    std::os::unix::fs::symlink("/dev/full", scratch.path().join("full")).unwrap();
+    let run = Run::against(&server).directory(scratch.path());
+    let full = "Error writing snapshot file: full: No space left on device (os error 28)\n";
+    assert_eq!(run.consul(&["snapshot", "save", "full"]), failure(1, full));
+    assert!(scratch.path().join("full").is_symlink());
+    let directory = "Error writing snapshot file: .: is a directory\n";
+    assert_eq!(run.consul(&["snapshot", "save", "."]), failure(1, directory));
+}
+
+#[test]
+fn inspect_reads_a_named_pipe() {
+    let scratch = Scratch::new("inspect-pipe");
+    let pipe = named_pipe(&scratch);
+    let writer = thread::spawn(move || fs::write(pipe, archive()).unwrap());
+    let shown = Run::default().directory(scratch.path()).consul(&["snapshot", "inspect", "pipe"]);
+    assert!(shown.stdout.contains("\n kv         2 "), "{shown:?}");
+    writer.join().unwrap();
+}
+
+#[test]
+fn save_passes_on_the_warning_that_the_archive_cannot_be_restored() {
+    let scratch = Scratch::new("save-warning");
+    let server = Server::start(vec![serving_archive().warning("this snapshot cannot be restored")]);
+    let saved = Run::against(&server).directory(scratch.path()).consul(&["snapshot", "save", "a"]);
+    assert_eq!((saved.exit, &*saved.stdout), (0, SAVED));
+    assert_eq!(saved.stderr, "Warning: this snapshot cannot be restored\n");
+}
+
+#[test]
+fn restore_prints_every_warning_of_the_body_once() {
+    let scratch = Scratch::new("restore-warnings");
+    scratch.write("a.snap", "x");
+    let response = Answer::new("PUT", "/v1/snapshot", 200, "one\ntwo\nthree\n").warning("one");
+    let server = Server::start(vec![response]);
+    let run = Run::against(&server).directory(scratch.path());
+    let restored = run.consul(&["snapshot", "restore", "a.snap"]);
+    assert_eq!(restored.stderr, "Warning: one\nWarning: two\nWarning: three\n");
+}
+
+#[test]
+fn progress_is_shown_on_a_terminal_and_erased_at_the_end() {
+    let scratch = Scratch::new("snapshot-progress");
+    let server =
+        Server::start(vec![serving_archive(), Answer::new("PUT", "/v1/snapshot", 200, "")]);
+    let lines = |verb: &str| {
+        let screen = scratch.path().join("screen");
+        let console = Console::new(Box::new(io::sink()), Box::new(io::sink()));
+        let environment = Environment {
+            variables: [("CONSUL_HTTP_ADDR".to_owned(), server.address.clone())].into(),
+            stdin: Box::new(io::empty()),
+            console: console.with_terminal(Box::new(File::create(&screen).unwrap())),
+            directory: scratch.path(),
+        };
+        let argv = ["snapshot", verb, "a.snap"].map(str::to_owned).into();
+        assert_eq!(cli::run_in(argv, environment), 0);
+        let shown = fs::read_to_string(screen).unwrap();
+        assert!(shown.ends_with("   \r"), "{shown:?}");
+        shown.split('\r').map(|line| line.trim_end().to_owned()).collect::<Vec<_>>()
+    };
+    assert_eq!(lines("save"), ["", "Saving snapshot: 0 MiB", "", ""]);
+    assert_eq!(
+        lines("restore")[1..4],
+        [
+            "Uploading snapshot: 0 of 0 MiB (0%)",
+            "Uploading snapshot: 0 of 0 MiB (100%)",
+            "The server is verifying and restoring the snapshot",
+        ]
+    );
+    let inspected = lines("inspect");
+    for pass in ["Verifying", "Reading"] {
+        let line = format!("{pass} snapshot: 0 of 0 MiB (100%)");
+        assert!(inspected.contains(&line), "{inspected:?}");
+    }
+}
