@@ -11,6 +11,7 @@ mod interop;
 mod locks;
 mod packaging;
 mod profiles;
+mod regexps;
 mod released;
 mod secrets;
 mod snapshots;

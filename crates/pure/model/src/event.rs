@@ -1,7 +1,7 @@
 //! Events that users fire: a name, a few bytes, and who is meant.
 
 use serde::{Deserialize, Serialize};
-use syntax::pattern::{Pattern, PatternError};
+use syntax::pattern::{Budget, Compiler, Dialect, Pattern, PatternError, TooCostly};
 
 use crate::{Str, shape};
 
@@ -74,6 +74,11 @@ pub enum EventError {
     TooLargeEncoded,
 }
 
+/// Memory for compiling the three filters of an event, in bytes.
+const MAX_PATTERN_BYTES: usize = 1 << 20;
+/// Maximum work of matching them against the services of an agent, in steps.
+const MAX_STEPS: u64 = 10_000_000;
+
 /// For whom an event is.
 #[derive(Clone, Debug)]
 pub struct Audience {
@@ -99,10 +104,11 @@ impl UserEvent {
         if !self.tag_filter.is_empty() && self.service_filter.is_empty() {
             return Err(EventError::TagOfNothing);
         }
-        let pattern = |filter: &'static str, text: &Str| match &**text {
+        let mut compiler = Compiler::new(Dialect::GoOrRust, MAX_PATTERN_BYTES);
+        let mut pattern = |filter: &'static str, text: &Str| match &**text {
             "" => Ok(None),
             text => {
-                let read = Pattern::new(text).map(Some);
+                let read = compiler.compile(text).map(Some);
                 read.map_err(|cause| EventError::Filter { filter, cause })
             }
         };
@@ -156,19 +162,37 @@ impl UserEvent {
 
 impl Audience {
     /// Whether the agent of a node with these services is meant, each with its name and its tags.
+    ///
+    /// # Errors
+    /// When matching is too much work.
     pub fn includes<'s>(
         &self,
         node: &str,
         services: impl IntoIterator<Item = (&'s str, &'s [Str])>,
-    ) -> bool {
-        if self.node.as_ref().is_some_and(|pattern| !pattern.is_match(node)) {
-            return false;
-        }
-        let Some(wanted) = &self.service else { return true };
-        let has_tag = |tags: &[Str]| {
-            self.tag.as_ref().is_none_or(|tag| tags.iter().any(|one| tag.is_match(one)))
+    ) -> Result<bool, TooCostly> {
+        let mut budget = Budget::new(MAX_STEPS);
+        let mut passes = |pattern: &Option<Pattern>, text: &str| match pattern {
+            Some(pattern) => budget.spend(pattern.cost(text)).map(|()| pattern.is_match(text)),
+            None => Ok(true),
         };
-        services.into_iter().any(|(name, tags)| wanted.is_match(name) && has_tag(tags))
+        let is_node = passes(&self.node, node)?;
+        if !is_node || self.service.is_none() {
+            return Ok(is_node);
+        }
+        for (name, tags) in services {
+            if !passes(&self.service, name)? {
+                continue;
+            }
+            if self.tag.is_none() {
+                return Ok(true);
+            }
+            for tag in tags {
+                if passes(&self.tag, tag)? {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 }
 
@@ -211,6 +235,7 @@ mod tests {
                 .audience()
                 .unwrap()
                 .includes("s1", [("web", &tags[..]), ("db", &tags[..0])])
+                .unwrap()
         };
         assert!(has(["", "", ""]) && has(["^s", "we", "^b"]) && has(["", "db", ""]));
         assert!(!has(["^x", "", ""]) && !has(["", "api", ""]) && !has(["", "db", "blue"]));
@@ -227,5 +252,17 @@ mod tests {
         assert!(of_size(404).audience().is_ok());
         assert!(error(of_size(405)).ends_with("limit of 512 bytes after encoding"));
         assert!(error(of_size(435)).ends_with("limit of 512 bytes before encoding"));
+    }
+
+    #[test]
+    fn filters_are_read_as_in_go_and_share_their_limits() {
+        let audience = event([r"^[\w-.]+$", "", ""]).audience().unwrap();
+        assert_eq!(audience.includes("web-1.a", []), Ok(true));
+        assert!(event([r"\pL{15}", "", ""]).audience().is_ok());
+        let error = event([r"\pL{15}"; 3]).audience().unwrap_err().to_string();
+        assert!(error.contains("size limit"), "{error}");
+        let costly = event(["", "web", "[ab]{900}c"]).audience().unwrap();
+        let tags = [Str::from("ab".repeat(10_000))];
+        assert_eq!(costly.includes("n", [("web", &tags[..])]), Err(TooCostly(MAX_STEPS)));
     }
 }

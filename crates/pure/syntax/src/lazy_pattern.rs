@@ -7,7 +7,10 @@ use std::{
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::pattern::{Pattern, PatternError};
+use crate::pattern::{Budget, Pattern, PatternError};
+
+/// Maximum work of one match, in steps (see [`Budget`]). It runs on the thread that answers.
+pub const MAX_STEPS: u64 = 1_000_000;
 
 /// A regular expression that is compiled when it is first used, and kept with its text from then
 /// on. It is equal to another one if the texts are.
@@ -32,13 +35,15 @@ impl LazyPattern {
     /// part. Nothing if the expression is empty or matches nowhere.
     ///
     /// # Errors
-    /// Why the text is no regular expression.
+    /// Why the text is no regular expression, or that the match takes more than [`MAX_STEPS`].
     pub fn groups<'t>(&self, text: &'t str) -> Result<Vec<&'t str>, PatternError> {
         if self.text.is_empty() {
             return Ok(Vec::new());
         }
         let compiled = self.compiled.get_or_init(|| Pattern::new(&self.text));
-        compiled.as_ref().map(|pattern| pattern.groups(text)).map_err(Clone::clone)
+        let pattern = compiled.as_ref().map_err(Clone::clone)?;
+        Budget::new(MAX_STEPS).spend(pattern.cost_of_groups(text))?;
+        Ok(pattern.groups(text))
     }
 }
 
@@ -84,7 +89,17 @@ mod tests {
     #[test]
     fn what_is_no_expression_is_refused_in_one_line() {
         assert_eq!(LazyPattern::new("(").groups("").unwrap_err().to_string(), "unclosed group");
-        let huge = LazyPattern::new(r"(\w{200}){200}").groups("").unwrap_err().to_string();
+        let huge = LazyPattern::new(r"\pL{1000}").groups("").unwrap_err().to_string();
         assert!(huge.contains("size limit"), "{huge}");
+    }
+
+    #[test]
+    fn a_costly_match_is_rejected_before_it_starts() {
+        let pattern = LazyPattern::new(&format!("{}[ab]{{900}}c", "(.*)".repeat(100)));
+        assert!(pattern.groups("ab").unwrap().is_empty());
+        let error = pattern.groups(&"ab".repeat(120)).unwrap_err().to_string();
+        assert!(error.contains("more than 1000000 steps"), "{error}");
+        let labels = LazyPattern::new(r"^([\w-]{1,63})\.([\w-]{1,63})\.([\w-]{1,63})\.(.*)$");
+        assert_eq!(labels.groups(&format!("a.b.c.{}", "d".repeat(247))).unwrap().len(), 5);
     }
 }

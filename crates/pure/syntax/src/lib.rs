@@ -8,6 +8,7 @@ pub mod flags;
 pub mod gotime;
 pub mod hcl;
 pub mod interpolation;
+pub mod json_escapes;
 pub mod lazy_pattern;
 pub mod pattern;
 pub mod shell;

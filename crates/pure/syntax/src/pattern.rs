@@ -1,73 +1,159 @@
-//! Regular expressions that clients send. They are bounded, so that no expression takes the
-//! memory or the stack of the agent.
+//! Regular expressions with the syntax and meaning of Go's `regexp`. Clients send them, so the
+//! memory of compiling and the work of matching are bounded.
 
-use regex::{Regex, RegexBuilder};
+mod budget;
+mod class;
+mod error;
+mod escape;
+mod parser;
+mod rust_syntax;
 
-/// How much memory one pattern may take once compiled, in bytes.
+use regex_automata::{meta::Regex, nfa::thompson::WhichCaptures};
+use regex_syntax::hir::{Hir, HirKind};
+
+pub use budget::{Budget, TooCostly};
+pub use error::PatternError;
+
+/// Maximum length of a pattern, in bytes.
+const MAX_LENGTH: usize = 64 * 1024;
+/// Maximum size of the automaton of one pattern, in bytes.
 const MAX_SIZE: usize = 1 << 20;
-
-/// How deep groups and repetitions of one pattern may nest. The pattern's compiler
-/// needs stack for each level, and the 250 that it takes by itself are more than a
-/// thread of 2 MiB has in a debug build.
+/// Maximum size of a pattern multiplied by its number of groups, in bytes: a search keeps the
+/// positions of all groups for every state.
+const MAX_CAPTURE_SIZE: usize = 16 << 20;
+/// Size of the cache of a pattern's lazy DFA, in bytes.
+const CACHE_SIZE: usize = 256 * 1024;
+/// Maximum nesting of groups and repetitions. The compiler recurses, and Go's 1,000 levels would
+/// overflow the stack of a thread.
 const MAX_DEPTH: u32 = 64;
+
+/// The syntax that patterns may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    /// Only Go's.
+    Go,
+    /// Go's; a pattern that Go rejects is read with the syntax of Rust's `regex`, which earlier
+    /// releases accepted.
+    GoOrRust,
+}
+
+/// Compiles the patterns of one request within one budget of memory.
+#[derive(Debug)]
+pub struct Compiler {
+    dialect: Dialect,
+    /// Bytes that are left.
+    memory: Budget,
+}
 
 /// A regular expression. It matches a text that has a match anywhere.
 #[derive(Clone, Debug)]
-pub struct Pattern(Regex);
+pub struct Pattern {
+    regex: Regex,
+    /// The group of `regex` that holds the whole match.
+    first_group: usize,
+    /// Number of groups as written, the whole match included.
+    groups: usize,
+    /// Maximum number of states that are active at one byte of a text.
+    width: u64,
+}
 
-/// What is wrong with a pattern.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct PatternError(String);
+/// A parsed pattern; see the fields of [`Pattern`].
+struct Parsed {
+    hir: Hir,
+    first_group: usize,
+    groups: usize,
+}
+
+impl Compiler {
+    /// A compiler whose patterns may take `max_bytes` together. The last one may exceed that by its
+    /// own size.
+    pub const fn new(dialect: Dialect, max_bytes: usize) -> Self {
+        Self { dialect, memory: Budget::new(max_bytes as u64) }
+    }
+
+    /// Compiles a pattern that is only tested for a match, and has no groups.
+    ///
+    /// # Errors
+    /// When it is no regular expression, or too large for what is left of the budget.
+    pub fn compile(&mut self, text: &str) -> Result<Pattern, PatternError> {
+        self.build(text, WhichCaptures::Implicit)
+    }
+
+    fn build(&mut self, text: &str, captures: WhichCaptures) -> Result<Pattern, PatternError> {
+        if text.len() > MAX_LENGTH {
+            return Err(PatternError::TooLarge);
+        }
+        let Parsed { hir, first_group, groups } = match parser::parse(text, &mut self.memory) {
+            Err(error @ PatternError::Syntax(_)) if self.dialect == Dialect::GoOrRust => {
+                rust_syntax::parse(text, &mut self.memory).ok_or(error)?
+            }
+            parsed => parsed?,
+        };
+        let left = usize::try_from(self.memory.left()).unwrap_or(usize::MAX);
+        let config = Regex::config()
+            .which_captures(captures)
+            .nfa_size_limit(Some(left.min(MAX_SIZE)))
+            .hybrid_cache_capacity(CACHE_SIZE)
+            .onepass(false);
+        let built = Regex::builder().configure(config).build_from_hir(&hir);
+        let regex = built.map_err(|_| PatternError::TooLarge)?;
+        if regex.memory_usage().saturating_mul(regex.captures_len()) > MAX_CAPTURE_SIZE {
+            return Err(PatternError::TooLarge);
+        }
+        self.memory = Budget::new(left.saturating_sub(regex.memory_usage()) as u64);
+        Ok(Pattern { regex, first_group, groups, width: width(&hir) })
+    }
+}
 
 impl Pattern {
-    /// Reads a pattern.
+    /// Reads a single pattern in [`Dialect::GoOrRust`], with its groups.
     ///
     /// # Errors
     /// When it is no regular expression, or too large.
     pub fn new(text: &str) -> Result<Self, PatternError> {
-        let mut regex = RegexBuilder::new(text);
-        regex.size_limit(MAX_SIZE).dfa_size_limit(MAX_SIZE).nest_limit(MAX_DEPTH);
-        let compiled = regex.build().map(Self);
-        compiled.map_err(|error| PatternError(last_line(&error.to_string())))
+        Compiler::new(Dialect::GoOrRust, 2 * MAX_SIZE).build(text, WhichCaptures::All)
     }
 
     /// The text that matches, and after it what each group matches: `""` for a group that takes no
     /// part. Nothing if there is no match.
     pub fn groups<'t>(&self, text: &'t str) -> Vec<&'t str> {
-        let found = self.0.captures(text);
-        let groups = found.iter().flat_map(regex::Captures::iter);
-        groups.map(|group| group.map_or("", |group| group.as_str())).collect()
+        let mut found = self.regex.create_captures();
+        self.regex.captures(text, &mut found);
+        if !found.is_match() {
+            return Vec::new();
+        }
+        let group = |index| found.get_group(index).and_then(|span| text.get(span.range()));
+        (self.first_group..).take(self.groups).map(|at| group(at).unwrap_or_default()).collect()
     }
 
     /// Whether the text has a match.
     pub fn is_match(&self, text: &str) -> bool {
-        self.0.is_match(text)
+        self.regex.is_match(text)
+    }
+
+    /// Upper bound of the steps of [`Self::is_match`]. A search cannot be interrupted, so this is
+    /// charged before it starts.
+    pub const fn cost(&self, text: &str) -> u64 {
+        self.width.saturating_mul(text.len() as u64 + 1)
+    }
+
+    /// Upper bound of the steps of [`Self::groups`], which also copies the positions of groups.
+    pub const fn cost_of_groups(&self, text: &str) -> u64 {
+        self.cost(text).saturating_mul(1 + self.groups as u64 / 8)
     }
 }
 
-/// The regex crate draws a picture of the pattern; what is wrong stands in the last line.
-fn last_line(message: &str) -> String {
-    let line = message.lines().last().unwrap_or_default();
-    line.trim_start_matches("error: ").to_owned()
+/// See [`Pattern::width`]: the size of the pattern with its repetitions written out.
+fn width(hir: &Hir) -> u64 {
+    let inner = hir.kind().subs().iter().map(width).fold(1, u64::saturating_add);
+    match hir.kind() {
+        HirKind::Literal(literal) => literal.0.len() as u64,
+        HirKind::Repetition(repetition) => {
+            inner.saturating_mul(repetition.max.unwrap_or(repetition.min).max(1).into())
+        }
+        _ => inner,
+    }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_match_may_be_anywhere() {
-        let pattern = Pattern::new("^web|api").unwrap();
-        assert!(pattern.is_match("web-1") && pattern.is_match("old-api"));
-        assert!(!pattern.is_match("old-web"));
-    }
-
-    #[test]
-    fn what_is_wrong_is_said_in_one_line() {
-        let error = Pattern::new("a(").unwrap_err().to_string();
-        assert_eq!(error, "unclosed group");
-        assert!(Pattern::new("a{1000}{1000}{1000}").is_err());
-        assert!(Pattern::new(&"(".repeat(500)).is_err());
-    }
-}
+mod tests;

@@ -14,11 +14,13 @@ impl Agent {
     /// the caller lacks the right to its name.
     pub fn fire(&self, caller: &Caller, event: UserEvent) -> Result<UserEvent, DoorError> {
         let event = UserEvent { id: Uuid::new_v4().to_string().into(), ..event };
-        let audience = event.audience().map_err(|error| DoorError::Invalid(error.to_string()))?;
+        // First, so that only a caller with permission has patterns compiled.
         self.permit(caller, Act::Fire(&event.name))?;
+        let audience = event.audience().map_err(|error| DoorError::Invalid(error.to_string()))?;
         let services = self.local().services(ALL_NAMESPACES);
         let services = services.values().map(|service| (&*service.service, &*service.tags));
         let is_ours = audience.includes(&self.local().node().node, services);
+        let is_ours = is_ours.map_err(|error| DoorError::Invalid(error.to_string()))?;
         tracing::debug!(event = &*event.name, id = &*event.id, "new event");
         if &*event.name == REMOTE_EXEC {
             self.events().take(event.clone(), false);

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use regex::Regex;
 use serde::Deserialize;
+use syntax::pattern::Pattern;
 
 use crate::client::{Client, ClientError};
 use crate::client_flags::{ClientFlags, Groups};
@@ -62,7 +62,7 @@ impl Verb for Members {
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let status = Regex::new(&self.status).doing("Failed to compile status regexp")?;
+        let status = Pattern::new(&self.status).doing("Failed to compile status regexp")?;
         let client = call.client(&self.http)?;
         let mut members = self.fetch(&client).await.doing("Error retrieving members")?;
         for member in &mut members {

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::net::IpAddr;
 
-use regex::Regex;
+use syntax::pattern::Pattern;
 use syntax::spelling::closest;
 
 use super::TemplateError;
@@ -181,7 +181,7 @@ fn filtered(
 ) -> Result<Vec<Interface>, TemplateError> {
     const KNOWN: &[&str] = &["address", "flag", "name", "network", "port", "rfc", "size", "type"];
     let wrong = |what: &str| TemplateError::new(format!("{value:?} is no {what}"));
-    let pattern = || Regex::new(value).map_err(|_| wrong("regular expression"));
+    let pattern = || Pattern::new(value).map_err(|_| wrong("regular expression"));
     let parts = || value.split('|').map(str::trim);
     let lower = value.to_lowercase();
     Ok(match criterion.to_lowercase().as_str() {

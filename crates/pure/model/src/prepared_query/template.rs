@@ -13,6 +13,10 @@ const NAME_PREFIX_MATCH: &str = "name_prefix_match";
 /// yield the whole name, and anybody may ask for a long one.
 const LONGEST: usize = 64 * 1024;
 
+/// Maximum length of the name that a template is executed for, in bytes. Its pattern is matched
+/// against the name, which any client chooses.
+const MAX_NAME_BYTES: usize = 1024;
+
 /// Why a template cannot be used. The texts begin as the official ones do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "the texts say it")]
@@ -27,6 +31,8 @@ pub enum TemplateError {
         "The name is too long for this template: the query would have more than {LONGEST} bytes"
     )]
     Length,
+    #[error("The name is too long for a template: the maximum is {MAX_NAME_BYTES} bytes")]
+    NameLength,
 }
 
 /// What the expressions of a template may speak of.
@@ -76,6 +82,9 @@ impl PreparedQuery {
         let template = &self.template;
         if &*template.kind != NAME_PREFIX_MATCH {
             return Err(TemplateError::Type(template.kind.clone()));
+        }
+        if name.len() > MAX_NAME_BYTES {
+            return Err(TemplateError::NameLength);
         }
         let groups = template
             .regexp

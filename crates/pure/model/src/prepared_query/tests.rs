@@ -61,7 +61,8 @@ fn a_long_name_does_not_fill_the_memory() {
     }));
     assert_eq!(template.validate(), Ok(()));
     assert!(template.rendered(&"x".repeat(253)).is_ok(), "as long as names in DNS can be");
-    assert_eq!(template.rendered(&"x".repeat(4_000)), Err(TemplateError::Length));
+    assert_eq!(template.rendered(&"x".repeat(1_024)), Err(TemplateError::Length));
+    assert_eq!(template.rendered(&"x".repeat(1_025)), Err(TemplateError::NameLength));
 }
 
 #[test]

@@ -5,7 +5,10 @@ use super::{
     expression::{Expression, Match, Operator, Verb},
     literal,
 };
-use crate::{pattern::Pattern, strconv::parse_bool};
+use crate::{
+    pattern::{self, Pattern},
+    strconv::parse_bool,
+};
 
 /// An expression that can be asked about a row.
 #[derive(Clone, Debug)]
@@ -38,13 +41,18 @@ pub(super) enum Operand {
 }
 
 /// Checks a whole expression.
-pub(super) fn compile(expression: Expression, row: &'static [Field]) -> Result<Test, Problem> {
-    Compiler { row, patterns: 0 }.test(expression)
+pub(super) fn compile(
+    expression: Expression,
+    row: &'static [Field],
+    regexps: pattern::Compiler,
+) -> Result<Test, Problem> {
+    Compiler { row, patterns: 0, regexps }.test(expression)
 }
 
 struct Compiler {
     row: &'static [Field],
     patterns: usize,
+    regexps: pattern::Compiler,
 }
 
 impl Compiler {
@@ -81,7 +89,7 @@ impl Compiler {
         if self.patterns > MAX_PATTERNS {
             return Err(Problem::TooManyPatterns);
         }
-        Pattern::new(&value).map(Operand::Pattern).map_err(|error| Problem::Pattern {
+        self.regexps.compile(&value).map(Operand::Pattern).map_err(|error| Problem::Pattern {
             value,
             selector: selector.join("."),
             message: error.to_string(),

@@ -7,43 +7,68 @@ use super::{
     compile::{Operand, Question, Test},
     expression::Verb,
 };
+use crate::pattern::{Budget, TooCostly};
+
+/// Bytes of a text that a plain comparison reads in one step.
+const BYTES_PER_STEP: usize = 16;
 
 impl Test {
-    /// Whether the expression is true of that row.
-    pub(super) fn is_true_of(&self, row: &Value) -> bool {
+    /// Whether the expression is true of that row. An exhausted budget ends the whole evaluation,
+    /// so `not` cannot turn it into a match.
+    pub(super) fn is_true_of(&self, row: &Value, budget: &mut Budget) -> Result<bool, TooCostly> {
         match self {
-            Self::Not(operand) => !operand.is_true_of(row),
-            Self::All(operands) => operands.iter().all(|operand| operand.is_true_of(row)),
-            Self::Any(operands) => operands.iter().any(|operand| operand.is_true_of(row)),
+            Self::Not(operand) => Ok(!operand.is_true_of(row, budget)?),
+            Self::All(operands) => Ok(!any(operands, |one| Ok(!one.is_true_of(row, budget)?))?),
+            Self::Any(operands) => any(operands, |one| one.is_true_of(row, budget)),
             Self::Ask(question) => {
-                question.walk(Kind::Object(question.row), row, &question.selector)
+                question.walk(Kind::Object(question.row), row, &question.selector, budget)
             }
         }
     }
 }
 
+fn any<T>(
+    items: impl IntoIterator<Item = T>,
+    mut holds: impl FnMut(T) -> Result<bool, TooCostly>,
+) -> Result<bool, TooCostly> {
+    for item in items {
+        if holds(item)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 impl Question {
     /// Goes down to the field that the rest of the selector names, and asks there.
-    fn walk(&self, kind: Kind, value: &Value, selector: &[String]) -> bool {
+    fn walk(
+        &self,
+        kind: Kind,
+        value: &Value,
+        selector: &[String],
+        budget: &mut Budget,
+    ) -> Result<bool, TooCostly> {
         let Some((name, rest)) = selector.split_first() else {
-            return self.ask(kind, value);
+            budget.spend(self.operand.cost(value))?;
+            return Ok(self.ask(kind, value));
         };
+        budget.spend(cost_of_reading(name))?;
         match kind {
             Kind::Object(fields) => {
                 let Some(field) = fields.iter().find(|field| field.name == name) else {
-                    return false;
+                    return Ok(false);
                 };
-                self.walk(field.kind, value.get(field.name).unwrap_or(&Value::Null), rest)
+                self.walk(field.kind, value.get(field.name).unwrap_or(&Value::Null), rest, budget)
             }
             Kind::Map(element) => match value.get(name) {
-                Some(member) => self.walk(*element, member, rest),
-                None => self.without_key(),
+                Some(member) => self.walk(*element, member, rest, budget),
+                None => Ok(self.without_key()),
             },
             Kind::List(element) => {
-                let mut elements = value.as_array().into_iter().flatten();
-                elements.any(|item| self.walk(*element, item, selector))
+                let elements = value.as_array().into_iter().flatten();
+                any(elements, |item| self.walk(*element, item, selector, budget))
             }
-            _ => false,
+            _ => Ok(false),
         }
     }
 
@@ -73,6 +98,16 @@ impl Question {
 }
 
 impl Operand {
+    /// Upper bound of the steps that a comparison with `value` takes.
+    fn cost(&self, value: &Value) -> u64 {
+        match (self, value) {
+            (Self::Pattern(pattern), _) => pattern.cost(text(value)),
+            (_, Value::Array(list)) => list.iter().map(|one| cost_of_reading(text(one))).sum(),
+            (Self::Text(wanted), _) => cost_of_reading(wanted) + cost_of_reading(text(value)),
+            _ => 1,
+        }
+    }
+
     fn equals(&self, value: &Value) -> bool {
         match self {
             Self::Text(wanted) => text(value) == wanted,
@@ -102,4 +137,8 @@ impl Operand {
 
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
+}
+
+fn cost_of_reading(text: &str) -> u64 {
+    (1 + text.len() / BYTES_PER_STEP) as u64
 }

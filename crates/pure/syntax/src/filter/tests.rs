@@ -244,7 +244,7 @@ fn size_and_depth_are_bounded() {
     assert_eq!(problem(&long), "the expression is longer than 65536 bytes");
     let many = vec!["Node matches a"; 33].join(" or ");
     assert_eq!(problem(&many), "the expression has more than 32 patterns");
-    let deep = |levels| format!("Node matches `a{}`", "+".repeat(levels));
+    let deep = |levels| format!("Node matches `{}a{}`", "(".repeat(levels), ")".repeat(levels));
     assert!(Filter::new(&deep(50), &ROW).is_ok());
     assert!(problem(&deep(240)).contains("nest"), "{}", problem(&deep(240)));
     let heavy = problem(r"Node matches `(\w{500}){500}`");

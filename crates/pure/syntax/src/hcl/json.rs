@@ -19,6 +19,7 @@ pub(super) fn parse_adding(text: &str) -> Result<Value, HclError> {
 }
 
 fn read(text: &str, adds: bool) -> Result<(Value, Places), HclError> {
+    let text = &*crate::json_escapes::without_lone_surrogates(text);
     let mut places = Places::default();
     let mut json = serde_json::Deserializer::from_str(text);
     let placed = Placed { cursor: &mut Cursor::new(text), places: &mut places, adds };

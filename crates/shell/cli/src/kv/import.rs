@@ -69,7 +69,8 @@ impl Verb for Import {
         let data = data(call)?;
         let client = call.client(&self.http)?;
         let rows: Vec<Map<String, Value>> =
-            serde_json::from_str(&data).doing("Cannot unmarshal data")?;
+            serde_json::from_str(&syntax::json_escapes::without_lone_surrogates(&data))
+                .doing("Cannot unmarshal data")?;
         // All of it is read before anything is written.
         let rows =
             rows.into_iter().map(|row| Row::read(row).doing("Cannot unmarshal data")?.unpacked());

@@ -1,7 +1,7 @@
 //! `consul services exported-services`.
 
 use serde_json::Value;
-use syntax::filter::{Field, Filter, Kind};
+use syntax::filter::{Field, Filter, Kind, MAX_PATTERN_BYTES};
 
 use super::wants_json;
 use crate::client_flags::{ClientFlags, Groups};
@@ -56,7 +56,8 @@ impl Verb for ExportedServices {
             .fetch()
             .await
             .doing("Error reading exported services")?;
-        let filter = Filter::new(&self.filter, &ROW).doing("Error while creating filter")?;
+        let filter = Filter::for_listing(&self.filter, &ROW, MAX_PATTERN_BYTES)
+            .doing("Error while creating filter")?;
         let mut rows = rows.unwrap_or_default();
         rows.retain(|row| filter.matches(row));
         Ok(if rows.is_empty() {

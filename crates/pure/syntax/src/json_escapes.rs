@@ -1,0 +1,62 @@
+//! Escapes in JSON strings that Go accepts and `serde_json` does not.
+
+use std::borrow::Cow;
+
+/// Length of `\uXXXX`, in bytes.
+const ESCAPE: usize = 6;
+
+/// Replaces each escape of half a surrogate pair by `\ufffd`, as Go's decoder does. Programs that
+/// cut UTF-16 text produce them. All offsets stay the same, so errors name the right position.
+pub fn without_lone_surrogates(json: &str) -> Cow<'_, str> {
+    let (mut result, mut at) = (Cow::Borrowed(json), 0);
+    while let Some(offset) = json.as_bytes().iter().skip(at).position(|byte| *byte == b'\\') {
+        at += offset;
+        at += match (code_unit(json, at), code_unit(json, at + ESCAPE)) {
+            (Some(0xd800..=0xdbff), Some(0xdc00..=0xdfff)) => 2 * ESCAPE,
+            (Some(0xd800..=0xdfff), _) => {
+                result.to_mut().replace_range(at..at + ESCAPE, r"\ufffd");
+                ESCAPE
+            }
+            // Skips the escaped character, which may be a backslash.
+            _ => 2,
+        };
+    }
+    result
+}
+
+/// The value of the `\uXXXX` at this offset.
+fn code_unit(json: &str, at: usize) -> Option<u16> {
+    u16::from_str_radix(json.get(at..at + ESCAPE)?.strip_prefix(r"\u")?, 16).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn decoded(escaped: &str) -> String {
+        serde_json::from_str(&without_lone_surrogates(&format!("\"{escaped}\""))).unwrap()
+    }
+
+    #[test]
+    fn only_halves_of_pairs_are_replaced() {
+        assert_eq!(decoded(r"ok \ud83d"), "ok \u{fffd}");
+        assert_eq!(decoded(r"\uDE00\uD83D\u0041"), "\u{fffd}\u{fffd}A");
+        assert_eq!(decoded(r"\ud83d\ud83d\ude00"), "\u{fffd}😀");
+        assert_eq!(decoded(r"\\ud83d"), r"\ud83d");
+    }
+
+    proptest! {
+        #[test]
+        fn escapes_decode_as_lossy_utf16(units in prop::collection::vec(0xd7f0..0xe010_u16, 0..8)) {
+            let escaped: Vec<String> = units.iter().map(|unit| format!(r"\u{unit:04x}")).collect();
+            prop_assert_eq!(decoded(&escaped.concat()), String::from_utf16_lossy(&units));
+        }
+
+        #[test]
+        fn any_text_keeps_its_length(text in r#"(\\u|\\|d8|dc|00|é|"){0,12}"#) {
+            prop_assert_eq!(without_lone_surrogates(&text).len(), text.len());
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Character classes as Go reads them: `\w`, `\d` and `\s` are ASCII, classes do not nest and have
+//! no set operators, and a dash that cannot form a range is a literal.
+
+use std::sync::LazyLock;
+
+use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
+
+use super::{Budget, PatternError, escape};
+
+const UNCLOSED: PatternError = PatternError::Syntax("unclosed character class");
+const UNKNOWN: PatternError = PatternError::Syntax("unknown name of a character class");
+
+/// Size of one range of a class, in bytes.
+const RANGE_BYTES: u64 = 8;
+
+const DIGIT: &[(char, char)] = &[('0', '9')];
+const WORD: &[(char, char)] = &[('0', '9'), ('A', 'Z'), ('_', '_'), ('a', 'z')];
+const POSIX: [(&str, &[(char, char)]); 14] = [
+    ("alnum", &[('0', '9'), ('A', 'Z'), ('a', 'z')]),
+    ("alpha", &[('A', 'Z'), ('a', 'z')]),
+    ("ascii", &[('\0', '\x7f')]),
+    ("blank", &[('\t', '\t'), (' ', ' ')]),
+    ("cntrl", &[('\0', '\x1f'), ('\x7f', '\x7f')]),
+    ("digit", DIGIT),
+    ("graph", &[('!', '~')]),
+    ("lower", &[('a', 'z')]),
+    ("print", &[(' ', '~')]),
+    ("punct", &[('!', '/'), (':', '@'), ('[', '`'), ('{', '~')]),
+    ("space", &[('\t', '\r'), (' ', ' ')]),
+    ("upper", &[('A', 'Z')]),
+    ("word", WORD),
+    ("xdigit", &[('0', '9'), ('A', 'F'), ('a', 'f')]),
+];
+
+/// A superset of the few thousand characters that have another case. Folding only these is a
+/// hundred times cheaper than folding a wide class.
+static CASED: LazyLock<ClassUnicode> = LazyLock::new(|| {
+    from_tables(r"[\p{Cased}\p{Changes_When_Casemapped}]").unwrap_or_else(ClassUnicode::empty)
+});
+
+/// Reads classes from the start of `rest`, and charges their size to `memory`.
+pub(super) struct Classes<'t, 'p> {
+    pub(super) rest: &'p mut &'t str,
+    pub(super) memory: &'p mut Budget,
+    pub(super) ignore_case: bool,
+}
+
+impl Classes<'_, '_> {
+    /// Reads what follows `[`, up to and including `]`.
+    pub(super) fn bracketed(&mut self) -> Result<ClassUnicode, PatternError> {
+        let is_negated = self.take("^");
+        let (mut written, mut named) = (Vec::new(), Vec::new());
+        let (mut is_first, mut may_have_posix) = (true, true);
+        // A `]` at the start is a literal.
+        while std::mem::take(&mut is_first) || !self.take("]") {
+            if may_have_posix && self.rest.starts_with("[:") {
+                match self.posix()? {
+                    Some(class) => {
+                        named.extend_from_slice(class.ranges());
+                        continue;
+                    }
+                    // Searching for `:]` again at each `[:` would be quadratic.
+                    None => may_have_posix = false,
+                }
+            }
+            match self.escaped()? {
+                Some(class) => named.extend_from_slice(class.ranges()),
+                None => written.extend(self.range()?),
+            }
+        }
+        let mut class = self.finish(ClassUnicode::new(written), false)?;
+        class.union(&ClassUnicode::new(named));
+        if is_negated {
+            class.negate();
+        }
+        Ok(class)
+    }
+
+    /// Reads `\d`, `\pL`, `\P{Greek}` or the like, if one is next.
+    pub(super) fn escaped(&mut self) -> Result<Option<ClassUnicode>, PatternError> {
+        let Some((head, rest)) = self.rest.split_at_checked(2) else { return Ok(None) };
+        let mut is_negated = head.ends_with(|letter: char| letter.is_ascii_uppercase());
+        let (class, rest) = match head {
+            r"\d" | r"\D" => (of_ranges(DIGIT), rest),
+            r"\w" | r"\W" => (of_ranges(WORD), rest),
+            r"\s" | r"\S" => (of_ranges(&[('\t', '\n'), ('\x0c', '\r'), (' ', ' ')]), rest),
+            r"\p" | r"\P" => {
+                let split = match rest.strip_prefix('{') {
+                    Some(braced) => braced.split_once('}'),
+                    None => rest.split_at_checked(1),
+                };
+                let (name, rest) = split.ok_or(UNKNOWN)?;
+                is_negated ^= name.starts_with('^');
+                (unicode(name.strip_prefix('^').unwrap_or(name)).ok_or(UNKNOWN)?, rest)
+            }
+            _ => return Ok(None),
+        };
+        *self.rest = rest;
+        self.finish(class, is_negated).map(Some)
+    }
+
+    /// The class of one code point: empty for a surrogate, which no text contains.
+    pub(super) fn single(&mut self, code_point: u32) -> Result<ClassUnicode, PatternError> {
+        let mut class = ClassUnicode::new(characters(code_point, code_point));
+        if self.ignore_case {
+            class.case_fold_simple();
+        }
+        self.charge(class.ranges().len())?;
+        Ok(class)
+    }
+
+    /// Reads `[:alpha:]` or `[:^alpha:]`; `None` if no `:]` follows.
+    fn posix(&mut self) -> Result<Option<ClassUnicode>, PatternError> {
+        let found = self.rest.strip_prefix("[:").and_then(|rest| rest.split_once(":]"));
+        let Some((name, rest)) = found else { return Ok(None) };
+        let plain = name.strip_prefix('^').unwrap_or(name);
+        let (_, ranges) = POSIX.iter().find(|(known, _)| *known == plain).ok_or(UNKNOWN)?;
+        *self.rest = rest;
+        self.finish(of_ranges(ranges), name.starts_with('^')).map(Some)
+    }
+
+    fn range(&mut self) -> Result<Option<ClassUnicodeRange>, PatternError> {
+        let low = self.code_point()?;
+        let is_range = !self.rest.starts_with("-]") && self.take("-");
+        let high = if is_range { self.code_point()? } else { low };
+        if high < low {
+            return Err(PatternError::Syntax("a range in a character class ends before its start"));
+        }
+        Ok(characters(low, high))
+    }
+
+    fn code_point(&mut self) -> Result<u32, PatternError> {
+        let mut chars = self.rest.chars();
+        let (code_point, rest) = match chars.next().ok_or(UNCLOSED)? {
+            '\\' => escape::code_point(chars.as_str())?,
+            other => (other.into(), chars.as_str()),
+        };
+        *self.rest = rest;
+        Ok(code_point)
+    }
+
+    /// Folds the case, then negates: `(?i)\W` matches neither `k` nor the Kelvin sign.
+    fn finish(
+        &mut self,
+        mut class: ClassUnicode,
+        is_negated: bool,
+    ) -> Result<ClassUnicode, PatternError> {
+        self.charge(class.ranges().len())?;
+        if self.ignore_case {
+            let mut cased = CASED.clone();
+            cased.intersect(&class);
+            self.charge(
+                CASED.ranges().len() + cased.iter().map(|range| range.len()).sum::<usize>(),
+            )?;
+            cased.case_fold_simple();
+            class.union(&cased);
+        }
+        if is_negated {
+            class.negate();
+        }
+        Ok(class)
+    }
+
+    fn charge(&mut self, ranges: usize) -> Result<(), PatternError> {
+        self.memory.spend(RANGE_BYTES * ranges as u64).map_err(|_| PatternError::TooLarge)
+    }
+
+    fn take(&mut self, prefix: &str) -> bool {
+        self.rest.strip_prefix(prefix).map(|rest| *self.rest = rest).is_some()
+    }
+}
+
+/// The characters between two code points, without surrogates.
+fn characters(low: u32, high: u32) -> Option<ClassUnicodeRange> {
+    let low = char::from_u32(low).unwrap_or('\u{e000}');
+    let high = char::from_u32(high).unwrap_or('\u{d7ff}');
+    (low <= high).then(|| ClassUnicodeRange::new(low, high))
+}
+
+fn of_ranges(ranges: &[(char, char)]) -> ClassUnicode {
+    ClassUnicode::new(ranges.iter().map(|(low, high)| ClassUnicodeRange::new(*low, *high)))
+}
+
+/// A general category or a script. Go knows no other Unicode properties.
+fn unicode(name: &str) -> Option<ClassUnicode> {
+    if !name.bytes().all(|byte| byte.is_ascii_alphabetic() || b"_- ".contains(&byte)) {
+        return None;
+    }
+    if ["Cs", "Surrogate"].iter().any(|known| known.eq_ignore_ascii_case(name)) {
+        return Some(ClassUnicode::empty());
+    }
+    ["gc", "sc"].iter().find_map(|property| from_tables(&format!(r"\p{{{property}={name}}}")))
+}
+
+/// Looks a class up in the Unicode tables of `regex_syntax`, which only its parser exposes.
+fn from_tables(class: &str) -> Option<ClassUnicode> {
+    match regex_syntax::parse(class).ok()?.into_kind() {
+        HirKind::Class(Class::Unicode(class)) => Some(class),
+        HirKind::Literal(literal) => {
+            let only = str::from_utf8(&literal.0).ok()?.chars().next()?;
+            Some(of_ranges(&[(only, only)]))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,46 @@
+//! Escapes that stand for one code point: `\n`, `\x41`, `\x{e9}`, `\101`, `\.`.
+
+use super::PatternError;
+
+const INVALID: PatternError = PatternError::Syntax("invalid escape sequence");
+
+/// Reads what follows a backslash. Returns the code point, which may be a surrogate, and the rest.
+pub(super) fn code_point(text: &str) -> Result<(u32, &str), PatternError> {
+    let mut chars = text.chars();
+    let first = chars.next().ok_or(PatternError::Syntax("the pattern ends with a backslash"))?;
+    let rest = chars.as_str();
+    let simple = match first {
+        '0'..='7' => return octal(text).ok_or(INVALID),
+        'x' => return hexadecimal(rest).ok_or(INVALID),
+        'a' => '\x07',
+        'f' => '\x0c',
+        'n' => '\n',
+        'r' => '\r',
+        't' => '\t',
+        'v' => '\x0b',
+        other if other.is_ascii() && !other.is_ascii_alphanumeric() => other,
+        _ => return Err(INVALID),
+    };
+    Ok((simple.into(), rest))
+}
+
+fn octal(text: &str) -> Option<(u32, &str)> {
+    let length = text.bytes().take(3).take_while(|byte| matches!(byte, b'0'..=b'7')).count();
+    let (digits, rest) = text.split_at_checked(length)?;
+    // One digit other than 0 would be a backreference, which Go does not have.
+    if length == 1 && digits != "0" {
+        return None;
+    }
+    Some((u32::from_str_radix(digits, 8).ok()?, rest))
+}
+
+fn hexadecimal(text: &str) -> Option<(u32, &str)> {
+    let (digits, rest) = match text.strip_prefix('{') {
+        Some(braced) => braced.split_once('}')?,
+        None => text.split_at_checked(2)?,
+    };
+    // `from_str_radix` alone would accept a sign.
+    let is_number = digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let value = u32::from_str_radix(digits, 16).ok()?;
+    (is_number && value <= char::MAX.into()).then_some((value, rest))
+}

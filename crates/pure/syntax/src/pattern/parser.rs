@@ -1,0 +1,292 @@
+//! Parses Go's regular expression syntax (RE2) into the tree that `regex_automata` compiles.
+
+use regex_syntax::hir::{Capture, Class, Dot, Hir, HirKind, Look, Repetition};
+
+use super::{Budget, MAX_DEPTH, Parsed, PatternError, class::Classes, escape};
+
+/// Maximum count of a repetition, and maximum product of nested counts, as in Go.
+const MAX_REPEAT: u32 = 1_000;
+/// Charge for a node of the tree, in bytes.
+const NODE_BYTES: u64 = 16;
+/// The group around the whole pattern.
+const FIRST_GROUP: u32 = 1;
+
+const BAD_COUNT: PatternError =
+    PatternError::Syntax("invalid repeat count: the maximum is 1000, also for nested counts");
+const BAD_GROUP: PatternError = PatternError::Syntax(
+    "invalid flags after `(?`: use i, m, s or U; there is no lookahead or lookbehind",
+);
+
+/// Parses a whole pattern, and charges the work to `memory`.
+pub(super) fn parse(text: &str, memory: &mut Budget) -> Result<Parsed, PatternError> {
+    let mut parser =
+        Parser { rest: text, memory, flags: Flags::default(), last_group: FIRST_GROUP, open: 0 };
+    let whole = parser.alternation()?;
+    if !parser.rest.is_empty() {
+        return Err(PatternError::Syntax("unopened group"));
+    }
+    let mut hir = capture(FIRST_GROUP, whole.hir);
+    // A search may start at any byte, and `\B` holds between the bytes of one character. Skipping
+    // whole characters explicitly keeps it from matching there.
+    if hir.properties().look_set().contains(Look::WordAsciiNegate) {
+        let sub = Box::new(Hir::dot(Dot::AnyChar));
+        let skip = Hir::repetition(Repetition { min: 0, max: None, greedy: false, sub });
+        hir = Hir::concat(vec![Hir::look(Look::Start), skip, hir]);
+    }
+    Ok(Parsed { hir, first_group: FIRST_GROUP as usize, groups: parser.last_group as usize })
+}
+
+#[derive(Clone, Copy, Default)]
+struct Flags {
+    ignore_case: bool,
+    multi_line: bool,
+    dot_matches_newline: bool,
+    swap_greed: bool,
+}
+
+struct Node {
+    hir: Hir,
+    /// Height of the tree.
+    depth: u32,
+    /// Largest product of nested repeat counts.
+    repeats: u32,
+}
+
+impl Node {
+    const fn leaf(hir: Hir) -> Self {
+        Self { hir, depth: 0, repeats: 1 }
+    }
+
+    fn wrapped(self, wrap: impl FnOnce(Hir) -> Hir) -> Result<Self, PatternError> {
+        if self.depth >= MAX_DEPTH {
+            return Err(PatternError::TooDeep);
+        }
+        Ok(Self { hir: wrap(self.hir), depth: self.depth + 1, repeats: self.repeats })
+    }
+
+    fn joined(nodes: Vec<Self>, join: fn(Vec<Hir>) -> Hir) -> Self {
+        let below = nodes.iter().map(|node| node.depth).max().unwrap_or(0);
+        let depth = below + u32::from(nodes.len() > 1);
+        let repeats = nodes.iter().map(|node| node.repeats).max().unwrap_or(1);
+        Self { hir: join(nodes.into_iter().map(|node| node.hir).collect()), depth, repeats }
+    }
+}
+
+struct Parser<'t, 'm> {
+    rest: &'t str,
+    memory: &'m mut Budget,
+    flags: Flags,
+    last_group: u32,
+    /// Number of groups that are open.
+    open: u32,
+}
+
+impl<'t> Parser<'t, '_> {
+    fn alternation(&mut self) -> Result<Node, PatternError> {
+        let mut branches = vec![self.sequence()?];
+        while self.take("|") {
+            self.charge(NODE_BYTES)?;
+            branches.push(self.sequence()?);
+        }
+        // The library merges alternatives that are classes one by one, which is quadratic.
+        let ranges = branches.iter().map(|branch| match branch.hir.kind() {
+            HirKind::Class(Class::Unicode(class)) => class.ranges().len() as u64,
+            _ => 0,
+        });
+        self.charge(ranges.sum::<u64>() * branches.len() as u64)?;
+        Ok(Node::joined(branches, Hir::alternation))
+    }
+
+    fn sequence(&mut self) -> Result<Node, PatternError> {
+        let (mut items, mut follows_repetition) = (Vec::new(), false);
+        while !self.rest.is_empty() && !self.rest.starts_with(['|', ')']) {
+            self.charge(NODE_BYTES)?;
+            let Some(counts) = self.counts()? else {
+                self.item(&mut items)?;
+                follows_repetition = false;
+                continue;
+            };
+            if std::mem::replace(&mut follows_repetition, true) {
+                return Err(PatternError::Syntax("a repetition of a repetition needs a group"));
+            }
+            let missing = PatternError::Syntax("repetition operator missing expression");
+            let repeated = self.repetition(items.pop().ok_or(missing)?, counts)?;
+            items.push(repeated);
+        }
+        Ok(Node::joined(items, Hir::concat))
+    }
+
+    /// Reads a repetition operator, if one is next: its minimum and maximum.
+    fn counts(&mut self) -> Result<Option<(u32, Option<u32>)>, PatternError> {
+        for (operator, min, max) in [("*", 0, None), ("+", 1, None), ("?", 0, Some(1))] {
+            if self.take(operator) {
+                return Ok(Some((min, max)));
+            }
+        }
+        let Some((min, max, rest)) = braced_counts(self.rest) else { return Ok(None) };
+        self.rest = rest;
+        let largest = max.unwrap_or(min);
+        if largest < min || largest > MAX_REPEAT { Err(BAD_COUNT) } else { Ok(Some((min, max))) }
+    }
+
+    fn repetition(
+        &mut self,
+        item: Node,
+        (min, max): (u32, Option<u32>),
+    ) -> Result<Node, PatternError> {
+        let greedy = self.take("?") == self.flags.swap_greed;
+        let repeats = if max == Some(0) { 1 } else { item.repeats * max.unwrap_or(min).max(1) };
+        if repeats > MAX_REPEAT {
+            return Err(BAD_COUNT);
+        }
+        let repeat = |sub| Hir::repetition(Repetition { min, max, greedy, sub: Box::new(sub) });
+        Node { repeats, ..item }.wrapped(repeat)
+    }
+
+    /// Reads anything but an operator. Flags add no item, and `\Q…\E` one for each character.
+    fn item(&mut self, items: &mut Vec<Node>) -> Result<(), PatternError> {
+        if self.take("(") {
+            items.extend(self.group()?);
+        } else if self.take(r"\Q") {
+            let (quoted, rest) = self.rest.split_once(r"\E").unwrap_or((self.rest, ""));
+            self.rest = rest;
+            for character in quoted.chars() {
+                items.push(Node::leaf(self.literal(character.into())?));
+            }
+        } else {
+            items.push(Node::leaf(self.atom()?));
+        }
+        Ok(())
+    }
+
+    fn atom(&mut self) -> Result<Hir, PatternError> {
+        let Flags { multi_line, dot_matches_newline, .. } = self.flags;
+        for (written, look) in [
+            ("^", if multi_line { Look::StartLF } else { Look::Start }),
+            ("$", if multi_line { Look::EndLF } else { Look::End }),
+            (r"\A", Look::Start),
+            (r"\z", Look::End),
+            (r"\b", Look::WordAscii),
+            (r"\B", Look::WordAsciiNegate),
+        ] {
+            if self.take(written) {
+                return Ok(Hir::look(look));
+            }
+        }
+        if self.take(".") {
+            return Ok(Hir::dot(if dot_matches_newline {
+                Dot::AnyChar
+            } else {
+                Dot::AnyCharExceptLF
+            }));
+        }
+        if self.take("[") {
+            return Ok(Hir::class(Class::Unicode(self.classes().bracketed()?)));
+        }
+        if let Some(class) = self.classes().escaped()? {
+            return Ok(Hir::class(Class::Unicode(class)));
+        }
+        let mut chars = self.rest.chars();
+        let (code_point, rest) = match chars.next().unwrap_or_default() {
+            '\\' => escape::code_point(chars.as_str())?,
+            other => (other.into(), chars.as_str()),
+        };
+        self.rest = rest;
+        self.literal(code_point)
+    }
+
+    fn literal(&mut self, code_point: u32) -> Result<Hir, PatternError> {
+        Ok(Hir::class(Class::Unicode(self.classes().single(code_point)?)))
+    }
+
+    /// Reads what follows `(`. `None` for `(?flags)`, which holds until the enclosing group ends.
+    fn group(&mut self) -> Result<Option<Node>, PatternError> {
+        let outer = self.flags;
+        let is_named = self.take("?P<") || self.take("?<");
+        let captures = is_named || !self.take("?");
+        if is_named {
+            self.group_name()?;
+        } else if !captures && self.read_flags()? == ')' {
+            return Ok(None);
+        }
+        self.last_group += u32::from(captures);
+        let index = self.last_group;
+        self.open += 1;
+        if self.open > MAX_DEPTH {
+            return Err(PatternError::TooDeep);
+        }
+        let inner = self.alternation()?;
+        if !self.take(")") {
+            return Err(PatternError::Syntax("unclosed group"));
+        }
+        self.open -= 1;
+        self.flags = outer;
+        if captures { inner.wrapped(|sub| capture(index, sub)).map(Some) } else { Ok(Some(inner)) }
+    }
+
+    /// Skips `name>`. Groups are only used by number, and Go allows a name twice.
+    fn group_name(&mut self) -> Result<(), PatternError> {
+        let is_word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+        let split = self.rest.split_once('>');
+        let valid = split.filter(|(name, _)| !name.is_empty() && name.bytes().all(is_word));
+        let invalid = "invalid name of a group: use letters, digits and _; there is no lookbehind";
+        self.rest = valid.ok_or(PatternError::Syntax(invalid))?.1;
+        Ok(())
+    }
+
+    /// Applies flags such as `i-s`. Returns the `:` or `)` that ends them.
+    fn read_flags(&mut self) -> Result<char, PatternError> {
+        let (mut enable, mut previous, mut chars) = (true, '?', self.rest.chars());
+        loop {
+            let letter = chars.next().ok_or(BAD_GROUP)?;
+            match letter {
+                'i' => self.flags.ignore_case = enable,
+                'm' => self.flags.multi_line = enable,
+                's' => self.flags.dot_matches_newline = enable,
+                'U' => self.flags.swap_greed = enable,
+                '-' if enable => enable = false,
+                ':' | ')' if previous != '-' => {
+                    self.rest = chars.as_str();
+                    return Ok(letter);
+                }
+                _ => return Err(BAD_GROUP),
+            }
+            previous = letter;
+        }
+    }
+
+    fn classes(&mut self) -> Classes<'t, '_> {
+        Classes { rest: &mut self.rest, memory: self.memory, ignore_case: self.flags.ignore_case }
+    }
+
+    fn charge(&mut self, bytes: u64) -> Result<(), PatternError> {
+        self.memory.spend(bytes).map_err(|_| PatternError::TooLarge)
+    }
+
+    fn take(&mut self, prefix: &str) -> bool {
+        self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
+    }
+}
+
+fn capture(index: u32, sub: Hir) -> Hir {
+    Hir::capture(Capture { index, name: None, sub: Box::new(sub) })
+}
+
+/// Reads `{2}`, `{2,}` or `{2,5}`, and returns the rest too. Any other `{` is a literal.
+fn braced_counts(text: &str) -> Option<(u32, Option<u32>, &str)> {
+    let (min, rest) = count(text.strip_prefix('{')?)?;
+    let (max, rest) = match rest.strip_prefix(',') {
+        None => (Some(min), rest),
+        Some(rest) if rest.starts_with('}') => (None, rest),
+        Some(rest) => count(rest).map(|(max, rest)| (Some(max), rest))?,
+    };
+    Some((min, max, rest.strip_prefix('}')?))
+}
+
+/// Reads a decimal number without leading zeros.
+fn count(text: &str) -> Option<(u32, &str)> {
+    let length = text.bytes().take_while(u8::is_ascii_digit).count();
+    let (digits, rest) = text.split_at_checked(length)?;
+    let is_number = length == 1 || (length > 1 && !digits.starts_with('0'));
+    is_number.then(|| (digits.parse().unwrap_or(u32::MAX), rest))
+}

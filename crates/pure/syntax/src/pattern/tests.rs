@@ -1,0 +1,130 @@
+//! Patterns mean what they mean in Go, and stay within their limits.
+
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use super::*;
+
+fn go(text: &str) -> Result<Pattern, PatternError> {
+    Compiler::new(Dialect::Go, 2 * MAX_SIZE).compile(text)
+}
+
+#[test]
+fn a_match_may_be_anywhere() {
+    let pattern = Pattern::new("^web|api").unwrap();
+    assert!(pattern.is_match("web-1") && pattern.is_match("old-api"));
+    assert!(!pattern.is_match("old-web"));
+}
+
+#[test]
+fn syntax_and_meaning_are_those_of_go() {
+    for (pattern, matching, other) in [
+        (r"^[\w-.]+$", "a-b.c", "a,b"),
+        (r"^\Qa.b\E+$", "a.bb", "axb"),
+        (r"^x{y$", "x{y", "xy"),
+        (r"^x{,3}$", "x{,3}", "xx"),
+        (r"^x{01}$", "x{01}", "x"),
+        (r"^[[a-z]+$", "[a", "]"),
+        (r"^[a-c&&b]+$", "a&", "d"),
+        (r"^[+--a]+$", ",a", "b"),
+        (r"^[a~~b]$", "~", "c"),
+        (r"^\w+$", "web_1", "wéb"),
+        (r"^\d$", "7", "٣"),
+        (r"^\s$", "\t", "\u{a0}"),
+        (r"\bé", "aé", " é"),
+        (r"\B", "ab", "aéa"),
+        (r"aéa|\B", "aéa", "a"),
+        (r"^\<a\>$", "<a>", "a"),
+        (r"^\101\x42\x{43}$", "ABC", "abc"),
+        (r"^(?i)\W$", "-", "\u{212a}"),
+        (r"^(a(?i)b|c)d$", "Cd", "CD"),
+        (r"^\p{^Greek}$", "a", "α"),
+    ] {
+        for compiled in [go(pattern).unwrap(), Pattern::new(pattern).unwrap()] {
+            assert!(compiled.is_match(matching), "{pattern} on {matching}");
+            assert!(!compiled.is_match(other), "{pattern} on {other}");
+        }
+    }
+}
+
+/// The sample is recorded from Consul by `tests/tests/it/regexps.rs`. A line is a pattern with
+/// `null` if Consul rejects it, and otherwise with subjects and their groups: `null` without a
+/// match, and without the empty groups at the end.
+#[test]
+fn generated_patterns_give_the_recorded_results_of_consul() {
+    let (mut valid, mut matches, mut wrong) = (0, 0, Vec::new());
+    for line in include_str!("../../tests/data/regexps.jsonl").lines() {
+        let (text, results): (String, Option<Vec<(String, Value)>>) =
+            serde_json::from_str(line).unwrap();
+        let strict = go(&text);
+        if strict.is_ok() != results.is_some() {
+            wrong.push(format!("{text:?}: {:?}", strict.as_ref().map(drop)));
+        }
+        let (Ok(strict), Some(results)) = (strict, results) else { continue };
+        valid += 1;
+        let pattern = Pattern::new(&text).unwrap();
+        for (subject, expected) in results {
+            let mut groups = Some(pattern.groups(&subject)).filter(|groups| !groups.is_empty());
+            while groups.as_mut().and_then(|all| all.pop_if(|last| last.is_empty())).is_some() {}
+            matches += usize::from(groups.is_some());
+            if strict.is_match(&subject) != groups.is_some() || json!(groups) != expected {
+                wrong.push(format!("{text:?} on {subject:?}: {groups:?}, not {expected}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{} differences:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(valid > 300 && matches > 500, "the sample has {valid} patterns, {matches} matches");
+}
+
+#[test]
+fn syntax_that_only_earlier_releases_accepted_still_works_outside_selectors() {
+    for (pattern, matching) in
+        [(r"(?x) w e b", "web"), (r"\u{e9}", "é"), ("^a++$", "aa"), (r"\p{Alphabetic}", "a")]
+    {
+        assert!(matches!(go(pattern), Err(PatternError::Syntax(_))), "{pattern}");
+        assert_eq!(Pattern::new(pattern).unwrap().groups(matching), [matching], "{pattern}");
+    }
+}
+
+#[test]
+fn what_is_wrong_is_said_in_one_line() {
+    let error = Pattern::new("a(").unwrap_err().to_string();
+    assert_eq!(error, "unclosed group");
+    assert!(Pattern::new("a{1000}{1000}{1000}").is_err());
+    assert_eq!(Pattern::new(&"(".repeat(500)).unwrap_err(), PatternError::TooDeep);
+    assert_eq!(go(&format!("a{}", "*(?i)".repeat(500))).unwrap_err(), PatternError::TooDeep);
+}
+
+#[test]
+fn patterns_share_one_budget() {
+    let mut compiler = Compiler::new(Dialect::Go, 2 * MAX_SIZE);
+    let compiled = (0..32).take_while(|_| compiler.compile(r"\pL{10}").is_ok()).count();
+    assert!((1..8).contains(&compiled), "{compiled}");
+    let mut compiler = Compiler::new(Dialect::Go, 2 * MAX_SIZE);
+    assert!((0..32).all(|_| compiler.compile(r"(?i)^web-[\w.]{1,63}$").is_ok()));
+}
+
+#[test]
+fn patterns_that_are_costly_to_parse_or_to_capture_are_rejected() {
+    for text in [
+        r"(?i)[\x00-\x{10FFFF}]{0}".repeat(500),
+        r"\pL{0}".repeat(5_000),
+        "(a)".repeat(2_000),
+        "a".repeat(MAX_LENGTH + 1),
+    ] {
+        assert_eq!(Pattern::new(&text).unwrap_err(), PatternError::TooLarge);
+    }
+    assert!(Pattern::new(&format!("(?xi){}", r"\p{Any}{0}".repeat(100))).is_err());
+}
+
+proptest! {
+    #[test]
+    fn no_pattern_panics(
+        pattern in r"(\\[pPxQEbBdw0-9]|\(\?|\[:|:\]|[\[\](){}|*+?^$\\,:<>iaé01-]){0,12}",
+        text in "[aé1 ]{0,6}",
+    ) {
+        if let Ok(pattern) = Pattern::new(&pattern) {
+            prop_assert_eq!(pattern.groups(&text).is_empty(), !pattern.is_match(&text));
+        }
+    }
+}

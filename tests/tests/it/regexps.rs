@@ -1,0 +1,129 @@
+//! Records how Consul reads regular expressions that a grammar generates. `syntax::pattern` is
+//! tested against the recording. To renew it:
+//! `CONSUL_ORACLE=path/to/consul cargo test -p product-tests --test it regexps -- --ignored`.
+
+use std::{collections::BTreeSet, fs, path::PathBuf};
+
+use product_tests::{
+    agent::{Agent, Plan},
+    project,
+    random::Random,
+    scratch::Scratch,
+};
+use serde_json::{Value, json};
+
+const SAMPLE: &str = "crates/pure/syntax/tests/data/regexps.jsonl";
+const PATTERNS: usize = 800;
+const SUBJECTS: usize = 150;
+/// Number of matching subjects that are recorded for a pattern, and of others.
+const EACH: usize = 3;
+
+/// Characters of subjects. There is no `/` and no `.`, which would change the path of a request.
+const LETTERS: &str = "aaabbbcAkKé\u{212a}α٣12_-,&[]{} \n";
+// The lists below are separated by spaces.
+const ATOMS: &str = r"a a a b b c A k é α 1 - & _ , . . ^ $ \w \W \d \D \s \S \b \B \A \z \n \- \[ \pL \PL \p{Lu} \p{^Greek} \pN \x61 \x{e9} \141 \Qa-\E \Q[\E \< { } ] {,2} {01} (?i) (?s) (?m) (?U) (?-i)";
+const MEMBERS: &str = r"a b c k A é a-c A-Z 0-9 - - ] [ ^ && ~~ -- \w \d \s \W \S \pL \P{Ll} [:alpha:] [:^digit:] [:punct:] \n \] \x61-\x63 +--";
+const OPENINGS: &str = "( ( ( (?: (?i: (?s-i: (?U: (?P<n> (?<m>";
+const REPETITIONS: &str = "* + ? *? +? ?? {2} {0} {1,2} {2,} {0,2}?";
+const MISTAKES: &str = r"( ) [ * \ \1 \8 \e \E \C \Z \u00e9 \xg \x{} \p{Nope} \p (?x) (?-) (?=a) (?<!a) (?P=n) (?P<> {2,1} {1001} [b-a] [a-\d] [[:nope:]] [\b] ++";
+
+struct Grammar(Random);
+
+impl Grammar {
+    fn below(&mut self, end: usize) -> usize {
+        usize::try_from(self.0.below(end as u64)).unwrap()
+    }
+
+    fn one_of(&mut self, list: &'static str) -> &'static str {
+        let choices: Vec<&str> = list.split(' ').collect();
+        choices[self.below(choices.len())]
+    }
+
+    fn subject(&mut self) -> String {
+        let letters: Vec<char> = LETTERS.chars().collect();
+        (0..=self.below(5)).map(|_| letters[self.below(letters.len())]).collect()
+    }
+
+    fn pattern(&mut self, depth: usize) -> String {
+        let count = if self.below(4) == 0 { 2 } else { 1 };
+        let mut branch = || (0..=self.below(3)).map(|_| self.piece(depth)).collect::<String>();
+        (0..count).map(|_| branch()).collect::<Vec<_>>().join("|")
+    }
+
+    fn piece(&mut self, depth: usize) -> String {
+        let atom = match self.below(30) {
+            0 => self.one_of(MISTAKES).to_owned(),
+            1..=6 if depth > 0 => format!("{}{})", self.one_of(OPENINGS), self.pattern(depth - 1)),
+            7..=13 => {
+                let members: String = (0..=self.below(3)).map(|_| self.one_of(MEMBERS)).collect();
+                format!("{}{members}]", self.one_of("[ [ [^"))
+            }
+            _ => self.one_of(ATOMS).to_owned(),
+        };
+        if self.below(3) == 0 { atom + self.one_of(REPETITIONS) } else { atom }
+    }
+}
+
+fn escaped(text: &str) -> String {
+    text.bytes().map(|byte| format!("%{byte:02X}")).collect::<Vec<_>>().concat()
+}
+
+/// What Consul makes of a pattern: a filter shows which subjects match, and a template the groups.
+fn results(consul: &Agent, pattern: &str, subjects: &[String]) -> Value {
+    let tags: Vec<String> =
+        (0..=pattern.matches('(').count()).map(|group| format!("${{match({group})}}")).collect();
+    let template = json!({
+        "Template": {"Type": "name_prefix_match", "Regexp": pattern},
+        "Service": {"Service": "web", "Tags": tags},
+    });
+    let created = consul.request("POST", "/v1/query", &template.to_string()).unwrap();
+    if created.status != 200 {
+        assert!(created.body.contains("Bad Regexp"), "{pattern}: {}", created.body);
+        return Value::Null;
+    }
+    let filter = escaped(&format!("Node != oracle and Meta.subject matches `{pattern}`"));
+    let nodes = consul.ask("GET", &format!("/v1/catalog/nodes?filter={filter}"), "").unwrap();
+    let nodes = nodes.as_array().unwrap().iter();
+    let matching: BTreeSet<&str> =
+        nodes.map(|it| it["Meta"]["subject"].as_str().unwrap()).collect();
+    let with_groups = |subject: &String| {
+        let path = format!("/v1/query/{}/explain", escaped(subject));
+        let explained = consul.ask("GET", &path, "").unwrap();
+        let mut groups = explained["Query"]["Service"]["Tags"].as_array().unwrap().clone();
+        while groups.pop_if(|last| *last == "").is_some() {}
+        json!([subject, groups])
+    };
+    let (found, others): (Vec<&String>, Vec<&String>) =
+        subjects.iter().partition(|subject| matching.contains(subject.as_str()));
+    let others = others.into_iter().take(EACH).map(|subject| json!([subject, null]));
+    let results = found.into_iter().take(EACH).map(with_groups).chain(others).collect();
+    let path = format!("/v1/query/{}", created.json()["ID"].as_str().unwrap());
+    assert_eq!(consul.request("DELETE", &path, "").unwrap().status, 200);
+    results
+}
+
+#[test]
+#[ignore = "writes the recording"]
+fn record() {
+    let oracle = PathBuf::from(std::env::var_os("CONSUL_ORACLE").expect("CONSUL_ORACLE"));
+    let scratch = Scratch::new("regexps").unwrap();
+    // Subjects with a line feed stand in paths.
+    let more = "disable_http_unprintable_char_filter = true".to_owned();
+    let plan = Plan { more, ..Plan::new(&oracle, "oracle", "dc1") };
+    let consul = Agent::start(&scratch, plan).unwrap();
+    let mut grammar = Grammar(Random::seeded(1));
+    let mut subjects: Vec<String> = (0..SUBJECTS).map(|_| grammar.subject()).collect();
+    for (number, subject) in subjects.iter().enumerate() {
+        let node = json!({
+            "Node": format!("n{number}"), "Address": "127.0.0.1", "NodeMeta": {"subject": subject},
+        });
+        consul.ask("PUT", "/v1/catalog/register", &node.to_string()).unwrap();
+    }
+    let mut lines = Vec::new();
+    for _ in 0..PATTERNS {
+        let pattern = grammar.pattern(2);
+        subjects.rotate_left(7);
+        lines.push(format!("{}\n", json!([pattern, results(&consul, &pattern, &subjects)])));
+    }
+    fs::write(project::root().join(SAMPLE), lines.concat()).unwrap();
+}
