@@ -5,10 +5,12 @@ mod binding;
 mod change;
 mod exports;
 mod gateways;
+mod links;
 
 pub use binding::settle;
 pub use change::check_change;
 pub use gateways::check_ingress;
+pub use links::{Links, linked_services, reaches_gateway_route};
 
 #[cfg(test)]
 mod tests;

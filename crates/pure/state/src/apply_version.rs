@@ -4,7 +4,7 @@
 use crate::{Command, Store};
 
 /// Commands of up to this version are known to this release.
-pub const APPLY_VERSION: u32 = 4;
+pub const APPLY_VERSION: u32 = 5;
 
 /// From this version on, a deleted peering is remembered until the other side knows, and a
 /// terminated one makes room for the next.
@@ -13,6 +13,9 @@ pub(crate) const FAREWELLS: u32 = 3;
 /// From this version on, entries of API gateways and their routes say what became of them, and an
 /// ingress gateway is looked at again when what its services speak changes.
 pub(crate) const GATEWAYS: u32 = 4;
+
+/// From this version on, the failover targets and redirects of a discovery chain are limited.
+pub(crate) const CHAIN_DETOURS: u32 = 5;
 
 /// From this version on, keys that are deleted together are remembered as one.
 pub(crate) const ONE_TOMBSTONE: u32 = 4;

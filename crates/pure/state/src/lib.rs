@@ -5,6 +5,7 @@
 //! chance and no map with random order here; the leader's `now` comes with each command.
 #![warn(missing_docs)]
 
+mod config_index;
 mod import_state;
 mod key;
 mod keys;

@@ -99,6 +99,7 @@ macro_rules! document {
                     },)*
                     apply_version: self.apply_version,
                     replies: self.remembered.into_iter().collect(),
+                    config_index: Default::default(),
                 };
                 store.fill_later_indexes();
                 store

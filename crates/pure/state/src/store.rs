@@ -3,6 +3,7 @@
 
 use crate::{
     Reply, RequestId, TableId,
+    config_index::ConfigIndex,
     remembered::Replies,
     table::{AnyTable, Table},
     tables::tables,
@@ -26,6 +27,8 @@ macro_rules! store {
             pub(crate) apply_version: u32,
             /// The last replies, so that a retried write is applied once.
             pub(crate) replies: Replies,
+            /// Derived from `config`, and not stored.
+            pub(crate) config_index: ConfigIndex,
         }
 
         impl Default for Store {
@@ -38,6 +41,7 @@ macro_rules! store {
                     $($table: Table::new(TableId::$id),)*
                     apply_version: 1,
                     replies: Replies::default(),
+                    config_index: ConfigIndex::default(),
                 }
             }
         }

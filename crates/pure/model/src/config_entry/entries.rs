@@ -14,6 +14,12 @@ pub trait Entries {
     /// All entries of a kind in all partitions and namespaces, in a fixed order.
     fn entries(&self, kind: &str) -> Vec<&ConfigEntry>;
 
+    /// Maximum number of failover targets and redirects that one discovery chain may follow. Each
+    /// subset that a route or split leads to repeats those of its resolver.
+    fn max_chain_detours(&self) -> usize {
+        10_000
+    }
+
     /// The settings of one entry.
     fn one<K: EntryKind>(&self, tenancy: &Tenancy, name: &str) -> Option<&K> {
         K::of(self.entry(tenancy, K::KIND, name)?)

@@ -30,6 +30,11 @@ pub fn settle(entries: &impl Entries, now: Timestamp) -> Vec<ConfigEntry> {
     settled
 }
 
+/// The services of an `http-route` or a `tcp-route`.
+pub(super) fn services_of_route(entry: &ConfigEntry) -> Vec<ServiceId> {
+    Route::of(entry).map(|route| route.services).unwrap_or_default()
+}
+
 impl ConfigEntry {
     /// Whether what [`settle`] says can depend on entries of this kind.
     pub const fn concerns_gateways(&self) -> bool {

@@ -1,18 +1,19 @@
 //! Whether an entry may be written, or deleted, beside the entries that are there.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::{
     exports::{Exports, check_exported_chain},
     gateways::{check_clash, check_listeners},
+    links::{CHAIN_KINDS, Links, callers_of, id_of, linked_services},
 };
 use crate::{
     ConfigEntry, Str, Tenancy,
     config_entry::{
-        Entries, InvalidEntry, Mesh, ServiceIntentions, ServiceRouter, ServiceSplitter, refuse,
+        Entries, EntryKind, InvalidEntry, Mesh, ServiceIntentions, ServiceResolver, refuse,
         refuse_all,
     },
-    discovery_chain::{ServiceId, chain_of, is_http_like, related, routed, split},
+    discovery_chain::{ServiceId, chain_of, is_http_like},
 };
 
 /// Checks the change of the entry `kind`/`name` from what it is in `before` (absent: it is new) to
@@ -22,7 +23,7 @@ use crate::{
 /// The first rule that `after` breaks because of this change.
 pub fn check_change(
     before: &impl Entries,
-    after: &impl Entries,
+    after: &impl Links,
     tenancy: &Tenancy,
     kind: &str,
     name: &Str,
@@ -49,21 +50,18 @@ pub fn check_change(
         }
         ("jwt-provider", None) => return check_issuer_is_unused(name, after, partition),
         ("proxy-defaults", _) => {
-            let resolvers = after.service_resolvers().into_iter().map(ServiceId::from);
-            let all = resolvers.chain(routers_and_splitters(after).into_iter().map(|(id, _)| id));
+            let all = CHAIN_KINDS.iter().flat_map(|kind| after.entries(kind)).map(id_of);
             chains.extend(all.filter(|service| *service.tenancy.partition == *partition));
             after.service_intentions(partition)
         }
         ("service-defaults" | "service-resolver" | "service-router" | "service-splitter", _) => {
-            let resolvers = after.service_resolvers().into_iter();
             // Names of entries are equal without regard to case.
             let is_own = |other: &ServiceId| {
                 other.tenancy == own.tenancy && other.name.eq_ignore_ascii_case(&own.name)
             };
-            let linked = resolvers.filter(|entry| related(entry).iter().any(is_own));
-            let mut linked: Vec<ServiceId> = linked.map(ServiceId::from).collect();
-            let others = routers_and_splitters(after).into_iter();
-            linked.extend(others.filter(|(_, to)| to.iter().any(is_own)).map(|(id, _)| id));
+            let linked = CHAIN_KINDS.iter().flat_map(|kind| after.leading_to(kind, &own));
+            let linked =
+                linked.filter(|entry| linked_services(entry).iter().any(is_own)).map(id_of);
             // The entry's own chain first: its message is the nearest.
             chains.extend([own.clone()].into_iter().chain(linked));
             about_callers_of(&own, after)
@@ -76,38 +74,13 @@ pub fn check_change(
     intentions.into_iter().try_for_each(|entry| check_permissions(before, entry, &protocols))
 }
 
-/// The services that have a router or a splitter, each with where that leads.
-fn routers_and_splitters(entries: &impl Entries) -> Vec<(ServiceId, Vec<ServiceId>)> {
-    let routers = entries.all::<ServiceRouter>().into_iter();
-    let splitters = entries.all::<ServiceSplitter>().into_iter();
-    let routers =
-        routers.map(|entry| (ServiceId::beside(&entry.tenancy, &entry.name), routed(entry)));
-    let splitters =
-        splitters.map(|entry| (ServiceId::beside(&entry.tenancy, &entry.name), split(entry)));
-    routers.chain(splitters).collect()
-}
-
 /// The intentions about services of the partition whose chains can lead to `service`, with its own.
 /// For others nothing changes when an entry of `service` does.
 fn about_callers_of<'e>(
     service: &ServiceId,
-    entries: &'e impl Entries,
+    entries: &'e impl Links,
 ) -> Vec<&'e ServiceIntentions> {
-    // Names of entries are equal without regard to case.
-    let folded = |id: ServiceId| ServiceId { name: id.name.to_lowercase().into(), ..id };
-    let mut leading: BTreeMap<ServiceId, Vec<ServiceId>> = BTreeMap::new();
-    for resolver in entries.service_resolvers() {
-        for to in related(resolver) {
-            leading.entry(folded(to)).or_default().push(folded(resolver.into()));
-        }
-    }
-    let (mut found, mut left) = (BTreeSet::new(), vec![folded(service.clone())]);
-    while let Some(service) = left.pop() {
-        if !found.contains(&service) {
-            left.extend(leading.remove(&service).unwrap_or_default());
-            found.insert(service);
-        }
-    }
+    let found = callers_of(service, &[ServiceResolver::KIND], entries);
     let in_partition = found.iter().filter(|id| id.tenancy.partition == service.tenancy.partition);
     in_partition.filter_map(|ServiceId { tenancy, name }| entries.one(tenancy, name)).collect()
 }

@@ -1,10 +1,11 @@
 //! What the entry of a gateway says must go with its services and with other gateways.
 
+use super::Links;
 use crate::{
     Str, Tenancy,
     config_entry::{
-        Entries, IngressGateway, IngressListener, InvalidEntry, ServiceRouter, ServiceSplitter,
-        refuse,
+        Entries, EntryKind, IngressGateway, IngressListener, InvalidEntry, ServiceRouter,
+        ServiceSplitter, refuse,
     },
     discovery_chain::{ServiceId, chain_of},
 };
@@ -46,20 +47,24 @@ pub(super) fn check_listeners(
 /// The first service that does not speak any more what its listener speaks.
 pub fn check_ingress(
     before: &impl Entries,
-    after: &impl Entries,
+    after: &impl Links,
     tenancy: &Tenancy,
     kind: &str,
     name: &Str,
 ) -> Result<(), InvalidEntry> {
+    let gateways = match kind {
+        "proxy-defaults" => after.entries(IngressGateway::KIND),
+        "service-defaults" | "service-resolver" | "service-router" | "service-splitter" => {
+            let own = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
+            after.leading_to(IngressGateway::KIND, &own)
+        }
+        _ => return Ok(()),
+    };
     let is_concerned = |service: &ServiceId| match kind {
         "proxy-defaults" => service.tenancy.partition == tenancy.partition,
-        "service-defaults" | "service-resolver" | "service-router" | "service-splitter" => {
-            service.tenancy == *tenancy && service.name.eq_ignore_ascii_case(name)
-        }
-        _ => false,
+        _ => service.tenancy == *tenancy && service.name.eq_ignore_ascii_case(name),
     };
-    let gateways = after.all::<IngressGateway>();
-    let mut behind = gateways.into_iter().flat_map(behind);
+    let mut behind = gateways.into_iter().filter_map(IngressGateway::of).flat_map(behind);
     let problem = behind.find_map(|(listener, service)| {
         let problem = is_concerned(&service).then(|| odd(after, &service, listener)).flatten()?;
         (odd(before, &service, listener).as_ref() != Some(&problem)).then_some(problem)

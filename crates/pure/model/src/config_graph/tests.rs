@@ -6,7 +6,7 @@ use std::{cell::Cell, collections::BTreeMap, rc::Rc};
 
 use serde_json::{Value, json};
 
-use super::{check_change, check_ingress};
+use super::{Links, check_change, check_ingress};
 use crate::{ConfigEntry, Tenancy, config_entry::Entries, tenancy::DEFAULT};
 
 type Key = (Tenancy, String, String);
@@ -17,6 +17,8 @@ struct Shop {
     /// How many entries were looked at.
     seen: Rc<Cell<usize>>,
 }
+
+impl Links for Shop {}
 
 impl Entries for Shop {
     fn entry(&self, tenancy: &Tenancy, kind: &str, name: &str) -> Option<&ConfigEntry> {

@@ -39,6 +39,7 @@ pub(super) fn compile(
         is_routed: asked.is_empty() || is_http_like(asked),
         protocol: None,
         effective: Overrides::default(),
+        detours: 0,
         splitters: Vec::new(),
         behind: BTreeMap::new(),
         nodes: BTreeMap::new(),
@@ -63,6 +64,8 @@ pub(super) struct Compiler<'e, E> {
     pub(super) protocol: Option<String>,
     /// The overrides that make a difference.
     pub(super) effective: Overrides,
+    /// Number of failover targets and redirects that were followed so far.
+    pub(super) detours: usize,
     splitters: Vec<&'e ServiceSplitter>,
     /// The key of the node to which each step leads.
     behind: BTreeMap<Step, Str>,

@@ -62,6 +62,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
             if let Some(redirect) = &resolver.redirect {
                 let other = target.rewritten(&Rewrite::from(redirect), self.request);
                 if other.id() != id {
+                    self.count_detours(1)?;
                     target = other;
                     continue;
                 }
@@ -81,6 +82,18 @@ impl<'e, E: Entries> Compiler<'e, E> {
             self.targets.insert(id.into(), found);
             return Ok(target);
         }
+    }
+
+    fn count_detours(&mut self, count: usize) -> Result<(), InvalidEntry> {
+        self.detours += count;
+        let limit = self.entries.max_chain_detours();
+        if self.detours <= limit {
+            return Ok(());
+        }
+        refuse(format!(
+            "discovery chain {:?} has more than {limit} failover targets and redirects, counted for each subset that it leads to; use fewer subsets or targets",
+            &*self.request.service.name,
+        ))
     }
 
     fn resolver(&self, service: &ServiceId) -> &'e ServiceResolver {
@@ -212,7 +225,9 @@ impl<'e, E: Entries> Compiler<'e, E> {
         };
         let id = target.id();
         let mut targets = Vec::new();
-        for rewrite in Rewrite::of_failover(failover) {
+        let rewrites = Rewrite::of_failover(failover);
+        self.count_detours(rewrites.len())?;
+        for rewrite in rewrites {
             let other = target.rewritten(&rewrite, self.request);
             if other.id() != id {
                 targets.push(self.resolve(other)?.id().into());

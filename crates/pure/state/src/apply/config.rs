@@ -1,9 +1,11 @@
 //! Config entries.
 
+use std::sync::Arc;
+
 use model::{ConfigEntry, Indexed, Str, Tenancy, config_graph};
 
 use super::{Transaction, cas_holds, put_row::Written};
-use crate::{Refusal, Reply, apply_version::GATEWAYS, keys::config_key};
+use crate::{Key, Refusal, Reply, apply_version::GATEWAYS, keys::config_key};
 
 impl Transaction<'_> {
     pub(super) fn config_put(
@@ -53,16 +55,35 @@ impl Transaction<'_> {
         }
         let before = self.store.config.clone();
         let (kind, name) = (entry.kind(), entry.name().clone());
-        let concerns_gateways = entry.concerns_gateways();
-        let written = self.put_row(|store| &mut store.config, key, entry);
+        let written = self.put_config_row(&key, entry);
         self.check_config_change(&before, tenancy, kind, &name)?;
         if let Some(Written { before, now }) = written {
             self.follow_entry(before.as_deref(), Some(&now));
-        }
-        if concerns_gateways {
-            self.settle_gateways();
+            self.settle_gateways_after(&now);
         }
         Ok(Reply::Bool(true))
+    }
+
+    /// Writes a row of `config`, and keeps its index current.
+    fn put_config_row(&mut self, key: &Key, entry: ConfigEntry) -> Option<Written<ConfigEntry>> {
+        self.store.config_index.refresh(&self.store.config);
+        let written = self.put_row(|store| &mut store.config, key.clone(), entry);
+        self.store.config_index.follow(&self.store.config, key);
+        written
+    }
+
+    /// Removes a row of `config`, and keeps its index current.
+    pub(super) fn remove_config_row(&mut self, key: &Key) -> Option<Arc<ConfigEntry>> {
+        self.store.config_index.refresh(&self.store.config);
+        let removed = self.remove(|store| &mut store.config, key);
+        self.store.config_index.follow(&self.store.config, key);
+        removed
+    }
+
+    fn settle_gateways_after(&mut self, changed: &ConfigEntry) {
+        if config_graph::reaches_gateway_route(changed, &self.store.config_view()) {
+            self.settle_gateways();
+        }
     }
 
     /// Writes what became of API gateways and their routes after a change of an entry that
@@ -71,12 +92,13 @@ impl Transaction<'_> {
         if self.store.apply_version < GATEWAYS {
             return;
         }
-        for entry in config_graph::settle(&self.store.config, self.now()) {
+        let settled = config_graph::settle(&self.store.config_view(), self.now());
+        for entry in settled {
             let place = entry.tenancy();
             let (partition, namespace) = (place.partition().clone(), place.namespace().clone());
             let tenancy = Tenancy { partition, namespace };
             let key = config_key(&tenancy, entry.kind(), entry.name());
-            self.put_row(|store| &mut store.config, key, entry);
+            self.put_config_row(&key, entry);
         }
     }
 
@@ -93,12 +115,10 @@ impl Transaction<'_> {
             return Ok(Reply::Bool(false));
         }
         let before = self.store.config.clone();
-        if let Some(removed) = self.remove(|store| &mut store.config, &key) {
+        if let Some(removed) = self.remove_config_row(&key) {
             self.check_config_change(&before, tenancy, kind, name)?;
             self.follow_entry(Some(&removed), None);
-            if removed.concerns_gateways() {
-                self.settle_gateways();
-            }
+            self.settle_gateways_after(&removed);
         }
         Ok(Reply::Bool(true))
     }

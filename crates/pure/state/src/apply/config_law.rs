@@ -3,11 +3,18 @@
 use model::{
     ConfigEntry, Str, Tenancy,
     config_entry::{Entries, InvalidEntry},
-    config_graph::{check_change, check_ingress},
+    config_graph::{Links, check_change, check_ingress},
+    discovery_chain::ServiceId,
 };
 
 use super::Transaction;
-use crate::{Key, Refusal, apply_version::GATEWAYS, keys::config_key, table::Table};
+use crate::{
+    Key, Refusal, Store,
+    apply_version::{CHAIN_DETOURS, GATEWAYS},
+    config_index::ConfigIndex,
+    keys::config_key,
+    table::Table,
+};
 
 impl Transaction<'_> {
     /// Checks the change of one entry from what it was in `before`.
@@ -18,7 +25,8 @@ impl Transaction<'_> {
         kind: &str,
         name: &Str,
     ) -> Result<(), Refusal> {
-        let after = &self.store.config;
+        let after = &self.store.config_view();
+        let before = &ConfigView { table: before, index: None, ..*after };
         let mut checked = check_change(before, after, tenancy, kind, name);
         if self.store.apply_version >= GATEWAYS {
             checked = checked.and_then(|()| check_ingress(before, after, tenancy, kind, name));
@@ -26,6 +34,46 @@ impl Transaction<'_> {
         checked.map_err(|InvalidEntry(problem)| Refusal::ConfigEntry(problem))
     }
 }
+
+/// The config entries as a command sees them.
+pub(super) struct ConfigView<'s> {
+    table: &'s Table<ConfigEntry>,
+    /// `None` if it is out of date; then the table is scanned.
+    index: Option<&'s ConfigIndex>,
+    apply_version: u32,
+}
+
+impl Store {
+    pub(super) fn config_view(&self) -> ConfigView<'_> {
+        let index = Some(&self.config_index).filter(|index| index.is_of(&self.config));
+        ConfigView { table: &self.config, index, apply_version: self.apply_version }
+    }
+}
+
+impl Entries for ConfigView<'_> {
+    fn entry(&self, tenancy: &Tenancy, kind: &str, name: &str) -> Option<&ConfigEntry> {
+        self.table.entry(tenancy, kind, name)
+    }
+
+    fn entries(&self, kind: &str) -> Vec<&ConfigEntry> {
+        self.index.map_or_else(|| self.table.entries(kind), |index| index.of_kind(kind))
+    }
+
+    fn max_chain_detours(&self) -> usize {
+        if self.apply_version < CHAIN_DETOURS { usize::MAX } else { self.table.max_chain_detours() }
+    }
+}
+
+impl Links for ConfigView<'_> {
+    fn leading_to(&self, kind: &str, service: &ServiceId) -> Vec<&ConfigEntry> {
+        match self.index {
+            Some(index) => index.leading_to(kind, service),
+            None => self.table.leading_to(kind, service),
+        }
+    }
+}
+
+impl Links for Table<ConfigEntry> {}
 
 impl Entries for Table<ConfigEntry> {
     fn entry(&self, tenancy: &Tenancy, kind: &str, name: &str) -> Option<&ConfigEntry> {
@@ -51,7 +99,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::{Applied, Command, Envelope, FORMAT, Reply, RequestId, Store};
+    use crate::{Applied, Command, Envelope, FORMAT, Reply, RequestId};
 
     fn apply(store: &mut Store, command: Command) -> Applied {
         let index = store.index().max(1) + 1;

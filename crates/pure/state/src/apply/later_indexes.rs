@@ -65,6 +65,7 @@ impl Store {
 
     /// Fills the tables of this file if they are empty, as after a snapshot of an earlier release.
     pub(crate) fn fill_later_indexes(&mut self) {
+        self.config_index.refresh(&self.config);
         if self.checks_by_status.is_new() {
             // What went before is not known one by one, so that the index of every answer is that
             // of the newest change.

@@ -86,7 +86,7 @@ impl Transaction<'_> {
         let entries = some_keys(&self.store.config, prefix);
         let mut concern_gateways = false;
         for key in &entries {
-            let Some(removed) = self.remove(|store| &mut store.config, key) else { continue };
+            let Some(removed) = self.remove_config_row(key) else { continue };
             self.follow_entry(Some(&removed), None);
             concern_gateways |= removed.concerns_gateways();
         }

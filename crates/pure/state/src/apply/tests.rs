@@ -3,6 +3,7 @@
 mod acl;
 mod autopilot;
 mod awaited_nodes;
+mod config_growth;
 mod farewells;
 mod growth;
 mod laws;

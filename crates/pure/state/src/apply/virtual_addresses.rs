@@ -9,7 +9,7 @@ use model::{
         PeeredName, ServiceAddress, ServiceName, TERMINATING_GATEWAY, VIRTUAL_ADDRESS,
         VirtualAddress,
     },
-    config_entry::Entries,
+    config_graph::Links,
     discovery_chain::ServiceId,
     gateway_service::{ANY_SERVICE, behind_gateway},
     tenancy::ALL_NAMESPACES,
@@ -240,7 +240,9 @@ impl Store {
         let tenancy = Tenancy { partition, namespace };
         let has_entry = |kind: &&str| self.config.get(&config_key(&tenancy, kind, name)).is_some();
         let is_linked = || {
-            let gateways = self.config.entries(TERMINATING_GATEWAY).into_iter();
+            let service = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
+            let config = self.config_view();
+            let gateways = config.leading_to(TERMINATING_GATEWAY, &service).into_iter();
             let mut linked = gateways.flat_map(behind_gateway);
             linked.any(|one| one.tenancy == tenancy && one.name.eq_ignore_ascii_case(name))
         };

@@ -1,0 +1,134 @@
+//! A write of a config entry looks only at entries that can lead to it, and chains are bounded.
+
+use model::{
+    config_entry::Entries,
+    config_graph::{Links, settle},
+    discovery_chain::ServiceId,
+};
+use proptest::prelude::*;
+use serde_json::Value;
+
+use super::*;
+use crate::{APPLY_VERSION, apply_version::CHAIN_DETOURS, table::visits};
+
+fn put_in(store: &mut Store, namespace: &str, json: &Value) -> Reply {
+    let tenancy = Tenancy { namespace: namespace.into(), ..Tenancy::default() };
+    let mut entry = ConfigEntry::decode(json).unwrap();
+    entry.set_tenancy(&tenancy);
+    entry.normalise().unwrap();
+    apply(store, Command::ConfigPut { tenancy, entry, cas: None }).reply
+}
+
+fn put(store: &mut Store, json: &Value) -> Reply {
+    put_in(store, "default", json)
+}
+
+fn delete(store: &mut Store, kind: &str, name: &str) -> Reply {
+    let (tenancy, kind, name) = (Tenancy::default(), kind.into(), name.into());
+    apply(store, Command::ConfigDelete { tenancy, kind, name, cas: None }).reply
+}
+
+fn http_cluster(version: u32) -> Store {
+    let mut store = Store::default();
+    apply(&mut store, Command::RaiseApplyVersion { version });
+    let global =
+        json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}});
+    assert_eq!(put(&mut store, &global), Reply::Bool(true));
+    store
+}
+
+/// An entry of each kind that leads from `name` to `to`, and last the defaults of `name`.
+fn entries(name: &str, to: &str, protocol: &str) -> [Value; 7] {
+    [
+        json!({"Kind": "service-resolver", "Name": name, "Failover": {"*": {"Service": to}}}),
+        json!({"Kind": "service-splitter", "Name": name, "Splits": [{"Weight": 100, "Service": to}]}),
+        json!({"Kind": "service-router", "Name": name, "Routes": [{"Destination": {"Service": to}}]}),
+        json!({"Kind": "http-route", "Name": name, "Rules": [{"Services": [{"Name": to}]}]}),
+        json!({"Kind": "ingress-gateway", "Name": format!("in-{name}"),
+            "Listeners": [{"Port": 80, "Protocol": "http", "Services": [{"Name": to}]}]}),
+        json!({"Kind": "terminating-gateway", "Name": name, "Services": [{"Name": to}]}),
+        json!({"Kind": "service-defaults", "Name": name, "Protocol": protocol}),
+    ]
+}
+
+#[test]
+fn a_write_costs_the_same_beside_any_number_of_namespaces_and_unrelated_entries() {
+    let visited = |count: usize| {
+        let mut store = http_cluster(APPLY_VERSION);
+        for number in 0..count {
+            let name = format!("other-{number}");
+            let namespace = serde_json::from_value(json!({"Name": name})).unwrap();
+            apply(&mut store, Command::NamespacePut { namespace, create: true });
+            for entry in entries(&name, &format!("{name}-v2"), "http") {
+                assert_eq!(put_in(&mut store, &name, &entry), Reply::Bool(true), "{entry}");
+            }
+        }
+        let [resolver, splitter, .., defaults] = entries("web", "db", "http");
+        visits::of(|| {
+            for entry in [&resolver, &splitter, &defaults] {
+                assert_eq!(put(&mut store, entry), Reply::Bool(true));
+            }
+            for kind in ["service-splitter", "service-resolver", "service-defaults"] {
+                assert_eq!(delete(&mut store, kind, "web"), Reply::Bool(true));
+            }
+        })
+    };
+    assert_eq!(visited(2), visited(6));
+}
+
+/// Writes a resolver with `count` subsets and failover targets, and a router to each subset.
+fn route_to_subsets(store: &mut Store, count: usize) -> Reply {
+    let names = || (0..count).map(|number| format!("v{number}"));
+    let subsets: Value = names().map(|name| (name, json!({}))).collect();
+    let targets: Value = names().map(|name| json!({"Service": name})).collect();
+    let resolver = json!({"Kind": "service-resolver", "Name": "web", "Subsets": subsets,
+        "Failover": {"*": {"Targets": targets}}});
+    assert_eq!(put(store, &resolver), Reply::Bool(true));
+    let routes: Value =
+        names().map(|name| json!({"Destination": {"ServiceSubset": name}})).collect();
+    put(store, &json!({"Kind": "service-router", "Name": "web", "Routes": routes}))
+}
+
+#[test]
+fn subsets_times_failover_targets_count_against_a_limit() {
+    assert_eq!(route_to_subsets(&mut http_cluster(APPLY_VERSION), 99), Reply::Bool(true));
+    let Reply::Refused(refusal) = route_to_subsets(&mut http_cluster(APPLY_VERSION), 101) else {
+        panic!("the router was accepted");
+    };
+    assert!(refusal.to_string().contains("more than 10000 failover targets"), "{refusal}");
+}
+
+#[test]
+fn a_log_from_before_the_limit_replays_as_it_was_applied() {
+    let mut store = http_cluster(CHAIN_DETOURS - 1);
+    assert_eq!(route_to_subsets(&mut store, 101), Reply::Bool(true));
+    apply(&mut store, Command::RaiseApplyVersion { version: APPLY_VERSION });
+    assert_eq!(delete(&mut store, "service-router", "web"), Reply::Bool(true));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(40))]
+
+    #[test]
+    fn the_index_finds_what_a_scan_finds_and_no_route_keeps_a_stale_status(
+        steps in prop::collection::vec((0..7_usize, "[abcB]", "[abcB]", "http|tcp", 0..4), 1..30),
+    ) {
+        let mut store = http_cluster(APPLY_VERSION);
+        for (kind, name, to, protocol, action) in steps {
+            let entry = &entries(&name, &to, &protocol)[kind];
+            let kind = entry["Kind"].as_str().unwrap();
+            match action {
+                0 => delete(&mut store, kind, entry["Name"].as_str().unwrap()),
+                _ => put(&mut store, entry),
+            };
+            prop_assert!(store.config_index.is_of(&store.config));
+            prop_assert_eq!(store.config_index.of_kind(kind), store.config.entries(kind));
+            for name in ["a", "B", "c"] {
+                let service = ServiceId { tenancy: Tenancy::default(), name: name.into() };
+                let found = store.config_index.leading_to(kind, &service);
+                prop_assert_eq!(found, store.config.leading_to(kind, &service));
+            }
+            prop_assert_eq!(settle(&store.config, Timestamp(0)), []);
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Config entries by kind and by the services that they lead to.
+//!
+//! The index is derived from the `config` table and is not stored. It remembers which version of
+//! the table it describes, so code that writes the table directly only causes a rebuild.
+
+use std::{fmt, sync::Arc};
+
+use imbl::OrdMap;
+use model::{ConfigEntry, config_graph::linked_services, discovery_chain::ServiceId};
+
+use crate::{
+    Key,
+    keys::fold,
+    table::{Row, Table, visits},
+};
+
+/// See the module. A clone costs one pointer.
+#[derive(Clone, Default)]
+pub(crate) struct ConfigIndex(Arc<Contents>);
+
+#[derive(Clone, Default)]
+struct Contents {
+    /// The rows of the table that is described.
+    rows: OrdMap<Key, Row<ConfigEntry>>,
+    /// By (group, key in the table). A group is (kind), or (kind, partition, namespace, lower-case
+    /// name) of a service that the entry leads to.
+    groups: OrdMap<(Key, Key), Arc<ConfigEntry>>,
+}
+
+impl ConfigIndex {
+    /// Whether it describes this version of the table.
+    pub(crate) fn is_of(&self, table: &Table<ConfigEntry>) -> bool {
+        self.0.rows.ptr_eq(&table.rows)
+    }
+
+    /// Rebuilds it unless it describes this version of the table.
+    pub(crate) fn refresh(&mut self, table: &Table<ConfigEntry>) {
+        if self.is_of(table) {
+            return;
+        }
+        let mut contents = Contents { rows: table.rows.clone(), groups: OrdMap::new() };
+        for (key, row) in &table.rows {
+            visits::count();
+            contents.insert(key, &row.value);
+        }
+        self.0 = Arc::new(contents);
+    }
+
+    /// Follows a write or removal of `key`, which must be the only change since it was current.
+    pub(crate) fn follow(&mut self, table: &Table<ConfigEntry>, key: &Key) {
+        let contents = Arc::make_mut(&mut self.0);
+        let before = std::mem::replace(&mut contents.rows, table.rows.clone());
+        for group in before.get(key).map(|row| groups_of(&row.value)).unwrap_or_default() {
+            contents.groups.remove(&(group, key.clone()));
+        }
+        if let Some(entry) = table.get(key) {
+            contents.insert(key, entry);
+        }
+    }
+
+    /// All entries of a kind, in the order of the table.
+    pub(crate) fn of_kind(&self, kind: &str) -> Vec<&ConfigEntry> {
+        self.members(&Key::of(&[kind]))
+    }
+
+    /// The entries of a kind that lead to a service, in the order of the table.
+    pub(crate) fn leading_to(&self, kind: &str, service: &ServiceId) -> Vec<&ConfigEntry> {
+        self.members(&link(kind, service))
+    }
+
+    fn members(&self, group: &Key) -> Vec<&ConfigEntry> {
+        let from = self.0.groups.range((group.clone(), Key::of(&[]))..);
+        let members = from.take_while(|((of, _), _)| of == group).inspect(|_| visits::count());
+        members.map(|(_, entry)| &**entry).collect()
+    }
+}
+
+impl Contents {
+    fn insert(&mut self, key: &Key, entry: &Arc<ConfigEntry>) {
+        for group in groups_of(entry) {
+            self.groups.insert((group, key.clone()), Arc::clone(entry));
+        }
+    }
+}
+
+impl fmt::Debug for ConfigIndex {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConfigIndex").finish_non_exhaustive()
+    }
+}
+
+fn groups_of(entry: &ConfigEntry) -> Vec<Key> {
+    let links = linked_services(entry).into_iter().map(|service| link(entry.kind(), &service));
+    links.chain([Key::of(&[entry.kind()])]).collect()
+}
+
+fn link(kind: &str, ServiceId { tenancy, name }: &ServiceId) -> Key {
+    Key::of(&[kind, &tenancy.partition, &tenancy.namespace, &fold(name)])
+}
