@@ -1,19 +1,20 @@
 //! Narrowing rows down: `?filter=`, `?node-meta=`, `?passing`.
 
 pub(crate) mod fields;
+mod run;
 
 use std::collections::BTreeMap;
 
 use model::Str;
 use serde::Serialize;
-use syntax::filter::{Field, Filter};
+use syntax::filter::Field;
 
 use crate::{call::Call, error::Failure};
 
 impl Call {
     /// Keeps the rows that `?filter=` is true of. The expression sees the JSON form of a row; one
     /// that cannot be read is an error even when there are no rows.
-    pub(crate) fn filtered<T: Serialize>(
+    pub(crate) async fn filtered<T: Serialize + Send + 'static>(
         &self,
         rows: Vec<T>,
         row: &'static [Field],
@@ -22,16 +23,8 @@ impl Call {
         if expression.is_empty() {
             return Ok(rows);
         }
-        let filter = Filter::new(expression, row)?;
-        let mut kept = Vec::with_capacity(rows.len());
-        for row in rows {
-            let json = serde_json::to_value(&row)
-                .map_err(|error| Failure::internal(format!("a row cannot be filtered: {error}")))?;
-            if filter.matches(&json) {
-                kept.push(row);
-            }
-        }
-        Ok(kept)
+        // Boxed, so that blocked readers do not hold its state.
+        Box::pin(run::filtered(expression, row, rows)).await
     }
 
     /// The parameters that narrow an answer down or lay it out, as one text: requests with the same

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use model::{Caller, Str, coordinate::Distances, prepared_query::NEAR_AGENT};
-use server::{Answer, CachedAnswer};
+use server::CachedAnswer;
 use state::{Answer as Rows, Query};
 
 use crate::{call::Call, error::Failure, reply::Reply};
@@ -49,16 +49,16 @@ impl Call {
         Ok(Some(Near { call: self, node, partition: self.partition()? }))
     }
 
-    /// Like [`Self::shared`], for rows that may have an order of the request's own.
-    pub(crate) fn shared_unless_near(
+    /// Like [`Self::shared_filtered`], for rows that may have an order of the request's own.
+    pub(crate) async fn shared_unless_near(
         &self,
-        answer: Arc<CachedAnswer>,
+        answer: &Arc<CachedAnswer>,
         shape: &'static str,
-        print: impl FnOnce(&Answer, Option<&Near<'_>>) -> Result<Vec<u8>, Failure>,
+        print: impl Future<Output = Result<Vec<u8>, Failure>>,
     ) -> Result<Reply, Failure> {
         match self.near()? {
-            None => self.shared(answer, shape, |answer| print(answer, None)),
-            Some(near) => Ok(Reply::encoded(print(answer.answer(), Some(&near))?.into())),
+            None => self.shared_filtered(answer, shape, print).await,
+            Some(_) => Ok(Reply::encoded(print.await?.into())),
         }
     }
 }

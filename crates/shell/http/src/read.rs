@@ -165,6 +165,25 @@ impl Call {
         let body = answer.encoded(&form, print)?;
         Ok(Reply::kept(body, answer, form))
     }
+
+    /// Like [`Self::shared`], where printing may wait for a filter. `print` is only awaited if no
+    /// other reader has left its result.
+    pub(crate) async fn shared_filtered(
+        &self,
+        answer: &Arc<CachedAnswer>,
+        shape: &'static str,
+        print: impl Future<Output = Result<Vec<u8>, Failure>>,
+    ) -> Result<Reply, Failure> {
+        let form = format!("{shape}{}", self.form());
+        let body = match answer.encoded(&form, |_| Err(())) {
+            Ok(cached) => cached,
+            Err(()) => {
+                let printed = print.await;
+                answer.encoded(&form, |_| printed)?
+            }
+        };
+        Ok(Reply::kept(body, Arc::clone(answer), form))
+    }
 }
 
 /// Adds to the metadata how the answer was made.

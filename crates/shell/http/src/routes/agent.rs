@@ -55,7 +55,7 @@ pub(super) async fn members(call: Call) -> Result<Reply, Failure> {
             members.extend(nodes.iter().map(|node| Member::failed(node)));
         }
     }
-    let members = call.filtered(members, MEMBER)?;
+    let members = call.filtered(members, MEMBER).await?;
     Ok(call.json(&members)?.cut_for(&identity, is_cut))
 }
 

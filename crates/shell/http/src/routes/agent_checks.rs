@@ -26,7 +26,7 @@ pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
     };
     let seen: Vec<Arc<HealthCheck>> = checks.into_values().filter(is_seen).collect();
     let is_cut = seen.len() < all;
-    let checks = call.filtered(seen, HEALTH_CHECK)?;
+    let checks = call.filtered(seen, HEALTH_CHECK).await?;
     let id = |check: &HealthCheck| shown_id(&namespace, &check.namespace, &check.check_id);
     let by_id: BTreeMap<String, &Arc<HealthCheck>> =
         checks.iter().map(|check| (id(check), check)).collect();

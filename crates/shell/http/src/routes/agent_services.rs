@@ -32,7 +32,7 @@ pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
         .filter(|row| identity.sees_service(&scope, &row.namespace, &row.service))
         .collect();
     let is_cut = seen.len() < all;
-    let services = call.filtered(seen, AGENT_SERVICE)?;
+    let services = call.filtered(seen, AGENT_SERVICE).await?;
     let id = |service: &AgentService| shown_id(&namespace, &service.namespace, &service.id);
     let by_id: std::collections::BTreeMap<String, &AgentService> =
         services.iter().map(|service| (id(service), service)).collect();

@@ -63,7 +63,7 @@ pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
     if let Some(near) = call.near()? {
         near.sort(&mut nodes, |node| &node.node);
     }
-    let nodes = call.filtered(nodes, NODE)?;
+    let nodes = call.filtered(nodes, NODE).await?;
     finish(&call, call.json(&nodes)?, &meta).await
 }
 
@@ -112,7 +112,7 @@ async fn kept_instances(
         let Some((node, services)) = found else { continue };
         instances.extend(services.iter().map(|service| ServiceNode::new(&node, service)));
     }
-    call.filtered(instances, SERVICE_NODE)
+    call.filtered(instances, SERVICE_NODE).await
 }
 
 fn names_of(instances: &[ServiceNode]) -> BTreeMap<Str, Vec<Str>> {
@@ -152,15 +152,17 @@ async fn instances_of(call: &Call, connect: bool) -> Result<Reply, Failure> {
         read => read?,
     };
     let Read { answer, meta } = read;
-    let print = |answer: &Rows, near: Option<&Near<'_>>| match answer {
-        Rows::One(Answer::Instances(instances)) => printed(call, instances, near),
-        _ => Err(Failure::mismatch()),
+    let print = async {
+        let Rows::One(Answer::Instances(instances)) = answer.answer() else {
+            return Err(Failure::mismatch());
+        };
+        printed(call, instances, call.near()?.as_ref()).await
     };
-    let reply = call.shared_unless_near(answer, "services", print)?;
+    let reply = call.shared_unless_near(&answer, "services", print).await?;
     finish(call, reply, &meta).await
 }
 
-fn printed(
+async fn printed(
     call: &Call,
     instances: &[CheckServiceNode],
     near: Option<&Near<'_>>,
@@ -172,7 +174,7 @@ fn printed(
     if let Some(near) = near {
         near.sort(&mut rows, |row| &row.node);
     }
-    call.printed(&call.filtered(rows, SERVICE_NODE)?)
+    call.printed(&call.filtered(rows, SERVICE_NODE).await?)
 }
 
 /// `/v1/catalog/node/NAME`: `null` for a node that is not there.
@@ -199,7 +201,7 @@ async fn read_node(
     let query = wanted(Query::Node { scope, namespace, node: call.named(MISSING_NODE)? });
     let (found, meta) = rows!(call.read_telling(&query).await?, Node);
     let found = match found {
-        Some((node, services)) => Some((node, call.filtered(services, NODE_SERVICE)?)),
+        Some((node, services)) => Some((node, call.filtered(services, NODE_SERVICE).await?)),
         None => None,
     };
     Ok((found, meta))

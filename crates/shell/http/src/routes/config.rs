@@ -114,7 +114,7 @@ async fn list(call: &Call, kind: Str) -> Result<Reply, Failure> {
     }
     let query = Query::Entries { tenancy: listed(call, &kind)?, kind };
     let (entries, meta) = rows!(call.read(&query).await?, Entries);
-    let entries = call.filtered(entries, SERVICE_DEFAULTS)?;
+    let entries = call.filtered(entries, SERVICE_DEFAULTS).await?;
     Ok(call.json(&entries)?.with_meta(&meta))
 }
 

@@ -52,7 +52,7 @@ async fn imported(call: &Call) -> Result<Reply, Failure> {
             |tag: &&str| instance.service.tags.iter().any(|own| own.eq_ignore_ascii_case(tag));
         tags.iter().all(has)
     });
-    let reply = Reply::encoded(printed(call, instances, None)?.into());
+    let reply = Reply::encoded(printed(call, instances, None).await?.into());
     call.with_peer_meta(reply.with_meta(&meta), &meta).await
 }
 
@@ -72,15 +72,17 @@ async fn instances_of(call: &Call, name: Str, connect: bool) -> Result<Reply, Fa
 
 async fn answered(call: &Call, query: Query) -> Result<Reply, Failure> {
     let Read { answer, meta } = call.read_cacheable(&call.configured(query)).await?;
-    let print = |answer: &Answer, near: Option<&Near<'_>>| match answer {
-        Answer::One(Rows::Instances(instances)) => printed(call, instances.clone(), near),
-        _ => Err(Failure::mismatch()),
+    let print = async {
+        let Answer::One(Rows::Instances(instances)) = answer.answer() else {
+            return Err(Failure::mismatch());
+        };
+        printed(call, instances.clone(), call.near()?.as_ref()).await
     };
-    let reply = call.shared_unless_near(answer, "health", print)?;
+    let reply = call.shared_unless_near(&answer, "health", print).await?;
     call.with_peer_meta(reply.with_meta(&meta), &meta).await
 }
 
-fn printed(
+async fn printed(
     call: &Call,
     mut instances: Vec<CheckServiceNode>,
     near: Option<&Near<'_>>,
@@ -93,7 +95,7 @@ fn printed(
         wanted.matches(&instance.node.meta)
             && (!passing_only || instance.status() == CheckStatus::Passing)
     });
-    let instances = call.filtered(instances, CHECK_SERVICE_NODE)?;
+    let instances = call.filtered(instances, CHECK_SERVICE_NODE).await?;
     call.printed(&instances)
 }
 
@@ -123,15 +125,17 @@ async fn checks_reply(call: &Call, query: Query) -> Result<Reply, Failure> {
     let read = call.read_telling(&query).await?;
     let meta = read.meta.clone();
     let reply = if call.node_meta().is_empty() {
-        let print = |answer: &Answer, near: Option<&Near<'_>>| match answer {
-            Answer::One(Rows::Checks(checks)) => printed_checks(call, checks.clone(), near),
-            _ => Err(Failure::mismatch()),
+        let print = async {
+            let Answer::One(Rows::Checks(checks)) = read.answer.answer() else {
+                return Err(Failure::mismatch());
+            };
+            printed_checks(call, checks.clone(), call.near()?.as_ref()).await
         };
-        call.shared_unless_near(read.answer, "checks", print)?
+        call.shared_unless_near(&read.answer, "checks", print).await?
     } else {
         let (checks, _) = rows!(read, Checks);
         let (checks, near) = (on_wanted_nodes(call, checks).await?, call.near()?);
-        Reply::encoded(printed_checks(call, checks, near.as_ref())?.into())
+        Reply::encoded(printed_checks(call, checks, near.as_ref()).await?.into())
     };
     call.with_peer_meta(reply.with_meta(&meta), &meta).await
 }
@@ -149,7 +153,7 @@ async fn on_wanted_nodes(
     Ok(checks)
 }
 
-fn printed_checks(
+async fn printed_checks(
     call: &Call,
     mut checks: Vec<Arc<HealthCheck>>,
     near: Option<&Near<'_>>,
@@ -158,7 +162,7 @@ fn printed_checks(
     if let Some(near) = near {
         near.sort(&mut checks, |check| &check.node);
     }
-    call.printed(&call.filtered(checks, HEALTH_CHECK)?)
+    call.printed(&call.filtered(checks, HEALTH_CHECK).await?)
 }
 
 fn key(check: &Arc<HealthCheck>) -> (&str, &str) {

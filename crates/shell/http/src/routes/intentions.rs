@@ -40,7 +40,7 @@ async fn list(call: Call) -> Result<Reply, Failure> {
     let (entries, meta) = rows!(call.read(&query).await?, Entries);
     let all = by_precedence(entries.iter().map(|entry| &**entry));
     let printed: Vec<Intention> = all.iter().map(Intention::from).collect();
-    let intentions = call.filtered(printed, INTENTION)?;
+    let intentions = call.filtered(printed, INTENTION).await?;
     Ok(call.json(&intentions)?.with_meta(&meta))
 }
 

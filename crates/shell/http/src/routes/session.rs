@@ -66,5 +66,5 @@ pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
 
 async fn listed(call: &Call, query: Query) -> Result<Reply, Failure> {
     let (sessions, meta) = rows!(call.read(&query).await?, Sessions);
-    Ok(call.json(&call.filtered(sessions, SESSION)?)?.with_meta(&meta))
+    Ok(call.json(&call.filtered(sessions, SESSION).await?)?.with_meta(&meta))
 }

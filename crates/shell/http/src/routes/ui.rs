@@ -25,24 +25,26 @@ pub(super) async fn services(call: Call) -> Result<Reply, Failure> {
     let gateways = Query::AllGatewayServices { partition: tenancy.partition.clone() };
     let instances = ui_rows::about(&call, &tenancy, RowSet::Instances);
     let question = Question::All(vec![instances, gateways.into()]);
-    let (reply, meta) = ui_rows::shared(&call, question, "summaries", |rows| {
-        let mut services = summarise(&call.filtered(rows.instances, CHECK_SERVICE_NODE)?);
+    let call = &call;
+    let (reply, meta) = ui_rows::shared(call, question, "summaries", |rows| async move {
+        let mut services = summarise(&call.filtered(rows.instances, CHECK_SERVICE_NODE).await?);
         link_gateways(&mut services, &rows.gateways);
         call.printed(&services)
     })
     .await?;
-    finish(&call, reply, &meta).await
+    finish(call, reply, &meta).await
 }
 
 /// `/v1/internal/ui/nodes`: local nodes, then imported ones.
 pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
     let question = ui_rows::about(&call, &call.listed_tenancy()?, RowSet::Everything);
-    let (reply, meta) = ui_rows::shared(&call, question, "nodes", |rows| {
+    let call = &call;
+    let (reply, meta) = ui_rows::shared(call, question, "nodes", |rows| async move {
         let Rows { nodes, instances, checks, .. } = rows;
-        call.printed(&call.filtered(join(nodes, instances, checks), NODE_ROW)?)
+        call.printed(&call.filtered(join(nodes, instances, checks), NODE_ROW).await?)
     })
     .await?;
-    finish(&call, reply, &meta).await
+    finish(call, reply, &meta).await
 }
 
 /// `/v1/internal/ui/node/NAME`: 404 without a body for a node that is not there.

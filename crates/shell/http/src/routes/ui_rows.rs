@@ -37,22 +37,26 @@ impl Rows {
 
 /// Reads rows, and answers 200 with what `print` makes of them, once for all who ask for the same;
 /// `shape` names what it does.
-pub(super) async fn shared(
+pub(super) async fn shared<F: Future<Output = Result<Vec<u8>, Failure>>>(
     call: &Call,
     question: Question,
     shape: &'static str,
-    print: impl FnOnce(Rows) -> Result<Vec<u8>, Failure>,
+    print: impl FnOnce(Rows) -> F,
 ) -> Result<(Reply, Meta), Failure> {
     let Read { answer, meta } = call.ask(&question, call.read_request()?).await?;
-    let reply = call.shared(answer, shape, |answer| match answer {
-        Several::Several(answers) => print(Rows::of(answers.iter().cloned())?),
-        Several::One(answer) => print(Rows::of([answer.clone()])?),
-        Several::Executed(_)
-        | Several::Plan(_)
-        | Several::Callers(_)
-        | Several::PeerState(_)
-        | Several::Page(_) => Err(Failure::mismatch()),
-    })?;
+    let printing = async {
+        let rows = match answer.answer() {
+            Several::Several(answers) => Rows::of(answers.iter().cloned())?,
+            Several::One(answer) => Rows::of([answer.clone()])?,
+            Several::Executed(_)
+            | Several::Plan(_)
+            | Several::Callers(_)
+            | Several::PeerState(_)
+            | Several::Page(_) => return Err(Failure::mismatch()),
+        };
+        print(rows).await
+    };
+    let reply = call.shared_filtered(&answer, shape, printing).await?;
     Ok((reply, meta))
 }
 

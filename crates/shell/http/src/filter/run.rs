@@ -1,0 +1,212 @@
+//! Runs a filter without holding up other requests.
+//!
+//! A cheap filter runs on the thread of its request. Anything else continues on blocking threads in
+//! short slices, taking turns with other costly filters. No further slice starts once the client
+//! has left, because its request is dropped.
+
+use std::{
+    collections::VecDeque,
+    num::NonZero,
+    sync::LazyLock,
+    time::{Duration, Instant},
+};
+
+use serde::Serialize;
+use syntax::{
+    filter::{Field, Filter, MAX_PATTERN_BYTES},
+    pattern::TooCostly,
+};
+use tokio::sync::Semaphore;
+
+use crate::error::Failure;
+
+/// What a filter may use on the thread of its request.
+const INLINE: Slice = Slice { time: Duration::from_millis(1), steps_per_row: 100_000 };
+/// Maximum length of an expression that is compiled there, and memory of its patterns, in bytes.
+const INLINE_LENGTH: usize = 2048;
+const INLINE_PATTERN_BYTES: usize = 32 * 1024;
+/// What a filter may use in one turn on a blocking thread.
+const BACKGROUND: Slice = Slice { time: Duration::from_millis(5), steps_per_row: 50_000_000 };
+/// Maximum time of all turns of one request, without the waits between them.
+const MAX_TIME: Duration = Duration::from_secs(10);
+
+/// Bounds the memory of compiled patterns: further costly filters wait before they are compiled.
+static ADMITTED: Semaphore = Semaphore::const_new(32);
+/// Bounds the blocking threads in use, which the disk needs too. Waiters are served in order.
+static THREADS: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(std::thread::available_parallelism().map_or(1, NonZero::get)));
+
+#[derive(Clone, Copy)]
+struct Slice {
+    /// No further row is begun after this time.
+    time: Duration,
+    steps_per_row: u64,
+}
+
+struct Rows<T> {
+    pending: VecDeque<T>,
+    kept: Vec<T>,
+}
+
+enum Stop {
+    TooCostly(TooCostly),
+    Failed(serde_json::Error),
+}
+
+/// The rows that `expression` is true of, in their order.
+pub(super) async fn filtered<T: Serialize + Send + 'static>(
+    expression: &str,
+    fields: &'static [Field],
+    rows: Vec<T>,
+) -> Result<Vec<T>, Failure> {
+    let mut rows = Rows { pending: rows.into(), kept: Vec::new() };
+    // Any error here is left to the second attempt, which has the real limits.
+    let is_done = expression.len() <= INLINE_LENGTH
+        && Filter::for_listing(expression, fields, INLINE_PATTERN_BYTES)
+            .is_ok_and(|filter| rows.advance(&filter, INLINE).is_ok() && rows.pending.is_empty());
+    if is_done { Ok(rows.kept) } else { in_background(expression, fields, rows, MAX_TIME).await }
+}
+
+async fn in_background<T: Serialize + Send + 'static>(
+    expression: &str,
+    fields: &'static [Field],
+    mut rows: Rows<T>,
+    max_time: Duration,
+) -> Result<Vec<T>, Failure> {
+    let _admitted = ADMITTED.acquire().await.map_err(|_| Failure::shutting_down())?;
+    let (expression, mut spent) = (expression.to_owned(), Duration::ZERO);
+    let compile = move || Filter::for_listing(&expression, fields, MAX_PATTERN_BYTES);
+    let mut filter = take_turn(&mut spent, compile).await??;
+    while !rows.pending.is_empty() {
+        if spent >= max_time {
+            return Err(Failure::bad_request(format!(
+                "the filter needs more than {} s of processing time; simplify it, or query fewer rows",
+                max_time.as_secs()
+            )));
+        }
+        let advance = move || rows.advance(&filter, BACKGROUND).map(|()| (rows, filter));
+        (rows, filter) = take_turn(&mut spent, advance).await?.map_err(|stop| match stop {
+            Stop::TooCostly(cause) => {
+                Failure::bad_request(format!("the filter is too costly for a row: {cause}"))
+            }
+            Stop::Failed(cause) => Failure::internal(format!("a row cannot be filtered: {cause}")),
+        })?;
+    }
+    Ok(rows.kept)
+}
+
+/// Runs `work` on a blocking thread when one is free, and adds its time to `spent`.
+async fn take_turn<R: Send + 'static>(
+    spent: &mut Duration,
+    work: impl FnOnce() -> R + Send + 'static,
+) -> Result<R, Failure> {
+    let permit = THREADS.acquire().await.map_err(|_| Failure::shutting_down())?;
+    let turn = tokio::task::spawn_blocking(move || {
+        // Held by the thread, which finishes its slice even if the request is dropped.
+        let _permit = permit;
+        let began = Instant::now();
+        (work(), began.elapsed())
+    });
+    let (result, took) = turn.await.map_err(|_| Failure::internal("the filter was aborted"))?;
+    *spent += took;
+    Ok(result)
+}
+
+impl<T: Serialize> Rows<T> {
+    /// Decides at least one row, and more while the slice lasts. After an error the row is still
+    /// pending.
+    fn advance(&mut self, filter: &Filter, slice: Slice) -> Result<(), Stop> {
+        let began = Instant::now();
+        while let Some(row) = self.pending.front() {
+            let json = serde_json::to_value(row).map_err(Stop::Failed)?;
+            let is_kept = filter.evaluate(&json, slice.steps_per_row).map_err(Stop::TooCostly)?;
+            self.kept.extend(self.pending.pop_front().filter(|_| is_kept));
+            if began.elapsed() >= slice.time {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        sync::{Arc, Mutex},
+        thread::{self, ThreadId},
+    };
+
+    use futures_util::FutureExt;
+    use serde_json::{Value, json};
+    use syntax::filter::Kind;
+
+    use super::*;
+
+    static FIELDS: [Field; 1] = [Field::new("Name", Kind::String)];
+    /// Too costly to run inline for a name of 1,000 bytes.
+    const COSTLY: &str = "Name matches `^a|[bc]{200}d`";
+
+    /// A row that notes the threads on which it is looked at.
+    struct Watched(Value, Arc<Mutex<Vec<ThreadId>>>);
+
+    impl Serialize for Watched {
+        fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            self.1.lock().unwrap().push(thread::current().id());
+            self.0.serialize(serializer)
+        }
+    }
+
+    fn watched(count: usize, threads: &Arc<Mutex<Vec<ThreadId>>>) -> Vec<Watched> {
+        let name = |number: usize| format!("{}{number:0999}", ["a", "x"][number % 2]);
+        (0..count).map(|at| Watched(json!({"Name": name(at)}), Arc::clone(threads))).collect()
+    }
+
+    #[test]
+    fn a_cheap_filter_needs_no_other_thread() {
+        let rows = vec![json!({"Name": "web-1"})];
+        let kept = filtered(r"Name matches `^web-\d+$`", &FIELDS, rows.clone()).now_or_never();
+        assert_eq!(kept, Some(Ok(rows)));
+    }
+
+    #[tokio::test]
+    async fn a_costly_filter_runs_on_other_threads_and_keeps_the_order() {
+        let threads = Arc::default();
+        let kept = filtered(COSTLY, &FIELDS, watched(40, &threads)).await.unwrap();
+        let own =
+            threads.lock().unwrap().iter().filter(|id| **id == thread::current().id()).count();
+        assert!(own <= 1, "{own} rows were looked at inline");
+        let expected = watched(40, &threads).into_iter().step_by(2);
+        assert!(kept.into_iter().map(|row| row.0).eq(expected.map(|row| row.0)));
+    }
+
+    #[tokio::test]
+    async fn a_filter_ends_with_its_request() {
+        let threads = Arc::<Mutex<Vec<ThreadId>>>::default();
+        let mut pace = tokio::time::interval(Duration::from_millis(1));
+        let begun = async {
+            while threads.lock().unwrap().len() < 3 {
+                pace.tick().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = begun => {}
+            _ = filtered(COSTLY, &FIELDS, watched(20_000, &threads)) => panic!("it ran to its end"),
+        }
+        // The last slice drops the rows.
+        while Arc::strong_count(&threads) > 1 {
+            pace.tick().await;
+        }
+        assert!(threads.lock().unwrap().len() < 20_000);
+    }
+
+    #[tokio::test]
+    async fn a_filter_over_a_budget_is_a_bad_request() {
+        let rows = Rows { pending: [json!({"Name": "a"})].into(), kept: Vec::new() };
+        let late = in_background(COSTLY, &FIELDS, rows, Duration::ZERO).await.unwrap_err();
+        assert!(late.status == 400 && late.text.contains("processing time"), "{late:?}");
+        let long = vec![json!({"Name": "b".repeat(500_000)})];
+        let costly = filtered(COSTLY, &FIELDS, long).await.unwrap_err();
+        assert!(costly.status == 400 && costly.text.contains("50000000 steps"), "{costly:?}");
+    }
+}
