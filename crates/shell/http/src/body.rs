@@ -9,7 +9,10 @@ use http_body_util::BodyExt;
 use hyper::body::Body;
 use model::tolerant::{self, Fields, Problem, is_spelling_of};
 use serde_json::Value;
-use syntax::text::{self, EncodingError};
+use syntax::{
+    json_escapes::without_lone_surrogates,
+    text::{self, EncodingError},
+};
 
 use crate::error::Failure;
 
@@ -125,14 +128,16 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Value, BodyError> {
     serde_json::from_slice(bytes).or_else(|error| reread(bytes, error))
 }
 
-/// Reads a JSON text that is not plain UTF-8: one that Windows saved, or one with a report in
-/// another encoding.
+/// Reads a JSON text that is not plain UTF-8: one that Windows saved, one with half a surrogate
+/// pair, or one with a report in another encoding.
 fn reread(bytes: &[u8], error: serde_json::Error) -> Result<Value, BodyError> {
     match text::decode(bytes.to_vec()) {
-        Ok(text) if text.as_bytes() == bytes => Err(BodyError::Syntax(error)),
-        Ok(text) => serde_json::from_str(&text).map_err(BodyError::Syntax),
+        Ok(text) => {
+            serde_json::from_str(&without_lone_surrogates(&text)).map_err(BodyError::Syntax)
+        }
         Err(cause) => {
             let text = String::from_utf8_lossy(bytes);
+            let text = without_lone_surrogates(&text);
             let value = serde_json::from_str(&text).map_err(|_| BodyError::Syntax(error))?;
             if has_whole_names(&value) { Ok(value) } else { Err(BodyError::Encoding(cause)) }
         }

@@ -25,11 +25,7 @@ pub(crate) type Operation = Result<TxnOperation, String>;
 /// Reads all operations; an error if the text is not what it should be.
 pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Operation>, Failure> {
     // First, and without keeping any: a body has room for millions, each larger in memory.
-    let count = serde_json::from_slice::<Vec<IgnoredAny>>(bytes).map_or(0, |all| all.len());
-    if count > MAX_OPERATIONS {
-        let text = format!("Transaction contains too many operations ({count} > {MAX_OPERATIONS})");
-        return Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, text));
-    }
+    require_few(serde_json::from_slice::<Vec<IgnoredAny>>(bytes).map_or(0, |all| all.len()))?;
     let undecodable = |error: &dyn std::fmt::Display| {
         Failure::bad_request(format!("Failed to parse body: {error}"))
     };
@@ -39,15 +35,31 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Operation>, Failure> {
         Value::Array(operations) => operations.as_slice(),
         _ => return Err(undecodable(&"expected a list of operations")),
     };
-    let read = |operation| tolerant::decode(operation, operation_of);
-    let read =
-        |operation| read(operation).map_err(|problem| undecodable(&BodyError::from(problem)));
-    operations.iter().map(read).collect()
+    // Again, because the first count cannot read other encodings than UTF-8.
+    require_few(operations.len())?;
+    let read = |(index, operation): (usize, &Value)| {
+        let mut malformed = None;
+        let read = tolerant::decode(operation, |fields| operation_of(fields, &mut malformed));
+        let read = read.map_err(|problem| undecodable(&BodyError::from(problem)))?;
+        let Some(cause) = malformed else { return Ok(read) };
+        Err(undecodable(&format_args!("the Value of operation {index} is not base64: {cause}")))
+    };
+    operations.iter().enumerate().map(read).collect()
 }
 
-fn operation_of(fields: &mut Fields<'_, '_>) -> Operation {
+fn require_few(count: usize) -> Result<(), Failure> {
+    if count <= MAX_OPERATIONS {
+        return Ok(());
+    }
+    let text = format!("Transaction contains too many operations ({count} > {MAX_OPERATIONS})");
+    Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, text))
+}
+
+/// `malformed` is set to why a value is not base64. That makes the whole request a bad one (400),
+/// where the error of an operation is a conflict (409), which clients retry.
+fn operation_of(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>) -> Operation {
     let mut parts = [
-        fields.nested("KV", key),
+        fields.nested("KV", |fields| key(fields, malformed)),
         fields.nested("Node", node),
         fields.nested("Service", service),
         fields.nested("Check", check),
@@ -62,14 +74,16 @@ fn operation_of(fields: &mut Fields<'_, '_>) -> Operation {
     }
 }
 
-fn key(fields: &mut Fields<'_, '_>) -> Operation {
+fn key(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>) -> Operation {
     let word = fields.text("Verb");
-    let value = fields.text("Value");
+    // Go ignores line breaks, which the `base64` command inserts.
+    let value = KvEntry::decode_value(&fields.text("Value").replace(['\r', '\n'], ""));
+    *malformed = value.as_ref().err().map(ToString::to_string);
     let entry = KvEntry {
         lock_index: 0,
         key: fields.text("Key"),
         flags: fields.number("Flags"),
-        value: Vec::new(),
+        value: value.unwrap_or_default(),
         session: fields.text("Session"),
         partition: fields.text("Partition"),
         namespace: fields.text("Namespace"),
@@ -80,9 +94,7 @@ fn key(fields: &mut Fields<'_, '_>) -> Operation {
     if entry.key.is_empty() && !matches!(verb, KvVerb::DeleteTree) {
         return Err("Must provide key".to_owned());
     }
-    let value = KvEntry::decode_value(&value);
-    let value = value.map_err(|error| format!("the value is not in base64: {error}"))?;
-    Ok(TxnOperation::Kv(verb, KvEntry { value, ..entry }))
+    Ok(TxnOperation::Kv(verb, entry))
 }
 
 fn verb(fields: &mut Fields<'_, '_>, noun: &str) -> Result<CatalogVerb, String> {
