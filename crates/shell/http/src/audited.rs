@@ -30,7 +30,8 @@ impl HttpApi {
             let page = web::page_read(self, path, &params)?;
             // Pages take no token from an address.
             params = Params::default();
-            page
+            // A live stream names its page in the query string.
+            Cow::Owned(self.logged_page(&page))
         };
         let sent = token::find(&params, request.headers()).map(|token| token.secret);
         // Somebody with an unknown token is nobody; the answer will say so.

@@ -7,7 +7,13 @@ use http::Request;
 use model::{Caller, Tenancy, tenancy::default_name};
 use state::{AclQuery, Answer, Query};
 
-use crate::{api::HttpApi, escape::unescaped_names, path, query::Params, tenancy::Asked};
+use crate::{
+    api::HttpApi,
+    escape::{decode_path, unescaped_names},
+    path,
+    query::Params,
+    tenancy::Asked,
+};
 
 impl HttpApi {
     /// The path, with `…` for what may be a secret.
@@ -19,7 +25,8 @@ impl HttpApi {
         let Some((noun, rest)) =
             plain.strip_prefix("/v1/acl/").and_then(|rest| rest.split_once('/'))
         else {
-            return raw.to_owned();
+            let is_api = plain.starts_with("/v1/");
+            return if is_api { raw.to_owned() } else { self.logged_page(raw) };
         };
         let is_public = match noun {
             "auth-method" | "binding-rule" | "policy" | "role" | "templated-policy" => true,
@@ -43,6 +50,34 @@ impl HttpApi {
             ),
             namespace: asked.namespace.map_or_else(default_name, |namespace| namespace.name),
         };
+        self.has_token(place, id)
+    }
+
+    /// The path of a page, with `…` for what follows `acls/tokens/` unless that is an accessor. It
+    /// does not have to be a page that exists: the UI may be off, or have another path.
+    pub(crate) fn logged_page(&self, raw: &str) -> String {
+        let segments: Vec<&str> = raw.split('/').filter(|segment| !segment.is_empty()).collect();
+        let is = |segment: &str, name: &str| {
+            decode_path(segment).is_ok_and(|segment| segment.eq_ignore_ascii_case(name))
+        };
+        let is_list = |pair: &[&str]| matches!(pair, [a, b] if is(a, "acls") && is(b, "tokens"));
+        let found = segments.windows(2).position(is_list);
+        let Some((list, [id, rest @ ..])) = found.and_then(|at| segments.split_at_checked(at + 2))
+        else {
+            return raw.to_owned();
+        };
+        let within = raw.strip_prefix(&*self.agent().config().ui.content_path);
+        let is_public = within.and_then(|path| ui::Page::parse(path, "")).is_some_and(|page| {
+            // A key may be called `acls/tokens/x`, and the audit log must name it.
+            let canonical = page.path();
+            let topic = canonical.split('/').filter(|it| !it.starts_with(['_', '~', ':'])).nth(1);
+            topic == Some("kv")
+                || rest.is_empty() && (*id == "create" || self.has_token(page.place.tenancy, id))
+        });
+        if is_public { raw.to_owned() } else { format!("/{}/…", list.join("/")) }
+    }
+
+    fn has_token(&self, place: Tenancy, id: &str) -> bool {
         let query = Query::Acl(AclQuery::Token(place, id.into()));
         let found = self.agent().door().ask_at_hand(&Caller::Agent, &query);
         matches!(found, Ok(Answer::AclTokens(tokens)) if !tokens.is_empty())

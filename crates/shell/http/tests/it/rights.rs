@@ -4,6 +4,7 @@ mod audit;
 mod cluster;
 mod differences;
 mod hidden;
+mod page_paths;
 mod queries;
 mod table;
 

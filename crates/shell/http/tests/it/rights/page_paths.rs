@@ -1,0 +1,40 @@
+//! A secret in the path of a page reaches no log.
+
+use product_tests::scratch::Scratch;
+use serde_json::Value;
+
+use super::cluster::{Closed, MANAGEMENT};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_secret_in_the_path_of_a_page_is_hidden_and_an_accessor_is_not() {
+    let scratch = Scratch::new("page-paths").unwrap();
+    let log = scratch.path("audit.json");
+    let hcl = format!("audit {{ enabled = true sink \"s\" {{ path = \"{}\" }} }}", log.display());
+    let args = config::parse_args(&["-dev", "-node", "n", "-hcl", &hcl]).unwrap();
+    let sinks = agent::load(&args).unwrap().0.audit;
+    let closed = Closed::with(|config| config.audit = sinks).await;
+    let secret = closed.token("reader", "operator = \"read\"", Value::Null).await;
+    let accessor =
+        closed.own_token(&secret).await.replace("/v1/acl/token/", "/ui/dc1/acls/tokens/");
+    let public = [&*accessor, "/ui/dc1/acls/tokens/create", "/ui/dc1/kv/acls/tokens/key/edit"];
+    let hidden = [
+        format!("/ui/dc1/acls/tokens/{secret}"),
+        format!("/ui/_default/~default/dc1/acls/tokens/{secret}/"),
+        format!("/ui/dc1/%61cls//tokens/{secret}"),
+        format!("/ui/kv/acls/tokens/{secret}"),
+        format!("/ui/acls/tokens/{secret}"),
+        format!("{accessor}/{secret}"),
+        format!("/ui/live?page=dc1/acls/tokens/{secret}"),
+        format!("/ui/live?page=dc1%2Facls%2Ftokens%2F{secret}"),
+    ];
+    for path in hidden.iter().map(String::as_str).chain(public) {
+        closed.call("GET", path, String::new(), Some(MANAGEMENT)).await;
+    }
+    closed.agent.shutdown().await;
+
+    let text = std::fs::read_to_string(&log).unwrap();
+    assert!(!text.contains(&secret), "{text}");
+    for path in public.into_iter().chain(["/ui/dc1/acls/tokens/…"]) {
+        assert!(text.contains(&format!("\"{path}\"")), "{path} is not in\n{text}");
+    }
+}
