@@ -46,6 +46,7 @@ pub use agent_config::{
     Performance, Ports, RecursorStrategy, Soa, TelemetryConfig, TlsAuthority, TlsConfig, TlsFile,
     TlsIdentity, TlsSection, TlsVersion, UiConfig,
 };
+pub use agent_config::{RequestLimitMode, RequestLimits};
 pub use environment::Environment;
 pub use error::{AddressError, ConfigError, MetaProblem, Refusal, TlsSettingError};
 pub use file_definitions::FileDefinitions;

@@ -10,7 +10,7 @@ mod tcp;
 mod udp;
 
 use std::{
-    cell::Cell,
+    cell::{Cell, OnceCell},
     fmt, io,
     net::IpAddr,
     sync::{Arc, PoisonError, RwLock},
@@ -27,7 +27,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub(crate) use sockets::DnsSockets;
 
-use crate::OwnTokens;
+use crate::{OwnTokens, RateLimiter, Rpc};
 
 /// Number of questions that recursors work on at a time. Further ones are answered with a failure
 /// at once.
@@ -61,12 +61,19 @@ pub(crate) struct Asking {
     pub(crate) door: Door,
     /// The agent's tokens.
     pub(crate) tokens: OwnTokens,
+    /// A DNS request that reads the store counts as one read.
+    pub(crate) limiter: RateLimiter,
 }
 
 /// Answers from what this agent's store holds now. `None` if nobody is known by the agent's token.
 trait Source: Send + Sync {
     fn ask(&self, query: &Query) -> Option<Answer>;
     fn execute(&self, wanted: Execution) -> Option<Result<Executed, NoQuery>>;
+
+    /// Whether the rate limit lets a request make this read.
+    fn admits(&self, _read: &'static str) -> bool {
+        true
+    }
 }
 
 /// How a question came.
@@ -108,7 +115,7 @@ pub(crate) fn serve(
 
 impl Source for Asking {
     fn ask(&self, query: &Query) -> Option<Answer> {
-        let Self { door, tokens } = self;
+        let Self { door, tokens, .. } = self;
         if !door.has_access_control() {
             return door.ask_at_hand(&Caller::ANONYMOUS, query).ok();
         }
@@ -120,6 +127,10 @@ impl Source for Asking {
 
     fn execute(&self, wanted: Execution) -> Option<Result<Executed, NoQuery>> {
         self.door.execute_at_hand(&self.tokens.dns_caller(), wanted).ok()
+    }
+
+    fn admits(&self, read: &'static str) -> bool {
+        self.limiter.admit(Rpc::Read(read)).is_ok()
     }
 }
 
@@ -145,6 +156,15 @@ fn serve_answers(
     }
     udp::serve(&shared, udp, tasks, stopping)?;
     Ok(Dns { shared })
+}
+
+/// The RPC that Consul makes for this lookup.
+const fn rpc_name(query: &Query) -> &'static str {
+    match query {
+        Query::Node { .. } => "Catalog.NodeServices",
+        Query::Nodes(_) => "Catalog.ListNodes",
+        _ => "Health.ServiceNodes",
+    }
 }
 
 fn zone(settings: Settings) -> Result<Zone, InvalidDomain> {
@@ -199,14 +219,17 @@ impl Shared {
         act: impl FnOnce(&Responder<'_>) -> T,
     ) -> T {
         let (zone, is_known) = (self.zone(), Cell::new(true));
+        let admitted = OnceCell::new();
+        let source =
+            |read| admitted.get_or_init(|| self.source.admits(read)).then_some(&self.source);
         let ask = |query: &Query| {
-            self.source.ask(query).unwrap_or_else(|| {
+            source(rpc_name(query)).and_then(|source| source.ask(query)).unwrap_or_else(|| {
                 is_known.set(false);
                 Answer::Nodes(Vec::new())
             })
         };
         let execute = |wanted: &Wanted<'_>| {
-            let found = self.source.execute(Execution {
+            let execution = Execution {
                 partition: wanted.partition.into(),
                 query: wanted.name.into(),
                 limit: 0,
@@ -215,7 +238,8 @@ impl Shared {
                 agent: self.node.clone(),
                 address: Some(wanted.subnet.unwrap_or(sender.address)),
                 seed: moment.seed,
-            });
+            };
+            let found = source("PreparedQuery.Execute").and_then(|it| it.execute(execution));
             is_known.set(is_known.get() && found.is_some());
             found?.ok()
         };

@@ -28,6 +28,7 @@ use crate::{
     local::{Local, LocalError, Settings},
     node_id,
     partitions::Former,
+    rate_limiter::RateLimiter,
     socket_files::SocketFiles,
     tls_dates::{self, Certificates},
     tls_files::TlsFiles,
@@ -74,6 +75,7 @@ struct Shared {
     /// What users have fired lately.
     events: Events,
     keyrings: Keyrings,
+    rate_limiter: RateLimiter,
     audit: AuditLog,
     started: Instant,
     log: OnceLock<LogFeed>,
@@ -171,7 +173,12 @@ impl Agent {
         let own_tokens = OwnTokens::open(&config.own_tokens, config.data_dir.as_deref())?;
         let keyrings = Keyrings::open(&config.gossip_keys, config.data_dir.as_deref())?;
         let audit = AuditLog::open(&config.audit)?;
-        let asking = Asking { door: door.clone(), tokens: own_tokens.clone() };
+        let rate_limiter = RateLimiter::new(server.clone(), config.limits.requests);
+        let asking = Asking {
+            door: door.clone(),
+            tokens: own_tokens.clone(),
+            limiter: rate_limiter.clone(),
+        };
         let dns = dns_listener::serve(dns, asking, dns_settings(&config), &tasks, &stopping)
             .map_err(StartError::Dns)?;
         let config = Arc::new(config);
@@ -198,6 +205,7 @@ impl Agent {
                 connections: Connections::default(),
                 events: Events::default(),
                 keyrings,
+                rate_limiter,
                 audit,
                 started: Instant::now(),
                 log: OnceLock::new(),
@@ -377,6 +385,7 @@ impl Agent {
         self.shared.certificates.replace(tls.certificates);
         self.shared.certificates.warn();
         self.shared.own_tokens.reload(&next.own_tokens);
+        self.shared.rate_limiter.reload(next.limits.requests);
         self.shared.config.send_replace(Arc::new(next));
         let local = self.local().clone();
         // In a task, so that it is completed even if the client that asked for the reload hangs up.
@@ -399,6 +408,11 @@ impl Agent {
     /// The events that users have fired lately.
     pub fn events(&self) -> &Events {
         &self.shared.events
+    }
+
+    /// Enforces `limits.request_limits`.
+    pub fn rate_limiter(&self) -> &RateLimiter {
+        &self.shared.rate_limiter
     }
 
     /// The keys of gossip.

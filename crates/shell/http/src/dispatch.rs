@@ -108,7 +108,7 @@ impl HttpApi {
             return Dispatched::Done(with_policy(self, refusal.with_header("allow", &allow())));
         }
         if !self.welcomes_other_sites()
-            && let Err(refusal) = other_sites::refuse_writes(&parts.method, &parts.headers)
+            && let Err(refusal) = other_sites::refuse_writes(&parts)
         {
             return Dispatched::Done(with_policy(self, refusal.into()));
         }
@@ -131,6 +131,7 @@ impl HttpApi {
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: std::fmt::Display,
     {
+        self.limit_rate(endpoint, &parts.method, rest)?;
         let rest = path::rest(rest)?;
         let params = Params::parse(parts.uri.query().unwrap_or_default())?;
         let asked = Asked::of(&params, &parts.headers)?;

@@ -15,6 +15,7 @@ mod logged_path;
 
 mod dispatch;
 mod other_sites;
+mod rate_limit;
 
 mod endpoint;
 

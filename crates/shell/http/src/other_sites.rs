@@ -2,42 +2,99 @@
 //! comes from, and other clients say nothing: so nobody is kept out but pages that are none of
 //! ours.
 
-use http::{HeaderMap, Method};
+use http::{
+    Method,
+    header::{HOST, ORIGIN},
+    request::Parts,
+    uri::Authority,
+};
 
 use crate::error::Failure;
 
 /// Says whether a page of this site, of another one, or the person itself caused a request.
+/// Browsers send it only to HTTPS and loopback addresses.
 const SITE: &str = "sec-fetch-site";
+/// The host that the browser asked, where a reverse proxy replaces `Host`. A page of another origin
+/// cannot set it: that takes a preflight request, which fails.
+const FORWARDED_HOST: &str = "x-forwarded-host";
 
 /// Refuses what would change something and comes from the page of another site.
-pub(crate) fn refuse_writes(method: &Method, headers: &HeaderMap) -> Result<(), Failure> {
-    let is_foreign = headers.get(SITE).is_some_and(|site| site == "cross-site");
-    if !is_foreign || matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS) {
+pub(crate) fn refuse_writes(request: &Parts) -> Result<(), Failure> {
+    if matches!(request.method, Method::GET | Method::HEAD | Method::OPTIONS)
+        || !is_foreign(request)
+    {
         return Ok(());
     }
     Err(Failure::new(
         http::StatusCode::FORBIDDEN,
-        "a page of another web site sent this request; to allow that, set the header Access-Control-Allow-Origin in http_config.response_headers",
+        "a page of another web site sent this request; to allow that, set the header Access-Control-Allow-Origin in http_config.response_headers; a reverse proxy must pass on Host or set X-Forwarded-Host",
     ))
+}
+
+fn is_foreign(request: &Parts) -> bool {
+    if let Some(site) = request.headers.get(SITE) {
+        return site == "cross-site";
+    }
+    let Some(origin) = request.headers.get(ORIGIN) else { return false };
+    // Sandboxed frames, files and redirects between sites have the origin `null`.
+    let Some((scheme, origin)) = origin.to_str().ok().and_then(|it| it.split_once("://")) else {
+        return true;
+    };
+    let default_port = if scheme == "https" { ":443" } else { ":80" };
+    let header = |name: &str| request.headers.get(name)?.to_str().ok()?.split(',').next();
+    let hosts = [
+        request.uri.authority().map(Authority::as_str),
+        header(HOST.as_str()),
+        header(FORWARDED_HOST),
+    ];
+    let is_origin = |host: &str| {
+        let [host, origin] = [host, origin].map(|it| it.strip_suffix(default_port).unwrap_or(it));
+        host.eq_ignore_ascii_case(origin)
+    };
+    !hosts.into_iter().flatten().any(is_origin)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn is_refused(method: &str, uri: &str, headers: &[(&str, &str)]) -> bool {
+        let mut request = http::Request::builder().method(method).uri(uri);
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        refuse_writes(&request.body(()).unwrap().into_parts().0).is_err()
+    }
+
     #[test]
     fn only_writes_of_other_sites_are_refused() {
-        let is_refused = |method: Method, site: Option<&'static str>| {
-            let mut headers = HeaderMap::new();
-            if let Some(site) = site {
-                headers.insert(SITE, site.parse().unwrap());
-            }
-            refuse_writes(&method, &headers).is_err()
-        };
-        assert!(is_refused(Method::POST, Some("cross-site")));
-        assert!(is_refused(Method::PUT, Some("cross-site")));
-        assert!(!is_refused(Method::GET, Some("cross-site")), "a link leads here");
-        assert!(!is_refused(Method::POST, Some("same-origin")));
-        assert!(!is_refused(Method::POST, None), "programs do not say");
+        assert!(is_refused("POST", "/", &[(SITE, "cross-site")]));
+        assert!(is_refused("PUT", "/", &[(SITE, "cross-site")]));
+        assert!(!is_refused("GET", "/", &[(SITE, "cross-site")]), "a link leads here");
+        assert!(!is_refused("POST", "/", &[(SITE, "same-origin"), ("origin", "https://proxy")]));
+        assert!(!is_refused("POST", "/", &[]), "programs do not say");
+    }
+
+    #[test]
+    fn over_plain_http_the_origin_must_be_the_host() {
+        for (origin, host, expected) in [
+            ("http://10.9.0.1:8500", "10.9.0.1:8500", false),
+            ("http://consul.example", "Consul.Example:80", false),
+            ("http://[fd00::1]:8500", "[fd00::1]:8500", false),
+            ("http://10.9.0.2:8500", "10.9.0.1:8500", true),
+            ("http://10.9.0.1:8000", "10.9.0.1:8500", true),
+            ("http://10.9.0.1", "10.9.0.1:8500", true),
+            ("http://consul.example.org", "consul.example", true),
+            ("null", "10.9.0.1:8500", true),
+        ] {
+            let headers = [("origin", origin), ("host", host)];
+            assert_eq!(is_refused("POST", "/", &headers), expected, "{origin} at {host}");
+            assert!(!is_refused("GET", "/", &headers));
+        }
+        let origin = ("origin", "http://ui.example");
+        assert!(is_refused("POST", "/", &[origin]));
+        assert!(!is_refused("POST", "http://ui.example/", &[origin]), "HTTP/2 has no Host");
+        let proxied = [origin, ("host", "10.9.0.1:8500"), (FORWARDED_HOST, "ui.example, inner")];
+        assert!(!is_refused("POST", "/", &proxied));
     }
 }

@@ -18,6 +18,8 @@ use crate::rt::{self, channel::mpsc};
 /// Length of the time for which numbers are summed up, in milliseconds.
 const INTERVAL: u64 = 10_000;
 
+const RATE_LIMIT: &str = "rpc.rate_limit.exceeded";
+
 /// Pairs of a name and a value.
 pub type Labels = [(&'static str, &'static str); 2];
 
@@ -101,8 +103,19 @@ impl Series {
         Self { name: "api.http", labels: Some([("method", method), ("path", path)]) }
     }
 
+    /// A request over a rate limit. `limit` holds two labels, `limit_type` and `mode`, separated by
+    /// a space: a series has only two, and all others need no more.
+    pub const fn of_rate_limit(limit: &'static str, operation: &'static str) -> Self {
+        Self { name: RATE_LIMIT, labels: Some([("limit", limit), ("op", operation)]) }
+    }
+
     /// The labels as they are shown: paths without slashes, as officially.
     pub fn shown_labels(&self) -> Vec<(&'static str, String)> {
+        if let (RATE_LIMIT, Some([(_, limit), (_, operation)])) = (self.name, self.labels) {
+            let (limit, mode) = limit.split_once(' ').unwrap_or_default();
+            let labels = [("limit_type", limit), ("op", operation), ("mode", mode)];
+            return labels.map(|(name, value)| (name, value.to_owned())).into();
+        }
         let shown = |(name, value): &(&'static str, &'static str)| match *name {
             // The last `_` keeps `/v1/kv/` apart from a path of that name without a slash.
             "path" => (*name, value.trim_start_matches('/').replace('/', "_")),

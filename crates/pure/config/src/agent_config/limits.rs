@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::request_limits::RequestLimits;
 use crate::error::ConfigError;
 use crate::read::{count, duration, duration_at_least};
 use crate::settings::Settings;
@@ -27,6 +28,8 @@ pub struct Limits {
     /// `limits.http_max_conns_per_client`: HTTP and HTTPS together; 200, and
     /// no limit for anything below 1.
     pub http_max_conns_per_client: usize,
+    /// `limits.request_limits`.
+    pub requests: RequestLimits,
 }
 
 /// `performance`.
@@ -66,6 +69,7 @@ impl Limits {
                 .and_then(|limit| usize::try_from(limit).ok())
                 .filter(|limit| *limit > 0)
                 .unwrap_or(usize::MAX),
+            requests: RequestLimits::build(settings)?,
         })
     }
 }

@@ -20,24 +20,21 @@ pub(super) const KEYS: &[Key] = &[
         .reloadable(),
     key("limits.request_limits.mode", String, "`disabled`, `permissive` or `enforcing`.")
         .default("disabled")
-        .reloadable()
-        .later("limits of request rates"),
+        .reloadable(),
     key(
         "limits.request_limits.read_rate",
         Float,
         "Reads per second of this server; -1 is no limit.",
     )
     .default("-1")
-    .reloadable()
-    .later("limits of request rates"),
+    .reloadable(),
     key(
         "limits.request_limits.write_rate",
         Float,
         "Writes per second of this server; -1 is no limit.",
     )
     .default("-1")
-    .reloadable()
-    .later("limits of request rates"),
+    .reloadable(),
     key(
         "limits.rpc_client_timeout",
         Duration,

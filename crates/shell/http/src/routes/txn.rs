@@ -1,5 +1,6 @@
 //! `PUT /v1/txn`.
 
+use agent::Rpc;
 use http::StatusCode;
 use model::{TxnError, TxnOperation, TxnResult};
 
@@ -30,6 +31,8 @@ pub(super) async fn transact(call: Call) -> Result<Reply, Failure> {
         return answered(&call, &Err(errors), None);
     }
     let only_reads = !wanted.iter().any(TxnOperation::is_write);
+    let rpc = if only_reads { Rpc::Read("Txn.Read") } else { Rpc::Write("Txn.Apply") };
+    call.api.agent().rate_limiter().admit(rpc)?;
     let consistency = call.read_request()?.consistency;
     let outcome = call.door().transact(&call.caller, wanted, consistency).await?;
     let is_cut = outcome.as_ref().is_ok_and(|done| done.is_cut);

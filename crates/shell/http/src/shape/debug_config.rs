@@ -175,6 +175,9 @@ fn rules(agent: &Agent) -> Vec<(&'static str, Value)> {
         ("KVMaxValueSize", json!(config.limits.kv_max_value_size)),
         ("LeaveOnTerm", json!(config.leave.on_terminate)),
         ("PeeringEnabled", json!(agent.door().status().peering)),
+        ("RequestLimitsMode", json!(config.limits.requests.mode as u8)),
+        ("RequestLimitsReadRate", json!(config.limits.requests.read_rate.unwrap_or(f64::MAX))),
+        ("RequestLimitsWriteRate", json!(config.limits.requests.write_rate.unwrap_or(f64::MAX))),
         ("ServerMode", json!(config.server)),
         // What they are made of may be secret. Official builds show as little.
         ("Watches", config.watches.iter().map(|_| json!({})).collect()),

@@ -29,6 +29,7 @@ impl Visit {
     }
 
     async fn found(&self, caller: &Caller, shell: &Shell, page: Page) -> Result<Reply, Failure> {
+        self.api.agent().rate_limiter().admit(agent::Rpc::Read("Internal.UIPage"))?;
         let read = ask(&self.api, caller, &Question::Page(Box::new(page))).await?;
         let Answer::Page(facts) = read.answer.answer() else { return Err(Failure::mismatch()) };
         let status = if facts.is_found() { StatusCode::OK } else { StatusCode::NOT_FOUND };

@@ -1,0 +1,50 @@
+//! `limits.request_limits`: how many reads and writes a server accepts per second.
+
+use crate::error::ConfigError;
+use crate::settings::Settings;
+
+/// What happens to a request over the limit. The numbers are those of Consul's `DebugConfig`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RequestLimitMode {
+    /// Nothing is counted.
+    Disabled = 0,
+    /// It is logged and counted, and then served.
+    Permissive = 1,
+    /// It is logged, counted and rejected.
+    Enforcing = 2,
+}
+
+/// `limits.request_limits`.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct RequestLimits {
+    /// `mode`; `disabled` by default.
+    pub mode: RequestLimitMode,
+    /// `read_rate`, per second; `None` for no limit.
+    pub read_rate: Option<f64>,
+    /// `write_rate`, per second; `None` for no limit.
+    pub write_rate: Option<f64>,
+}
+
+// The rates are never NaN.
+impl Eq for RequestLimits {}
+
+impl RequestLimits {
+    pub(super) fn build(settings: &Settings) -> Result<Self, ConfigError> {
+        const MODE: &str = "limits.request_limits.mode";
+        let mode = match settings.text_or_empty(MODE) {
+            "" | "disabled" => RequestLimitMode::Disabled,
+            "permissive" => RequestLimitMode::Permissive,
+            "enforcing" => RequestLimitMode::Enforcing,
+            other => {
+                let choices = "\"disabled\", \"permissive\" or \"enforcing\"";
+                return Err(ConfigError::NotAChoice { key: MODE, value: other.into(), choices });
+            }
+        };
+        let rate = |key: &str| settings.shown(key).as_f64().filter(|rate| *rate >= 0.0);
+        Ok(Self {
+            mode,
+            read_rate: rate("limits.request_limits.read_rate"),
+            write_rate: rate("limits.request_limits.write_rate"),
+        })
+    }
+}

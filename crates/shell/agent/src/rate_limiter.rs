@@ -1,0 +1,181 @@
+//! `limits.request_limits`: one token bucket for the reads of all clients, and one for their
+//! writes. The agent's own work, such as anti-entropy, is never limited.
+
+use std::sync::{
+    Arc, Mutex, MutexGuard, PoisonError,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
+
+use config::{RequestLimitMode, RequestLimits};
+use server::{Series, Server};
+use tokio::time::Instant;
+
+/// A bucket holds the tokens of this many seconds, as in Consul.
+const BURST_SECONDS: f64 = 10.0;
+
+/// A request that counts against a limit, with the name of its RPC in Consul.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rpc {
+    /// Counts against `read_rate`.
+    Read(&'static str),
+    /// Counts against `write_rate`.
+    Write(&'static str),
+}
+
+/// A request over an enforced limit. Clients look for the words before the semicolon.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RateLimited {
+    /// A read, which another server could serve.
+    #[error(
+        "rate limit exceeded, try again later or against a different server; the limit is limits.request_limits.read_rate"
+    )]
+    Read,
+    /// A write, which only the leader can serve.
+    #[error(
+        "rate limit exceeded for operation that can only be performed by the leader, try again later; the limit is limits.request_limits.write_rate"
+    )]
+    Write,
+}
+
+/// Decides which requests are over the limits. Clones share their buckets.
+#[derive(Clone, Debug)]
+pub struct RateLimiter {
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    server: Server,
+    /// Lets requests skip the lock while the mode is `disabled`.
+    is_enabled: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    is_enforced: bool,
+    /// `None` for no limit.
+    reads: Option<Bucket>,
+    writes: Option<Bucket>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Bucket {
+    /// Tokens per second.
+    rate: f64,
+    tokens: f64,
+    refilled: Instant,
+}
+
+impl RateLimiter {
+    pub(crate) fn new(server: Server, limits: RequestLimits) -> Self {
+        let shared = Shared { server, is_enabled: AtomicBool::new(false), state: Mutex::default() };
+        let limiter = Self { shared: Arc::new(shared) };
+        limiter.reload(limits);
+        limiter
+    }
+
+    /// Applies new settings. A bucket whose rate is unchanged keeps its level.
+    pub(crate) fn reload(&self, limits: RequestLimits) {
+        let next = |old: Option<Bucket>, rate: Option<f64>| {
+            let rate = rate?;
+            let kept = old.filter(|old| old.rate.total_cmp(&rate).is_eq());
+            Some(kept.unwrap_or_else(|| Bucket::full(rate, Instant::now())))
+        };
+        let mut state = self.state();
+        *state = State {
+            is_enforced: limits.mode == RequestLimitMode::Enforcing,
+            reads: next(state.reads, limits.read_rate),
+            writes: next(state.writes, limits.write_rate),
+        };
+        self.shared.is_enabled.store(limits.mode != RequestLimitMode::Disabled, Relaxed);
+    }
+
+    /// Whether requests are counted at all.
+    pub fn is_enabled(&self) -> bool {
+        self.shared.is_enabled.load(Relaxed)
+    }
+
+    /// Counts a request. One over the limit is logged and counted in the metrics.
+    ///
+    /// # Errors
+    /// When it is over the limit and the mode is `enforcing`.
+    pub fn admit(&self, rpc: Rpc) -> Result<(), RateLimited> {
+        if !self.is_enabled() {
+            return Ok(());
+        }
+        let mut state = self.state();
+        let is_enforced = state.is_enforced;
+        let (name, bucket, error) = match rpc {
+            Rpc::Read(name) => (name, &mut state.reads, RateLimited::Read),
+            Rpc::Write(name) => (name, &mut state.writes, RateLimited::Write),
+        };
+        if bucket.as_mut().is_none_or(|bucket| bucket.take(Instant::now())) {
+            return Ok(());
+        }
+        drop(state);
+        let limit = match (error, is_enforced) {
+            (RateLimited::Read, true) => "global/read enforcing",
+            (RateLimited::Read, false) => "global/read permissive",
+            (RateLimited::Write, true) => "global/write enforcing",
+            (RateLimited::Write, false) => "global/write permissive",
+        };
+        tracing::debug!(
+            rpc = name,
+            limit_type = limit.split(' ').next(),
+            limit_enforced = is_enforced,
+            "RPC exceeded allowed rate limit"
+        );
+        self.shared.server.metrics().count(Series::of_rate_limit(limit, name));
+        if is_enforced { Err(error) } else { Ok(()) }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        // A panic while the lock was held leaves the numbers usable.
+        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Bucket {
+    fn full(rate: f64, now: Instant) -> Self {
+        Self { rate, tokens: Self::capacity(rate), refilled: now }
+    }
+
+    /// At least one token for any positive rate; otherwise a low rate would admit nothing.
+    fn capacity(rate: f64) -> f64 {
+        if rate > 0.0 { (rate.floor() * BURST_SECONDS).max(1.0) } else { 0.0 }
+    }
+
+    fn take(&mut self, now: Instant) -> bool {
+        let earned = now.saturating_duration_since(self.refilled).as_secs_f64() * self.rate;
+        self.tokens = (self.tokens + earned).min(Self::capacity(self.rate));
+        self.refilled = now;
+        let has_token = self.tokens >= 1.0;
+        if has_token {
+            self.tokens -= 1.0;
+        }
+        has_token
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    /// How many of 200 requests pass at each of these times, in seconds.
+    fn admitted<const N: usize>(rate: f64, times: [u64; N]) -> [usize; N] {
+        let start = Instant::now();
+        let mut bucket = Bucket::full(rate, start);
+        times.map(|at| (0..200).filter(|_| bucket.take(start + Duration::from_secs(at))).count())
+    }
+
+    #[test]
+    fn a_bucket_holds_ten_seconds_and_refills_at_its_rate() {
+        assert_eq!(admitted(5.0, [0, 0, 1, 3, 3_600]), [50, 0, 5, 10, 50]);
+        assert_eq!(admitted(0.5, [0, 1, 2, 60]), [1, 0, 1, 1]);
+        assert_eq!(admitted(0.0, [0, 60]), [0, 0]);
+        assert_eq!(admitted(f64::MAX, [0, 60]), [200, 200]);
+    }
+}

@@ -1,0 +1,187 @@
+//! Which requests count against `limits.request_limits`, and as which RPC of Consul.
+
+use agent::{RateLimited, Rpc};
+use http::{Method, StatusCode};
+
+use crate::{api::HttpApi, endpoint::Endpoint, error::Failure};
+
+/// Endpoints that are never limited, by the start of their paths: those that an agent serves
+/// itself, and those that an operator needs during an overload. A transaction is counted once its
+/// body shows whether it writes.
+const EXEMPT: [&str; 8] = [
+    "/debug/",
+    "/v1/agent/",
+    "/v1/event/list",
+    "/v1/operator/autopilot/",
+    "/v1/operator/raft/",
+    "/v1/snapshot",
+    "/v1/status/",
+    "/v1/txn",
+];
+
+/// The start of an endpoint's path after `/v1/`, then its RPC for `GET`, for `PUT` and `POST`, and
+/// for `DELETE`. The first row that fits counts; a missing name repeats the one before it.
+#[rustfmt::skip]
+const RPCS: &[(&str, &[Rpc])] = {
+    use Rpc::{Read as R, Write as W};
+    &[
+        ("acl/auth-methods", &[R("ACL.AuthMethodList")]),
+        ("acl/auth-method", &[R("ACL.AuthMethodRead"), W("ACL.AuthMethodSet"), W("ACL.AuthMethodDelete")]),
+        ("acl/binding-rules", &[R("ACL.BindingRuleList")]),
+        ("acl/binding-rule", &[R("ACL.BindingRuleRead"), W("ACL.BindingRuleSet"), W("ACL.BindingRuleDelete")]),
+        ("acl/bootstrap", &[R("ACL.BootstrapTokens")]),
+        ("acl/login", &[W("ACL.Login")]),
+        ("acl/logout", &[W("ACL.Logout")]),
+        ("acl/oidc/auth-url", &[R("ACL.OIDCAuthURL")]),
+        ("acl/oidc/callback", &[W("ACL.OIDCCallback")]),
+        ("acl/policies", &[R("ACL.PolicyList")]),
+        ("acl/policy", &[R("ACL.PolicyRead"), W("ACL.PolicySet"), W("ACL.PolicyDelete")]),
+        ("acl/replication", &[R("ACL.ReplicationStatus")]),
+        ("acl/roles", &[R("ACL.RoleList")]),
+        ("acl/role", &[R("ACL.RoleRead"), W("ACL.RoleSet"), W("ACL.RoleDelete")]),
+        ("acl/templated-polic", &[R("ACL.TemplatedPolicyRead")]),
+        ("acl/tokens", &[R("ACL.TokenList")]),
+        ("acl/token", &[R("ACL.TokenRead"), W("ACL.TokenSet"), W("ACL.TokenDelete")]),
+        ("catalog/connect/", &[R("Catalog.ServiceNodes")]),
+        ("catalog/datacenters", &[R("Catalog.ListDatacenters")]),
+        ("catalog/deregister", &[W("Catalog.Deregister")]),
+        ("catalog/gateway-services/", &[R("Catalog.GatewayServices")]),
+        ("catalog/node-services/", &[R("Catalog.NodeServiceList")]),
+        ("catalog/node/", &[R("Catalog.NodeServices")]),
+        ("catalog/nodes", &[R("Catalog.ListNodes")]),
+        ("catalog/register", &[W("Catalog.Register")]),
+        ("catalog/service/", &[R("Catalog.ServiceNodes")]),
+        ("catalog/services", &[R("Catalog.ListServices")]),
+        ("config", &[R("ConfigEntry.Get"), W("ConfigEntry.Apply"), W("ConfigEntry.Delete")]),
+        ("connect/ca/configuration", &[R("ConnectCA.ConfigurationGet"), W("ConnectCA.ConfigurationSet")]),
+        ("connect/ca/roots", &[R("ConnectCA.Roots")]),
+        ("connect/intentions/check", &[R("Intention.Check")]),
+        ("connect/intentions/match", &[R("Intention.Match")]),
+        ("connect/intentions/", &[R("Intention.Get"), W("Intention.Apply")]),
+        ("connect/intentions", &[R("Intention.List"), W("Intention.Apply")]),
+        ("coordinate/datacenters", &[R("Coordinate.ListDatacenters")]),
+        ("coordinate/node/", &[R("Coordinate.Node")]),
+        ("coordinate/nodes", &[R("Coordinate.ListNodes")]),
+        ("coordinate/update", &[W("Coordinate.Update")]),
+        ("discovery-chain/", &[R("DiscoveryChain.Get")]),
+        ("event/fire/", &[W("Internal.EventFire")]),
+        ("health/checks/", &[R("Health.ServiceChecks")]),
+        ("health/node/", &[R("Health.NodeChecks")]),
+        ("health/state/", &[R("Health.ChecksInState")]),
+        ("health/", &[R("Health.ServiceNodes")]),
+        ("internal/acl/authorize", &[R("ACL.Authorize")]),
+        ("internal/ui/node/", &[R("Internal.NodeInfo")]),
+        ("internal/ui/nodes", &[R("Internal.NodeDump")]),
+        ("internal/ui/services", &[R("Internal.ServiceDump")]),
+        ("kv/", &[R("KVS.Get"), W("KVS.Apply")]),
+        ("namespaces", &[R("Namespace.List")]),
+        ("namespace", &[R("Namespace.Read"), W("Namespace.Write"), W("Namespace.Delete")]),
+        ("operator/keyring", &[R("Internal.KeyringOperation")]),
+        ("partitions", &[R("Partition.List")]),
+        ("partition", &[R("Partition.Read"), W("Partition.Write"), W("Partition.Delete")]),
+        ("peering/establish", &[W("Peering.Establish")]),
+        ("peering/token", &[W("Peering.GenerateToken")]),
+        ("peering/", &[R("Peering.Read"), W("Peering.Write"), W("Peering.Delete")]),
+        ("peerings", &[R("Peering.List")]),
+        ("query/", &[R("PreparedQuery.Get"), W("PreparedQuery.Apply")]),
+        ("query", &[R("PreparedQuery.List"), W("PreparedQuery.Apply")]),
+        ("session/info/", &[R("Session.Get")]),
+        ("session/list", &[R("Session.List")]),
+        ("session/node/", &[R("Session.NodeSessions")]),
+        ("session/renew/", &[W("Session.Renew")]),
+        ("session/", &[W("Session.Apply")]),
+    ]
+};
+
+impl HttpApi {
+    /// Counts a request before its token is resolved or its body is read. `rest` is the path after
+    /// the endpoint's own.
+    pub(crate) fn limit_rate(
+        &self,
+        endpoint: &Endpoint,
+        method: &Method,
+        rest: &str,
+    ) -> Result<(), Failure> {
+        let limiter = self.agent().rate_limiter();
+        if limiter.is_enabled()
+            && let Some(rpc) = rpc_of(endpoint.path, method, rest)
+        {
+            limiter.admit(rpc)?;
+        }
+        Ok(())
+    }
+}
+
+/// `None` for a request that is exempt. An endpoint without a row is limited under its path.
+fn rpc_of(path: &'static str, method: &Method, rest: &str) -> Option<Rpc> {
+    if path == "/" || EXEMPT.iter().any(|start| path.starts_with(start)) {
+        return None;
+    }
+    let (column, unnamed) = match *method {
+        Method::GET | Method::HEAD => (0, Rpc::Read(path)),
+        Method::DELETE => (2, Rpc::Write(path)),
+        _ => (1, Rpc::Write(path)),
+    };
+    if (path, column) == ("/v1/query/", 0) && rest.ends_with("/execute") {
+        return Some(Rpc::Read("PreparedQuery.Execute"));
+    }
+    let below = path.strip_prefix("/v1/").unwrap_or(path);
+    let row = RPCS.iter().find(|(start, _)| below.starts_with(start));
+    Some(
+        row.and_then(|(_, rpcs)| rpcs.get(column).or_else(|| rpcs.last()))
+            .copied()
+            .unwrap_or(unnamed),
+    )
+}
+
+impl From<RateLimited> for Failure {
+    fn from(error: RateLimited) -> Self {
+        let status = match error {
+            RateLimited::Read => StatusCode::TOO_MANY_REQUESTS,
+            RateLimited::Write => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Self::new(status, error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::routes::endpoints;
+
+    #[test]
+    fn every_get_is_a_read_and_other_methods_write_with_few_exceptions() {
+        let mut reads = Vec::new();
+        for (path, methods) in endpoints() {
+            for method in methods {
+                match (*method, rpc_of(path, &method.parse().unwrap(), "")) {
+                    ("GET", rpc) => assert!(!matches!(rpc, Some(Rpc::Write(_))), "{path}"),
+                    (_, Some(Rpc::Read(_))) => reads.push(path),
+                    _ => {}
+                }
+            }
+        }
+        reads.sort_unstable();
+        reads.dedup();
+        let expected = [
+            "/v1/acl/bootstrap",
+            "/v1/acl/oidc/auth-url",
+            "/v1/acl/templated-policy/preview/",
+            "/v1/discovery-chain/",
+            "/v1/internal/acl/authorize",
+            "/v1/operator/keyring",
+        ];
+        assert_eq!(reads, expected);
+    }
+
+    #[test]
+    fn every_row_is_reached_by_an_endpoint() {
+        let row_of = |path: &str| {
+            let below = path.strip_prefix("/v1/")?;
+            RPCS.iter().position(|(start, _)| below.starts_with(start))
+        };
+        for (row, (start, _)) in RPCS.iter().enumerate() {
+            assert!(endpoints().any(|(path, _)| row_of(path) == Some(row)), "{start}");
+        }
+    }
+}
