@@ -12,6 +12,7 @@ mod locks;
 mod oversized_export;
 mod packaging;
 mod profiles;
+mod regexps;
 mod released;
 mod secrets;
 mod snapshots;

@@ -17,6 +17,9 @@ pub(crate) const GATEWAYS: u32 = 4;
 /// From this version on, a node ID that is registered under a new name replaces the old node.
 pub(crate) const NODE_RENAMES: u32 = 5;
 
+/// From this version on, the failover targets and redirects of a discovery chain are limited.
+pub(crate) const CHAIN_DETOURS: u32 = 5;
+
 /// From this version on, keys that are deleted together are remembered as one.
 pub(crate) const ONE_TOMBSTONE: u32 = 4;
 

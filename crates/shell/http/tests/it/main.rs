@@ -11,6 +11,7 @@ mod events;
 mod gateways;
 mod golden;
 mod intentions;
+mod limits;
 mod large_bodies;
 mod listener;
 mod mask;
