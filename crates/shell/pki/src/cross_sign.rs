@@ -15,15 +15,19 @@ use x509_parser::{
 use crate::{
     facts, fingerprint,
     leaf::{self, SignError},
-    validity,
+    name_constraints, validity,
 };
 
 /// Leaves of the old root are gone by then, unless an operator lets them live longer.
 const LIFETIME: Duration = Duration::from_secs(7 * 86_400);
 
+/// Maximum number of cross-signed certificates that accompany a leaf. rustls-webpki builds no
+/// longer paths, so older ones would only take space.
+const MAX_CHAIN: usize = 6;
+
 /// Lets `old` vouch for `new`, and with it whoever vouches for `old`: leaves of `new` are accepted
-/// by all who accepted those of `old`. `old_key` is the key of `old`; `now` is in seconds since the
-/// Unix epoch.
+/// by all who know one of the last six roots. `old_key` is the key of `old`; `now` is in
+/// seconds since the Unix epoch.
 ///
 /// # Errors
 /// `new` is as it was.
@@ -35,7 +39,8 @@ pub fn vouch(
 ) -> Result<(), SignError> {
     let copy = cross_sign(new, old, old_key, now)?;
     let earlier = old.intermediate_certs.iter().filter(|pem| !facts::has_ended(pem, now));
-    new.intermediate_certs = std::iter::once(copy).chain(earlier.cloned()).collect();
+    new.intermediate_certs =
+        std::iter::once(copy).chain(earlier.cloned()).take(MAX_CHAIN).collect();
     Ok(())
 }
 
@@ -67,13 +72,15 @@ pub(crate) fn cross_sign(
     }
 }
 
-/// Every extension as it is, but the one that names the signer's key.
+/// Every extension as it is, but the one that names the signer's key, and URI name constraints:
+/// rustls-webpki rejects every service certificate below an intermediate that has those.
 fn copied(extension: &X509Extension<'_>) -> Option<CustomExtension> {
-    if matches!(extension.parsed_extension(), ParsedExtension::AuthorityKeyIdentifier(_)) {
-        return None;
-    }
-    let mut copy =
-        CustomExtension::from_oid_content(&numbers(&extension.oid)?, extension.value.to_vec());
+    let value = match extension.parsed_extension() {
+        ParsedExtension::AuthorityKeyIdentifier(_) => return None,
+        ParsedExtension::NameConstraints(_) => name_constraints::without_uris(extension.value)?,
+        _ => extension.value.to_vec(),
+    };
+    let mut copy = CustomExtension::from_oid_content(&numbers(&extension.oid)?, value);
     copy.set_criticality(extension.critical);
     Some(copy)
 }

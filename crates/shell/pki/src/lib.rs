@@ -14,6 +14,7 @@ mod validity;
 
 // What a certificate says.
 mod facts;
+mod name_constraints;
 
 // Issuing.
 mod cross_sign;

@@ -19,7 +19,7 @@ use crate::{
     fingerprint,
     leaf::SignError,
     name::{trust_domain, trust_domain_uri},
-    pem,
+    name_constraints, pem,
     root_key::{RootKey, RootKeyError},
     validity,
 };
@@ -95,7 +95,7 @@ pub fn new_root(cluster_id: &str, settings: &CaSettings, now: u64) -> Result<New
         None => RootKey::generate(settings.key_kind)?,
     };
     let certificate = match &settings.root_cert {
-        Some(certificate) => adopt(certificate, &key, now)?,
+        Some(certificate) => adopt(certificate, &key, &trust_domain(&cluster_id), now)?,
         None => {
             let lifetime = settings.root_cert_ttl.to_std().unwrap_or_default();
             params(&cluster_id, &key, lifetime, now)?.self_signed(&key.pair)?.pem()
@@ -126,7 +126,7 @@ pub fn new_root(cluster_id: &str, settings: &CaSettings, now: u64) -> Result<New
 
 /// The first certificate of the operator's text, and nothing else of it: it goes out with every
 /// token.
-fn adopt(text: &str, key: &RootKey, now: u64) -> Result<String, RootError> {
+fn adopt(text: &str, key: &RootKey, trust_domain: &str, now: u64) -> Result<String, RootError> {
     let der = facts::first_certificate(text)?;
     let certificate = facts::parse(&der)?;
     let usage = certificate.key_usage().ok().flatten();
@@ -142,7 +142,12 @@ fn adopt(text: &str, key: &RootKey, now: u64) -> Result<String, RootError> {
         return Err(RootError::Expired { from, until, now });
     }
     let unfit = |error: rustls::Error| RootError::Unfit(error.to_string());
-    RootCertStore::empty().add(der.as_slice().into()).map_err(unfit)?;
+    let mut store = RootCertStore::empty();
+    store.add(der.as_slice().into()).map_err(unfit)?;
+    let obstacle = |anchor| name_constraints::obstacle(anchor, trust_domain);
+    if let Some(reason) = store.roots.iter().find_map(obstacle) {
+        return Err(RootError::Unfit(reason));
+    }
     Ok(pem::encode(pem::CERTIFICATE, der))
 }
 

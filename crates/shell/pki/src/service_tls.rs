@@ -31,7 +31,7 @@ use rustls_pki_types::{
 use x509_parser::extensions::GeneralName;
 
 use crate::{
-    facts, pem,
+    facts, name_constraints, pem,
     tls::{self, TlsError},
 };
 
@@ -338,6 +338,8 @@ fn roots(bundle: &TrustBundle) -> Option<RootCertStore> {
     roots.add_parsable_certificates(
         blocks.filter(|block| block.label == pem::CERTIFICATE).map(|block| block.contents.into()),
     );
+    // Both verifiers accept only URIs of the bundle's trust domain.
+    name_constraints::apply(&mut roots, &bundle.trust_domain);
     (!roots.is_empty()).then_some(roots)
 }
 

@@ -17,6 +17,7 @@ use rustls_pki_types::{PrivateKeyDer, pem::PemObject};
 use crate::{
     check::{self, CaError},
     leaf::ServerLeaf,
+    name_constraints,
 };
 
 /// gRPC's protocol in ALPN.
@@ -132,7 +133,8 @@ impl ResolvesServerCert for PeeringCertificate {
 /// the token's `ServerName`, also when the address is an IP (trap `peering/T-3`). Sessions are not
 /// resumed: each connection verifies the certificate against these roots.
 pub fn peering_client_config(ca_pems: &[String]) -> Result<Arc<ClientConfig>, TlsError> {
-    let roots = check::trust_roots(ca_pems)?;
+    let mut roots = check::trust_roots(ca_pems)?;
+    name_constraints::ignore(&mut roots);
     if roots.is_empty() {
         return Err(TlsError::NoRoots);
     }

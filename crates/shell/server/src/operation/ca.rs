@@ -48,7 +48,9 @@ impl Server {
         }
         let root = ca.active().map(|root| root.id.clone());
         let before = store.ca_state().and_then(|ca| ca.active().map(|root| root.id.clone()));
-        match self.commit(request, Command::CaReplace { ca, index }).await?.is_done() {
+        let roots = ca.roots.len();
+        let written = self.commit(request, Command::CaReplace { ca, index }).await;
+        match written.map_err(|error| with_advice(error, roots))?.is_done() {
             true => {
                 if let Some(root) = root.filter(|root| before.as_ref() != Some(root)) {
                     tracing::info!("the CA has a new root, {root}; peers are told of it");
@@ -57,6 +59,16 @@ impl Server {
             }
             false => Err(DoorError::Failed("the CA was changed meanwhile; try again".into())),
         }
+    }
+}
+
+/// Replaces the log's advice to make the write smaller, which the caller cannot follow.
+fn with_advice(error: DoorError, roots: usize) -> DoorError {
+    match error {
+        DoorError::TooLarge(_) => DoorError::TooLarge(format!(
+            "the CA with its {roots} roots is too large for one Raft entry; old roots are removed two LeafCertTTL after their rotation: wait for that, lower LeafCertTTL, or use a smaller RootCert"
+        )),
+        other => other,
     }
 }
 
@@ -135,7 +147,40 @@ fn replace_root(
         root.active = false;
         ca.retired.insert(root.id.clone(), model::Timestamp::from_millis(now));
     }
+    // Cross-signed certificates only accompany new leaves, and those come from the active root.
+    ca.roots.iter_mut().for_each(|root| root.intermediate_certs.clear());
     ca.roots.push(next.root);
     ca.private_key = next.private_key;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rotations_keep_a_bounded_chain_in_the_active_root_only() {
+        let root = || pki::new_root("5090d317", &CaSettings::default(), 1_000).unwrap();
+        let first = root();
+        let mut ca = CaState {
+            cluster_id: "5090d317".to_owned(),
+            roots: vec![first.root],
+            private_key: first.private_key,
+            config: CaSettings::default().config,
+            retired: Default::default(),
+            create_index: 0,
+        };
+        for _ in 0..40 {
+            replace_root(&mut ca, root(), false, 1_000_000).unwrap();
+        }
+        let chains: Vec<usize> =
+            ca.roots.iter().map(|root| root.intermediate_certs.len()).collect();
+        assert_eq!(chains, [vec![0; 40], vec![6]].concat());
+    }
+
+    #[test]
+    fn a_ca_that_is_too_large_is_refused_with_a_remedy() {
+        let error = with_advice(DoorError::TooLarge("make it smaller".into()), 500).to_string();
+        assert!(error.contains("500 roots") && error.contains("lower LeafCertTTL"), "{error}");
+    }
 }

@@ -1,0 +1,147 @@
+//! URI name constraints of roots (RFC 5280, 4.2.1.10), which confine a CA to a trust domain.
+//!
+//! rustls-webpki rejects every certificate with a URI under such a constraint. So the constraints
+//! are evaluated here and then removed from the trust anchor; it still enforces all other kinds.
+
+use rustls::RootCertStore;
+use rustls_pki_types::TrustAnchor;
+use x509_parser::asn1_rs::{Any, FromDer};
+
+const SEQUENCE: u8 = 0x30;
+const PERMITTED: u8 = 0xa0;
+const EXCLUDED: u8 = 0xa1;
+/// Tags of a `GeneralName`.
+const URI: u8 = 0x86;
+const DIRECTORY_NAME: u8 = 0xa4;
+
+/// The content of a `NameConstraints` sequence, split into URI subtrees and the rest.
+#[derive(Debug, Default)]
+struct Constraints<'a> {
+    permitted: Vec<&'a str>,
+    excluded: Vec<&'a str>,
+    has_directory_names: bool,
+    /// The DER content without URI subtrees; empty if there are no others.
+    rest: Vec<u8>,
+}
+
+impl<'a> Constraints<'a> {
+    /// `None` if the bytes are malformed.
+    fn parse(content: &'a [u8]) -> Option<Self> {
+        let mut found = Self::default();
+        for (list, subtrees) in elements(content)? {
+            let hosts = match list {
+                PERMITTED => &mut found.permitted,
+                EXCLUDED => &mut found.excluded,
+                _ => return None,
+            };
+            let mut others = Vec::new();
+            for (tag, subtree) in elements(subtrees)? {
+                // A minimum or a maximum would be a further element; RFC 5280 allows neither.
+                match (tag, &*elements(subtree)?) {
+                    (SEQUENCE, &[(URI, host)]) if host.is_ascii() => {
+                        hosts.push(std::str::from_utf8(host).ok()?);
+                    }
+                    (SEQUENCE, &[(kind, _)]) if kind != URI => {
+                        found.has_directory_names |= kind == DIRECTORY_NAME;
+                        others.extend(encode(SEQUENCE, subtree));
+                    }
+                    _ => return None,
+                }
+            }
+            if !others.is_empty() {
+                found.rest.extend(encode(list, &others));
+            }
+        }
+        Some(found)
+    }
+
+    fn permits(&self, host: &str) -> bool {
+        let covers = |constraint: &&str| covers(constraint, host);
+        (self.permitted.is_empty() || self.permitted.iter().any(covers))
+            && !self.excluded.iter().any(covers)
+    }
+}
+
+/// As in Go's crypto/x509: a domain covers itself and its subdomains, with a leading dot only the
+/// subdomains, and the empty constraint everything.
+fn covers(constraint: &str, host: &str) -> bool {
+    let (constraint, host) = (constraint.to_ascii_lowercase(), host.to_ascii_lowercase());
+    host.strip_suffix(&constraint).is_some_and(|prefix| match constraint.chars().next() {
+        None => true,
+        Some('.') => !prefix.is_empty(),
+        Some(_) => prefix.is_empty() || prefix.ends_with('.'),
+    })
+}
+
+/// Makes the roots usable for certificates with a URI in `trust_domain`, where their constraints
+/// permit it. The caller must check that the leaf's URI is in that trust domain.
+pub(crate) fn apply(roots: &mut RootCertStore, trust_domain: &str) {
+    for anchor in &mut roots.roots {
+        remove_if(anchor, |constraints| constraints.permits(trust_domain));
+    }
+}
+
+/// Removes URI constraints, for a verifier that identifies the other end by a DNS name only. They
+/// protect nothing there: the CA could issue the same certificate without a URI.
+pub(crate) fn ignore(roots: &mut RootCertStore) {
+    for anchor in &mut roots.roots {
+        remove_if(anchor, |_| true);
+    }
+}
+
+fn remove_if(anchor: &mut TrustAnchor<'_>, is_met: impl Fn(&Constraints<'_>) -> bool) {
+    let parsed = anchor.name_constraints.as_deref().and_then(Constraints::parse);
+    if let Some(rest) = parsed.filter(is_met).map(|constraints| constraints.rest) {
+        anchor.name_constraints = (!rest.is_empty()).then(|| rest.into());
+    }
+}
+
+/// Why no service certificate of `trust_domain` could be verified with this root.
+pub(crate) fn obstacle(anchor: &TrustAnchor<'_>, trust_domain: &str) -> Option<String> {
+    let reason = match Constraints::parse(anchor.name_constraints.as_deref()?) {
+        None => "its name constraints are malformed; issue it again".to_owned(),
+        Some(constraints) if constraints.has_directory_names => {
+            "directory name constraints are not supported; issue it without them".to_owned()
+        }
+        Some(constraints) if constraints.permits(trust_domain) => return None,
+        Some(_) => format!(
+            "its URI name constraints do not permit the trust domain; issue it with permitted;URI:{trust_domain}"
+        ),
+    };
+    Some(reason)
+}
+
+/// The value of a `nameConstraints` extension without URI subtrees; `None` if nothing is left. A
+/// malformed value stays as it is.
+pub(crate) fn without_uris(value: &[u8]) -> Option<Vec<u8>> {
+    let parsed = match elements(value).as_deref() {
+        Some(&[(SEQUENCE, content)]) => Constraints::parse(content),
+        _ => None,
+    };
+    let Some(Constraints { rest, .. }) = parsed else { return Some(value.to_vec()) };
+    (!rest.is_empty()).then(|| encode(SEQUENCE, &rest))
+}
+
+/// The identifier octet and the content of each DER element.
+fn elements(mut bytes: &[u8]) -> Option<Vec<(u8, &[u8])>> {
+    let mut found = Vec::new();
+    while let Some(&tag) = bytes.first() {
+        let (rest, element) = Any::from_der(bytes).ok()?;
+        found.push((tag, element.data));
+        bytes = rest;
+    }
+    Some(found)
+}
+
+fn encode(tag: u8, content: &[u8]) -> Vec<u8> {
+    let length = content.len().to_be_bytes();
+    let digits: Vec<u8> = length.into_iter().skip_while(|digit| *digit == 0).collect();
+    let head = match content.len() {
+        short @ ..0x80 => vec![tag, short as u8],
+        _ => [&[tag, 0x80 | digits.len() as u8], &*digits].concat(),
+    };
+    [&*head, content].concat()
+}
+
+#[cfg(test)]
+mod tests;

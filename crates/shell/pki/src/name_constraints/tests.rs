@@ -1,0 +1,178 @@
+//! Roots with name constraints: when they are set, and in handshakes.
+
+use std::{sync::Arc, time::Duration};
+
+use model::{Secret, connect::CaSettings, peering::TrustBundle};
+use proptest::prelude::*;
+use rcgen::{BasicConstraints, CertificateParams, CustomExtension, IsCa, KeyPair};
+use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
+
+use super::*;
+use crate::{
+    NewRoot, PeeringCertificate, RootError, ServiceIdentity, ServiceRequest, issue_server,
+    issue_service, new_root, peering_client_config, request_service, sni, vouch,
+};
+
+const DNS: u8 = 0x82;
+const TTL: Duration = Duration::from_secs(3_600);
+
+fn now() -> u64 {
+    rustls_pki_types::UnixTime::now().as_secs()
+}
+
+fn list(tag: u8, names: &[(u8, &str)]) -> Vec<u8> {
+    let subtree = |(kind, name): &(u8, &str)| encode(SEQUENCE, &encode(*kind, name.as_bytes()));
+    encode(tag, &names.iter().flat_map(subtree).collect::<Vec<u8>>())
+}
+
+/// An operator's root with these constraints, set for `cluster`.
+fn constrained(cluster: &str, content: &[u8]) -> Result<NewRoot, RootError> {
+    let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let mut extension =
+        CustomExtension::from_oid_content(&[2, 5, 29, 30], encode(SEQUENCE, content));
+    extension.set_criticality(true);
+    params.custom_extensions = vec![extension];
+    let settings = CaSettings {
+        root_cert: Some(params.self_signed(&key).unwrap().pem()),
+        private_key: Some(Secret::new(key.serialize_pem())),
+        ..CaSettings::default()
+    };
+    new_root(cluster, &settings, now())
+}
+
+fn shakes_hands(client: Arc<ClientConfig>, server: Arc<ServerConfig>, name: &str) -> bool {
+    let mut ends: [rustls::Connection; 2] = [
+        ClientConnection::new(client, sni(name)).unwrap().into(),
+        ServerConnection::new(server).unwrap().into(),
+    ];
+    for _ in 0..6 {
+        let mut bytes = Vec::new();
+        while ends[0].wants_write() {
+            ends[0].write_tls(&mut bytes).unwrap();
+        }
+        let mut rest = bytes.as_slice();
+        while !rest.is_empty() {
+            ends[1].read_tls(&mut rest).unwrap();
+            if ends[1].process_new_packets().is_err() {
+                return false;
+            }
+        }
+        ends.reverse();
+    }
+    ends.iter().all(|end| !end.is_handshaking())
+}
+
+/// Whether a service of `cluster` that `signer` certified is accepted by those who know `known`:
+/// as a caller, and as the service that was called.
+fn is_accepted(signer: &NewRoot, known: &NewRoot, cluster: &str) -> [bool; 2] {
+    let service = |root: &NewRoot, cluster: &str| {
+        let uri = format!("spiffe://{cluster}.consul/ns/default/dc/dc1/svc/web");
+        let new = request_service(&uri).unwrap();
+        let request = ServiceRequest::read(&new.csr_pem).unwrap();
+        let mut signing = root.root.clone();
+        signing.external_trust_domain = cluster.to_owned();
+        let leaf = issue_service(&signing, &root.private_key, &request, "dc1", now(), TTL).unwrap();
+        ServiceIdentity::new(&leaf.chain_pem, &new.private_key).unwrap()
+    };
+    let bundle = |root: &NewRoot, cluster: &str| TrustBundle {
+        trust_domain: format!("{cluster}.consul").into(),
+        peer_name: "peer".into(),
+        root_pems: vec![root.root.root_cert.clone()],
+        ..TrustBundle::default()
+    };
+    let plain = new_root("plain", &CaSettings::default(), now()).unwrap();
+    let theirs = (service(signer, cluster), bundle(known, cluster));
+    let ours = (service(&plain, "plain"), bundle(&plain, "plain"));
+    [(&theirs, &ours), (&ours, &theirs)].map(|(caller, called)| {
+        let client = caller.0.client_config(&called.1, &[called.0.uri().into()]).unwrap();
+        shakes_hands(client, called.0.server_config(&[&caller.1]).unwrap(), "web")
+    })
+}
+
+/// Whether a dialer that knows `known` accepts a server of the cluster `home`.
+fn is_dialed(signer: &NewRoot, known: &NewRoot) -> bool {
+    let leaf = issue_server(&signer.root, &signer.private_key, "dc1", "home.consul", now(), TTL);
+    let (leaf, certificate) = (leaf.unwrap(), Arc::new(PeeringCertificate::new()));
+    certificate.replace(&leaf).unwrap();
+    let server = ServerConfig::builder_with_provider(Arc::new(crate::tls::provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_cert_resolver(certificate);
+    let client = peering_client_config(std::slice::from_ref(&known.root.root_cert)).unwrap();
+    shakes_hands(client, Arc::new(server), &leaf.server_name)
+}
+
+#[test]
+fn a_root_confined_to_its_trust_domain_works_there_and_nowhere_else() {
+    let root = constrained("home", &list(PERMITTED, &[(URI, "home.consul")])).unwrap();
+    assert_eq!(is_accepted(&root, &root, "home"), [true, true]);
+    assert_eq!(is_accepted(&root, &root, "east"), [false, false]);
+    assert!(is_dialed(&root, &root));
+
+    let lists = [list(PERMITTED, &[(URI, ".consul")]), list(EXCLUDED, &[(URI, "east.consul")])];
+    let root = constrained("home", &lists.concat()).unwrap();
+    assert_eq!(is_accepted(&root, &root, "home"), [true, true]);
+    assert_eq!(is_accepted(&root, &root, "east"), [false, false]);
+}
+
+#[test]
+fn constraints_of_other_kinds_are_still_enforced() {
+    for (dns, is_permitted) in [("consul", true), ("example.com", false)] {
+        let root = constrained("home", &list(PERMITTED, &[(URI, ".consul"), (DNS, dns)])).unwrap();
+        assert_eq!(is_dialed(&root, &root), is_permitted, "{dns}");
+    }
+}
+
+#[test]
+fn the_old_root_is_enough_after_a_rotation_to_a_constrained_one() {
+    let old = new_root("home", &CaSettings::default(), now()).unwrap();
+    let mut new = constrained("home", &list(PERMITTED, &[(URI, ".consul")])).unwrap();
+    vouch(&old.root, &old.private_key, &mut new.root, now()).unwrap();
+    assert_eq!(is_accepted(&new, &old, "home"), [true, true]);
+    assert!(is_dialed(&new, &old));
+}
+
+#[test]
+fn a_root_that_could_certify_no_service_is_refused_with_the_reason() {
+    for (content, reason) in [
+        (list(PERMITTED, &[(URI, "example.com")]), "issue it with permitted;URI:home.consul"),
+        (list(EXCLUDED, &[(URI, ".consul")]), "do not permit the trust domain"),
+        (list(PERMITTED, &[(DIRECTORY_NAME, "0\0")]), "directory name constraints"),
+    ] {
+        let error = constrained("home", &content).unwrap_err().to_string();
+        assert!(error.contains(reason), "{error}");
+    }
+}
+
+#[test]
+fn constraints_match_whole_labels() {
+    for (constraint, is_covered) in [
+        ("", true),
+        ("HOME.consul", true),
+        ("consul", true),
+        (".consul", true),
+        (".home.consul", false),
+        ("me.consul", false),
+        ("x.home.consul", false),
+    ] {
+        assert_eq!(covers(constraint, "home.Consul"), is_covered, "{constraint}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
+        for wrapped in [encode(PERMITTED, &encode(SEQUENCE, &bytes)), encode(EXCLUDED, &bytes)] {
+            let _ = without_uris(&encode(SEQUENCE, &wrapped));
+        }
+        let _ = without_uris(&bytes);
+    }
+
+    #[test]
+    fn only_uri_subtrees_are_removed(dns in "[a-z.]{0,300}", uri in "[a-z.]{0,300}") {
+        let both = encode(SEQUENCE, &list(PERMITTED, &[(URI, &uri), (DNS, &dns)]));
+        prop_assert_eq!(without_uris(&both), Some(encode(SEQUENCE, &list(PERMITTED, &[(DNS, &dns)]))));
+    }
+}
