@@ -44,7 +44,7 @@ pub fn observe(words: impl Iterator<Item = OsString>) -> i32 {
     let seen = match *words {
         ["cpu", seconds] => {
             let span = seconds.parse().ok().and_then(|it| Duration::try_from_secs_f64(it).ok());
-            cpu_time(agent, span.unwrap_or_default(), is_awaited)
+            cpu_time(agent, span.unwrap_or_default(), report_attached, is_awaited)
         }
         ["stacks", form] => stacks(agent, form == "text"),
         ["names"] => names(agent),
@@ -69,12 +69,30 @@ fn refused() -> String {
         .to_owned()
 }
 
-/// The time that threads spend, by function. `next` waits until the next look is due, and says
-/// whether anybody still wants it.
-fn cpu_time(agent: u32, span: Duration, next: impl Fn() -> bool) -> Result<Vec<u8>, String> {
+/// Tells the agent that it may start other observers.
+fn report_attached() {
+    // If the agent is gone, `is_awaited` notices.
+    let _ = io::stdout().write_all(b"\n").and_then(|()| io::stdout().flush());
+}
+
+/// The time that threads spend, by function. `attached` is called once the system has allowed a
+/// look. `next` waits until the next look is due, and says whether anybody still wants it.
+fn cpu_time(
+    agent: u32,
+    span: Duration,
+    attached: impl FnOnce(),
+    next: impl Fn() -> bool,
+) -> Result<Vec<u8>, String> {
     let mut process = open(agent)?;
-    let (from, began) = (SystemTime::now(), Instant::now());
     let ended = |_| "the agent has ended".to_owned();
+    // A thread that waits for a disk cannot be stopped.
+    let mut threads = thread_ids(agent).map_err(ended)?.into_iter();
+    let probe = threads.find(|thread| state(agent, *thread).is_some_and(|state| state != 'D'));
+    if probe.is_some_and(|thread| process.stack(thread) == Err(Errno::EPERM)) {
+        return Err(refused());
+    }
+    attached();
+    let (from, began) = (SystemTime::now(), Instant::now());
     let ran = |thread| cpu_time_of(agent, thread).map(|time| time.ran);
     // Up to here, the time of each thread has been told.
     let mut told: HashMap<i32, Duration> = HashMap::new();
@@ -90,11 +108,8 @@ fn cpu_time(agent: u32, span: Duration, next: impl Fn() -> bool) -> Result<Vec<u
             if state(agent, thread) != Some('R') {
                 continue;
             }
-            let mut stack = match process.stack(thread) {
-                Ok(stack) => stack,
-                Err(Errno::EPERM) if stacks.is_empty() => return Err(refused()),
-                Err(_) => continue,
-            };
+            // EPERM now means that another observer has the thread, or Yama's one permission.
+            let Ok(mut stack) = process.stack(thread) else { continue };
             if stacks.len() >= MOST {
                 stack.truncate(1);
             }

@@ -9,7 +9,7 @@ use std::{
 
 use rustix::process::{PTracer, Pid, set_ptracer};
 use tokio::{
-    io::AsyncWriteExt,
+    io::{AsyncReadExt, AsyncWriteExt},
     process::{Child, Command},
     sync::{Semaphore, SemaphorePermit},
 };
@@ -21,7 +21,7 @@ const OWN: &str = "/proc/self/exe";
 /// Who asks for the time that functions take. One at a time, or each would see the other's looks.
 static TURN: Semaphore = Semaphore::const_new(1);
 /// Who asks for one look. An observer takes some tens of megabytes and half a second, so they come
-/// one after the other.
+/// one after the other. A CPU profile holds it too, until its observer has attached.
 static LOOKS: Semaphore = Semaphore::const_new(1);
 /// The observers that there are, the newest last.
 static OBSERVERS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
@@ -90,7 +90,10 @@ async fn look() -> Result<SemaphorePermit<'static>, ProfileError> {
 /// See [`ProfileError`].
 pub async fn cpu_time(span: Duration) -> Result<Vec<u8>, ProfileError> {
     let _turn = TURN.try_acquire().map_err(|_| ProfileError::Busy)?;
-    ask(&["cpu", &span.as_secs_f64().to_string()], None).await
+    // Yama permits one tracer, the newest. So this observer must not start while a look is under
+    // way, nor a look before this one has attached. Later looks only make it skip samples.
+    let starting = look().await?;
+    ask(&["cpu", &span.as_secs_f64().to_string()], None, Some(starting)).await
 }
 
 /// Where each thread of this process is. `tasks` says what else there is, in lines such as
@@ -100,7 +103,7 @@ pub async fn cpu_time(span: Duration) -> Result<Vec<u8>, ProfileError> {
 /// See [`ProfileError`].
 pub async fn stacks(tasks: &str, form: Form) -> Result<Vec<u8>, ProfileError> {
     let _look = look().await?;
-    ask(&["stacks", if form == Form::Text { "text" } else { "packed" }], Some(tasks)).await
+    ask(&["stacks", if form == Form::Text { "text" } else { "packed" }], Some(tasks), None).await
 }
 
 /// The functions at addresses such as `0x12+0x34`, one a line.
@@ -109,10 +112,16 @@ pub async fn stacks(tasks: &str, form: Form) -> Result<Vec<u8>, ProfileError> {
 /// See [`ProfileError`].
 pub async fn names(addresses: &str) -> Result<Vec<u8>, ProfileError> {
     let _look = look().await?;
-    ask(&["names"], Some(addresses)).await
+    ask(&["names"], Some(addresses), None).await
 }
 
-async fn ask(words: &[&str], input: Option<&str>) -> Result<Vec<u8>, ProfileError> {
+/// Runs an observer. `starting` is released at its first byte of output, which says that it has
+/// attached.
+async fn ask(
+    words: &[&str],
+    input: Option<&str>,
+    starting: Option<SemaphorePermit<'static>>,
+) -> Result<Vec<u8>, ProfileError> {
     let mut observer = Command::new(OWN)
         .arg0(OBSERVER)
         .args(words)
@@ -131,6 +140,10 @@ async fn ask(words: &[&str], input: Option<&str>) -> Result<Vec<u8>, ProfileErro
     // An observer without input ends when this is closed.
     if input.is_some() {
         stdin = None;
+    }
+    if let (Some(_permit), Some(stdout)) = (starting, &mut observer.stdout) {
+        // An observer that has failed writes nothing here, and says why on its standard error.
+        let _ = stdout.read_u8().await;
     }
     let seen = observer.wait_with_output().await?;
     drop(stdin);

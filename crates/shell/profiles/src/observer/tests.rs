@@ -62,11 +62,26 @@ fn the_time_that_a_process_spends_has_functions() {
         }
         true
     };
-    let profile = cpu_time(busy.0.id(), Duration::from_millis(100), next).unwrap();
+    let profile = cpu_time(busy.0.id(), Duration::from_millis(100), || (), next).unwrap();
     let text = unpacked(&profile);
     assert!(text.contains("nanoseconds") && text.contains("libc"), "{text}");
-    let error = cpu_time(busy.0.id(), Duration::from_secs(100), || false).unwrap_err();
+    let error = cpu_time(busy.0.id(), Duration::from_secs(100), || (), || false).unwrap_err();
     assert_eq!(error, "nobody waits for the profile any more");
+}
+
+/// Like Yama while another observer has the permission, a second tracer makes each look fail with
+/// EPERM.
+#[test]
+fn a_profile_goes_on_while_another_observer_has_the_permission() {
+    let busy = Busy::start();
+    let (id, span) = (busy.0.id(), Duration::from_millis(50));
+    let other = || {
+        let pid = nix::unistd::Pid::from_raw(id.cast_signed());
+        nix::sys::ptrace::seize(pid, nix::sys::ptrace::Options::empty()).unwrap();
+    };
+    assert!(unpacked(&cpu_time(id, span, other, || true).unwrap()).contains("nanoseconds"));
+    // Without the permission from the start, the cause is reported.
+    assert_eq!(cpu_time(id, span, || panic!("it has not attached"), || true), Err(refused()));
 }
 
 #[test]
