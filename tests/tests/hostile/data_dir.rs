@@ -41,7 +41,7 @@ fn a_second_agent_on_one_data_directory_is_refused_and_the_first_goes_on() {
     let small = |data: &Path| {
         let mut files = contents(data);
         // The log itself may be written at any time.
-        files.retain(|path, _| !path.ends_with("raft.db"));
+        files.retain(|path, _| !path.ends_with("raft.db") && !path.ends_with("raft.db.watermark"));
         files
     };
     let files = small(&data);

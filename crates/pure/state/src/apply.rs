@@ -18,6 +18,7 @@ mod peering;
 mod prepared_query;
 mod put_row;
 mod restore;
+mod restored_delays;
 mod service_exports;
 mod session;
 mod tenancy;
@@ -53,6 +54,17 @@ impl Store {
     /// the clock and the memory of replies; a command whose request was applied before only repeats
     /// its reply.
     pub fn apply(&mut self, index: u64, envelope: &Envelope) -> Applied {
+        self.apply_with_wall_clock(index, envelope, None)
+    }
+
+    /// Like [`Self::apply`]. `wall_clock`, in milliseconds since the Unix epoch, takes the place of
+    /// the log time for token expiration and for the timestamps that users see.
+    pub fn apply_with_wall_clock(
+        &mut self,
+        index: u64,
+        envelope: &Envelope,
+        wall_clock: Option<u64>,
+    ) -> Applied {
         self.index = index.saturating_add(self.shift);
         self.now = self.now.max(envelope.now);
         if let Some(reply) = self.replies.of(envelope.request_id) {
@@ -61,7 +73,7 @@ impl Store {
         let is_refused_first = envelope.command.is_refused_first();
         // For those, builds with assertions keep it too, to see that nothing was written.
         let before = (cfg!(debug_assertions) || !is_refused_first).then(|| self.clone());
-        let mut transaction = Transaction::new(self);
+        let mut transaction = Transaction { wall_clock, ..Transaction::new(self) };
         let result = transaction.run(&envelope.command);
         let touched = transaction.touched;
         let applied = match result {
@@ -104,11 +116,13 @@ struct Transaction<'s> {
     touched: Vec<Touched>,
     /// The sessions that are still to end, while some do: the end of one can be that of others.
     ending: Option<VecDeque<Key>>,
+    /// The leader's wall clock in milliseconds, if it differs from the log time.
+    wall_clock: Option<u64>,
 }
 
 impl<'s> Transaction<'s> {
     const fn new(store: &'s mut Store) -> Self {
-        Self { store, touched: Vec::new(), ending: None }
+        Self { store, touched: Vec::new(), ending: None, wall_clock: None }
     }
 
     fn run(&mut self, command: &Command) -> Result<Reply, Refusal> {
@@ -208,9 +222,9 @@ impl<'s> Transaction<'s> {
         self.store.index
     }
 
-    /// The leader's clock.
-    const fn now(&self) -> Timestamp {
-        Timestamp::from_millis(self.store.now)
+    /// The leader's wall clock. It can go back: durations are measured by `store.now`.
+    fn now(&self) -> Timestamp {
+        Timestamp::from_millis(self.wall_clock.unwrap_or(self.store.now))
     }
 
     fn put<V>(

@@ -4,7 +4,7 @@
 use crate::{Command, Store};
 
 /// Commands of up to this version are known to this release.
-pub const APPLY_VERSION: u32 = 4;
+pub const APPLY_VERSION: u32 = 5;
 
 /// From this version on, a deleted peering is remembered until the other side knows, and a
 /// terminated one makes room for the next.
@@ -19,6 +19,10 @@ pub(crate) const ONE_TOMBSTONE: u32 = 4;
 
 /// From this version on, services of the mesh have virtual addresses.
 pub(crate) const VIRTUAL_ADDRESSES: u32 = 4;
+
+/// From this version on, a log entry can carry the leader's wall clock beside the log time, and a
+/// restore limits the lock delays that it brings.
+pub const WALL_CLOCK: u32 = 5;
 
 /// The name under which a command is stored: its own, or the one that it had when it was first
 /// stored.

@@ -24,12 +24,24 @@ pub struct RequestId(pub u64, pub u64);
 pub struct Envelope {
     /// [`FORMAT`] of the writer.
     pub format: u16,
-    /// The leader's clock, milliseconds since the Unix epoch.
+    /// The log time: milliseconds since the Unix epoch by a clock that measures durations. It does
+    /// not follow steps of the wall clock.
     pub now: u64,
     /// Drawn once per client request.
     pub request_id: RequestId,
     /// What is to be done.
     pub command: Command,
+}
+
+/// The stored form of an [`Envelope`], with the command borrowed or owned.
+#[derive(Serialize, Deserialize)]
+struct Stored<C> {
+    format: u16,
+    now: u64,
+    request_id: RequestId,
+    command: C,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    wall_clock: Option<u64>,
 }
 
 /// Bytes that are no envelope of ours.
@@ -62,8 +74,22 @@ impl Envelope {
     /// # Errors
     /// Only when a noun refuses to be serialised, which none of ours does.
     pub fn encode(&self) -> Result<Vec<u8>, StoredBytesError> {
+        self.encode_with_wall_clock(None)
+    }
+
+    /// Like [`Self::encode`], with the leader's wall clock (milliseconds since the Unix epoch) if
+    /// that differs from the log time.
+    ///
+    /// # Errors
+    /// See [`Self::encode`].
+    pub fn encode_with_wall_clock(
+        &self,
+        wall_clock: Option<u64>,
+    ) -> Result<Vec<u8>, StoredBytesError> {
+        let Self { format, now, request_id, ref command } = *self;
+        let stored = Stored { format, now, request_id, command, wall_clock };
         let mut bytes = Vec::with_capacity(USUAL_BYTES);
-        let written = rmp_serde::encode::write_named(&mut bytes, self);
+        let written = rmp_serde::encode::write_named(&mut bytes, &stored);
         written.map(|()| bytes).map_err(|error| StoredBytesError::Damaged(error.to_string()))
     }
 
@@ -72,13 +98,24 @@ impl Envelope {
     /// # Errors
     /// See [`StoredBytesError`].
     pub fn decode(bytes: &[u8]) -> Result<Self, StoredBytesError> {
+        Self::decode_with_wall_clock(bytes).map(|(envelope, _)| envelope)
+    }
+
+    /// Reads what [`Self::encode_with_wall_clock`] wrote.
+    ///
+    /// # Errors
+    /// See [`StoredBytesError`].
+    pub fn decode_with_wall_clock(bytes: &[u8]) -> Result<(Self, Option<u64>), StoredBytesError> {
         #[derive(Deserialize)]
         struct Version {
             format: u16,
         }
         let damaged = |error| StoredBytesError::Damaged(msgpack::reason(&error));
-        let read = msgpack::read::<Self>(bytes);
-        if let Ok(envelope) = &read
+        let read = msgpack::read::<Stored<Command>>(bytes).map(|stored| {
+            let Stored { format, now, request_id, command, wall_clock } = stored;
+            (Self { format, now, request_id, command }, wall_clock)
+        });
+        if let Ok((envelope, _)) = &read
             && envelope.format <= FORMAT
         {
             return read.map_err(damaged);

@@ -40,7 +40,7 @@ mod usage;
 
 pub use answer::{AclQuery, Answer, ExpandedToken, Listed, NoQuery, Query, TokenFilter};
 pub use apply::{Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES};
-pub use apply_version::APPLY_VERSION;
+pub use apply_version::{APPLY_VERSION, WALL_CLOCK};
 pub use archive::{Archive, ArchiveMeta, MAX_ARCHIVE_BYTES, Record};
 pub use command::{Accepted, AclCommand, Command, ImportedService, NODE_GRACE, Reply};
 pub use envelope::{Envelope, FORMAT, RequestId, StoredBytesError};

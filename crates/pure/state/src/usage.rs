@@ -30,6 +30,8 @@ pub struct Usage {
     pub billable_service_instances: usize,
     /// Those of the mesh by kind; each kind is there.
     pub mesh_instances: BTreeMap<&'static str, usize>,
+    /// Health checks.
+    pub checks: usize,
     /// Keys.
     pub kv_entries: usize,
     /// Configuration entries by kind; those of which there are none are not in it.
@@ -49,6 +51,8 @@ impl Store {
         };
         usage.nodes =
             self.nodes.rows.iter().filter(|(_, row)| row.value.peer_name.is_empty()).count();
+        usage.checks =
+            self.checks.rows.iter().filter(|(_, row)| row.value.peer_name.is_empty()).count();
         let mut names = BTreeSet::new();
         let rows = self.services.rows.iter().filter(|(_, row)| row.value.peer_name.is_empty());
         for (_, row) in rows {

@@ -14,9 +14,6 @@ use crate::{
     service_manager::ServiceManager,
 };
 
-/// Pause between two looks whether there is a leader.
-const LOOK: Duration = Duration::from_millis(100);
-
 /// How the agent was told to end.
 enum Stop {
     /// Leave the cluster, then end well.
@@ -124,16 +121,12 @@ fn cannot_start(error: &dyn std::error::Error, as_json: bool) -> i32 {
     banner::failure(&format!("Error starting agent: {error}"))
 }
 
-/// Tells the service manager as soon as there is a leader. The listeners answer already.
+/// Tells the service manager once the leader has written the management token, the autopilot
+/// settings and the CA. The listeners answer already.
 fn tell_when_ready(agent: &Agent, manager: Arc<ServiceManager>) {
     let (server, stopping) = (agent.server().clone(), agent.stopping().clone());
-    let led = async move {
-        while server.ready_soon().await.is_err() {
-            tokio::time::sleep(LOOK).await;
-        }
-    };
     agent.spawn(async move {
-        if stopping.run_until_cancelled(led).await.is_some() {
+        if stopping.run_until_cancelled(server.initialised()).await.is_some() {
             manager.ready();
         }
     });

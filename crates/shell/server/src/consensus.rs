@@ -52,6 +52,7 @@ pub use published::{Change, Published, Subscription};
 use start::Running;
 
 use crate::{
+    clock::Clock,
     rt::{self, AbortHandle, Instant, channel::watch},
     watch::Watchers,
 };
@@ -87,6 +88,21 @@ impl Consensus {
     /// The newest version of the store that was published here. Never waits.
     pub fn store(&self) -> Arc<Store> {
         self.inner.machine.publisher().version().store.clone()
+    }
+
+    /// The clock by which commands are dated.
+    pub(crate) fn clock(&self) -> &Clock {
+        &self.inner.proposer.time.clock
+    }
+
+    /// The log time that a command would get now, in milliseconds.
+    pub(crate) fn log_time(&self) -> u64 {
+        self.inner.proposer.now().0
+    }
+
+    /// Whether this start found no log and created one.
+    pub fn has_new_log(&self) -> bool {
+        self.inner.has_new_log
     }
 
     /// Writes. Returns the command's reply when it is committed, on disk and applied; from then on

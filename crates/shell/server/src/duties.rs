@@ -7,6 +7,7 @@ mod autopilot;
 mod awaited_nodes;
 mod ca;
 mod dialer;
+mod initial_state;
 mod member;
 mod peerings;
 mod sessions;
@@ -47,7 +48,7 @@ impl Server {
     }
 
     async fn lead(&self, term: &CancellationToken) {
-        if !self.settle().await {
+        if !self.write_initial_state().await {
             let (server, token) = (self.clone(), term.clone());
             self.spawn(async move {
                 while server.pause(RETRY, &token).await && !server.settle().await {}

@@ -40,12 +40,13 @@ struct Shared {
     answers: AnswerCache,
     identities: Identities,
     certificate: Arc<PeeringCertificate>,
-    clock: Clock,
+    /// Cancelled once the first leader has tried to write what every cluster has.
+    initialised: CancellationToken,
     /// Since when this server leads; 0 before it has.
     leads_since: AtomicU64,
     /// How many readers wait for a change.
     waiting: AtomicU64,
-    metrics: Metrics,
+    metrics: Arc<Metrics>,
     signing: Pace,
     provider_keys: ProviderKeys,
     /// Held by the restore that is under way: there is one at a time.
@@ -70,6 +71,7 @@ impl Server {
         // A command is more than a value, and values are not all that is written.
         let largest = options.max_value_bytes.saturating_add(consensus::ROOM_BESIDE_VALUE);
         consensus.max_command_bytes = consensus.max_command_bytes.max(largest);
+        let metrics = consensus.metrics.clone();
         let consensus = Consensus::open(consensus).await?;
         let server = Self {
             shared: Arc::new(Shared {
@@ -80,10 +82,10 @@ impl Server {
                 session_timers: SessionTimers::default(),
                 answers: AnswerCache::default(),
                 certificate: Arc::new(PeeringCertificate::new()),
-                clock: Clock::set(),
+                initialised: CancellationToken::new(),
                 leads_since: AtomicU64::default(),
                 waiting: AtomicU64::default(),
-                metrics: Metrics::default(),
+                metrics,
                 signing: Pace::default(),
                 provider_keys: ProviderKeys::default(),
                 restoring: rt::channel::Mutex::default(),
@@ -227,7 +229,7 @@ impl Server {
     }
 
     pub(crate) fn clock(&self) -> &Clock {
-        &self.shared.clock
+        self.consensus().clock()
     }
 
     /// Who may have a service's certificate signed now.
@@ -245,10 +247,19 @@ impl Server {
         &self.shared.restoring
     }
 
-    /// The time by the clock that measures when a peer was last heard. It does not follow changes
-    /// of the wall clock.
+    /// Wall time: it follows the machine's clock, also backwards.
     pub fn now(&self) -> Timestamp {
-        Timestamp::from_millis(self.clock().millis())
+        self.clock().wall()
+    }
+
+    /// Whether this start found no Raft log and created one.
+    pub fn has_new_log(&self) -> bool {
+        self.consensus().has_new_log()
+    }
+
+    /// A latch: see [`Self::initialised`].
+    pub(crate) fn initialisation(&self) -> &CancellationToken {
+        &self.shared.initialised
     }
 
     /// What this agent counts and measures.
@@ -276,7 +287,10 @@ impl Server {
 
     /// When this server was elected last.
     pub(crate) fn leads_since(&self) -> Timestamp {
-        Timestamp::from_millis(self.shared.leads_since.load(Ordering::Relaxed))
+        match self.shared.leads_since.load(Ordering::Relaxed) {
+            0 => Timestamp(0),
+            since => Timestamp::from_millis(since.saturating_add_signed(self.clock().behind())),
+        }
     }
 
     /// Resolves when the server stops.

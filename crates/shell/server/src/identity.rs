@@ -140,7 +140,12 @@ impl Identity {
     /// Whether these are still the caller's rights.
     pub(crate) fn is_current(&self) -> bool {
         let has_changed = self.registration.as_ref().is_some_and(Registration::has_changed);
-        !has_changed && self.end.is_none_or(|end| rt::now() < end)
+        // The wall clock may have been stepped past the expiration since `end` was calculated.
+        let is_expired = || {
+            let now = Timestamp::from_millis(rt::unix_millis());
+            self.token.as_ref().is_some_and(|token| token.is_expired(now))
+        };
+        !has_changed && self.end.is_none_or(|end| rt::now() < end && !is_expired())
     }
 
     /// Returns when the caller may have other rights.

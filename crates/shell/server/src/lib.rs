@@ -59,3 +59,6 @@ pub use options::ServerOptions;
 pub use question::{Answer, Clusters, Question, RowSet};
 pub use read::{Consistency, ReadAnswer, ReadOptions};
 pub use status::{ClusterStatus, ServerStatus};
+
+#[cfg(test)]
+mod tests;

@@ -2,6 +2,7 @@
 //! number says so here; who reads the numbers, and where they are sent, is the business of others.
 
 mod of_commands;
+mod of_fsm;
 mod quantity;
 
 use std::{
@@ -11,6 +12,7 @@ use std::{
 };
 
 pub(crate) use of_commands::name_of;
+pub(crate) use of_fsm::fsm_series_of;
 pub use quantity::Quantity;
 
 use crate::rt::{self, channel::mpsc};
@@ -18,7 +20,7 @@ use crate::rt::{self, channel::mpsc};
 /// Length of the time for which numbers are summed up, in milliseconds.
 const INTERVAL: u64 = 10_000;
 
-/// Pairs of a name and a value.
+/// Pairs of a name and a value. A pair with an empty name is unused.
 pub type Labels = [(&'static str, &'static str); 2];
 
 /// What a number is about.
@@ -86,7 +88,8 @@ struct Row {
 impl Row {
     /// Begins a new interval if the time has come.
     fn advance(&mut self, interval: u64) {
-        if interval > self.interval {
+        // One interval back is a thread that was overtaken; more is a step of the wall clock.
+        if interval > self.interval || interval + 1 < self.interval {
             let over = std::mem::take(&mut self.current);
             self.past.join(&over);
             self.before = if interval == self.interval + 1 { over } else { Quantity::default() };
@@ -108,7 +111,7 @@ impl Series {
             "path" => (*name, value.trim_start_matches('/').replace('/', "_")),
             _ => (*name, (*value).to_owned()),
         };
-        self.labels.iter().flatten().map(shown).collect()
+        self.labels.iter().flatten().filter(|(name, _)| !name.is_empty()).map(shown).collect()
     }
 }
 
@@ -127,6 +130,11 @@ impl Metrics {
     /// Notes how long something took.
     pub fn measure(&self, what: impl Into<Series>, took: Duration) {
         self.record(what.into(), Kind::Sample, took.as_secs_f64() * 1_000.0);
+    }
+
+    /// Records the time from `began` until now.
+    pub fn measure_since(&self, what: impl Into<Series>, began: rt::Instant) {
+        self.measure(what, rt::now().saturating_duration_since(began));
     }
 
     fn record(&self, series: Series, kind: Kind, value: f64) {
@@ -158,7 +166,7 @@ impl Metrics {
     }
 
     fn read_at(&self, interval: u64) -> (u64, Vec<Reading>) {
-        let is_first = self.first.get().is_none_or(|first| interval <= *first);
+        let is_first = self.first.get().is_none_or(|first| interval == *first);
         let mut rows = self.rows();
         let readings = rows.iter_mut().map(|(series, row)| {
             row.advance(interval);
@@ -167,7 +175,7 @@ impl Metrics {
             total.join(&row.current);
             Reading { series: *series, kind: row.kind, total, lately }
         });
-        let began = if is_first { interval } else { interval - 1 };
+        let began = if is_first { interval } else { interval.saturating_sub(1) };
         (began * INTERVAL, readings.collect())
     }
 
@@ -203,6 +211,16 @@ mod tests {
         assert_eq!(lately(&metrics, 8), (70_000, 2, 3));
         assert_eq!(lately(&metrics, 9), (80_000, 1, 3));
         assert_eq!(lately(&metrics, 12), (110_000, 0, 3));
+    }
+
+    #[test]
+    fn intervals_go_on_after_the_clock_is_set_back() {
+        let metrics = Metrics::default();
+        let count = |interval| metrics.record_at(interval, "x".into(), Kind::Counter, 1.0);
+        for interval in [700, 7, 7, 8] {
+            count(interval);
+        }
+        assert_eq!(lately(&metrics, 8), (70_000, 2, 4));
     }
 
     #[test]

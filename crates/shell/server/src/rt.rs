@@ -69,6 +69,16 @@ pub fn asleep() -> Duration {
     Duration::ZERO
 }
 
+/// Time since the machine was started, including its sleep. Virtual time does not affect it.
+pub fn uptime() -> Duration {
+    use rustix::time::{ClockId, clock_gettime};
+    #[cfg(target_os = "linux")]
+    let clock = ClockId::Boottime;
+    #[cfg(not(target_os = "linux"))]
+    let clock = ClockId::Monotonic;
+    Duration::try_from(clock_gettime(clock)).unwrap_or_default()
+}
+
 /// The monotonic clock.
 pub fn now() -> Instant {
     Instant::now()
@@ -94,9 +104,18 @@ pub async fn timeout_at<F: Future>(deadline: Instant, future: F) -> Result<F::Ou
 
 /// The system clock, milliseconds since the Unix epoch; 0 before it.
 pub fn unix_millis() -> u64 {
-    SystemTime::now()
+    let millis = SystemTime::now()
         .duration_since(SystemTime::UNIX_EPOCH)
-        .map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+        .map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
+    #[cfg(test)]
+    let millis = millis.saturating_add_signed(CLOCK_ERROR.get());
+    millis
+}
+
+#[cfg(test)]
+thread_local! {
+    /// Milliseconds that a test adds to the system clock, as its own thread sees it.
+    pub(crate) static CLOCK_ERROR: std::cell::Cell<i64> = const { std::cell::Cell::new(0) };
 }
 
 /// 64 random bits.

@@ -37,15 +37,16 @@ impl Server {
     /// The state of the cluster, which consists of one server.
     pub(crate) fn status(&self) -> ClusterStatus {
         let (options, store) = (self.options(), self.store());
+        let leader = self.leader_address().filter(|_| self.is_initialised());
         let own = ServerStatus {
             id: options.node_id.clone(),
             node: options.node_name.clone(),
             address: options.server_address(),
-            is_leader: self.is_leader(),
+            is_leader: leader.is_some() && self.is_leader(),
             is_voter: true,
         };
         ClusterStatus {
-            leader: self.leader_address(),
+            leader,
             servers: vec![own],
             peering: self.peering_enabled(),
             index: store.index(),

@@ -32,7 +32,8 @@ impl Transaction<'_> {
         };
         let mut row = StoredPeering {
             peering: Peering {
-                deleted_at: Some(self.now()),
+                // Log time, because the retention period is measured from it.
+                deleted_at: Some(Timestamp::from_millis(self.store.now)),
                 meta: Default::default(),
                 ..row.peering.clone()
             },

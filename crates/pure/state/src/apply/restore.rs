@@ -87,6 +87,7 @@ impl Transaction<'_> {
             ..restored
         };
         self.forget_parts();
+        self.limit_lock_delays();
         if let Some(kept) = autopilot {
             // An archive that has settings of its own wins.
             self.autopilot_put(&kept, Some(0));

@@ -1,33 +1,29 @@
-//! The time that commands get. It goes on at the pace of the monotonic clock also when the wall
-//! clock is set back: what the store has put off, such as the lock of a key, would else wait for
-//! hours.
+//! The log time that commands get. The store measures durations with it, such as lock delays, so it
+//! goes on at the pace of the monotonic clock whichever way the wall clock is stepped.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::{clock::Clock, rt};
+use crate::clock::Clock;
 
 #[derive(Debug)]
 pub(super) struct LeaderTime {
-    steady: Clock,
-    /// How far the time is ahead of `steady`, in milliseconds. It never becomes less.
+    pub(super) clock: Clock,
+    /// How far the log time is ahead of steady time, in milliseconds. It never becomes less.
     ahead: AtomicU64,
 }
 
 impl LeaderTime {
     pub(super) fn start() -> Self {
-        Self { steady: Clock::set(), ahead: AtomicU64::new(0) }
+        Self { clock: Clock::set(), ahead: AtomicU64::new(0) }
     }
 
-    /// Milliseconds since 1970, where the newest command had the time `stored`.
-    pub(super) fn now(&self, stored: u64) -> u64 {
-        self.at(rt::unix_millis().max(stored))
-    }
-
-    /// The time, which is at least `known`.
-    fn at(&self, known: u64) -> u64 {
-        let steady = self.steady.millis();
-        let ahead = known.saturating_sub(steady);
-        steady + ahead.max(self.ahead.fetch_max(ahead, Ordering::Relaxed))
+    /// The log time and the wall time in milliseconds since 1970, where the newest command had the
+    /// log time `stored`.
+    pub(super) fn now(&self, stored: u64) -> (u64, u64) {
+        let steady = self.clock.millis();
+        let ahead = stored.saturating_sub(steady);
+        let log_time = steady + ahead.max(self.ahead.fetch_max(ahead, Ordering::Relaxed));
+        (log_time, steady.saturating_add_signed(self.clock.behind()))
     }
 }
 
@@ -36,15 +32,15 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::rt;
 
     #[tokio::test(start_paused = true)]
     async fn time_goes_on_when_the_wall_clock_is_set_back() {
         const HOURS: u64 = 3 * 3_600_000;
         let time = LeaderTime::start();
-        let wall = rt::unix_millis();
-        let before = time.at(wall + HOURS);
-        assert_eq!(before, wall + HOURS);
+        let stored = rt::unix_millis() + HOURS;
+        assert_eq!(time.now(stored).0, stored);
         tokio::time::advance(Duration::from_secs(15)).await;
-        assert!(time.at(wall) >= before + 15_000);
+        assert!(time.now(stored).0 >= stored + 15_000);
     }
 }

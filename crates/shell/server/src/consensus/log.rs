@@ -10,7 +10,7 @@ use std::{
     io,
     ops::{Bound, RangeBounds},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -31,9 +31,12 @@ use super::{
     stored::{StoredLogId, StoredVote},
     types::{Entry, LogId, TypeConfig, Vote},
 };
-use crate::rt::{
-    self, Closed, Pause, Worker,
-    channel::{Notify, oneshot},
+use crate::{
+    metrics::Metrics,
+    rt::{
+        self, Closed, Pause, Worker,
+        channel::{Notify, oneshot},
+    },
 };
 
 /// A read of several entries stops after this many bytes.
@@ -65,6 +68,7 @@ struct Shared {
     failure: Failure,
     /// The pause between two attempts to write, which a shutdown cuts short.
     retries: Pause,
+    metrics: OnceLock<Arc<Metrics>>,
 }
 
 /// Counts what the log did since it was opened.
@@ -104,11 +108,16 @@ impl LogStore {
         };
         let tail = Mutex::new(Tail::after(disk.end()?));
         let counters = LogCounters::default();
-        let shared =
-            Arc::new(Shared { disk, tail, counters, growth, failure, retries: Pause::default() });
+        let (retries, metrics) = (Pause::default(), OnceLock::new());
+        let shared = Arc::new(Shared { disk, tail, counters, growth, failure, retries, metrics });
         let mut writer = Writer::new(shared.clone());
         let writer = Arc::new(Worker::start("raft-log", move |jobs| writer.write(jobs))?);
         Ok(Self { shared, writer })
+    }
+
+    /// Reports the time of each append from now on. Only the first call counts.
+    pub(super) fn report_to(&self, metrics: &Arc<Metrics>) {
+        self.shared.metrics.get_or_init(|| metrics.clone());
     }
 
     pub(super) fn counters(&self) -> &LogCounters {

@@ -71,6 +71,13 @@ impl Machine {
         Ok(Self { worker: Arc::new(worker), applier, publisher, builder, failure })
     }
 
+    /// Reports the time of applying each command from now on.
+    pub(super) fn report_to(&self, metrics: &Arc<crate::metrics::Metrics>) {
+        if let Ok(mut applier) = self.applier.lock() {
+            applier.report_to(metrics.clone());
+        }
+    }
+
     pub(super) fn publisher(&self) -> &Publisher {
         &self.publisher
     }

@@ -1,8 +1,9 @@
 //! How consensus is opened.
 
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use super::propose::MAX_COMMAND_BYTES;
+use crate::metrics::Metrics;
 
 /// Where the log and the snapshots are kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +37,8 @@ pub struct Options {
     pub waiting_bytes: u32,
     /// The newest version of commands that this server knows ([`state::Command::since`]).
     pub apply_version: u32,
+    /// Receives the times of writing the log and of applying commands.
+    pub metrics: Arc<Metrics>,
 }
 
 impl Options {
@@ -52,6 +55,7 @@ impl Options {
             in_flight_bytes: 64 << 20,
             waiting_bytes: 64 << 20,
             apply_version: state::APPLY_VERSION,
+            metrics: Arc::default(),
         }
     }
 }

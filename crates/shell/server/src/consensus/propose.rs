@@ -7,7 +7,7 @@ use openraft::{
     Raft,
     errors::{ClientWriteError, Fatal, ForwardToLeader, RaftError},
 };
-use state::{Command, Envelope, FORMAT, Reply, RequestId};
+use state::{Command, Envelope, FORMAT, Reply, RequestId, WALL_CLOCK};
 
 use super::{
     error::ProposeError,
@@ -53,7 +53,7 @@ pub(super) struct Proposer {
     line_capacity: u32,
     /// The newest version of commands that this server knows.
     apply_version: u32,
-    time: Arc<LeaderTime>,
+    pub(super) time: Arc<LeaderTime>,
 }
 
 impl Proposer {
@@ -90,8 +90,9 @@ impl Proposer {
             _ => (command.since(), agreed),
         };
         check_version(needs, command.name(), agreed)?;
-        let envelope = Envelope { format: FORMAT, now: self.now(), request_id, command };
-        let bytes = envelope.encode()?;
+        let (now, wall_clock) = self.now();
+        let envelope = Envelope { format: FORMAT, now, request_id, command };
+        let bytes = envelope.encode_with_wall_clock(wall_clock)?;
         let size = bytes.len();
         if size > self.largest {
             return Err(ProposeError::TooLarge { size, limit: self.largest });
@@ -128,8 +129,11 @@ impl Proposer {
         room.map_err(|_| ProposeError::Stopped)
     }
 
-    fn now(&self) -> u64 {
-        self.time.now(self.machine.publisher().version().store.now())
+    /// The log time, and the wall time if it differs and every server can apply it.
+    pub(super) fn now(&self) -> (u64, Option<u64>) {
+        let store = self.machine.publisher().version().store.clone();
+        let (now, wall) = self.time.now(store.now());
+        (now, (wall != now && store.apply_version() >= WALL_CLOCK).then_some(wall))
     }
 
     /// Tries until the command is applied or refused. Trying again is safe, because the store knows

@@ -37,6 +37,7 @@ pub(super) struct Running {
     pub(super) failure: Failure,
     pub(super) server_address: String,
     pub(super) tasks: Vec<AbortHandle>,
+    pub(super) has_new_log: bool,
 }
 
 impl Drop for Running {
@@ -58,13 +59,15 @@ pub(super) async fn start(options: Options) -> Result<Running, OpenError> {
 /// Starts with files that are open already.
 pub(super) async fn run(opened: Opened, options: Options) -> Result<Running, OpenError> {
     check_agreed(&opened.version.store, options.apply_version).map_err(OpenError::Start)?;
-    let failure = Failure::default();
+    let (failure, has_new_log) = (Failure::default(), opened.disk.is_new());
     let started = |error: io::Error| OpenError::Start(error.to_string());
     let log =
         LogStore::start(opened.disk, opened.unsnapshotted, failure.clone()).map_err(started)?;
     let machine =
         Machine::start(opened.version, opened.snapshots, failure.clone(), options.apply_version)
             .map_err(started)?;
+    log.report_to(&options.metrics);
+    machine.report_to(&options.metrics);
     let raft =
         Raft::new(opened.server, config()?, NoOtherServers, log.clone(), machine.clone()).await;
     let raft = raft.map_err(|fatal| {
@@ -86,8 +89,17 @@ pub(super) async fn run(opened: Opened, options: Options) -> Result<Running, Ope
 
     let proposer = Proposer::new(raft.clone(), machine.clone(), failure.clone(), &options);
     let server_address = options.server_address.clone();
-    let mut running =
-        Running { raft, log, machine, proposer, leadership, failure, server_address, tasks };
+    let mut running = Running {
+        raft,
+        log,
+        machine,
+        proposer,
+        leadership,
+        failure,
+        server_address,
+        tasks,
+        has_new_log,
+    };
     if lead_if_alone(&running, &options).await? {
         let raising = agreement::raise(
             running.proposer.clone(),
@@ -172,7 +184,8 @@ fn refuse_foreign(directory: &Path) -> Result<(), OpenError> {
     }
     for file in fs::read_dir(directory).map_err(failed)? {
         let name = file.map_err(failed)?.file_name().to_string_lossy().into_owned();
-        if !name.starts_with("raft.db") && !name.starts_with("snapshot-") {
+        // mke2fs creates `lost+found`, and the directory may be a mount point.
+        if !name.starts_with("raft.db") && !name.starts_with("snapshot-") && name != "lost+found" {
             let reason = format!(
                 "it holds {name:?}, which another program left there; give the agent another data directory"
             );

@@ -6,26 +6,23 @@ use model::{
     Secret, Str, Tenancy,
     acl::{ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, Policy, Token, builtin_policies},
 };
-use state::{Accepted, AclCommand, AclQuery, Answer, Command, Query, TableId};
+use state::{Accepted, AclCommand, AclQuery, Answer, Command, Query, TableId, WALL_CLOCK};
 use tokio_util::sync::CancellationToken;
 
-use crate::{DoorError, Server, operation::management, rt};
+use crate::{DoorError, Server, operation::management};
 
 /// The shortest time between two looks at tokens that end, so that many that end one after another
 /// go together.
 const PACE: Duration = Duration::from_secs(1);
 /// Time between two looks whether the servers have agreed on the commands about access control.
 const MOMENT: Duration = Duration::from_millis(50);
-/// The longest time between two looks, in milliseconds: the clock may be set meanwhile.
-const LONGEST: u64 = 3_600_000;
 
 impl Server {
     /// Runs for as long as this server leads.
     pub(super) async fn keep_acl(&self, term: &CancellationToken) {
         let mut changes = self.consensus().subscribe_to(&[TableId::AclTokenEnds]);
         // Servers that have just started agree on these commands in a moment.
-        let needed = Command::Acl(AclCommand::Expire).since();
-        while self.store().apply_version() < needed {
+        while self.store().apply_version() < WALL_CLOCK {
             if !self.pause(MOMENT, term).await {
                 return;
             }
@@ -43,17 +40,14 @@ impl Server {
                 return;
             }
             let has_failed = kept.is_err() || expired.is_err();
-            let now = self.clock().millis();
             let end = self.store().next_acl_token_end();
-            let end = end.map_or(u64::MAX, |end| end.0.unsigned_abs() / 1_000_000 + 1);
-            let next = self.clock().instant_of(end.min(now + LONGEST));
             tokio::select! {
                 goes_on = self.called_for(&mut changes, has_failed, term) => {
                     if !goes_on {
                         return;
                     }
                 }
-                () = rt::sleep_until(next) => {}
+                () = self.clock().reaches(end.unwrap_or_default()), if end.is_some() => {}
             }
         }
     }

@@ -11,7 +11,7 @@ use crate::{DoorError, Server, rt};
 /// Pause after each look, so that a clock that is a little behind that of the store causes no storm
 /// of looks.
 const PACE: Duration = Duration::from_secs(1);
-/// The longest time between two looks, in milliseconds: the clock may be set meanwhile.
+/// The longest time between two looks, in milliseconds: the machine may sleep meanwhile.
 const LONGEST: u64 = 3_600_000;
 
 /// Number of nodes that one line of the log names.
@@ -29,9 +29,9 @@ impl Server {
             if !self.pause(PACE, term).await {
                 return;
             }
-            let longest = self.clock().millis() + LONGEST;
             let end = self.store().next_node_end().unwrap_or(u64::MAX);
-            let next = self.clock().instant_of(end.min(longest));
+            let left = end.saturating_sub(self.consensus().log_time()).min(LONGEST);
+            let next = rt::now() + Duration::from_millis(left);
             tokio::select! {
                 goes_on = self.called_for(&mut changes, expired.is_err(), term) => {
                     if !goes_on {
@@ -44,7 +44,7 @@ impl Server {
     }
 
     async fn remove_overdue_nodes(&self) -> Result<(), DoorError> {
-        let now = self.clock().millis();
+        let now = self.consensus().log_time();
         let overdue = self.store().overdue_nodes(now);
         if overdue.is_empty() {
             return Ok(());

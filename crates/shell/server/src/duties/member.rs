@@ -45,7 +45,7 @@ impl Server {
         }
     }
 
-    fn is_registered(&self) -> bool {
+    pub(super) fn is_registered(&self) -> bool {
         let (scope, node) = (Scope::default(), self.options().node_name.clone());
         let namespace = model::tenancy::default_name();
         let rows =

@@ -69,7 +69,7 @@ impl Server {
         }
         let own = self.own_registration();
         let node_grace = u64::try_from(wanted.node_grace.as_millis()).unwrap_or(u64::MAX);
-        let until = self.clock().millis().saturating_add(node_grace);
+        let until = rt::unix_millis().saturating_add(node_grace);
         let prepared = rt::blocking(move || {
             let archive = Archive::read(wanted.archive.expose())?;
             let Restored { mut store, mut remarks } = archive.restored()?;

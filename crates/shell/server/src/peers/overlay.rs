@@ -50,11 +50,11 @@ impl Server {
             None => return (row, None),
         };
         let dial_failure = streams.dial_failures(&row.peering.id).pop();
-        let now = self.clock().millis();
+        let (now, behind) = (self.clock().millis(), self.clock().behind());
         row.peering.state = reported_state(row.peering.state, &record, had_stream, now);
         // A peering that is over has no imported data left that could be fresh.
         let is_live = row.peering.state.is_live();
-        row.live = is_live.then(|| live(&record, dial_failure, store.index()));
+        row.live = is_live.then(|| live(&record, dial_failure, store.index(), behind));
         if let Some(live) = &mut row.live {
             // A silent peer may export something else by now.
             live.synced &= row.peering.state == PeeringState::Active;
@@ -77,14 +77,14 @@ impl Server {
     }
 }
 
-/// How current the data of both sides are. `index` is that of our store.
-fn live(record: &StreamRecord, dial_failure: Option<DialFailure>, index: u64) -> Live {
-    let heard = |link: &LinkStatus| {
-        link.last_heard_any.map(|at| Freshness::Heard { at: Timestamp::from_millis(at) })
-    };
+/// How current the data of both sides are. `index` is that of our store. The times are wall time,
+/// which the stream's clock is `behind` by so many milliseconds.
+fn live(record: &StreamRecord, dial_failure: Option<DialFailure>, index: u64, behind: i64) -> Live {
+    let wall = |at: u64| Timestamp::from_millis(at.saturating_add_signed(behind));
+    let heard = |link: &LinkStatus| link.last_heard_any.map(|at| Freshness::Heard { at: wall(at) });
     let proved = |proof: Option<Verified>| {
         let Verified { at, index, .. } = proof?;
-        Some(Freshness::Verified { at: Timestamp::from_millis(at), index })
+        Some(Freshness::Verified { at: wall(at), index })
     };
     let freshness = proved(record.verified).or_else(|| record.link.as_ref().and_then(heard));
     let link = record.link.as_ref();
@@ -124,7 +124,7 @@ fn live(record: &StreamRecord, dial_failure: Option<DialFailure>, index: u64) ->
             .or_else(|| record.broken.clone())
             .or_else(|| link.and_then(too_large))
             .or_else(|| link.and_then(refused)),
-        broken_since: record.missed_since.map(Timestamp::from_millis),
+        broken_since: record.missed_since.map(wall),
         reconnects: record.streams_heard.saturating_sub(1),
     }
 }
@@ -164,7 +164,7 @@ mod tests {
             };
             let mut record = StreamRecord::default();
             record.update(&link);
-            live(&record, None, 7).synced
+            live(&record, None, 7, 0).synced
         };
         assert!(synced(2_000, None) && synced(1_000, Some(1_500)));
         assert!(!synced(2_001, None) && !synced(1_000, Some(2_001)));
@@ -181,7 +181,7 @@ mod tests {
         let shown = |link: LinkStatus| {
             let mut record = StreamRecord::default();
             record.update(&link);
-            let live = live(&record, None, 0);
+            let live = live(&record, None, 0, 0);
             (live.synced, live.trouble)
         };
         assert_eq!(shown(well.clone()), (true, None));
@@ -190,5 +190,14 @@ mod tests {
         let too_large = [("web".into(), 9_000_000)].into();
         let (synced, trouble) = shown(LinkStatus { sent_all: false, too_large, ..well });
         assert!(!synced && trouble.unwrap().starts_with("web is not sent: its 9000000 bytes"));
+    }
+
+    #[test]
+    fn the_time_of_a_proof_is_shown_by_the_wall_clock() {
+        let verified = Some(Verified { at: 2_000, index: 12, answers: 0 });
+        let mut record = StreamRecord::default();
+        record.update(&LinkStatus { proves: true, verified, ..LinkStatus::default() });
+        let shown = Freshness::Verified { at: Timestamp::from_millis(62_000), index: 12 };
+        assert_eq!(live(&record, None, 0, 60_000).freshness, Some(shown));
     }
 }

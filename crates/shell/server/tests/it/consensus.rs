@@ -94,7 +94,8 @@ fn files(directory: &Path) -> Vec<String> {
 /// Copies a data directory.
 pub(crate) fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to.join("raft")).unwrap();
-    for name in files(&from.join("raft")) {
+    // The watermark before the log, in case a commit comes between them.
+    for name in files(&from.join("raft")).into_iter().rev() {
         std::fs::copy(from.join("raft").join(&name), to.join("raft").join(&name)).unwrap();
     }
 }

@@ -2,7 +2,7 @@
 //! sync. Entries that a snapshot holds go by removing files, which holds up no write.
 //!
 //! `raft.db` is the segment that is written; the ones before it are `raft.db.1`, `raft.db.2` and so
-//! on.
+//! on. `raft.db.watermark` says how far the log must reach ([`watermark`]).
 
 pub(super) mod folder;
 mod frame;
@@ -10,6 +10,8 @@ mod opening;
 mod plan;
 mod released;
 mod segment;
+mod torn_tail;
+mod watermark;
 
 use std::{
     io,
@@ -20,6 +22,7 @@ use std::{
 use folder::{Folder, Name};
 use plan::Plan;
 use segment::{Rows, Segment};
+use watermark::Watermark;
 
 use super::super::{
     reclaim::{Reclaimer, Removed},
@@ -68,6 +71,9 @@ pub(in crate::consensus) struct Disk {
     /// `None` when the log is closed. Held for moments only: readers never wait for the disk.
     log: Mutex<Option<Log>>,
     reclaimer: Reclaimer<Arc<Segment>>,
+    watermark: Watermark,
+    /// Whether the log was created when it was opened.
+    is_new: bool,
 }
 
 /// What is in the files.
@@ -105,6 +111,10 @@ impl Disk {
         &self.name
     }
 
+    pub(in crate::consensus) const fn is_new(&self) -> bool {
+        self.is_new
+    }
+
     /// Makes all changes durable, or none. After an error, [`Self::reopen`] has to come first.
     pub(super) fn commit(&self, changes: &[Change]) -> io::Result<()> {
         let mut log = self.log()?;
@@ -125,6 +135,7 @@ impl Disk {
         let end = log.current.end + frame.len() as u64;
         log.current.appended(plan.entries.len() as u64, (end, log.current.next_frame + 1));
         log.has_rest = false;
+        self.watermark.advance(&log);
         let removed = log.forget();
         if let Some(there) = &mut *self.lock() {
             *there = log;

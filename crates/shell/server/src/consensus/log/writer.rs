@@ -17,7 +17,7 @@ use super::{
     Shared,
     disk::{About, Change},
 };
-use crate::rt::channel::oneshot;
+use crate::rt::{self, channel::oneshot};
 
 use super::super::{
     stored::{self, StoredLogId, StoredVote},
@@ -112,8 +112,12 @@ impl Writer {
 
     fn finish(&mut self, batch: Batch) {
         let Batch { changes, waiting, last_appended, .. } = batch;
+        let began = rt::now();
         let result = self.commit(changes);
         if let (Ok(()), Some(index)) = (&result, last_appended) {
+            if let Some(metrics) = self.shared.metrics.get() {
+                metrics.measure_since("raft.leader.dispatchLog", began);
+            }
             self.shared.tail().flushed(index);
         }
         for waiting in waiting {

@@ -12,7 +12,10 @@ use super::super::{
     types::{Entry, LogId, Outcome, StoredMembership, TypeConfig, Write},
     version::Version,
 };
-use crate::rt::channel::oneshot;
+use crate::{
+    metrics::{Metrics, fsm_series_of},
+    rt::{self, channel::oneshot},
+};
 
 /// A longer command is not applied in passing, in bytes.
 const BRIEF_BYTES: usize = 4096;
@@ -35,6 +38,7 @@ pub(super) struct Applier {
     failure: Failure,
     /// The newest version of commands that this release knows.
     apply_version: u32,
+    metrics: Arc<Metrics>,
 }
 
 /// Refuses a store whose cluster agreed on newer commands than this release knows.
@@ -56,7 +60,12 @@ impl Applier {
         failure: Failure,
         apply_version: u32,
     ) -> Self {
-        Self { store: (*newest.store).clone(), newest, publisher, failure, apply_version }
+        let (store, metrics) = ((*newest.store).clone(), Arc::default());
+        Self { store, newest, publisher, failure, apply_version, metrics }
+    }
+
+    pub(super) fn report_to(&mut self, metrics: Arc<Metrics>) {
+        self.metrics = metrics;
     }
 
     /// Does these jobs in order.
@@ -144,7 +153,8 @@ impl Applier {
         write: &Write,
         touched: &mut Vec<Touched>,
     ) -> io::Result<Outcome> {
-        let envelope = Envelope::decode(&write.0).map_err(|error| {
+        let began = rt::now();
+        let (envelope, wall_clock) = Envelope::decode_with_wall_clock(&write.0).map_err(|error| {
             // The decoder's own text is left out, because it may quote a secret.
             let what = match error {
                 StoredBytesError::Damaged(_) => "it is damaged".to_owned(),
@@ -156,7 +166,12 @@ impl Applier {
             let text = format!("committed log entry {index} cannot be applied: {what}; no entry is ever skipped, so this server stops here");
             self.failure.keep(io::Error::new(io::ErrorKind::InvalidData, text))
         })?;
-        let applied = self.store.apply(id.index, &envelope);
+        let applied = self.store.apply_with_wall_clock(id.index, &envelope, wall_clock);
+        let took = rt::now().saturating_duration_since(began);
+        self.metrics.measure("raft.fsm.apply", took);
+        if let Some(series) = fsm_series_of(&envelope.command) {
+            self.metrics.measure(series, took);
+        }
         check_agreed(&self.store, self.apply_version)
             .map_err(|text| self.failure.keep(io::Error::new(io::ErrorKind::InvalidData, text)))?;
         touched.extend(applied.touched);

@@ -49,6 +49,13 @@ async fn the_data_of_an_official_server_are_left_alone_and_the_way_in_is_said() 
 }
 
 #[tokio::test]
+async fn the_raft_directory_may_be_a_mount_point() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::create_dir_all(directory.path().join("raft/lost+found")).unwrap();
+    started(directory.path()).await.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_data_directory_that_cannot_be_made_is_named() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("file");

@@ -97,9 +97,13 @@ async fn a_log_file_that_vanished_is_not_made_anew_beside_snapshots() {
     fs::remove_file(directory.path().join("raft/raft.db")).unwrap();
     let error = Consensus::open(small(directory.path())).await.unwrap_err().to_string();
     assert!(
-        error.contains("raft.db\" cannot be used: it is empty, but there is a snapshot"),
+        error.contains("raft.db\" cannot be used: it is missing, but this server has written"),
         "{error}"
     );
+    // Earlier releases left no watermark.
+    fs::remove_file(directory.path().join("raft/raft.db.watermark")).unwrap();
+    let error = Consensus::open(small(directory.path())).await.unwrap_err().to_string();
+    assert!(error.contains("it is empty, but there is a snapshot"), "{error}");
 }
 
 /// However much is written, the log's file holds only the entries since the older of the two

@@ -20,6 +20,24 @@ pub(in crate::consensus) enum Name {
     Current,
     /// A segment that is being made: `raft.db.tmp`.
     Unfinished,
+    /// How far the log must reach: `raft.db.watermark`.
+    Watermark,
+    /// The bytes that a start last dropped from the end of the log: `raft.db.dropped`.
+    Dropped,
+}
+
+impl Name {
+    /// The path of this file, where `current` is that of [`Self::Current`].
+    pub(super) fn beside(self, current: &Path) -> PathBuf {
+        let suffix = match self {
+            Self::Current => return current.into(),
+            Self::Unfinished => "tmp".to_owned(),
+            Self::Watermark => "watermark".to_owned(),
+            Self::Dropped => "dropped".to_owned(),
+            Self::Older(number) => number.to_string(),
+        };
+        current.with_extension(format!("db.{suffix}"))
+    }
 }
 
 /// The files of one log. Renaming is atomic, and on disk when it returns.
@@ -87,12 +105,7 @@ impl Directory {
     }
 
     fn path(&self, name: Name) -> PathBuf {
-        let suffix = match name {
-            Name::Current => return self.path.clone(),
-            Name::Unfinished => "tmp".to_owned(),
-            Name::Older(number) => number.to_string(),
-        };
-        self.path.with_extension(format!("db.{suffix}"))
+        name.beside(&self.path)
     }
 
     fn locks(&self) -> MutexGuard<'_, Locks> {
@@ -127,6 +140,13 @@ impl Folder for Directory {
     }
 
     fn create(&self, name: Name) -> io::Result<Arc<dyn Bytes>> {
+        // Only this user may read the files, because they hold secrets.
+        let mut options = File::options();
+        options.read(true).write(true).create(true).truncate(false).mode(0o600);
+        if name != Name::Unfinished {
+            let file = options.truncate(true).open(self.path(name))?;
+            return Ok(Arc::new(LogFile(Arc::new(file))));
+        }
         let mut locks = self.locks();
         if let Some(abandoned) = locks.unfinished.take() {
             abandoned.unlock()?;
@@ -139,9 +159,6 @@ impl Folder for Directory {
         {
             fs::remove_file(&path)?;
         }
-        // Only this user may read the file, because it holds secrets.
-        let mut options = File::options();
-        options.read(true).write(true).create(true).truncate(false).mode(0o600);
         let file = Arc::new(options.open(path)?);
         // Emptied only now, because another process may be making it.
         lock(&file)?;

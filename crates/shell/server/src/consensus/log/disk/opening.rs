@@ -16,6 +16,8 @@ use super::{
     folder::{Directory, Folder, Memory, Name},
     limit, released,
     segment::{Rows, Segment, Unusable},
+    torn_tail,
+    watermark::{self, Watermark},
 };
 use crate::rt;
 
@@ -51,12 +53,19 @@ impl Disk {
         name: PathBuf,
         folder: Arc<dyn Folder>,
     ) -> Result<Self, OpenError> {
-        let log = match load(&folder, &name)? {
-            Some(log) => log,
+        let found = load(&folder, &name)?;
+        watermark::check(&*folder, found.as_ref(), &name)?;
+        let is_new = found.is_none();
+        let log = match found {
+            Some(log) => {
+                torn_tail::report(&log, &name).map_err(|error| refused("read", &name, error))?;
+                log
+            }
             None => make(folder).map_err(|error| refused("write", &name, error))?,
         };
         let (log, reclaimer) = (Mutex::new(Some(log)), Reclaimer::default());
-        Ok(Self { name, segment_bytes: SEGMENT_BYTES, log, reclaimer })
+        let watermark = Watermark::default();
+        Ok(Self { name, segment_bytes: SEGMENT_BYTES, log, reclaimer, watermark, is_new })
     }
 
     /// Reads what the log holds. `snapshot` is the index of the newest snapshot; a log that does
@@ -65,6 +74,11 @@ impl Disk {
         &self,
         snapshot: Option<u64>,
     ) -> Result<Recovered, OpenError> {
+        let log = self.log().map_err(|source| refused("read", &self.name, source))?;
+        if let Some((number, lost)) = log.missing_segment() {
+            let reason = format!("it is missing, and with it the log before entry {lost}");
+            return Err(damaged(&Name::Older(number).beside(&self.name), reason));
+        }
         let damaged = |reason| damaged(&self.name, reason);
         let recovered = self.recovered(snapshot).map_err(|source| match source.kind() {
             io::ErrorKind::InvalidData => damaged(source.to_string()),
@@ -202,6 +216,16 @@ fn load(folder: &Arc<dyn Folder>, name: &Path) -> Result<Option<Log>, OpenError>
 }
 
 impl Log {
+    /// The number of a missing segment that had entries which are not purged, and the index of the
+    /// first entry that is there.
+    fn missing_segment(&self) -> Option<(u64, u64)> {
+        let oldest = self.older.first().map_or(self.current.number, |oldest| oldest.number);
+        let starts = self.older.iter().map(|segment| segment.entries.start);
+        let first = starts.fold(self.current.entries.start, u64::min);
+        let needed = self.purged().map_or(0, |purged| purged.saturating_add(1));
+        (oldest > 1 && first > needed).then(|| (oldest - 1, first))
+    }
+
     /// Reads the earlier segments up to the first that is missing. Those before it were removed; a
     /// crash may bring some of them back.
     fn read_older(&mut self, numbers: &[u64], name: &Path) -> Result<(), OpenError> {
@@ -236,7 +260,7 @@ impl Log {
 }
 
 /// The error for something that the system refused.
-fn refused(action: &'static str, path: &Path, source: io::Error) -> OpenError {
+pub(super) fn refused(action: &'static str, path: &Path, source: io::Error) -> OpenError {
     match source.kind() {
         // `path` is `<data directory>/raft/raft.db`.
         io::ErrorKind::ResourceBusy => {

@@ -1,6 +1,8 @@
 //! Segments and crashes: whatever is written, taken back and purged, a log that is opened again has
 //! the entries from before or after what was under way. And the logs of earlier releases.
 
+mod lost_end;
+
 use std::{collections::BTreeMap, sync::atomic::AtomicU64};
 
 use openraft::EntryPayload;
@@ -117,7 +119,10 @@ proptest! {
             let after: Content = (terms.clone(), end);
             prop_assert_eq!(&content(&disk), &after);
             for crash in crashes {
-                let found = content(&open(&SimulatedDisk::with(crash.image)));
+                let reopened = open(&SimulatedDisk::with(crash.image));
+                let recovered = reopened.recover(None).err().map(|error| error.to_string());
+                prop_assert!(recovered.is_none_or(|error| !error.contains("is missing")));
+                let found = content(&reopened);
                 let purged = |(terms, _): &Content| {
                     terms.iter().all(|(index, term)| *index < first || found.0.get(index) == Some(term))
                 };
@@ -137,7 +142,7 @@ proptest! {
             disk.commit(&[]).unwrap();
         }
         let files = simulated.image().len();
-        prop_assert!(files <= 3, "{} files without an entry", files);
+        prop_assert!(files <= 4, "{} files without an entry", files);
     }
 }
 
@@ -159,7 +164,14 @@ fn a_log_without_one_of_its_files_is_refused_by_name() {
     let said = refused(&|image| drop(image.remove(&Name::Current)));
     assert!(said.starts_with("\"raft.db\" cannot be used: it is missing, but"), "{said}");
     let said = refused(&|image| drop(image.remove(&newest)));
-    assert!(said.contains("it begins after entry "), "{said}");
+    let missing = format!("{:?} cannot be used: it is missing", newest.beside("raft.db".as_ref()));
+    assert!(said.starts_with(&missing), "{said}");
+    // Also where a snapshot holds its entries: Raft reads the log from its first entry.
+    let mut image = whole.clone();
+    image.remove(&Name::Older(1));
+    let said = open(&SimulatedDisk::with(image)).recover(Some(39)).unwrap_err().to_string();
+    assert!(said.starts_with("\"raft.db.1\" cannot be used: it is missing"), "{said}");
+    assert!(said.ends_with(opening::RESTORE), "{said}");
     let said = refused(&|image| {
         let older = image.remove(&newest).unwrap();
         image.insert(Name::Current, older.clone());
@@ -184,7 +196,7 @@ fn the_number_of_files_that_go_at_once_is_bounded() {
     for _ in 0..before {
         disk.commit(&[]).unwrap();
     }
-    assert!(simulated.image().len() <= 2);
+    assert!(simulated.image().len() <= 3);
 }
 
 /// A log as releases up to 3a3cf76 wrote it, with entries from 5 on.

@@ -1,0 +1,116 @@
+//! A log that lost acknowledged entries is refused; one that a crash interrupted opens.
+
+use super::*;
+
+/// The files of a server that was killed after `count` commits, and where the last frame begins and
+/// ends.
+fn killed(count: u64) -> (Image, usize, usize) {
+    let simulated = SimulatedDisk::default();
+    let disk = Disk::over("raft.db".into(), Arc::new(simulated.clone())).unwrap();
+    let end = || disk.log().unwrap().current.end as usize;
+    let mut last = 0;
+    for index in 0..count {
+        last = end();
+        disk.commit(&[append(index, 1)]).unwrap();
+    }
+    (simulated.image(), last, end())
+}
+
+fn refusal(image: Image) -> String {
+    let simulated = SimulatedDisk::with(image.clone());
+    let error = Disk::over("raft.db".into(), Arc::new(simulated.clone())).unwrap_err();
+    assert!(simulated.image() == image, "the files were changed");
+    error.to_string()
+}
+
+fn current(image: &mut Image) -> &mut Vec<u8> {
+    image.get_mut(&Name::Current).unwrap()
+}
+
+#[test]
+fn a_log_that_lost_acknowledged_entries_is_refused() {
+    let (whole, last, end) = killed(40);
+    let (mut cut, mut zeroed, mut flipped) = (whole.clone(), whole.clone(), whole);
+    current(&mut cut).truncate(last);
+    current(&mut zeroed)[last..].fill(0);
+    current(&mut flipped)[end - 1] ^= 1;
+    for image in [cut, zeroed, flipped] {
+        assert_eq!(
+            refusal(image),
+            "\"raft.db\" cannot be used: it ends before entry 39, but entries before 40 were acknowledged; \
+             remove raft.db.watermark to accept the loss, or restore the data directory from a backup"
+        );
+    }
+}
+
+#[test]
+fn a_removed_log_is_not_created_again() {
+    let (mut image, ..) = killed(1);
+    image.remove(&Name::Current);
+    let error = refusal(image);
+    assert!(error.starts_with("\"raft.db\" cannot be used: it is missing, but this"), "{error}");
+}
+
+#[test]
+fn dropped_bytes_are_copied_and_preallocated_zeros_are_not() {
+    let (mut image, last, end) = killed(40);
+    let simulated = SimulatedDisk::with(image.clone());
+    assert!(!open(&simulated).is_new());
+    assert!(!simulated.image().contains_key(&Name::Dropped));
+
+    image.remove(&Name::Watermark);
+    current(&mut image)[last..end].fill(0x55);
+    let simulated = SimulatedDisk::with(image.clone());
+    assert_eq!(open(&simulated).end().unwrap(), 39);
+    assert_eq!(simulated.image()[&Name::Dropped], vec![0x55; end - last]);
+
+    let full = SimulatedDisk::with(image);
+    full.fill();
+    assert_eq!(open(&full).end().unwrap(), 39);
+}
+
+#[test]
+fn a_crash_at_any_moment_of_the_first_start_leaves_a_log_that_opens() {
+    for seed in 0..50 {
+        let simulated = SimulatedDisk::default();
+        simulated.crash(seed, Arc::new(AtomicU64::new(0)));
+        let disk = open(&simulated);
+        assert!(disk.is_new());
+        for index in 0..3 {
+            disk.commit(&[append(index, 1)]).unwrap();
+        }
+        for crash in simulated.crashes() {
+            let disk = open(&SimulatedDisk::with(crash.image));
+            disk.recover(None).unwrap();
+            disk.commit(&[append(disk.end().unwrap(), 1)]).unwrap();
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn a_damaged_watermark_loses_nothing(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
+        let (mut image, ..) = killed(3);
+        image.insert(Name::Watermark, bytes);
+        prop_assert_eq!(open(&SimulatedDisk::with(image)).end().unwrap(), 3);
+    }
+
+    #[test]
+    fn damage_at_any_offset_is_refused_or_loses_nothing(
+        at in any::<prop::sample::Index>(),
+        cut in any::<bool>(),
+    ) {
+        let (mut image, _, end) = killed(10);
+        let at = at.index(end + 100);
+        if cut {
+            current(&mut image).truncate(at);
+        } else {
+            current(&mut image)[at..].fill(0);
+        }
+        if let Ok(disk) = Disk::over("raft.db".into(), Arc::new(SimulatedDisk::with(image))) {
+            prop_assert_eq!(content(&disk).0.len(), 10);
+        }
+    }
+}

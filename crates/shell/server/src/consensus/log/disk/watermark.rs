@@ -1,0 +1,101 @@
+//! `raft.db.watermark`: how far the log reached at its last commit. The log alone cannot tell a lost
+//! end from a write that a crash interrupted, nor a removed file from a first start.
+//!
+//! The watermark is written after the commit's sync and before its acknowledgement, and is never
+//! synced itself. So it is never ahead of the disk. It is exact after the process was killed, and
+//! may lag or be torn after a power failure.
+//!
+//! ```text
+//! checksum u32 │ number of the next frame u64 │ index of the next entry u64
+//! ```
+
+use std::{
+    io,
+    path::Path,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use super::{
+    super::super::error::OpenError,
+    Log,
+    folder::{Bytes, Folder, Name},
+    frame::{u32_at, u64_at},
+    opening::{damaged, refused},
+};
+
+/// Size of the file, in bytes.
+const LENGTH: usize = 20;
+
+/// Writes the watermark. The file is created by the first commit.
+#[derive(Debug, Default)]
+pub(super) struct Watermark {
+    file: OnceLock<Arc<dyn Bytes>>,
+    /// Whether the last write failed.
+    is_failing: AtomicBool,
+}
+
+impl Watermark {
+    /// Records a commit that is on disk. A failure leaves a lower watermark, which is still true.
+    pub(super) fn advance(&self, log: &Log) {
+        let written = self.write(&*log.folder, &encode(log.current.next_frame, log.end()));
+        let was_failing = self.is_failing.swap(written.is_err(), Ordering::Relaxed);
+        if let (Err(error), false) = (written, was_failing) {
+            tracing::warn!(%error, "cannot write raft.db.watermark; damage to the newest log entries may go undetected");
+        }
+    }
+
+    fn write(&self, folder: &dyn Folder, bytes: &[u8]) -> io::Result<()> {
+        if let Some(file) = self.file.get() {
+            return file.write(0, bytes);
+        }
+        let found = folder.open(Name::Watermark)?;
+        let file = found.map_or_else(|| folder.create(Name::Watermark), Ok)?;
+        self.file.get_or_init(|| file).write(0, bytes)
+    }
+}
+
+/// Refuses a log that is missing or ends before the watermark. `name` is the path of `raft.db`.
+pub(super) fn check(folder: &dyn Folder, log: Option<&Log>, name: &Path) -> Result<(), OpenError> {
+    let path = Name::Watermark.beside(name);
+    let failed = |error| refused("read", &path, error);
+    let Some(file) = folder.open(Name::Watermark).map_err(failed)? else { return Ok(()) };
+    let Some(log) = log else {
+        return Err(damaged(name, "it is missing, but this server has written to it".into()));
+    };
+    let mut bytes = [0; LENGTH];
+    if file.len().map_err(failed)? >= LENGTH as u64 {
+        file.read(0, &mut bytes).map_err(failed)?;
+    }
+    match decode(&bytes) {
+        None => tracing::warn!(
+            file = %path.display(),
+            "the Raft log's watermark is damaged, as after a power failure; the end of the log cannot be verified"
+        ),
+        Some((next_frame, end)) if log.current.next_frame < next_frame => {
+            let reason = format!(
+                "it ends before entry {}, but entries before {end} were acknowledged; remove raft.db.watermark to accept the loss, or restore the data directory from a backup",
+                log.end()
+            );
+            return Err(OpenError::Damaged { path: name.into(), reason });
+        }
+        Some(_) => {}
+    }
+    Ok(())
+}
+
+fn encode(next_frame: u64, end: u64) -> [u8; LENGTH] {
+    let mut bytes = [0; LENGTH];
+    bytes[4..12].copy_from_slice(&next_frame.to_le_bytes());
+    bytes[12..].copy_from_slice(&end.to_le_bytes());
+    let checksum = crc32fast::hash(&bytes[4..]);
+    bytes[..4].copy_from_slice(&checksum.to_le_bytes());
+    bytes
+}
+
+fn decode(bytes: &[u8; LENGTH]) -> Option<(u64, u64)> {
+    let is_whole = u32_at(bytes, 0)? == crc32fast::hash(&bytes[4..]);
+    is_whole.then_some((u64_at(bytes, 4)?, u64_at(bytes, 12)?))
+}

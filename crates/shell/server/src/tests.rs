@@ -1,0 +1,231 @@
+//! A whole server: its first start, and a wall clock that is stepped. These tests run on one thread,
+//! whose wall clock [`rt::CLOCK_ERROR`] sets.
+
+use std::{net::Ipv4Addr, path::Path, time::Duration};
+
+use model::{
+    Caller, Secret, Tenancy, Timestamp,
+    acl::{AclSettings, Token},
+    connect::CaSettings,
+    peering::PeeringSwitch,
+    rights::DefaultPolicy,
+    tenancy::default_name,
+};
+use serde_json::{Value, json};
+use state::{Accepted, Answer, Command, Query};
+
+use crate::{CreateSession, RestoreArchive, SaveArchive, Server, ServerOptions, SetToken, rt};
+
+const ROOT: &str = "7a1c0de0-0000-4000-8000-000000000001";
+/// One hour, in milliseconds.
+const HOUR: i64 = 3_600_000;
+/// Nanoseconds in a millisecond.
+const NANOS: i64 = 1_000_000;
+
+fn options(data_dir: Option<&Path>) -> ServerOptions {
+    ServerOptions {
+        node_name: "n".into(),
+        node_id: "11111111-1111-1111-1111-111111111111".into(),
+        node_meta: Default::default(),
+        datacenter: "dc1".into(),
+        partition: default_name(),
+        advertise: Ipv4Addr::LOCALHOST.into(),
+        tagged_addresses: Default::default(),
+        server_port: 8300,
+        grpc_port: None,
+        grpc_tls_port: None,
+        peering_listeners: Vec::new(),
+        max_value_bytes: 0,
+        session_ttl_min: Duration::from_secs(10),
+        data_dir: data_dir.map(Path::to_owned),
+        cluster_id: None,
+        ca: CaSettings::default(),
+        autopilot: Default::default(),
+        hold: Duration::from_secs(30),
+        acl: AclSettings {
+            enabled: true,
+            default_policy: DefaultPolicy::Deny,
+            initial_management: Some(Secret::new(ROOT.to_owned())),
+            ..AclSettings::default()
+        },
+        peering: PeeringSwitch::On,
+        connect: true,
+        version: "1.22.0",
+    }
+}
+
+async fn started(data_dir: Option<&Path>) -> Server {
+    let server = Server::open(options(data_dir)).await.unwrap();
+    server.initialised().await;
+    server
+}
+
+async fn until(what: &str, is_true: impl Fn() -> bool) {
+    let deadline = rt::now() + Duration::from_secs(60);
+    while !is_true() {
+        assert!(rt::now() < deadline, "{what}");
+        rt::yield_now().await;
+    }
+}
+
+async fn pass(span: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(span).await;
+    tokio::time::resume();
+}
+
+async fn run(server: &Server, command: Value) -> Accepted {
+    server.command(serde_json::from_value(command).unwrap()).await.unwrap()
+}
+
+/// The time `millis` from now by the machine's clock.
+fn from_now(millis: i64) -> Timestamp {
+    Timestamp::from_millis(rt::unix_millis().saturating_add_signed(millis))
+}
+
+fn is_now(time: Timestamp) -> bool {
+    (from_now(-HOUR / 6)..from_now(HOUR / 6)).contains(&time)
+}
+
+/// Creates a token whose `ExpirationTime` is `millis` from now.
+async fn token(server: &Server, millis: i64) -> Token {
+    let mut token = Token::new(&Tenancy::default(), "".into(), Secret::default());
+    token.expiration_time = Some(from_now(millis));
+    let wanted = SetToken::Create { token, ttl: 0 };
+    Token::clone(&server.door().operate(&Caller::Server, wanted).await.unwrap())
+}
+
+fn works(server: &Server, token: &Token) -> bool {
+    server.door().identify(&Caller::Client(Some(token.secret_id.clone()))).is_ok()
+}
+
+fn is_stored(server: &Server, token: &Token) -> bool {
+    server.store().acl_token_by_accessor(&token.accessor_id, Timestamp(0)).is_some()
+}
+
+fn assert_usable(server: &Server) {
+    let root = Caller::Client(Some(Secret::new(ROOT.to_owned())));
+    server.door().identify(&root).unwrap();
+    assert!(matches!(server.store().answer(&Query::Autopilot).0, Answer::Autopilot(Some(_))));
+    assert!(server.store().ca_state().is_some());
+}
+
+#[tokio::test]
+async fn the_leader_is_named_only_when_token_autopilot_and_ca_exist() {
+    let server = Server::open(options(None)).await.unwrap();
+    until("a leader is named", || server.status().leader.is_some()).await;
+    assert_usable(&server);
+    server.shutdown().await;
+}
+
+#[tokio::test]
+async fn readiness_is_reported_only_when_token_autopilot_and_ca_exist() {
+    let server = started(None).await;
+    assert_usable(&server);
+    server.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_ca_that_cannot_be_created_does_not_hide_the_leader() {
+    let ca = CaSettings { private_key: Some(Secret::new("x".to_owned())), ..CaSettings::default() };
+    let server = Server::open(ServerOptions { ca, ..options(None) }).await.unwrap();
+    server.initialised().await;
+    assert!(server.status().leader.is_some() && server.store().ca_state().is_none());
+    server.shutdown().await;
+}
+
+#[tokio::test]
+async fn tokens_follow_a_clock_that_is_stepped_forward() {
+    let server = started(None).await;
+    let old = token(&server, HOUR).await;
+    assert!(works(&server, &old));
+    rt::CLOCK_ERROR.set(48 * HOUR);
+    assert!(!works(&server, &old));
+    let new = token(&server, HOUR).await;
+    assert!(is_now(new.create_time) && is_now(server.leads_since()));
+    until("the expired token is removed", || !is_stored(&server, &old)).await;
+    assert!(works(&server, &new));
+    server.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_log_time_that_is_ahead_removes_no_valid_token() {
+    let directory = tempfile::tempdir().unwrap();
+    rt::CLOCK_ERROR.set(48 * HOUR);
+    started(Some(directory.path())).await.shutdown().await;
+    rt::CLOCK_ERROR.set(0);
+    let server = started(Some(directory.path())).await;
+    let (long, short) = (token(&server, 8 * HOUR).await, token(&server, HOUR).await);
+    rt::CLOCK_ERROR.set(2 * HOUR);
+    server.command(Command::Acl(state::AclCommand::Expire)).await.unwrap();
+    assert!(!is_stored(&server, &short) && works(&server, &long));
+    let update = SetToken::Update { token: long.clone(), ttl: 0 };
+    server.door().operate(&Caller::Server, update).await.unwrap();
+    server.shutdown().await;
+
+    // Replaying the log gives the same result at any later time.
+    for file in std::fs::read_dir(directory.path().join("raft")).unwrap().flatten() {
+        if file.file_name().to_string_lossy().starts_with("snapshot-") {
+            std::fs::remove_file(file.path()).unwrap();
+        }
+    }
+    rt::CLOCK_ERROR.set(0);
+    let server = started(Some(directory.path())).await;
+    assert!(!is_stored(&server, &short) && works(&server, &long));
+    server.shutdown().await;
+}
+
+#[tokio::test]
+async fn an_expiration_time_is_accepted_after_the_clock_was_set_back() {
+    rt::CLOCK_ERROR.set(2 * HOUR);
+    let server = started(None).await;
+    rt::CLOCK_ERROR.set(0);
+    let token = token(&server, HOUR).await;
+    assert!(is_now(token.create_time) && works(&server, &token));
+    server.shutdown().await;
+}
+
+/// Ends a session that holds the key `lock` and has a `LockDelay` of one minute.
+async fn lose_lock(server: &Server) {
+    let (id, is_acquired) = acquire(server).await;
+    assert!(is_acquired);
+    let tenancy = Tenancy::default();
+    server.command(Command::SessionDestroy { tenancy, id }).await.unwrap();
+}
+
+async fn acquire(server: &Server) -> (model::Str, bool) {
+    let session = json!({"ID": "", "Node": "n", "LockDelay": 60_000 * NANOS});
+    let session = CreateSession(serde_json::from_value(session).unwrap());
+    let id = server.door().operate(&Caller::Server, session).await.unwrap();
+    let reply = run(server, json!({"KvAcquire": {"entry": {"Key": "lock", "Session": id}}})).await;
+    (id, reply == Accepted::Bool(true))
+}
+
+#[tokio::test]
+async fn a_lock_delay_is_a_duration_whatever_the_wall_clock_does() {
+    let server = started(None).await;
+    lose_lock(&server).await;
+    rt::CLOCK_ERROR.set(48 * HOUR);
+    assert!(!acquire(&server).await.1);
+    rt::CLOCK_ERROR.set(-48 * HOUR);
+    pass(Duration::from_secs(61)).await;
+    assert!(acquire(&server).await.1);
+    server.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_lock_delay_of_a_snapshot_from_the_future_ends_within_a_minute() {
+    rt::CLOCK_ERROR.set(48 * HOUR);
+    let source = started(None).await;
+    lose_lock(&source).await;
+    let saved = source.door().operate(&Caller::Server, SaveArchive { is_stale: false }).await;
+    let archive = RestoreArchive::new(saved.unwrap().bytes.expose().to_vec());
+    source.shutdown().await;
+    rt::CLOCK_ERROR.set(0);
+    let server = started(None).await;
+    server.door().operate(&Caller::Server, archive).await.unwrap();
+    assert!(!acquire(&server).await.1);
+    pass(Duration::from_secs(61)).await;
+    assert!(acquire(&server).await.1);
+    server.shutdown().await;
+}
