@@ -14,6 +14,7 @@ mod data_dir;
 mod full_disk;
 mod idle;
 mod large_bodies;
+mod lost_files;
 mod ports;
 mod request_heads;
 

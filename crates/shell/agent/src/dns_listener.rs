@@ -4,6 +4,7 @@
 
 mod datagrams;
 mod framing;
+mod metric;
 mod recursors;
 mod sockets;
 mod tcp;
@@ -67,6 +68,10 @@ pub(crate) struct Asking {
 trait Source: Send + Sync {
     fn ask(&self, query: &Query) -> Option<Answer>;
     fn execute(&self, wanted: Execution) -> Option<Result<Executed, NoQuery>>;
+    /// Where the times of queries are recorded.
+    fn metrics(&self) -> Option<&server::Metrics> {
+        None
+    }
 }
 
 /// How a question came.
@@ -107,6 +112,10 @@ pub(crate) fn serve(
 }
 
 impl Source for Asking {
+    fn metrics(&self) -> Option<&server::Metrics> {
+        Some(self.door.metrics())
+    }
+
     fn ask(&self, query: &Query) -> Option<Answer> {
         let Self { door, tokens } = self;
         if !door.has_access_control() {
@@ -176,8 +185,13 @@ impl Shared {
 
     /// What to do about a packet.
     fn step(&self, packet: &[u8], sender: Sender) -> Step {
-        let transport = sender.transport;
-        self.respond(Self::moment(), sender, |responder| responder.respond(packet, transport))
+        let (transport, began) = (sender.transport, server::rt::now());
+        let step =
+            self.respond(Self::moment(), sender, |responder| responder.respond(packet, transport));
+        if let Some((metrics, name)) = self.source.metrics().zip(metric::name_of(packet, &step)) {
+            metrics.measure_since(name, began);
+        }
+        step
     }
 
     fn finish(

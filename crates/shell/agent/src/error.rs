@@ -83,6 +83,14 @@ pub enum StartError {
         /// What the system says.
         cause: io::Error,
     },
+    /// The file `node-id` is damaged.
+    #[error(
+        "{path:?} does not contain a UUID; restore it from a backup, set node_id to the old ID, or remove it and deregister the old node after the start"
+    )]
+    NodeId {
+        /// The file.
+        path: PathBuf,
+    },
     /// A file of gossip keys that cannot be used.
     #[error("keyring {}: {cause}; put back the file as it was, or remove it to begin with encrypt", path.display())]
     Keyring {

@@ -100,9 +100,11 @@ impl Agent {
             bound.map_err(|error| or_runs_already(error, data_dir.as_deref()))?;
         let socket_files = SocketFiles::of(&config.listeners);
         let held = data_dir.as_deref().map(DataDir::take).transpose()?;
-        let node_id = node_id::settle(&config.node.id, data_dir.as_deref())?;
+        let settled = node_id::settle(&config.node.id, data_dir.as_deref())?;
+        let node_id = settled.id.clone();
         let former = Former::settle(&config.node.partition, data_dir.as_deref())?;
         let server = Server::open(server_options(&config, &node_id)).await?;
+        settled.warn_of_missing_files(server.has_new_log(), data_dir.as_deref());
         match Self::start_around(&server, args, config, node_id, held, dns, tls).await {
             Ok((agent, services)) => {
                 *agent.shared.socket_files.lock().unwrap_or_else(PoisonError::into_inner) =

@@ -55,7 +55,7 @@ pub use open_files::allow_many_open_files;
 pub use own_tokens::OwnTokens;
 pub use preface::Prefaced;
 pub use rights::Act;
-pub use telemetry::{Gauge, Labels, MetricNames};
+pub use telemetry::{Gauge, Labels, MetricNames, ProcessMetric, process_metrics};
 pub use tls_files::TlsFileError;
 
 pub mod checks;

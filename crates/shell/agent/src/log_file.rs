@@ -22,6 +22,8 @@ pub struct LogFile {
     bytes: u64,
     /// Whether it can make room: a pipe or a terminal cannot.
     is_file: bool,
+    /// Whether the last write was short. Its rest belongs in the same file.
+    is_mid_write: bool,
 }
 
 impl LogFile {
@@ -36,7 +38,27 @@ impl LogFile {
         // Not every file system knows when a file was made.
         let since = found.created().unwrap_or_else(|_| SystemTime::now());
         let (identity, bytes) = (identity(&found), found.len());
-        Ok(Self { config, file, identity, since, bytes, is_file: found.is_file() })
+        Ok(Self {
+            config,
+            file,
+            identity,
+            since,
+            bytes,
+            is_file: found.is_file(),
+            is_mid_write: false,
+        })
+    }
+
+    /// Removes the last `length` bytes, which a failed write left.
+    ///
+    /// # Errors
+    /// When the file cannot be truncated, such as a pipe or an append-only file.
+    pub(crate) fn take_back(&mut self, length: u64) -> io::Result<()> {
+        let end = self.file.metadata()?.len().checked_sub(length);
+        let end = end.ok_or(io::ErrorKind::InvalidInput)?;
+        self.file.set_len(end)?;
+        self.bytes = end;
+        Ok(())
     }
 
     /// Whether there is another file in its place, or none.
@@ -115,11 +137,14 @@ impl Write for LogFile {
         // On a full disk, or without rights to the folder, the old file goes on: better too long
         // than lost.
         let _ = match self.is_moved() {
+            _ if self.is_mid_write => Ok(()),
             true => self.begin(),
             false if self.is_full(now) => self.rotate(now),
             false => Ok(()),
         };
+        self.is_mid_write = false;
         let written = self.file.write(bytes)?;
+        self.is_mid_write = written < bytes.len();
         self.bytes = self.bytes.saturating_add(written as u64);
         Ok(written)
     }

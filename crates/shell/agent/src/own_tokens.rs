@@ -2,6 +2,8 @@
 //! `acl.enable_token_persistence`, the latter are kept in the data directory and win over the
 //! configuration.
 
+mod file;
+
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -10,7 +12,6 @@ use std::{
 
 use config::{OwnToken, OwnTokens as Configured};
 use model::{Caller, Secret};
-use serde_json::{Map, Value};
 
 use crate::{StartError, small_file};
 
@@ -51,10 +52,7 @@ impl OwnTokens {
     ) -> Result<Self, StartError> {
         let file = data_dir.filter(|_| configured.are_kept).map(|directory| directory.join(FILE));
         let kept = match &file {
-            Some(path) => read(&small_file::read(path)?).unwrap_or_else(|| {
-                tracing::warn!("{} cannot be read; the tokens in it are lost", path.display());
-                BTreeMap::new()
-            }),
+            Some(path) => file::load(path)?,
             None => BTreeMap::new(),
         };
         let tokens = Tokens { configured: configured.secrets.clone(), set: kept };
@@ -82,7 +80,7 @@ impl OwnTokens {
         let mut set = tokens.set.clone();
         set.insert(token, secret);
         if let Some(path) = &self.shared.file {
-            small_file::replace_secret(path, &written(&set))?;
+            small_file::replace_secret(path, &file::encode(&set))?;
         }
         tokens.set = set;
         Ok(())
@@ -132,27 +130,6 @@ impl Tokens {
     }
 }
 
-/// The tokens of a file; `None` if it is none of ours.
-fn read(text: &str) -> Option<BTreeMap<OwnToken, Secret<String>>> {
-    if text.is_empty() {
-        return Some(BTreeMap::new());
-    }
-    let tokens: Map<String, Value> = serde_json::from_str(text).ok()?;
-    let own = |(name, secret): (String, Value)| match (OwnToken::named(&name), secret) {
-        (Some(token), Value::String(secret)) => Some((token, Secret::new(secret))),
-        _ => None,
-    };
-    Some(tokens.into_iter().filter_map(own).collect())
-}
-
-fn written(tokens: &BTreeMap<OwnToken, Secret<String>>) -> String {
-    let row = |(token, secret): (&OwnToken, &Secret<String>)| {
-        let secret = secret.expose();
-        (!secret.is_empty()).then(|| (token.as_str().to_owned(), Value::from(secret.as_str())))
-    };
-    Value::Object(tokens.iter().filter_map(row).collect()).to_string()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -198,7 +175,7 @@ mod tests {
         assert_eq!(secret(&open(true).caller(None)), Some("set"));
         assert_eq!(secret(&open(false).caller(None)), Some("d"));
         let path = directory.path().join(FILE);
-        assert_eq!(std::fs::read_to_string(&path).unwrap(), r#"{"default":"set"}"#);
+        assert!(std::fs::read_to_string(&path).unwrap().contains(r#""default":"set""#));
         #[cfg(unix)]
         {
             use std::os::unix::fs::PermissionsExt;

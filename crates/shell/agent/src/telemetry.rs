@@ -1,14 +1,18 @@
 //! The agent's metrics under their full names, for those who ask for them and for those to whom
 //! they are sent.
 
+mod aliases;
+mod datagrams;
 mod gauges;
 mod line;
 mod peerings;
+mod process;
 mod sinks;
 
 use config::TelemetryConfig;
 
 pub use gauges::{Gauge, Labels};
+pub use process::{ProcessMetric, process_metrics};
 
 use crate::Agent;
 
@@ -38,6 +42,12 @@ impl MetricNames {
         self.allowed([&self.prefix, &self.host, name])
     }
 
+    /// The gauges that pass the filter, under their full names.
+    fn named(&self, gauges: Vec<Gauge>) -> Vec<Gauge> {
+        let named = |gauge: Gauge| Some(Gauge { name: self.of_gauge(&gauge.name)?, ..gauge });
+        gauges.into_iter().filter_map(named).collect()
+    }
+
     fn allowed<const N: usize>(&self, parts: [&str; N]) -> Option<String> {
         let parts = parts.into_iter().filter(|part| !part.is_empty());
         let name = parts.collect::<Vec<_>>().join(".");
@@ -48,22 +58,31 @@ impl MetricNames {
 impl Agent {
     /// How this agent's metrics are called.
     pub fn metric_names(&self) -> MetricNames {
-        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let (first, now) = (&self.first_config().telemetry, &self.config().telemetry);
         // Of these settings, a reload takes up only the filter.
-        MetricNames { filter: now.filter.clone(), ..MetricNames::new(first, host) }
+        MetricNames { filter: now.filter.clone(), ..MetricNames::new(first, host_name()) }
     }
 
-    /// What the agent knows at this moment that has a number, under its full names.
+    /// The gauges of `/v1/agent/metrics`: under their full names, and under those of earlier
+    /// releases.
     pub async fn gauges(&self) -> Vec<Gauge> {
-        let names = self.metric_names();
+        let (names, gauges) = (self.metric_names(), self.unnamed_gauges().await);
+        let mut all = aliases::of(&gauges, &names, &host_name());
+        all.extend(names.named(gauges));
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+        all
+    }
+
+    /// The gauges without prefix and host name.
+    async fn unnamed_gauges(&self) -> Vec<Gauge> {
         let mut gauges = gauges::of_agent(self);
         gauges.extend(peerings::peerings(self.door()).await);
-        let named = |gauge: Gauge| Some(Gauge { name: names.of_gauge(&gauge.name)?, ..gauge });
-        let mut named: Vec<Gauge> = gauges.into_iter().filter_map(named).collect();
-        named.sort_by(|a, b| a.name.cmp(&b.name));
-        named
+        gauges
     }
+}
+
+fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
 #[cfg(test)]

@@ -34,6 +34,7 @@ mod peering;
 mod peering_care;
 mod plan;
 mod prepared_query;
+mod query_counters;
 pub(crate) mod root;
 mod service_exports;
 mod session;

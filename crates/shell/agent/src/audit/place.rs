@@ -1,6 +1,12 @@
-//! One place where the audit log goes.
+//! One place where the audit log goes. It holds whole lines only: what a failed write or a crash
+//! left of a line is removed.
 
-use std::io::{self, Write};
+use std::{
+    fs::File,
+    io::{self, Write},
+    os::unix::fs::FileExt,
+    path::Path,
+};
 
 use config::AuditSink;
 
@@ -8,29 +14,59 @@ use crate::LogFile;
 
 /// The agent's own output. Its file cannot be opened where that is a socket, as under systemd.
 const OUTPUT: &str = "/dev/stdout";
+/// How far from the end of a file the start of its last line is looked for, in bytes.
+const MAX_TORN_BYTES: u64 = 1 << 20;
+
+trait Output: Write + Send {
+    /// Removes the last `length` bytes.
+    fn take_back(&mut self, length: u64) -> io::Result<()>;
+}
+
+impl Output for LogFile {
+    fn take_back(&mut self, length: u64) -> io::Result<()> {
+        Self::take_back(self, length)
+    }
+}
+
+impl Output for io::Stdout {
+    fn take_back(&mut self, _: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
 
 pub(super) struct Place {
     name: String,
-    to: Box<dyn Write + Send>,
+    to: Box<dyn Output>,
     /// Lines that were lost since the last write that worked.
     lost: usize,
+    /// Whether the output ends within a line that could not be removed.
+    is_torn: bool,
 }
 
 impl Place {
     pub(super) fn open(sink: &AuditSink) -> io::Result<Self> {
-        let to: Box<dyn Write + Send> = match sink.file.path.to_str() {
-            Some(OUTPUT) => Box::new(io::stdout()),
-            _ => Box::new(LogFile::open(sink.file.clone())?),
-        };
-        Ok(Self { name: sink.name.clone(), to, lost: 0 })
+        let name = sink.name.clone();
+        if sink.file.path.to_str() == Some(OUTPUT) {
+            return Ok(Self { name, to: Box::new(io::stdout()), lost: 0, is_torn: false });
+        }
+        let mut file = LogFile::open(sink.file.clone())?;
+        // The agent may be allowed to write the file but not to read it.
+        let tail = unterminated_line(&sink.file.path).unwrap_or_default();
+        // Only the start of a JSON object is removed; anything else only gets its line end.
+        let is_partial = serde_json::from_slice::<serde::de::IgnoredAny>(&tail).is_err();
+        let is_removed =
+            tail.starts_with(b"{") && is_partial && file.take_back(tail.len() as u64).is_ok();
+        if is_removed {
+            tracing::warn!(sink = name, "removed an incomplete line from the end of the audit log");
+        }
+        Ok(Self { name, to: Box::new(file), lost: 0, is_torn: !tail.is_empty() && !is_removed })
     }
 
-    /// Writes some lines. If that fails they are lost; the next ones are tried all the same.
+    /// Writes some lines. Those that fail are lost; the next ones are tried all the same.
     pub(super) fn write(&mut self, lines: &str, count: usize) {
-        // The failed write may have ended within a line.
-        let begun = if self.lost > 0 { self.to.write_all(b"\n") } else { Ok(()) };
-        match begun.and_then(|()| self.to.write_all(lines.as_bytes())) {
-            Ok(()) if self.lost > 0 => {
+        let mut written = 0;
+        let Err(error) = self.append(lines.as_bytes(), &mut written) else {
+            if self.lost > 0 {
                 tracing::warn!(
                     sink = self.name,
                     lost = self.lost,
@@ -38,38 +74,75 @@ impl Place {
                 );
                 self.lost = 0;
             }
-            Ok(()) => {}
-            Err(error) => {
-                if self.lost == 0 {
-                    tracing::error!(
-                        sink = self.name, %error,
-                        "the audit log cannot be written: lines are lost, and requests are answered all the same"
-                    );
-                }
-                self.lost += count;
+            return;
+        };
+        if self.lost == 0 {
+            tracing::error!(
+                sink = self.name, %error,
+                "the audit log cannot be written: lines are lost, and requests are answered all the same"
+            );
+        }
+        let written = &lines.as_bytes()[..written];
+        let torn = written.iter().rev().take_while(|byte| **byte != b'\n').count();
+        self.is_torn |= torn > 0 && self.to.take_back(torn as u64).is_err();
+        self.lost += count.saturating_sub(written.iter().filter(|byte| **byte == b'\n').count());
+    }
+
+    /// Like `write_all`, but counts the bytes that were `written` before an error.
+    fn append(&mut self, bytes: &[u8], written: &mut usize) -> io::Result<()> {
+        if self.is_torn {
+            self.to.write_all(b"\n")?;
+            self.is_torn = false;
+        }
+        while *written < bytes.len() {
+            match self.to.write(&bytes[*written..]) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(more) => *written += more,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
             }
         }
+        Ok(())
     }
+}
+
+/// The bytes after the last line end of a regular file.
+fn unterminated_line(path: &Path) -> io::Result<Vec<u8>> {
+    let found = path.metadata()?;
+    if !found.is_file() {
+        return Ok(Vec::new());
+    }
+    let mut tail = vec![0; found.len().min(MAX_TORN_BYTES) as usize];
+    let start = found.len() - tail.len() as u64;
+    File::open(path)?.read_exact_at(&mut tail, start)?;
+    let line = tail.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+    Ok(tail.split_off(line))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, Mutex};
+    use std::{
+        fs,
+        sync::{Arc, Mutex},
+        time::Duration,
+    };
 
     use super::*;
 
-    /// A disk that is full when told so.
+    /// A file on a disk of limited capacity.
     #[derive(Clone, Default)]
-    struct Disk(Arc<Mutex<(bool, Vec<u8>)>>);
+    struct Disk {
+        /// The capacity in bytes, and the content.
+        state: Arc<Mutex<(usize, Vec<u8>)>>,
+        is_append_only: bool,
+    }
 
     impl Write for Disk {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            let mut disk = self.0.lock().unwrap();
-            if disk.0 {
-                return Err(io::ErrorKind::StorageFull.into());
-            }
-            disk.1.extend_from_slice(bytes);
-            Ok(bytes.len())
+            let mut state = self.state.lock().unwrap();
+            let length = bytes.len().min(state.0 - state.1.len());
+            state.1.extend_from_slice(&bytes[..length]);
+            if length == 0 { Err(io::ErrorKind::StorageFull.into()) } else { Ok(length) }
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -77,17 +150,52 @@ mod tests {
         }
     }
 
+    impl Output for Disk {
+        fn take_back(&mut self, length: u64) -> io::Result<()> {
+            if self.is_append_only {
+                return Err(io::ErrorKind::PermissionDenied.into());
+            }
+            let content = &mut self.state.lock().unwrap().1;
+            content.truncate(content.len() - length as usize);
+            Ok(())
+        }
+    }
+
     #[test]
     fn lines_that_a_full_disk_refuses_are_lost_and_the_next_ones_written() {
-        let disk = Disk::default();
-        let mut place = Place { name: "s".to_owned(), to: Box::new(disk.clone()), lost: 0 };
-        place.write("a\n", 1);
-        disk.0.lock().unwrap().0 = true;
-        place.write("b\nc\n", 2);
-        place.write("d\n", 1);
-        assert_eq!(place.lost, 3);
-        disk.0.lock().unwrap().0 = false;
-        place.write("e\n", 1);
-        assert_eq!((place.lost, &*disk.0.lock().unwrap().1), (0, &b"a\n\ne\n"[..]));
+        for (is_append_only, expected) in [(false, "a\nb\ne\n"), (true, "a\nb\ncc\ne\n")] {
+            let disk = Disk { is_append_only, ..Disk::default() };
+            let to = Box::new(disk.clone());
+            let mut place = Place { name: "s".to_owned(), to, lost: 0, is_torn: false };
+            disk.state.lock().unwrap().0 = 6;
+            place.write("a\n", 1);
+            place.write("b\ncccc\n", 2);
+            place.write("dddd\n", 1);
+            assert_eq!(place.lost, 2);
+            disk.state.lock().unwrap().0 = 100;
+            place.write("e\n", 1);
+            assert_eq!((place.lost, &*disk.state.lock().unwrap().1), (0, expected.as_bytes()));
+        }
+    }
+
+    #[test]
+    fn a_line_that_a_crash_tore_is_removed_at_the_next_start() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("audit.json");
+        let file = config::LogFile {
+            path: path.clone(),
+            max_age: Duration::MAX,
+            max_bytes: None,
+            kept: None,
+            mode: 0o600,
+        };
+        let sink = AuditSink { name: "s".to_owned(), file };
+        for (before, kept) in
+            [("{}\n{\"created_", "{}\n"), ("{}\n", "{}\n"), ("{}", "{}\n"), ("notes", "notes\n")]
+        {
+            fs::write(&path, before).unwrap();
+            Place::open(&sink).unwrap().write("[1]\n", 1);
+            assert_eq!(fs::read_to_string(&path).unwrap(), format!("{kept}[1]\n"));
+        }
     }
 }

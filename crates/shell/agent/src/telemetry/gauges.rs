@@ -1,11 +1,12 @@
 //! What has a number at any moment, under the official names where there are any.
 
-use std::{collections::BTreeMap, fs};
+use std::collections::BTreeMap;
 
 use model::{Caller, Timestamp, autopilot::failure_tolerance, release::COMPATIBLE_VERSION};
 use state::{Answer, Query};
 use tokio::runtime::Handle;
 
+use super::process::memory_bytes;
 use crate::{Agent, wall_clock::now};
 
 /// What tells gauges of one name from each other: names and values, in the official order, which
@@ -86,6 +87,7 @@ fn of_rows(agent: &Agent) -> Vec<Gauge> {
         Gauge::new("state.services", usage.services),
         Gauge::new("state.service_instances", usage.service_instances),
         Gauge::new("state.billable_service_instances", usage.billable_service_instances),
+        Gauge::new("state.checks", usage.checks),
         Gauge::new("state.kv_entries", usage.kv_entries),
         Gauge::new("state.peerings", usage.peerings),
     ];
@@ -93,6 +95,9 @@ fn of_rows(agent: &Agent) -> Vec<Gauge> {
         kinds.into_iter().map(move |(kind, count)| Gauge::new(name, count).with("kind", kind))
     };
     gauges.extend(by_kind("state.connect_instances", usage.mesh_instances));
+    if usage.config_entries.is_empty() {
+        gauges.push(Gauge::new("state.config_entries", 0_u64));
+    }
     gauges.extend(by_kind("state.config_entries", usage.config_entries));
     for gauge in &mut gauges {
         gauge.labels.insert(0, ("datacenter", agent.local().node().datacenter.to_string()));
@@ -118,7 +123,5 @@ fn of_certificates(agent: &Agent) -> Vec<Gauge> {
 
 /// Memory in use, in bytes, from `/proc`. Where that is missing, the gauges are left out.
 fn resident_bytes() -> Option<u64> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
+    memory_bytes("VmRSS:")
 }

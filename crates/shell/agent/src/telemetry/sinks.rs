@@ -6,13 +6,13 @@ use std::{io, time::Duration};
 use server::Measured;
 use tokio::{
     io::AsyncWriteExt,
-    net::{TcpStream, UdpSocket, lookup_host},
+    net::{TcpStream, UdpSocket, UnixDatagram, lookup_host},
     sync::mpsc,
     time::{Instant, MissedTickBehavior, interval, sleep_until, timeout},
 };
 
 use super::{
-    MetricNames,
+    MetricNames, datagrams,
     line::{Dialect, Type},
 };
 use crate::Agent;
@@ -38,6 +38,7 @@ enum Transport {
 enum Connection {
     Udp(UdpSocket),
     Tcp(TcpStream),
+    Unix(UnixDatagram),
 }
 
 /// A sink, and what is on its way there.
@@ -48,6 +49,8 @@ struct Sink {
     transport: Transport,
     dialect: Dialect,
     connection: Option<Connection>,
+    /// Position of the resolved UDP address that is tried first.
+    next_address: usize,
     /// When it may be tried again after the last failure.
     again: Option<Instant>,
     /// Whether the log says that it cannot be reached.
@@ -76,6 +79,7 @@ impl Agent {
                 transport,
                 dialect,
                 connection: None,
+                next_address: 0,
                 again: None,
                 is_down: false,
                 packet: String::new(),
@@ -96,14 +100,14 @@ impl Sink {
     async fn run(mut self, agent: &Agent, mut measured: mpsc::Receiver<Measured>) {
         let mut gauges = interval(GAUGES);
         gauges.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut names = agent.metric_names();
+        let mut names = self.names(agent.metric_names());
         let mut flush = None;
         loop {
             tokio::select! {
                 Some(number) = measured.recv() => self.add_measured(&names, &number).await,
                 _ = gauges.tick() => {
-                    names = agent.metric_names();
-                    for gauge in agent.gauges().await {
+                    names = self.names(agent.metric_names());
+                    for gauge in names.named(agent.unnamed_gauges().await) {
                         let labels = gauge.labels.iter().map(|(name, value)| (*name, &**value));
                         let value = gauge.value as f64;
                         let line = self.dialect.line(&gauge.name, labels, value, Type::Gauge);
@@ -119,6 +123,14 @@ impl Sink {
                 (false, None) => Some(Instant::now() + FLUSH),
                 (false, set) => set,
             };
+        }
+    }
+
+    /// Datadog tags every metric with its host, and its dashboards expect names without it.
+    fn names(&self, names: MetricNames) -> MetricNames {
+        match self.dialect {
+            Dialect::Statsd => names,
+            Dialect::DogStatsd(_) => MetricNames { host: String::new(), ..names },
         }
     }
 
@@ -166,26 +178,29 @@ impl Sink {
     }
 
     async fn try_send(&mut self, packet: &[u8]) -> io::Result<()> {
-        if self.connection.is_none() {
-            self.connection = Some(self.connect().await?);
-        }
         match &mut self.connection {
             Some(Connection::Udp(socket)) => socket.send(packet).await.map(drop),
+            Some(Connection::Unix(socket)) => socket.send(packet).await.map(drop),
             Some(Connection::Tcp(stream)) => stream.write_all(packet).await,
-            None => Ok(()),
+            None => {
+                self.connection = Some(self.connect_and_send(packet).await?);
+                Ok(())
+            }
         }
     }
 
-    async fn connect(&self) -> io::Result<Connection> {
+    async fn connect_and_send(&mut self, packet: &[u8]) -> io::Result<Connection> {
         if self.transport == Transport::Tcp {
-            return TcpStream::connect(&self.address).await.map(Connection::Tcp);
+            let mut stream = TcpStream::connect(&self.address).await?;
+            return stream.write_all(packet).await.map(|()| Connection::Tcp(stream));
         }
-        let mut addresses = lookup_host(&self.address).await?;
-        let address = addresses.next().ok_or(io::ErrorKind::NotFound)?;
-        let any = if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-        let socket = UdpSocket::bind(any).await?;
-        socket.connect(address).await?;
-        Ok(Connection::Udp(socket))
+        if let Some(("unix" | "unixgram", path)) = self.address.split_once("://") {
+            let socket = UnixDatagram::unbound()?;
+            socket.connect(path)?;
+            return socket.send(packet).await.map(|_| Connection::Unix(socket));
+        }
+        let addresses: Vec<_> = lookup_host(&self.address).await?.collect();
+        datagrams::send_first(&addresses, &mut self.next_address, packet).await.map(Connection::Udp)
     }
 }
 
@@ -204,6 +219,7 @@ mod tests {
             transport: Transport::Udp,
             dialect: Dialect::Statsd,
             connection: None,
+            next_address: 0,
             again: None,
             is_down: false,
             packet: String::new(),

@@ -152,6 +152,7 @@ async fn instances_of(call: &Call, connect: bool) -> Result<Reply, Failure> {
         read => read?,
     };
     let Read { answer, meta } = read;
+    super::query_counters::count(call, super::query_counters::of_catalog(connect), answer.answer());
     let print = |answer: &Rows, near: Option<&Near<'_>>| match answer {
         Rows::One(Answer::Instances(instances)) => printed(call, instances, near),
         _ => Err(Failure::mismatch()),

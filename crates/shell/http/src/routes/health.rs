@@ -71,7 +71,9 @@ async fn instances_of(call: &Call, name: Str, connect: bool) -> Result<Reply, Fa
 }
 
 async fn answered(call: &Call, query: Query) -> Result<Reply, Failure> {
+    let counted = super::query_counters::of_health(&query);
     let Read { answer, meta } = call.read_cacheable(&call.configured(query)).await?;
+    super::query_counters::count(call, counted, answer.answer());
     let print = |answer: &Answer, near: Option<&Near<'_>>| match answer {
         Answer::One(Rows::Instances(instances)) => printed(call, instances.clone(), near),
         _ => Err(Failure::mismatch()),

@@ -26,6 +26,7 @@ mod rights;
 mod service_exports;
 mod sessions;
 mod snapshots;
+mod telemetry;
 mod tenancy;
 mod transcript;
 mod virtual_addresses;

@@ -3,7 +3,7 @@
 
 use std::fmt::Write;
 
-use agent::{Agent, Gauge, MetricNames};
+use agent::{Agent, Gauge, MetricNames, ProcessMetric};
 use server::{Kind, Reading};
 
 use super::Labels;
@@ -13,7 +13,13 @@ const QUANTILES: [&str; 3] = ["0.5", "0.9", "0.99"];
 /// What `agent` counts now.
 pub(crate) async fn prometheus(agent: &Agent) -> String {
     let (gauges, readings) = (agent.gauges().await, agent.server().metrics().read().1);
-    text(&gauges, &readings, &agent.metric_names())
+    let mut page =
+        Page { text: text(&gauges, &readings, &agent.metric_names()), ..Page::default() };
+    for ProcessMetric { name, kind, value } in agent::process_metrics() {
+        page.describe(name, kind);
+        page.line("", &Labels::new(), &value);
+    }
+    page.text
 }
 
 fn text(gauges: &[Gauge], readings: &[Reading], names: &MetricNames) -> String {

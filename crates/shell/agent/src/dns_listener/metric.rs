@@ -1,0 +1,58 @@
+//! The metric under which a DNS query is measured.
+
+use dns::Step;
+
+/// Size of a message's header, in bytes.
+const HEADER: usize = 12;
+/// The response code for a name outside our domains when there are no recursors.
+const REFUSED: u8 = 5;
+
+/// `dns.ptr_query` for names below `arpa.`, `dns.domain_query` for those in our domains, and `None`
+/// for all others, as in Consul.
+pub(super) fn name_of(packet: &[u8], step: &Step) -> Option<&'static str> {
+    let is_ours = match step {
+        Step::Ignore => return None,
+        Step::Forward(_) => false,
+        Step::Resolve(_) => true,
+        Step::Reply(reply) => reply.get(3)? & 0x0f != REFUSED,
+    };
+    match last_label(packet)?.eq_ignore_ascii_case(b"arpa") {
+        true => Some("dns.ptr_query"),
+        false => is_ours.then_some("dns.domain_query"),
+    }
+}
+
+/// The top-level label of the first question's name.
+fn last_label(packet: &[u8]) -> Option<&[u8]> {
+    let (mut rest, mut last) = (packet.get(HEADER..)?, None);
+    while let (length @ 1..64, after) = rest.split_first()? {
+        let (label, after) = after.split_at_checked(usize::from(*length))?;
+        (rest, last) = (after, Some(label));
+    }
+    last
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn queries_are_told_apart_by_their_domain() {
+        let name = |name: &[u8], code: u8| {
+            name_of(&[&[0; HEADER], name].concat(), &Step::Reply(vec![0, 0, 0x80, code]))
+        };
+        assert_eq!(name(b"\x03web\x06consul\0", 0), Some("dns.domain_query"));
+        assert_eq!(name(b"\x04arpa\x06consul\0", 3), Some("dns.domain_query"));
+        assert_eq!(name(b"\x07in-addr\x04ARPA\0", 0), Some("dns.ptr_query"));
+        assert_eq!(name(b"\x03org\0", REFUSED), None);
+    }
+
+    proptest! {
+        #[test]
+        fn arbitrary_packets_never_panic(packet in prop::collection::vec(0..70_u8, 0..100)) {
+            let _ = name_of(&packet, &Step::Reply(packet.clone()));
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Sending metrics by UDP to a name with several addresses, such as `localhost`.
+
+use std::{io, net::SocketAddr};
+
+use tokio::net::UdpSocket;
+
+/// Sends `packet` to the first address that does not refuse it at once, and returns that socket.
+///
+/// The search starts at the position `next` and leaves it after the address that was used. A remote
+/// host's refusal only shows at a later send; the following search then starts with another address.
+pub(super) async fn send_first(
+    addresses: &[SocketAddr],
+    next: &mut usize,
+    packet: &[u8],
+) -> io::Result<UdpSocket> {
+    let mut failure = io::Error::from(io::ErrorKind::NotFound);
+    for left in (0..addresses.len()).rev() {
+        let position = *next % addresses.len();
+        *next = position + 1;
+        match send(addresses[position], packet).await {
+            Ok(socket) if left == 0 || matches!(socket.take_error(), Ok(None)) => {
+                return Ok(socket);
+            }
+            Ok(_) => {}
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+async fn send(address: SocketAddr, packet: &[u8]) -> io::Result<UdpSocket> {
+    let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).await?;
+    socket.connect(address).await?;
+    socket.send(packet).await?;
+    Ok(socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_address_at_which_the_daemon_listens_is_found() {
+        let daemon = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        // A connected socket holds its port and refuses packets of others.
+        let deaf = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        deaf.connect(daemon.local_addr().unwrap()).await.unwrap();
+        let addresses = [&deaf, &daemon].map(|socket| socket.local_addr().unwrap());
+        let socket = send_first(&addresses, &mut 0, b"a:1|c\n").await.unwrap();
+        assert_eq!(socket.peer_addr().unwrap(), addresses[1]);
+        assert_eq!(daemon.recv(&mut [0; 10]).await.unwrap(), 6);
+        assert!(send_first(&[], &mut 0, b"").await.is_err());
+    }
+}

@@ -1,0 +1,61 @@
+//! The `process_*` metrics that Prometheus client libraries export. They have no prefix, and
+//! `prefix_filter` does not apply to them. What the system does not report is left out.
+
+use std::{fs, time::Duration};
+
+use rustix::{
+    process::{Resource, getrlimit},
+    time::{ClockId, clock_gettime},
+};
+
+/// Clock ticks per second in `/proc` (`USER_HZ`), on every architecture that Linux supports today.
+const TICKS: f64 = 100.0;
+
+/// One metric of this process.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct ProcessMetric {
+    /// The Prometheus name.
+    pub name: &'static str,
+    /// The Prometheus type: `counter` or `gauge`.
+    pub kind: &'static str,
+    /// In the unit that the name gives.
+    pub value: f64,
+}
+
+/// Reads the metrics of this process.
+pub fn process_metrics() -> Vec<ProcessMetric> {
+    let cpu = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).ok();
+    // The listing includes its own descriptor.
+    let open = fs::read_dir("/proc/self/fd").ok().map(|all| all.count().saturating_sub(1) as u64);
+    let gauge = |name, value: Option<u64>| (name, "gauge", value.map(|value| value as f64));
+    let all = [
+        ("process_cpu_seconds_total", "counter", cpu.map(|cpu| cpu.as_secs_f64())),
+        gauge("process_max_fds", getrlimit(Resource::Nofile).current),
+        gauge("process_open_fds", open),
+        gauge("process_resident_memory_bytes", memory_bytes("VmRSS:")),
+        ("process_start_time_seconds", "gauge", start_time()),
+        gauge("process_virtual_memory_bytes", memory_bytes("VmSize:")),
+    ];
+    let known = |(name, kind, value): (_, _, Option<f64>)| {
+        Some(ProcessMetric { name, kind, value: value? })
+    };
+    all.into_iter().filter_map(known).collect()
+}
+
+/// A field of `/proc/self/status`, in bytes.
+pub(super) fn memory_bytes(field: &str) -> Option<u64> {
+    number_after("/proc/self/status", field)?.checked_mul(1024)
+}
+
+/// When the process started, in seconds since the Unix epoch.
+fn start_time() -> Option<f64> {
+    let stat = fs::read_to_string("/proc/self/stat").ok()?;
+    // `starttime` is the 20th field after the command's name, which may contain spaces.
+    let ticks: f64 = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()?;
+    Some(number_after("/proc/stat", "btime ")? as f64 + ticks / TICKS)
+}
+
+fn number_after(path: &str, field: &str) -> Option<u64> {
+    let text = fs::read_to_string(path).ok()?;
+    text.lines().find_map(|line| line.strip_prefix(field))?.split_whitespace().next()?.parse().ok()
+}
