@@ -4,6 +4,7 @@ mod calls;
 mod daemon;
 mod differences;
 mod dig;
+mod dns_metrics;
 mod doctor;
 mod exec;
 mod https;

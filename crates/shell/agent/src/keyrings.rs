@@ -103,6 +103,9 @@ impl Kept {
         let text = file.as_deref().map_or(Ok(String::new()), small_file::read)?;
         let first = configured.first.clone();
         let keyring = if text.is_empty() {
+            if let Some(file) = file.as_deref().filter(|file| file.exists()) {
+                tracing::warn!(file = %file.display(), "the keyring file is empty; only the key of encrypt is installed");
+            }
             let keyring = Keyring::new(first);
             if let (Some(directory), Some(file)) = (directory, &file)
                 && !keyring.keys().is_empty()

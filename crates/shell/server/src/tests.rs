@@ -1,5 +1,5 @@
-//! A whole server: its first start, and a wall clock that is stepped. These tests run on one thread,
-//! whose wall clock [`rt::CLOCK_ERROR`] sets.
+//! A whole server: its first start, and a wall clock that is stepped. These tests run on one
+//! thread, whose wall clock [`rt::CLOCK_ERROR`] sets.
 
 use std::{net::Ipv4Addr, path::Path, time::Duration};
 

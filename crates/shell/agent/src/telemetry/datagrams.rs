@@ -7,7 +7,7 @@ use tokio::net::UdpSocket;
 /// Sends `packet` to the first address that does not refuse it at once, and returns that socket.
 ///
 /// The search starts at the position `next` and leaves it after the address that was used. A remote
-/// host's refusal only shows at a later send; the following search then starts with another address.
+/// host's refusal only shows at a later send; the next search then starts with another address.
 pub(super) async fn send_first(
     addresses: &[SocketAddr],
     next: &mut usize,

@@ -1,5 +1,5 @@
-//! `raft.db.watermark`: how far the log reached at its last commit. The log alone cannot tell a lost
-//! end from a write that a crash interrupted, nor a removed file from a first start.
+//! `raft.db.watermark`: how far the log reached at its last commit. The log alone cannot tell a
+//! lost end from a write that a crash interrupted, nor a removed file from a first start.
 //!
 //! The watermark is written after the commit's sync and before its acknowledgement, and is never
 //! synced itself. So it is never ahead of the disk. It is exact after the process was killed, and

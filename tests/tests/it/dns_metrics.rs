@@ -1,0 +1,40 @@
+//! DNS queries show in the metrics under Consul's names.
+
+use std::net::UdpSocket;
+
+use product_tests::agent::{Agent, Plan};
+use product_tests::binary::{self, Build};
+use product_tests::poll::PATIENCE;
+use product_tests::ports;
+use product_tests::scratch::Scratch;
+
+#[test]
+fn forward_and_reverse_queries_are_counted() {
+    let scratch = Scratch::new("dns-metrics").unwrap();
+    let mut plan = Plan::new(&binary::path(Build::Plain).unwrap(), "n", "dc1");
+    let port = ports::one();
+    plan.dns = Some(port);
+    plan.more = "telemetry { prometheus_retention_time = \"1m\" }".to_owned();
+    let agent = Agent::start(&scratch, plan).unwrap_or_else(|why| panic!("{why}"));
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    for (name, kind) in [
+        ("web.service.consul", 1),
+        ("n.node.consul", 1),
+        ("1.0.0.127.in-addr.arpa", 12),
+        ("example.org", 1),
+    ] {
+        let mut packet = vec![0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+        for label in name.split('.') {
+            packet.push(label.len() as u8);
+            packet.extend(label.bytes());
+        }
+        packet.extend([0, 0, kind, 0, 1]);
+        socket.send_to(&packet, ("127.0.0.1", port)).unwrap();
+        socket.recv(&mut [0; 512]).unwrap();
+    }
+    let page = agent.request("GET", "/v1/agent/metrics?format=prometheus", "").unwrap().body;
+    for line in ["consul_dns_domain_query_count 2", "consul_dns_ptr_query_count 1"] {
+        assert!(page.lines().any(|found| found == line), "{line} is not in\n{page}");
+    }
+}
