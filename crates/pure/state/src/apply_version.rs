@@ -26,6 +26,10 @@ pub(crate) const ONE_TOMBSTONE: u32 = 4;
 /// From this version on, services of the mesh have virtual addresses.
 pub(crate) const VIRTUAL_ADDRESSES: u32 = 4;
 
+/// From this version on, a log entry can carry the leader's wall clock beside the log time, and a
+/// restore limits the lock delays that it brings.
+pub const WALL_CLOCK: u32 = 5;
+
 /// The name under which a command is stored: its own, or the one that it had when it was first
 /// stored.
 macro_rules! stored_name {

@@ -43,7 +43,7 @@ mod usage;
 
 pub use answer::{AclQuery, Answer, ExpandedToken, Listed, NoQuery, Query, TokenFilter};
 pub use apply::{Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES};
-pub use apply_version::APPLY_VERSION;
+pub use apply_version::{APPLY_VERSION, WALL_CLOCK};
 pub use archive::{
     Archive, ArchiveMeta, MAX_ARCHIVE_BYTES, MAX_STATE_BYTES, PreparedArchive, Record,
 };

@@ -59,7 +59,7 @@ pub use own_tokens::OwnTokens;
 pub use preface::Prefaced;
 pub use rate_limiter::{RateLimited, RateLimiter, Rpc};
 pub use rights::Act;
-pub use telemetry::{Gauge, Labels, MetricNames};
+pub use telemetry::{Gauge, Labels, MetricNames, ProcessMetric, process_metrics};
 pub use tls_files::TlsFileError;
 
 pub mod checks;

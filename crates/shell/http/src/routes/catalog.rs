@@ -152,6 +152,7 @@ async fn instances_of(call: &Call, connect: bool) -> Result<Reply, Failure> {
         read => read?,
     };
     let Read { answer, meta } = read;
+    super::query_counters::count(call, super::query_counters::of_catalog(connect), answer.answer());
     let print = async {
         let Rows::One(Answer::Instances(instances)) = answer.answer() else {
             return Err(Failure::mismatch());

@@ -30,6 +30,7 @@ mod service_exports;
 mod services;
 mod sessions;
 mod snapshots;
+mod telemetry;
 mod tenancy;
 mod transcript;
 mod virtual_addresses;

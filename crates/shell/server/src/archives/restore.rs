@@ -61,7 +61,7 @@ impl Server {
         let (spool, under_way) = (upload.spool, upload.lock);
         let own = self.own_registration();
         let node_grace = u64::try_from(wanted.node_grace.as_millis()).unwrap_or(u64::MAX);
-        let now = self.clock().millis();
+        let now = rt::unix_millis();
         let until = now.saturating_add(node_grace);
         // The decoded store is dropped here, so that it is gone when the log builds its own.
         let prepared = rt::blocking(move || {
