@@ -9,6 +9,7 @@ after(close);
 await import("./peering.js");
 await import("./keyboard.js");
 await import("./services.js");
+await import("./intentions.js");
 await import("./updates.js");
 await import("./access.js");
 await import("./provider.js");

@@ -186,6 +186,7 @@ async fn an_acceptor_that_says_nothing_is_given_up() {
     let token = token_for(std::slice::from_ref(&address), Vec::new(), "");
     let said = guarded.establish("gamma", &token).expect_err("taken");
     assert!(said.contains("no answer in time; is the address reachable from here?"), "{said}");
+    assert!(said.contains("ports.grpc_tls (8503") && said.contains("ports.grpc = 8502"), "{said}");
     assert_eq!(guarded.peerings(), ["beta"]);
 
     // It answers the exchange and one stream, and is silent from then on: the next dial is given

@@ -44,6 +44,7 @@ fn without_being_told_to_an_agent_runs_nothing() {
     let output = exec(&agent, &["-wait=300ms", &touch]);
     let nobody = "0 / 0 node(s) completed / acknowledged\n";
     assert_eq!(String::from_utf8_lossy(&output.stdout), nobody);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("disable_remote_exec"), "{output:?}");
     assert!(!witness.exists());
     assert!(agent.process.log().contains("ignoring remote exec event, disabled."));
 }

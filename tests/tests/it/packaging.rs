@@ -41,6 +41,13 @@ fn the_configurations_that_users_begin_with_are_valid_and_have_effect() {
 }
 
 #[test]
+fn a_configuration_that_replaces_the_packaged_one_keeps_the_ui() {
+    for text in configurations("docs/two-machines.md") {
+        assert!(text.contains("ui_config {\n  enabled = true\n}"), "{text}");
+    }
+}
+
+#[test]
 fn the_container_starts_an_agent_with_its_folders_and_the_variables_of_the_official_image() {
     let scratch = Scratch::new("container").unwrap();
     let (data, config) = (scratch.path("data"), scratch.path("config"));

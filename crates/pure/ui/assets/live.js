@@ -19,6 +19,7 @@
 //         then, said     `stay`, `result` or the next page; what is said there
 //         taken          what is said to the answer `false`; without it the newest state is fetched
 //         login          logs in, and leads to this page or to the one that the address names
+//         intention      asks in its `confirmation` before replacing an intention; the button `confirms` answers
 // field   kind           `path`: not in the JSON; `list`: of words; `each`: the JSON `each` for each word;
 //                        `piece`: the value or `off`; `flag`: true or false; `text`: as it is typed
 //         wrong          what is said when it is not filled in rightly
@@ -138,7 +139,7 @@ document.addEventListener("submit", (event) => {
   event.preventDefault();
   const form = /** @type {HTMLFormElement} */ (event.target);
   if ("login" in form.dataset) logIn(form);
-  else send(form);
+  else send(form, event.submitter);
 });
 
 document.addEventListener("input", (event) => {

@@ -48,7 +48,7 @@ pub static CONTENT_SECURITY_POLICY: LazyLock<String> = LazyLock::new(|| {
 });
 
 /// The files of the script; none imports a later one, but for functions.
-const SCRIPTS: [&str; 10] = [
+const SCRIPTS: [&str; 11] = [
     include_str!("../assets/script/elements.js"),
     include_str!("../assets/script/clock.js"),
     include_str!("../assets/script/merge.js"),
@@ -56,6 +56,7 @@ const SCRIPTS: [&str; 10] = [
     include_str!("../assets/script/events.js"),
     include_str!("../assets/script/form.js"),
     include_str!("../assets/script/page.js"),
+    include_str!("../assets/script/intention.js"),
     include_str!("../assets/script/send.js"),
     include_str!("../assets/script/login.js"),
     include_str!("../assets/live.js"),

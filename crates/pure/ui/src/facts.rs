@@ -2,6 +2,7 @@
 //! and shared like a stored row. Nothing here knows HTML.
 
 mod acl;
+mod callers;
 mod catalog;
 mod entries;
 mod exports;
@@ -14,6 +15,7 @@ mod rights;
 mod rule;
 mod service;
 mod service_row;
+mod sidecars;
 
 use model::{
     Str, Tenancy, Timestamp,
@@ -23,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use state::{Answer, Query, Reader};
 
 pub use acl::{Acls, Choices, Holders, Provider, TokenRow};
+pub use callers::{CallerRow, Callers, Decision, PeerCallers};
 pub use catalog::NodeRow;
 pub use exports::{Choice, Exports};
 pub use intentions::Intentions;
@@ -35,6 +38,7 @@ pub use rights::{Act, Rights};
 pub use rule::{Effect, Rule};
 pub use service::Service;
 pub use service_row::{Health, ServiceRow};
+pub(crate) use sidecars::Sidecars;
 
 use crate::{
     live::Live,

@@ -61,4 +61,4 @@ pub use live::Live;
 pub use page::Page;
 pub use part::{Part, Parts, beat};
 pub use place::Place;
-pub use shell::{Shell, Switch, Visitor};
+pub use shell::{IntentionPolicy, Shell, Switch, Visitor};

@@ -17,6 +17,17 @@ pub struct Shell {
     pub peering: Switch,
     /// Who reads the page.
     pub visitor: Visitor,
+    /// The decision for calls that no intention matches.
+    pub intention_policy: IntentionPolicy,
+}
+
+/// The agent's default intention policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct IntentionPolicy {
+    /// Whether callers of this cluster are allowed.
+    pub allows_local: bool,
+    /// Whether callers are allowed from the peers that a service is exported to.
+    pub allows_peers: bool,
 }
 
 /// Who reads a page, as far as the cluster knows.
@@ -59,6 +70,7 @@ impl Shell {
             address: "http://127.0.0.1:8500".into(),
             peering: Switch::On,
             visitor: Visitor::Anybody,
+            intention_policy: IntentionPolicy { allows_local: true, allows_peers: false },
         }
     }
 

@@ -1,5 +1,7 @@
 //! Text in columns: the plain table of most commands, and the tab-stop table of a few.
 
+use crate::terminal;
+
 /// Rows under each other, columns two spaces apart, the last column not padded. A
 /// heading is an ordinary first row.
 pub(crate) fn table<R, C>(rows: impl IntoIterator<Item = R>) -> String
@@ -9,7 +11,7 @@ where
 {
     let rows: Vec<Vec<String>> = rows
         .into_iter()
-        .map(|row| row.into_iter().map(|cell| cell.into().trim().to_owned()).collect())
+        .map(|row| row.into_iter().map(|cell| terminal::cell(cell.into().trim())).collect())
         .collect();
     let widths = widths(&rows);
     let lines: Vec<String> = rows.iter().map(|row| line(row, &widths, 2)).collect();
@@ -23,7 +25,7 @@ where
     V: Into<String>,
 {
     let rows: Vec<Vec<String>> =
-        rows.into_iter().map(|(name, value)| vec![name.into(), value.into()]).collect();
+        rows.into_iter().map(|(name, value)| escaped(&[name.into(), value.into()])).collect();
     let widths = widths(&rows);
     let lines: Vec<String> = rows.iter().map(|row| line(row, &widths, 6)).collect();
     lines.join("\n")
@@ -31,10 +33,14 @@ where
 
 /// Rows in columns that are six apart and at least eight wide.
 pub(crate) fn tab_table(rows: impl IntoIterator<Item = Vec<String>>) -> String {
-    let rows: Vec<Vec<String>> = rows.into_iter().collect();
+    let rows: Vec<Vec<String>> = rows.into_iter().map(|row| escaped(&row)).collect();
     let widths: Vec<usize> = widths(&rows).into_iter().map(|width| width.max(2)).collect();
     let lines: Vec<String> = rows.iter().map(|row| line(row, &widths, 6)).collect();
     lines.join("\n")
+}
+
+fn escaped(row: &[String]) -> Vec<String> {
+    row.iter().map(|cell| terminal::cell(cell)).collect()
 }
 
 fn widths(rows: &[Vec<String>]) -> Vec<usize> {

@@ -21,6 +21,9 @@ use crate::lock::Session;
 use crate::report::{Doing, Failure, Report};
 use crate::verb::{Arguments, Call, Verb, page_of};
 
+const NO_AGENT: &str = "No agent acknowledged the job. Remote exec is disabled by default: an agent \
+    runs jobs only with disable_remote_exec = false, and only if it matches -node, -service and -tag.";
+
 pub(crate) struct Exec {
     http: ClientFlags,
     filters: Filters,
@@ -162,12 +165,13 @@ impl Exec {
         while let Some(found) = results.next().await.doing("Failed to read results")? {
             let lines = found.lines(self.verbose);
             if !lines.is_empty() {
-                call.print(&Report::lines(lines));
+                call.print(&Report::raw_lines(lines));
             }
         }
         let Summary { acknowledged, completed, has_failed } = results.summary();
         let report =
             Report::text(format!("{completed} / {acknowledged} node(s) completed / acknowledged"));
+        let report = if acknowledged == 0 { report.remark(NO_AGENT) } else { report };
         Ok(if has_failed { report.exit(2) } else { report })
     }
 }

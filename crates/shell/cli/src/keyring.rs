@@ -120,7 +120,7 @@ impl Keyring {
         let request = client.get(PATH);
         let request = if self.local_only { request.query("local-only", "true") } else { request };
         let pools: Vec<Pool> = request.fetch().await.doing("error")?;
-        Ok(Report::lines(pools.iter().map(|pool| pool.text(self.list))))
+        Ok(Report::blocks(pools.iter().map(|pool| pool.text(self.list))))
     }
 }
 

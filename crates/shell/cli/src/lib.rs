@@ -41,6 +41,7 @@ pub mod report;
 
 mod columns;
 mod go_json;
+mod terminal;
 
 // The commands.
 mod acl;

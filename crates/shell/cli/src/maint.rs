@@ -10,6 +10,7 @@ use crate::client_flags::{ClientFlags, Groups};
 use crate::goflag::FlagSet;
 use crate::help::Page;
 use crate::report::{Doing, Failure, Report};
+use crate::terminal;
 use crate::verb::{Call, Verb};
 
 #[derive(Default)]
@@ -110,7 +111,8 @@ async fn list(client: &Client) -> Result<Report, Failure> {
         } else {
             return None;
         };
-        Some(format!("{kind}:\n  {label}  {name}\n  Reason: {}\n", check.notes))
+        let (name, reason) = (terminal::cell(name), terminal::cell(&check.notes));
+        Some(format!("{kind}:\n  {label}  {name}\n  Reason: {reason}\n"))
     });
-    Ok(Report::lines(blocks))
+    Ok(Report::blocks(blocks))
 }

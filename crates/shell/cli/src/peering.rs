@@ -36,9 +36,9 @@ pub(crate) const GROUP: Page = Page {
         "$ consul peering list",
         "$ consul peering read -name cluster-02",
         "$ consul peering exported-services -name cluster-02",
+        "$ consul peering delete -name cluster-02",
         "When something is wrong, this says what, and what to do:",
         "$ consul peering doctor",
-        "$ consul peering delete -name cluster-02",
     ],
 };
 

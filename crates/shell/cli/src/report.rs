@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use serde_json::Value;
 
 use crate::go_json::{self, Layout};
+use crate::terminal;
 
 /// The outcome of a command: data for stdout, remarks for stderr, an exit code.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,9 +22,15 @@ impl Report {
         Self::default()
     }
 
-    /// One text and a line end. Tables and key-value blocks come as one text too.
+    /// One text and a line end. Tables and key-value blocks come as one text too. Control
+    /// characters are escaped, except line ends and tabs.
     pub fn text(text: impl AsRef<str>) -> Self {
-        Self::bytes(text.as_ref().as_bytes())
+        Self::bytes(terminal::block(text.as_ref()).as_bytes())
+    }
+
+    /// A sentence that may contain names: line ends in it are escaped too.
+    pub(crate) fn line(text: impl AsRef<str>) -> Self {
+        Self::lines([text])
     }
 
     /// Bytes as they are, and a line end.
@@ -33,8 +40,18 @@ impl Report {
         Self { data, ..Self::default() }
     }
 
-    /// One line per text; nothing for none.
+    /// One line per text, with control characters and line ends escaped; nothing for none.
     pub fn lines<T: AsRef<str>>(lines: impl IntoIterator<Item = T>) -> Self {
+        Self::raw_lines(lines.into_iter().map(|line| terminal::line(line.as_ref())))
+    }
+
+    /// Like [`Self::text`] for each; nothing for none.
+    pub(crate) fn blocks<T: AsRef<str>>(blocks: impl IntoIterator<Item = T>) -> Self {
+        Self::raw_lines(blocks.into_iter().map(|block| terminal::block(block.as_ref())))
+    }
+
+    /// Unescaped data, with a line end after each text.
+    pub(crate) fn raw_lines<T: AsRef<str>>(lines: impl IntoIterator<Item = T>) -> Self {
         let mut report = Self::default();
         for line in lines {
             report.data.extend_from_slice(line.as_ref().as_bytes());
@@ -158,7 +175,7 @@ impl Console {
 
     /// A line on stderr. When that cannot be written there is nobody left to tell.
     pub(crate) fn say(&mut self, line: &str) {
-        drop(writeln!(self.err, "{line}"));
+        drop(writeln!(self.err, "{}", terminal::block(line)));
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{NodeCoordinate, coordinate::Distances};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::client_flags::{ClientFlags, Groups};
@@ -66,13 +66,17 @@ impl Verb for Rtt {
             let text = "Node names must be specified as <node name>.<datacenter> with -wan";
             return Err(Failure::new(text));
         }
-        let known = if self.wan { servers(&client).await } else { nodes(&client).await }?;
+        let mut known = if self.wan { servers(&client).await } else { nodes(&client).await }?;
+        let is_known = |name: &str| known.iter().any(|one| one.node.eq_ignore_ascii_case(name));
+        if !(self.wan || is_known(&first) && is_known(&second)) {
+            known.extend(own_coordinate(&client, &known).await);
+        }
         let unknown =
             |name: &str| Failure::new(format!("Could not find a coordinate for node {name:?}"));
         let distances = Distances::new(&first, &known).ok_or_else(|| unknown(&first))?;
         let seconds = distances.to(&second).ok_or_else(|| unknown(&second))?;
         let source = if self.wan { "WAN" } else { "LAN" };
-        Ok(Report::text(format!(
+        Ok(Report::line(format!(
             "Estimated {first} <-> {second} rtt: {:.3} ms (using {source} coordinates)",
             seconds * 1_000.0
         )))
@@ -87,6 +91,18 @@ impl Rtt {
         let node = text("NodeName");
         Ok(if self.wan { format!("{node}.{}", text("Datacenter")) } else { node })
     }
+}
+
+/// The agent's own coordinate, unless `known` has it: an agent publishes it to the catalog only some
+/// seconds after its start. `None` too if the token may not read the agent.
+async fn own_coordinate(
+    client: &Client,
+    known: &[Arc<NodeCoordinate>],
+) -> Option<Arc<NodeCoordinate>> {
+    let own: Value = client.get("/v1/agent/self").fetch().await.ok()?;
+    let row = json!({ "Node": own["Config"]["NodeName"], "Segment": "", "Coord": own["Coord"] });
+    let row: NodeCoordinate = serde_json::from_value(row).ok()?;
+    known.iter().all(|one| !one.node.eq_ignore_ascii_case(&row.node)).then(|| Arc::new(row))
 }
 
 async fn nodes(client: &Client) -> Result<Vec<Arc<NodeCoordinate>>, Failure> {

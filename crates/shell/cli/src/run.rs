@@ -38,7 +38,7 @@ pub fn run_in(argv: Vec<String>, mut environment: Environment) -> i32 {
     }
     let Some(entry) = line.entry else { return unknown(&line, &mut environment) };
     if line.help {
-        return environment.console.print(&Report::lines([help_of(entry).trim_end()]));
+        return environment.console.print(&Report::text(help_of(entry).trim_end()));
     }
     if line.flags_before {
         let text = "Invalid flags before the subcommand. If these flags are for\n\
@@ -86,7 +86,7 @@ fn unknown(line: &CommandLine, environment: &mut Environment) -> i32 {
     }
     let top = help::top(registry::top_level().map(|entry| &entry.page));
     if line.help {
-        return console.print(&Report::lines([top]));
+        return console.print(&Report::text(top));
     }
     console.fail(&Failure::new(top).exit(127))
 }

@@ -43,6 +43,8 @@ mod peer_link;
 mod peer_meta;
 mod read_options;
 
+mod intention_policy;
+mod stream_quota;
 mod views;
 mod watching;
 mod web;

@@ -7,19 +7,18 @@ use std::{
 };
 
 use server::{Answer, CachedAnswer};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use ui::{Parts, Shell};
 
-/// How many pages may be followed at a time. Each costs what it shows.
-const MOST: usize = 1000;
+use crate::stream_quota::StreamQuota;
 
 /// What the open pages of one listener show.
 #[derive(Debug)]
 pub(crate) struct Views {
     /// How its clients write addresses: `http` or `https`.
     scheme: &'static str,
-    shown: Mutex<HashMap<String, Weak<View>>>,
-    seats: Arc<Semaphore>,
+    /// By name and by the address of the answer, which differs with the ACL permissions.
+    shown: Mutex<HashMap<(String, usize), Weak<View>>>,
+    streams: StreamQuota,
 }
 
 /// One state of a page.
@@ -32,29 +31,29 @@ pub(crate) struct View {
 impl Views {
     /// For a listener whose clients write `http` or `https`.
     pub(crate) fn new(scheme: &'static str) -> Self {
-        Self { scheme, shown: Mutex::default(), seats: Arc::new(Semaphore::new(MOST)) }
+        Self { scheme, shown: Mutex::default(), streams: StreamQuota::default() }
     }
 
     pub(crate) const fn scheme(&self) -> &'static str {
         self.scheme
     }
 
-    /// Room for one who follows a page; `None` when there is none left.
-    pub(crate) fn seat(&self) -> Option<OwnedSemaphorePermit> {
-        self.seats.clone().try_acquire_owned().ok()
+    pub(crate) const fn streams(&self) -> &StreamQuota {
+        &self.streams
     }
 
     /// The view of an answer. `name` tells pages apart.
     pub(crate) fn view(&self, name: &str, answer: &Arc<CachedAnswer>) -> Arc<View> {
         // A panic while the lock was held leaves the map usable.
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = shown.get(name).and_then(Weak::upgrade);
-        if let Some(view) = known.filter(|view| Arc::ptr_eq(&view.answer, answer)) {
+        // A live view owns its answer, so no other answer can have that address.
+        let key = (name.to_owned(), Arc::as_ptr(answer).addr());
+        if let Some(view) = shown.get(&key).and_then(Weak::upgrade) {
             return view;
         }
         let view = Arc::new(View { answer: answer.clone(), parts: OnceLock::new() });
         shown.retain(|_, view| view.strong_count() > 0);
-        shown.insert(name.to_owned(), Arc::downgrade(&view));
+        shown.insert(key, Arc::downgrade(&view));
         view
     }
 }

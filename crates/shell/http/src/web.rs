@@ -6,11 +6,11 @@ mod page;
 mod shell;
 mod visitor;
 
-use std::borrow::Cow;
+use std::{borrow::Cow, net::IpAddr};
 
 use http::{HeaderMap, Method, StatusCode, request::Parts};
 
-use crate::{api::HttpApi, query::Params, reply::Reply};
+use crate::{api::HttpApi, audited::ClientAddress, query::Params, reply::Reply};
 
 /// A request for something of the UI.
 pub(crate) struct Visit {
@@ -23,6 +23,8 @@ pub(crate) struct Visit {
     headers: HeaderMap,
     /// The host that the client asked, as it wrote it.
     host: Option<String>,
+    /// The client's address; `None` on a Unix socket.
+    client: Option<IpAddr>,
 }
 
 /// Whether a path is one of the UI, which may be off.
@@ -63,6 +65,7 @@ pub(crate) fn visit(api: &HttpApi, parts: &Parts) -> Option<Visit> {
         query: parts.uri.query().unwrap_or_default().to_owned(),
         host: shell::host(&parts.uri, &parts.headers),
         headers: parts.headers.clone(),
+        client: parts.extensions.get::<ClientAddress>().map(|client| client.0.ip().to_canonical()),
     })
 }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::{
     Answer,
+    filtered_pages::FilteredPages,
     rt::channel::{OwnedSemaphorePermit, Semaphore},
     streams::Seen,
     watch::Registration,
@@ -31,6 +32,8 @@ pub struct CachedAnswer {
     /// `None` if the answer belongs to a single reader.
     sharing: Option<Sharing>,
     forms: Mutex<Vec<Form>>,
+    /// For a UI page: its ACL-filtered versions.
+    filtered: FilteredPages<Self>,
 }
 
 #[derive(Debug)]
@@ -62,7 +65,12 @@ impl CachedAnswer {
     }
 
     fn new(answer: Answer, index: u64, sharing: Option<Sharing>) -> Self {
-        Self { answer, index, whole: None, sharing, forms: Mutex::default() }
+        let (forms, filtered) = (Mutex::default(), FilteredPages::default());
+        Self { answer, index, whole: None, sharing, forms, filtered }
+    }
+
+    pub(crate) const fn filtered_pages(&self) -> &FilteredPages<Self> {
+        &self.filtered
     }
 
     /// An answer to share between readers until `registration` fires or `streams` is out of date.

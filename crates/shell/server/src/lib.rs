@@ -11,6 +11,7 @@ mod identity;
 
 mod answer_cache;
 mod cached_answer;
+mod filtered_pages;
 mod question;
 mod read;
 

@@ -144,6 +144,14 @@ impl Server {
         let Some(rights) = identity.rights().filter(|_| question.is_cut_by_rights()) else {
             return (whole, false);
         };
+        if matches!(question, Question::Page(_)) {
+            return whole.filtered_pages().get(rights, || {
+                let store = self.store();
+                let reader = Reader::with_rights(&store, rights);
+                let page = question.answer(&reader, self);
+                (CachedAnswer::part(page, Arc::clone(&whole)), reader.is_cut())
+            });
+        }
         if identity.sees_whole(&whole) {
             return (whole, false);
         }

@@ -3,11 +3,12 @@
 
 import { all, fields, find, parsed, write } from "./elements.js";
 import { body, call, filled, follow, isRight, point } from "./form.js";
+import { mayReplace } from "./intention.js";
 import { go, lower, refresh, say, state, toast } from "./page.js";
 import { ask } from "./session.js";
 
-/** @param {HTMLFormElement} form */
-export async function send(form) {
+/** @param {HTMLFormElement} form @param {HTMLElement | null} submitter The button that was pressed. */
+export async function send(form, submitter) {
   say(form, "");
   if (!isRight(form)) return;
   const [method] = (form.dataset.send ?? "").split(" ");
@@ -20,6 +21,7 @@ export async function send(form) {
   const lines = raw?.dataset.lines === "crlf" ? raw.value.replaceAll("\n", "\r\n") : raw?.value;
   const data = method === "DELETE" ? undefined : raw ? lines : JSON.stringify(body(form));
   await whileOff(form, async () => {
+    if ("intention" in form.dataset && !(await mayReplace(form, submitter?.hasAttribute("data-confirms") ?? false))) return;
     const response = await ask(path, { method, body: data });
     const text = (await response.text()).trim();
     if (text === "ACL not found") say(form, "Your token is not valid any more. Nothing is lost here: log in in another tab, then send this again.");

@@ -21,11 +21,13 @@ pub struct NodeRow {
     pub peer: Str,
     /// IP address or host name.
     pub address: Str,
-    /// The worst status among its checks and those of its instances.
+    /// The worst status among its node checks. Service checks do not count.
     pub status: Health,
     /// Instances on it.
     pub instances: usize,
-    /// The first check that is worse than passing.
+    /// How many of them have a failing check, of their own or of the node.
+    pub failing: usize,
+    /// The first node check that is worse than passing.
     pub trouble: Option<Str>,
 }
 
@@ -91,16 +93,18 @@ pub(super) fn nodes(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> Vec<
     for scope in scopes(page, peers) {
         let namespace = &page.place.tenancy.namespace;
         let Answer::Nodes(nodes) = reader.answer(&Query::Nodes(scope.clone())) else { continue };
-        let mut counts: BTreeMap<Str, usize> = BTreeMap::new();
+        let mut counts: BTreeMap<Str, (usize, usize)> = BTreeMap::new();
         for instance in instances(reader, scope.clone(), namespace) {
-            *counts.entry(instance.node.node.clone()).or_default() += 1;
+            let (all, failing) = counts.entry(instance.node.node.clone()).or_default();
+            *all += 1;
+            *failing += usize::from(Health::worst(&instance.checks).is_failing());
         }
         let (namespace, state) = (namespace.clone(), "any".into());
         let mut worst: BTreeMap<Str, (Health, Str)> = BTreeMap::new();
         if let Answer::Checks(checks) =
             reader.answer(&Query::ChecksInState { scope, namespace, state })
         {
-            for check in checks {
+            for check in checks.iter().filter(|check| check.service_id.is_empty()) {
                 let found = (Health::of(&check.status), check.name.clone());
                 let worst = worst.entry(check.node.clone()).or_insert_with(|| found.clone());
                 if found.0 > worst.0 {
@@ -111,15 +115,17 @@ pub(super) fn nodes(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> Vec<
         all.extend(nodes.iter().map(|node| {
             let (status, check) = match worst.remove(&node.node) {
                 Some((status, check)) => (status, Some(check)),
-                None => (Health::Passing, None),
+                None => (Health::Unchecked, None),
             };
+            let (instances, failing) = counts.remove(&node.node).unwrap_or_default();
             NodeRow {
                 name: node.node.clone(),
                 peer: node.peer_name.clone(),
                 address: node.address.clone(),
                 status,
-                instances: counts.remove(&node.node).unwrap_or(0),
-                trouble: check.filter(|_| status != Health::Passing),
+                instances,
+                failing,
+                trouble: check.filter(|_| status.is_failing()),
             }
         }));
     }

@@ -2,15 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use model::{
-    Str, Timestamp,
-    intention::{Admitted, Service},
-    tenancy::ALL_NAMESPACES,
-};
+use model::{Scope, Str, Timestamp, intention::Service, tenancy::ALL_NAMESPACES};
 use serde::{Deserialize, Serialize};
 use state::{Answer, Query, Reader, exports::Exported};
 
-use super::{entries::intentions, service_row::ServiceRow};
+use super::{PeerCallers, service_row::ServiceRow, sidecars::mesh_endpoints};
 use crate::{live::Live, place::Place, url::element_id};
 
 /// What the page of a peer adds to its row.
@@ -39,8 +35,10 @@ pub struct ExportRow {
     pub name: Str,
     /// Its namespace.
     pub namespace: Str,
-    /// The services of the peer that may call it; `*` for all.
-    pub callers: Vec<Str>,
+    /// Whether anything accepts mesh connections for it. If not, intentions do not apply.
+    pub is_in_mesh: bool,
+    /// The intentions for the peer's services; `None` if ACLs may hide some.
+    pub callers: Option<PeerCallers>,
 }
 
 impl ExportRow {
@@ -85,19 +83,23 @@ fn exported(reader: &Reader<'_>, place: &Place, peer: &Str) -> Vec<ExportRow> {
     let Answer::Exported(all) = reader.answer(&Query::Exported { partition }) else {
         return Vec::new();
     };
-    let entries = intentions(reader, place);
-    let admitted = Admitted::of(entries.iter().map(|entry| &**entry), peer);
+    let is_in_mesh = |service: &Exported| {
+        let scope = Scope::local(&place.tenancy.partition);
+        let query = mesh_endpoints(scope, &service.namespace, &service.service);
+        matches!(reader.whole(&query), Answer::Instances(all) if !all.is_empty())
+    };
     let callers = |service: &Exported| {
         let mut tenancy = place.tenancy.clone();
         tenancy.namespace = service.namespace.clone();
         let called = Service { name: service.service.clone(), tenancy };
-        admitted.to(&called).iter().map(|rule| rule.source.name.clone()).collect()
+        PeerCallers::read(reader, &called, peer)
     };
     all.iter()
         .filter(|service| service.consumers.peers.contains(peer))
         .map(|service| ExportRow {
             name: service.service.clone(),
             namespace: service.namespace.clone(),
+            is_in_mesh: is_in_mesh(service),
             callers: callers(service),
         })
         .collect()

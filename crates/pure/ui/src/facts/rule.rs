@@ -23,6 +23,8 @@ pub struct Rule {
     pub source: Str,
     /// The caller's namespace.
     pub source_namespace: Str,
+    /// The caller's partition; empty if it is the destination's, and for callers of peers.
+    pub source_partition: Str,
     /// What is called; `*` for all.
     pub destination: Str,
     /// Its namespace.
@@ -60,7 +62,10 @@ impl Rule {
 
     pub(super) fn new(one: &Intention<'_>) -> Self {
         let (caller, destination) = (one.caller(), one.destination());
+        let partition = caller.service.tenancy.partition;
+        let is_own = !caller.peer.is_empty() || partition == destination.tenancy.partition;
         Self {
+            source_partition: if is_own { "".into() } else { partition },
             peer: caller.peer,
             source: caller.service.name,
             source_namespace: caller.service.tenancy.namespace,
@@ -79,13 +84,33 @@ impl Rule {
     /// The id of its row.
     pub(crate) fn element_id(&self) -> String {
         let Self { peer, source_namespace, source, namespace, destination, .. } = self;
-        element_id("r", &[peer, source_namespace, source, namespace, destination])
+        match &*self.source_partition {
+            "" => element_id("r", &[peer, source_namespace, source, namespace, destination]),
+            other => element_id("rp", &[other, source_namespace, source, namespace, destination]),
+        }
     }
 
     /// The caller as the API's `source` names it: `web`, `team/web`, `peer:east/web`.
     pub(crate) fn caller(&self) -> String {
-        let name = full_name(&self.source_namespace, &self.source);
+        let name = self.source_name();
         if self.peer.is_empty() { name } else { format!("peer:{}/{name}", self.peer) }
+    }
+
+    /// The caller without its peer: `web`, `team/web`, `finance/team/web`.
+    pub(crate) fn source_name(&self) -> String {
+        match &*self.source_partition {
+            "" => full_name(&self.source_namespace, &self.source),
+            partition => format!("{partition}/{}/{}", self.source_namespace, self.source),
+        }
+    }
+
+    /// Whether the form on a page of `namespace` writes this intention when given its names. The
+    /// form has no fields for namespaces and partitions.
+    pub(crate) fn is_in_form_of(&self, namespace: &str) -> bool {
+        let callers = if self.peer.is_empty() { namespace } else { DEFAULT };
+        *self.namespace == *namespace
+            && *self.source_namespace == *callers
+            && self.source_partition.is_empty()
     }
 
     /// The called service as the API's `destination` names it.

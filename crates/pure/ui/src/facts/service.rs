@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use model::{
-    CheckServiceNode, Str,
-    intention::{Service as Called, sorted, unsorted},
-};
+use model::{CheckServiceNode, Str, intention::Service as Called};
 use serde::{Deserialize, Serialize};
 use state::{Answer, Query, Reader, ServiceQuery};
 
-use super::{Rule, catalog::consumers, entries::intentions};
+use super::{
+    Callers,
+    catalog::consumers,
+    sidecars::{is_sidecar, mesh_endpoints},
+};
 use crate::place::Place;
 
 /// A service of this cluster or of a peer.
@@ -21,9 +22,12 @@ pub struct Service {
     pub instances: Vec<CheckServiceNode>,
     /// The peers that see it.
     pub exported_to: BTreeSet<Str>,
-    /// Who may call it, the rule that decides first; of an imported service that is decided at its
-    /// own cluster.
-    pub rules: Vec<Rule>,
+    /// Its sidecar proxies that the token may read.
+    pub sidecars: Vec<CheckServiceNode>,
+    /// Whether anything accepts mesh connections for it, even if ACLs hide that instance.
+    pub is_in_mesh: bool,
+    /// Who may call it. Empty for an imported service, whose own cluster decides.
+    pub callers: Callers,
 }
 
 impl Service {
@@ -40,16 +44,19 @@ impl Service {
             true => consumers(reader, &place.tenancy).remove(name).unwrap_or_default(),
             false => BTreeSet::new(),
         };
-        let rules = if place.peer.is_empty() { rules(reader, place, name) } else { Vec::new() };
-        let is_known = !(instances.is_empty() && exported_to.is_empty() && rules.is_empty());
+        let called = Called { name: name.clone(), tenancy: place.tenancy.clone() };
+        let callers = match place.peer.is_empty() {
+            true => Callers::read(reader, &called),
+            false => Callers::default(),
+        };
+        let query = mesh_endpoints(place.scope(), &place.tenancy.namespace, name);
+        let Answer::Instances(mut sidecars) = reader.answer(&query) else { return None };
+        let is_in_mesh = !sidecars.is_empty()
+            || !instances.is_empty()
+                && matches!(reader.whole(&query), Answer::Instances(all) if !all.is_empty());
+        sidecars.retain(is_sidecar);
+        let is_known = !(instances.is_empty() && exported_to.is_empty() && callers.rows.is_empty());
         let name = instances.first().map_or(name, |instance| &instance.service.service).clone();
-        is_known.then_some(Self { name, instances, exported_to, rules })
+        is_known.then_some(Self { name, instances, exported_to, sidecars, is_in_mesh, callers })
     }
-}
-
-fn rules(reader: &Reader<'_>, place: &Place, name: &Str) -> Vec<Rule> {
-    let entries = intentions(reader, place);
-    let called = Called { name: name.clone(), tenancy: place.tenancy.clone() };
-    let all = unsorted(entries.iter().map(|entry| &**entry));
-    sorted(all.filter(|one| one.is_to(&called))).iter().map(Rule::new).collect()
 }

@@ -1,14 +1,15 @@
 //! A service in one row: its instances, counted.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use model::{CheckServiceNode, CheckStatus, Str};
+use model::{CheckServiceNode, CheckStatus, HealthCheck, Str};
 use serde::{Deserialize, Serialize};
 
+use super::sidecars::{Sidecars, is_sidecar};
 use crate::url::element_id;
-
-/// The kind of a sidecar. Its service stands for it in lists.
-const SIDECAR: &str = "connect-proxy";
 
 /// All instances of one service of one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,12 +22,14 @@ pub struct ServiceRow {
     pub peer: Str,
     /// Empty for a typical service; `mesh-gateway`, ….
     pub kind: Str,
-    /// The worst status among the checks of all instances.
+    /// The worst status among the checks of all instances and their sidecars.
     pub status: Health,
     /// How many instances there are.
     pub instances: usize,
-    /// How many of them pass.
+    /// How many of them have no failing check, nor has their sidecar.
     pub passing: usize,
+    /// Whether it has a sidecar or a mesh-native instance.
+    pub is_in_mesh: bool,
     /// The tags of all instances.
     pub tags: BTreeSet<Str>,
     /// The check that makes it worse than passing, with its node.
@@ -39,6 +42,8 @@ pub struct ServiceRow {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the official words")]
 pub enum Health {
+    /// There is no check. It counts as healthy, as in DNS.
+    Unchecked,
     Passing,
     Warning,
     Critical,
@@ -48,6 +53,7 @@ impl Health {
     /// The official word.
     pub const fn as_str(self) -> &'static str {
         match self {
+            Self::Unchecked => "empty",
             Self::Passing => "passing",
             Self::Warning => "warning",
             Self::Critical => "critical",
@@ -62,18 +68,45 @@ impl Health {
             _ => Self::Critical,
         }
     }
+
+    /// The worst status among `checks`.
+    pub(crate) fn worst<'c>(checks: impl IntoIterator<Item = &'c Arc<HealthCheck>>) -> Self {
+        checks.into_iter().map(|check| Self::of(&check.status)).max().unwrap_or(Self::Unchecked)
+    }
+
+    /// Whether it is warning or critical.
+    pub(crate) const fn is_failing(self) -> bool {
+        matches!(self, Self::Warning | Self::Critical)
+    }
 }
 
 impl ServiceRow {
-    /// The services of these instances, by name; sidecars are left out.
+    /// The services of these instances of one cluster, by name. Sidecars have no rows: their checks
+    /// count for their destination.
     pub(super) fn summarise(instances: &[CheckServiceNode]) -> Vec<Self> {
-        let mut rows: BTreeMap<(&Str, &Str, &Str), Self> = BTreeMap::new();
-        for instance in instances.iter().filter(|one| &*one.service.kind != SIDECAR) {
+        let sidecars = Sidecars::among(instances);
+        let mut rows: BTreeMap<(&Str, &Str), Self> = BTreeMap::new();
+        for instance in instances.iter().filter(|one| !is_sidecar(one)) {
             let service = &instance.service;
-            let key = (&service.service, &service.namespace, &service.peer_name);
-            rows.entry(key).or_insert_with(|| Self::empty(instance)).add(instance);
+            let key = (&service.service, &service.namespace);
+            let row = rows.entry(key).or_insert_with(|| Self::empty(instance));
+            row.add(instance, &sidecars.of(instance));
         }
-        rows.into_values().collect()
+        let mut by_destination: BTreeMap<_, Vec<&CheckServiceNode>> = BTreeMap::new();
+        for proxy in instances.iter().filter(|one| is_sidecar(one)) {
+            let destination = proxy.service.proxy.destination_service_name.to_lowercase();
+            let key = (destination, proxy.service.namespace.clone());
+            by_destination.entry(key).or_default().push(proxy);
+        }
+        let mut rows: Vec<Self> = rows.into_values().collect();
+        for row in &mut rows {
+            let key = (row.name.to_lowercase(), row.namespace.clone());
+            for proxy in by_destination.get(&key).into_iter().flatten() {
+                row.is_in_mesh = true;
+                row.add_checks(proxy);
+            }
+        }
+        rows
     }
 
     /// `3`, or `2 of 3` when not all pass.
@@ -96,25 +129,36 @@ impl ServiceRow {
             namespace: service.namespace.clone(),
             peer: service.peer_name.clone(),
             kind: service.kind.clone(),
-            status: Health::Passing,
+            status: Health::Unchecked,
             instances: 0,
             passing: 0,
+            is_in_mesh: false,
             tags: BTreeSet::new(),
             trouble: None,
             exported_to: BTreeSet::new(),
         }
     }
 
-    fn add(&mut self, instance: &CheckServiceNode) {
-        let worst = instance.checks.iter().max_by_key(|check| Health::of(&check.status));
-        let status = worst.map_or(Health::Passing, |check| Health::of(&check.status));
+    fn add(&mut self, instance: &CheckServiceNode, sidecars: &[&CheckServiceNode]) {
+        let checks = instance.checks.iter().chain(sidecars.iter().flat_map(|one| &one.checks));
         self.instances += 1;
-        self.passing += usize::from(status == Health::Passing);
+        self.passing += usize::from(!Health::worst(checks).is_failing());
+        self.is_in_mesh |= instance.service.connect.native;
         self.tags.extend(instance.service.tags.iter().cloned());
-        if let Some(check) = worst.filter(|_| status > self.status) {
-            let named = if check.name.is_empty() { &check.check_id } else { &check.name };
-            self.trouble = Some((named.clone(), instance.node.node.clone()));
-            self.status = status;
+        self.add_checks(instance);
+    }
+
+    fn add_checks(&mut self, instance: &CheckServiceNode) {
+        let worst = instance.checks.iter().max_by_key(|check| Health::of(&check.status));
+        let Some(check) = worst.filter(|check| Health::of(&check.status) > self.status) else {
+            return;
+        };
+        self.status = Health::of(&check.status);
+        if self.status.is_failing() {
+            let name = if check.name.is_empty() { &check.check_id } else { &check.name };
+            let is_of_sidecar = is_sidecar(instance) && !check.service_id.is_empty();
+            let name = if is_of_sidecar { format!("Sidecar: {name}").into() } else { name.clone() };
+            self.trouble = Some((name, instance.node.node.clone()));
         }
     }
 }

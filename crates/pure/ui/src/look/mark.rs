@@ -97,6 +97,7 @@ impl Mark {
     /// How a service, an instance, a node or a check stands; `None` when nobody can know.
     pub(crate) const fn health(health: Option<Health>) -> Self {
         match health {
+            Some(Health::Unchecked) => Self::small(Tone::None, "unknown", "No checks"),
             Some(Health::Passing) => Self::small(Tone::Ok, "passing", "Passing"),
             Some(Health::Warning) => Self::small(Tone::Warn, "warning", "Warning"),
             Some(Health::Critical) => Self::small(Tone::Bad, "critical", "Critical"),

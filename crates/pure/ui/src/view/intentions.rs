@@ -1,6 +1,7 @@
 //! The list of intentions, and the form for another one.
 
 use askama::Template;
+use model::service_list::is_same_service;
 use syntax::shell::{arguments, quoted};
 
 use super::{
@@ -29,6 +30,13 @@ pub(super) struct View<'a> {
     icons: &'static str,
     facts: &'a Intentions,
     draft: &'a Draft,
+    /// The choices for the caller's peer. The draft's is among them even if the token cannot list
+    /// it, or the form would write an intention for the local service of that name.
+    peers: Vec<&'a str>,
+    /// Whether Deny is selected.
+    denies: bool,
+    description: &'a str,
+    may_write: bool,
     bar: Bar,
     is_filtered: bool,
     rows: Vec<Row<'a>>,
@@ -64,7 +72,25 @@ impl<'a> View<'a> {
             }
             _ => None,
         };
+        let namespace = &look.facts.page.place.tenancy.namespace;
+        let edited = facts.rules.iter().find(|rule| {
+            rule.is_in_form_of(namespace)
+                && (&rule.peer, &rule.source) == (&draft.peer, &draft.source)
+                && is_same_service(&rule.destination, &draft.destination)
+        });
+        // The form cannot show L7 permissions; Deny is the choice that grants nothing more.
+        let denies = edited.is_some_and(|rule| rule.effect != Effect::Allow);
+        let description = edited.map_or("", |rule| &*rule.description);
+        let known = look.facts.peers.iter().map(|peer| &*peer.name);
+        let mut peers: Vec<&str> =
+            known.filter(|peer| !peer.eq_ignore_ascii_case(&draft.peer)).collect();
+        peers.extend(Some(&*draft.peer).filter(|peer| !peer.is_empty()));
+        peers.sort_unstable();
         Self {
+            peers,
+            denies,
+            description,
+            may_write: look.lacking(Act::Authorise).is_none(),
             look,
             icons: ICONS,
             facts,
@@ -75,9 +101,13 @@ impl<'a> View<'a> {
             foot: Foot::cut(look, "intentions", &mut rows),
             rows,
             save: Button::send("Save intention", look.lacking(Act::Authorise)),
-            commands: commands(look, draft),
+            commands: commands(look, draft, if denies { "deny" } else { "allow" }),
             dialog: deleted.map(|rule| delete(look, rule).to_string()).unwrap_or_default(),
         }
+    }
+
+    fn is_chosen(&self, peer: &str) -> bool {
+        *self.draft.peer == *peer
     }
 }
 
@@ -86,7 +116,7 @@ fn row<'a>(look: &Look<'_>, rule: &'a Rule) -> Row<'a> {
     let menu = Menu::new(format!("{id}.name")).needing(rule.lacking.as_deref().map(str::to_owned));
     // The form knows no rules for single requests, and would take them away. It writes into the
     // namespace of its page.
-    let is_here = rule.namespace == look.facts.page.place.tenancy.namespace;
+    let is_here = rule.is_in_form_of(&look.facts.page.place.tenancy.namespace);
     let menu = match rule.effect {
         Effect::Allow | Effect::Deny if is_here => {
             let Rule { peer, source, destination, .. } = rule.clone();
@@ -98,7 +128,7 @@ fn row<'a>(look: &Look<'_>, rule: &'a Rule) -> Row<'a> {
     let menu = menu.delete(look.to("intentions") + &Dialog::Delete(id.as_str().into()).query());
     Row {
         rule,
-        caller: caller(&rule.source),
+        caller: if is_here { caller(&rule.source) } else { caller(&rule.source_name()) },
         cluster: Cluster::of(look, &rule.peer),
         mark: effect(rule.effect),
         menu,
@@ -138,14 +168,14 @@ fn delete(look: &Look<'_>, rule: &Rule) -> Delete {
 }
 
 /// The same as the form, as the entry that it writes and as a call.
-fn commands(look: &Look<'_>, draft: &Draft) -> Commands {
+fn commands(look: &Look<'_>, draft: &Draft, action: &str) -> Commands {
     let or = |name: &str, example: &str| {
         if name.is_empty() { example.to_owned() } else { name.to_owned() }
     };
     let (source, destination) = (or(&draft.source, "frontend"), or(&draft.destination, "backend"));
     let peer = or(&draft.peer, "");
     let mut body = serde_json::json!({
-        "SourceName": &source, "DestinationName": &destination, "Action": "allow",
+        "SourceName": &source, "DestinationName": &destination, "Action": action,
     });
     if !peer.is_empty() {
         body["SourcePeer"] = peer.as_str().into();
@@ -160,7 +190,7 @@ fn commands(look: &Look<'_>, draft: &Draft) -> Commands {
         .then("\n    Peer   = ")
         .follow_in_file("SourcePeer", &peer)
         .then("\n    Action = ")
-        .follow_in_file("Action", "allow")
+        .follow_in_file("Action", action)
         .then("\n  }\n]")
         .and(format!("consul config write{} intentions.hcl", look.flags()))
         .and(look.curl("--request PUT --data "))

@@ -1,5 +1,7 @@
 //! The page of one node: what runs on it, and its checks.
 
+use std::collections::BTreeMap;
+
 use askama::Template;
 use model::{NodeService, Session};
 use syntax::shell::quoted;
@@ -18,7 +20,10 @@ pub(super) struct View<'a> {
     look: &'a Look<'a>,
     icons: &'static str,
     node: &'a Node,
+    /// The status of the node checks.
     mark: Mark,
+    /// Each instance with the worst of its own checks and the node's.
+    instances: Vec<(&'a NodeService, Mark)>,
     cluster: Cluster,
     /// `None`: the node is ours.
     fresh: Option<Fresh>,
@@ -31,7 +36,19 @@ impl<'a> View<'a> {
         let place = &look.facts.page.place;
         let peer = look.facts.peer(&place.peer);
         let is_stale = peer.is_some_and(|peer| peer.is_stale());
-        let worst = node.checks.iter().map(|check| Health::of(&check.status)).max();
+        let mut by_instance: BTreeMap<(String, &str), Health> = BTreeMap::new();
+        for check in node.checks.iter().filter(|check| !check.service_id.is_empty()) {
+            let key = (check.service_id.to_lowercase(), &*check.namespace);
+            let worst = by_instance.entry(key).or_insert(Health::Unchecked);
+            *worst = Health::of(&check.status).max(*worst);
+        }
+        let own = Health::worst(node.checks.iter().filter(|check| check.service_id.is_empty()));
+        let health = |service: &NodeService| {
+            let key = (service.id.to_lowercase(), &*service.namespace);
+            let worst = by_instance.get(&key).map_or(own, |worst| own.max(*worst));
+            Mark::health((!is_stale).then_some(worst))
+        };
+        let instances = node.services.iter().map(|one| (&**one, health(one))).collect();
         let name = &node.node.node;
         let commands = match place.peer.is_empty() {
             true => Commands::new(format!(
@@ -50,7 +67,8 @@ impl<'a> View<'a> {
             look,
             icons: ICONS,
             node,
-            mark: Mark::health((!is_stale).then(|| worst.unwrap_or(Health::Passing))),
+            mark: Mark::health((!is_stale).then_some(own)),
+            instances,
             cluster: Cluster::of(look, &place.peer),
             fresh: peer.map(|peer| Fresh::of(look, peer)),
             checks: Checks::new(node.checks.iter().map(|check| &**check), is_stale),

@@ -63,7 +63,12 @@ impl<'a> View<'a> {
 }
 
 fn row<'a>(look: &Look<'_>, node: &'a NodeRow) -> Row<'a> {
-    let note = node.trouble.as_ref().map(|check| Note::new(&**check)).unwrap_or_default();
+    let note = match (&node.trouble, node.failing) {
+        (Some(check), _) => Note::new(&**check),
+        (None, 0) => Note::default(),
+        (None, 1) => Note::new("1 failing instance"),
+        (None, failing) => Note::new(format!("{failing} failing instances")),
+    };
     let (mark, note) = health(look, &node.peer, node.status, note);
     Row { node, cluster: Cluster::of(look, &node.peer), mark, note }
 }

@@ -14,6 +14,7 @@ use super::{
     menu::Menu,
     peer_dialogs::delete,
     peers::menu,
+    reach::Reach,
     steps::{Step, steps},
     trouble::Trouble,
 };
@@ -116,11 +117,7 @@ impl<'a> View<'a> {
     }
 
     fn callers(&self, export: &ExportRow) -> String {
-        match export.callers.as_slice() {
-            [] => "nobody".to_owned(),
-            callers if callers.iter().any(|caller| &**caller == "*") => "all services".to_owned(),
-            callers => joined(callers),
-        }
+        Reach::of(self.look, export).to_string()
     }
 }
 

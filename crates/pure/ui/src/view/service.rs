@@ -7,18 +7,12 @@ use model::CheckServiceNode;
 use syntax::shell::quoted;
 
 use super::{
-    ICONS,
-    button::Button,
-    checks::Checks,
-    cluster::Cluster,
-    foot::Foot,
-    fresh::Fresh,
-    joined,
-    rule::{caller, effect},
+    ICONS, button::Button, callers::CallerTable, checks::Checks, cluster::Cluster, foot::Foot,
+    fresh::Fresh, joined,
 };
 use crate::{
     command::Commands,
-    facts::{Act, Health, Rule, Service},
+    facts::{Act, Health, Service, Sidecars},
     look::{Look, Mark},
     page::Draft,
     url,
@@ -41,6 +35,9 @@ pub(super) struct View<'a> {
     rows: Vec<Row<'a>>,
     foot: Foot,
     checks: Checks<'a>,
+    callers: CallerTable,
+    /// Whether it has instances that clients can only reach directly, because none is in the mesh.
+    is_outside_mesh: bool,
     allow: Button,
     commands: Commands,
 }
@@ -52,6 +49,8 @@ struct Row<'a> {
     status: Health,
     address: String,
     checks: String,
+    /// The status of its sidecars; `None` if it has none.
+    sidecar: Option<Mark>,
 }
 
 impl<'a> View<'a> {
@@ -59,11 +58,14 @@ impl<'a> View<'a> {
         let place = &look.facts.page.place;
         let peer = look.facts.peer(&place.peer);
         let is_stale = peer.is_some_and(|peer| peer.is_stale());
+        let sidecars = Sidecars::among(&service.sidecars);
         let mut rows: Vec<Row<'a>> =
-            service.instances.iter().map(|instance| row(instance, is_stale)).collect();
+            service.instances.iter().map(|one| row(one, &sidecars.of(one), is_stale)).collect();
         rows.sort_by(|a, b| b.status.cmp(&a.status).then_with(|| a.id.cmp(&b.id)));
-        let passing = rows.iter().filter(|row| row.status == Health::Passing).count();
-        let worst = rows.iter().map(|row| row.status).max();
+        let passing = rows.iter().filter(|row| !row.status.is_failing()).count();
+        let of_sidecars = Health::worst(service.sidecars.iter().flat_map(|one| &one.checks));
+        let worst = rows.iter().map(|row| row.status.max(of_sidecars)).max();
+        let is_typical = |one: &CheckServiceNode| one.service.kind.is_empty();
         let tags: BTreeSet<_> =
             service.instances.iter().flat_map(|instance| &instance.service.tags).cloned().collect();
         let draft = Draft { destination: service.name.clone(), ..Draft::default() };
@@ -103,10 +105,13 @@ impl<'a> View<'a> {
                 service
                     .instances
                     .iter()
+                    .chain(&service.sidecars)
                     .flat_map(|instance| &instance.checks)
                     .map(|check| &**check),
                 is_stale,
             ),
+            callers: CallerTable::new(look, &service.callers),
+            is_outside_mesh: !service.is_in_mesh && service.instances.iter().any(is_typical),
             allow: Button::link(
                 "Allow a caller",
                 look.to("intentions") + &draft.query("?"),
@@ -116,29 +121,23 @@ impl<'a> View<'a> {
                 .and_get(look, &look.call(&format!("/v1/health/service/{escaped}{of_peer}"))),
         }
     }
-
-    fn caller(&self, rule: &Rule) -> String {
-        caller(&rule.source)
-    }
-
-    fn cluster_of(&self, rule: &Rule) -> Cluster {
-        Cluster::of(self.look, &rule.peer)
-    }
-
-    const fn effect(&self, rule: &Rule) -> Mark {
-        effect(rule.effect)
-    }
 }
 
-fn row(instance: &CheckServiceNode, is_stale: bool) -> Row<'_> {
+fn row<'a>(
+    instance: &'a CheckServiceNode,
+    sidecars: &[&CheckServiceNode],
+    is_stale: bool,
+) -> Row<'a> {
     let (node, service) = (&instance.node, &instance.service);
     let health = |check: &std::sync::Arc<model::HealthCheck>| Health::of(&check.status);
-    let status = instance.checks.iter().map(health).max().unwrap_or(Health::Passing);
+    let of_sidecars = Health::worst(sidecars.iter().flat_map(|one| &one.checks));
+    let status = Health::worst(&instance.checks).max(of_sidecars);
     let passing = instance.checks.iter().filter(|check| health(check) == Health::Passing).count();
     let host = if service.address.is_empty() { &node.address } else { &service.address };
     Row {
         id: url::element_id("i", &[&node.node, &service.namespace, &service.id]),
         instance,
+        sidecar: (!sidecars.is_empty()).then(|| Mark::health((!is_stale).then_some(of_sidecars))),
         mark: Mark::health((!is_stale).then_some(status)),
         status,
         address: match (&*service.socket_path, service.port) {

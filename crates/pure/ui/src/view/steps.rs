@@ -3,6 +3,7 @@
 
 use model::PeeringState;
 
+use super::reach::Reach;
 use crate::{
     facts::{Peer, PeerRow},
     look::{Look, Mark, Tone},
@@ -24,6 +25,8 @@ const NOW: Mark = Mark::small(Tone::None, "half", "Now");
 const WAITING: Mark = Mark::small(Tone::None, "unknown", "Waiting");
 const BROKEN: Mark = Mark::small(Tone::Bad, "critical", "Needs attention");
 const PARTLY: Mark = Mark::small(Tone::Warn, "warning", "Needs attention");
+const UNENFORCED: Mark = Mark::small(Tone::Warn, "warning", "Not enforced");
+const HIDDEN: Mark = Mark::small(Tone::None, "unknown", "Unknown");
 
 /// Connect, stream, export, authorise.
 pub(super) fn steps(look: &Look<'_>, row: &PeerRow, peer: &Peer) -> Vec<Step> {
@@ -52,16 +55,29 @@ pub(super) fn steps(look: &Look<'_>, row: &PeerRow, peer: &Peer) -> Vec<Step> {
         1 => step("Export", DONE, "1 service", to_export),
         _ => step("Export", DONE, &format!("{exports} services"), to_export),
     };
-    let uncalled = peer.exported.iter().find(|export| export.callers.is_empty());
+    let first = |is_meant: fn(&Reach) -> bool| {
+        let mut all = peer.exported.iter().map(|export| (export, Reach::of(look, export)));
+        all.find(|(_, reach)| is_meant(reach))
+    };
+    let uncalled = first(Reach::is_nobody)
+        .or_else(|| first(|reach| *reach == Reach::OutsideMesh))
+        .or_else(|| first(|reach| *reach == Reach::Unknown));
     let draft = Draft {
         peer: row.name.clone(),
-        destination: uncalled.map_or_else(|| "".into(), |export| export.name.clone()),
+        destination: uncalled.as_ref().map_or_else(|| "".into(), |(export, _)| export.name.clone()),
         ..Draft::default()
     };
     let to_authorise = look.to("intentions") + &draft.query("?");
     let authorise = match uncalled {
         _ if exports == 0 => step("Authorise", WAITING, "You choose who may call it", to_authorise),
-        Some(export) => {
+        Some((export, Reach::OutsideMesh)) => {
+            let text = format!("{} is not in the mesh: intentions do not apply", export.name);
+            step("Authorise", UNENFORCED, &text, to_authorise)
+        }
+        Some((_, Reach::Unknown)) => {
+            step("Authorise", HIDDEN, "Needs intention:read", to_authorise)
+        }
+        Some((export, _)) => {
             let text = format!("Nobody there may call {}", export.name);
             step("Authorise", PARTLY, &text, to_authorise)
         }

@@ -131,6 +131,26 @@ impl Sample {
         }));
     }
 
+    /// A sidecar with one check, for the instance that [`Self::register`] put on this node.
+    pub(crate) fn register_sidecar(&mut self, node: &str, name: &str, status: &str) {
+        let id = format!("{name}-sidecar-proxy");
+        let mut service = NodeService::new(id.as_str().into(), id.as_str().into());
+        service.kind = "connect-proxy".into();
+        service.port = 21_000;
+        service.proxy.destination_service_name = name.into();
+        service.proxy.destination_service_id = format!("{name}-1").into();
+        let mut check = HealthCheck::new(node.into(), id.into());
+        (check.service_id, check.service_name) = (service.id.clone(), service.service.clone());
+        (check.name, check.status) = ("listener".into(), status.into());
+        self.apply(Command::Register(Registration {
+            scope: Scope::default(),
+            node: serde_json::from_value(json!({"Node": node, "Address": "10.1.4.21"})).unwrap(),
+            skip_node_update: true,
+            service: Some(service),
+            checks: vec![check],
+        }));
+    }
+
     fn register_services(&mut self) {
         for (node, name, status) in [
             ("fra1-app-01", "orders", "passing"),

@@ -4,6 +4,8 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value;
 use syntax::gotime::GoTime;
 
+use crate::terminal;
+
 /// The lines of one object.
 pub(super) struct Lines {
     text: String,
@@ -19,7 +21,7 @@ impl Lines {
 
     /// A line without a label.
     pub(super) fn line(&mut self, text: &str) {
-        for part in [self.indent, text, "\n"] {
+        for part in [self.indent, &terminal::line(text), "\n"] {
             self.text.push_str(part);
         }
     }

@@ -36,6 +36,12 @@ impl Noun {
         if self.word == "token" && begin == "anonymous" {
             return Ok(model::acl::ANONYMOUS_ACCESSOR.to_owned());
         }
+        if self.word == POLICY.word
+            && let Some(policy) =
+                model::acl::builtin_policies().iter().find(|one| *one.name == *begin)
+        {
+            return Ok(policy.id.to_string());
+        }
         if begin.len() == WHOLE {
             return Ok(begin.to_owned());
         }

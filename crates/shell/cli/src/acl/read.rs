@@ -10,6 +10,7 @@ use crate::client_flags::{ClientFlags, Groups};
 use crate::goflag::FlagSet;
 use crate::help::Page;
 use crate::report::{Doing, Failure, Report};
+use crate::terminal;
 use crate::verb::{Call, Verb};
 
 /// A command that lists all objects of a kind.
@@ -221,5 +222,5 @@ impl Verb for BindingRuleRead {
 pub(super) fn headed(heading: &str, fields: impl FnOnce(&mut Lines)) -> String {
     let mut lines = Lines::new("   ", 14);
     fields(&mut lines);
-    format!("{heading}:\n{}", lines.finish())
+    format!("{}:\n{}", terminal::cell(heading), lines.finish())
 }

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::fields::{everywhere, text, variable};
 use super::token_text::head;
+use crate::terminal;
 
 /// Everything that a token gives rights by, as text.
 pub(super) fn expanded(token: &Value, meta: bool) -> String {
@@ -31,6 +32,11 @@ struct Page<'t> {
 impl Page<'_> {
     fn line(&mut self, indent: &str, text: &str) {
         // Writing to a String cannot fail.
+        let _ = writeln!(self.text, "{indent}{}", terminal::line(text));
+    }
+
+    /// Like [`Self::line`], for text whose line ends are part of the layout.
+    fn lines(&mut self, indent: &str, text: &str) {
         let _ = writeln!(self.text, "{indent}{text}");
     }
 
@@ -108,7 +114,7 @@ impl Page<'_> {
         self.line(indent, &format!("\tDescription: {description}"));
         let rules = rules.replace('\n', &format!("\n{indent}\t\t"));
         let gap = if is_written { format!("\n{indent}\t\t") } else { String::new() };
-        self.line(indent, &format!("\tRules:{gap}{rules}\n"));
+        self.lines(indent, &format!("\tRules:{gap}{rules}\n"));
     }
 
     fn end(&mut self) {
@@ -127,7 +133,7 @@ impl Page<'_> {
             format!("Down Policy: {down}"),
             "\tDescription: What holds while no server can be asked (down_policy)\n".to_owned(),
         ] {
-            self.line("", &line);
+            self.lines("", &line);
         }
     }
 }

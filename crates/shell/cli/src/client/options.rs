@@ -40,6 +40,17 @@ pub(super) struct TlsOptions {
     pub(super) skip_verify: bool,
 }
 
+/// The host of `host:port` or `[host]:port`. Anything else, such as a bare IPv6 address, is unchanged.
+fn without_port(name: &str) -> &str {
+    if let Some((host, _)) = name.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        return host;
+    }
+    match name.split_once(':') {
+        Some((host, port)) if !port.contains(':') => host,
+        _ => name,
+    }
+}
+
 impl ClientOptions {
     /// Resolves flags and environment; reads the token file if there is one.
     pub(crate) fn resolve(
@@ -68,7 +79,8 @@ impl ClientOptions {
                 ca_path: path(&flags.ca_path, "CONSUL_CAPATH"),
                 client_cert: path(&flags.client_cert, "CONSUL_CLIENT_CERT"),
                 client_key: path(&flags.client_key, "CONSUL_CLIENT_KEY"),
-                server_name: pick(&flags.tls_server_name, "CONSUL_TLS_SERVER_NAME"),
+                server_name: pick(&flags.tls_server_name, "CONSUL_TLS_SERVER_NAME")
+                    .map(|name| without_port(&name).to_owned()),
                 skip_verify: !verify,
             },
             defaults: defaults

@@ -52,7 +52,7 @@ impl Verb for Delete {
         if self.cas.wanted && !answer.json::<bool>().unwrap_or(false) {
             return Err(Failure::new(format!("Config entry not deleted: {which}")));
         }
-        Ok(Report::text(format!("Config entry deleted: {which}")))
+        Ok(Report::line(format!("Config entry deleted: {which}")))
     }
 }
 

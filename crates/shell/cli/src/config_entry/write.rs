@@ -61,7 +61,7 @@ impl Verb for Write {
             return Err(Failure::new(format!("Config entry not updated: {which}")));
         }
         let report =
-            Report::text(format!("Config entry written: {which}")).warnings(answer.warnings());
+            Report::line(format!("Config entry written: {which}")).warnings(answer.warnings());
         let report = match entry.warning() {
             Some(warning) => report.remark(format!("WARNING: {warning}")),
             None => report,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::client::{Client, ClientError};
+use crate::terminal;
 
 /// Pause where there are no keys at all.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -51,16 +52,21 @@ pub(super) struct Results<'a> {
 }
 
 impl Found {
-    /// How it is printed.
+    /// How it is printed. The job's output is data, and is not escaped.
     pub(super) fn lines(&self, verbose: bool) -> Vec<String> {
+        let (Self::Acknowledged(node)
+        | Self::Heartbeat(node)
+        | Self::Output(node, _)
+        | Self::Exit(node, _)) = self;
+        let node = terminal::cell(node);
         match self {
-            Self::Acknowledged(node) if verbose => vec![format!("==> {node}: acknowledged")],
-            Self::Heartbeat(node) if verbose => vec![format!("==> {node}: heartbeat received")],
+            Self::Acknowledged(_) if verbose => vec![format!("==> {node}: acknowledged")],
+            Self::Heartbeat(_) if verbose => vec![format!("==> {node}: heartbeat received")],
             Self::Acknowledged(_) | Self::Heartbeat(_) => Vec::new(),
-            Self::Output(node, lines) => {
+            Self::Output(_, lines) => {
                 lines.iter().map(|line| format!("    {node}: {line}")).collect()
             }
-            Self::Exit(node, code) => vec![format!("==> {node}: finished with exit code {code}")],
+            Self::Exit(_, code) => vec![format!("==> {node}: finished with exit code {code}")],
         }
     }
 }

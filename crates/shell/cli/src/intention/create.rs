@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::row::Row;
-use crate::client::Client;
+use crate::client::{Client, ClientError};
 use crate::client_flags::{ClientFlags, Groups};
 use crate::goflag::FlagSet;
 use crate::help::Page;
@@ -33,6 +33,9 @@ impl Verb for Create {
             "Allows (or with -deny denies) calls from SRC to DST. With -file the words are files \
              with one intention each, in JSON; - is standard input.",
             "$ consul intention create web db",
+            "SRC may be a service of a peer. DST is always local: each cluster decides who may \
+             call its own services.",
+            "$ consul intention create peer:east/web db",
             "An intention for the same two services is an error, unless -replace is given: then \
              the new one takes its place, and nothing of the old one is kept.",
         ],
@@ -61,28 +64,39 @@ impl Verb for Create {
         for (body, row) in bodies {
             let ends = ["Source", "Destination"].map(|side| full_name(&body, side));
             if self.replace && exists(&client, &row, &ends).await? {
-                let [source, destination] = ends;
                 let text = format!(
                     "Error replacing intention with source \"{}\" and destination \"{}\"",
                     row.source(),
                     row.destination()
                 );
-                client
-                    .put("/v1/connect/intentions/exact")
-                    .query("source", source)
-                    .query("destination", destination)
-                    .json(&body)
-                    .send_ok()
-                    .await
-                    .doing(&text)?;
+                put(&client, ends, &body).await.doing(&text)?;
                 continue;
             }
             let creating = format!("Error creating intention \"{}\"", row.summary());
-            client.post("/v1/connect/intentions").json(&body).send_ok().await.doing(&creating)?;
-            call.print(&Report::text(format!("Created: {}", row.summary())));
+            match client.post("/v1/connect/intentions").json(&body).send_ok().await {
+                // Intentions for peers are usually written as config entries, which the legacy
+                // endpoint does not edit. It reports a duplicate first, so nothing is replaced.
+                Err(ClientError::Status { body: reason, .. })
+                    if !row.source_peer.is_empty() && reason.contains(NOT_LEGACY) =>
+                {
+                    put(&client, ends, &body).await
+                }
+                created => created.map(drop),
+            }
+            .doing(&creating)?;
+            call.print(&Report::line(format!("Created: {}", row.summary())));
         }
         Ok(Report::silent())
     }
+}
+
+/// Part of the error of the legacy endpoint for a destination that a config entry defines.
+const NOT_LEGACY: &str = "cannot use legacy intention API";
+
+async fn put(client: &Client, ends: [String; 2], body: &Value) -> Result<(), ClientError> {
+    let [source, destination] = ends;
+    let request = client.put("/v1/connect/intentions/exact").query("source", source);
+    request.query("destination", destination).json(body).send_ok().await.map(drop)
 }
 
 async fn exists(client: &Client, row: &Row, ends: &[String; 2]) -> Result<bool, Failure> {
@@ -104,6 +118,14 @@ enum CreateError {
     NotTwo,
     #[error("Invalid intention {0}: input can contain at most two '/'")]
     Slashes(&'static str),
+    #[error(
+        "Invalid intention source {0:?}: a service of a peer is written peer:NAME/[NAMESPACE/]SERVICE"
+    )]
+    PeerSource(String),
+    #[error(
+        "destination {0:?} is a service of a peer, and that cluster decides who may call it; create the intention there"
+    )]
+    PeerDestination(String),
     #[error("{0}")]
     Input(#[from] input::InputError),
     #[error("{path}: {reason}")]
@@ -126,7 +148,20 @@ impl Create {
             "SourceType": "consul",
             "Action": if self.deny { "deny" } else { "allow" },
         });
-        name(&mut body, "Source", source).ok_or(CreateError::Slashes("source"))?;
+        if of_peer(destination).is_some() {
+            return Err(CreateError::PeerDestination(destination.clone()));
+        }
+        let service = match of_peer(source) {
+            Some((peer, service)) if peer.is_empty() || service.matches('/').count() > 1 => {
+                return Err(CreateError::PeerSource(source.clone()));
+            }
+            Some((peer, service)) => {
+                body["SourcePeer"] = json!(peer);
+                service
+            }
+            None => source,
+        };
+        name(&mut body, "Source", service).ok_or(CreateError::Slashes("source"))?;
         name(&mut body, "Destination", destination).ok_or(CreateError::Slashes("destination"))?;
         if !self.meta.is_empty() {
             body["Meta"] = json!(self.meta);
@@ -150,14 +185,23 @@ fn from_file(call: &mut Call<'_>, path: &str) -> Result<(Value, Row), CreateErro
     Ok((body, row))
 }
 
+/// Splits `peer:NAME/SERVICE`.
+fn of_peer(word: &str) -> Option<(&str, &str)> {
+    word.strip_prefix("peer:")?.split_once('/')
+}
+
 /// A side of the intention with all that is said of its place.
 fn full_name(body: &Value, side: &str) -> String {
     let part = |field: &str| body[format!("{side}{field}")].as_str().unwrap_or_default();
-    match (part("Partition"), part("NS"), part("Name")) {
+    let name = match (part("Partition"), part("NS"), part("Name")) {
         ("", "", name) => name.to_owned(),
         ("", namespace, name) => format!("{namespace}/{name}"),
         (partition, "", name) => format!("{partition}/default/{name}"),
         (partition, namespace, name) => format!("{partition}/{namespace}/{name}"),
+    };
+    match part("Peer") {
+        "" => name,
+        peer => format!("peer:{peer}/{name}"),
     }
 }
 

@@ -19,6 +19,7 @@ impl Verb for Delete {
         about: &[
             "Deletes one intention, named by its two services or, if it has one, by its ID.",
             "$ consul intention delete web db",
+            "$ consul intention delete peer:east/web db",
         ],
     };
     const ARGUMENTS: Arguments = Arguments::Taken;
@@ -29,15 +30,33 @@ impl Verb for Delete {
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
         let client = call.client(&self.http)?;
-        let request = match call.args.as_slice() {
-            [id] => client.delete(&format!("/v1/connect/intentions/{id}")),
-            [source, destination] => client
-                .delete("/v1/connect/intentions/exact")
-                .query("source", source)
-                .query("destination", destination),
+        let (request, absent) = match call.args.as_slice() {
+            [id] => (client.delete(&format!("/v1/connect/intentions/{id}")), None),
+            [source, destination] => {
+                let lookup = client.get(EXACT).query("source", source);
+                // Any other failure is left to the deletion, which reports it.
+                let found = lookup.query("destination", destination).find().await;
+                let absent = matches!(found, Ok(None)).then(|| absent(source, destination));
+                let request = client.delete(EXACT).query("source", source);
+                (request.query("destination", destination), absent)
+            }
             _ => return Err(Failure::new("command requires exactly 1 or 2 arguments")),
         };
         request.send_ok().await.doing("Error deleting the intention")?;
-        Ok(Report::text("Intention deleted."))
+        // The exit code stays 0, as in Consul: scripts rely on deletion being idempotent.
+        Ok(match absent {
+            Some(remark) => Report::silent().remark(remark),
+            None => Report::text("Intention deleted."),
+        })
     }
+}
+
+const EXACT: &str = "/v1/connect/intentions/exact";
+
+fn absent(source: &str, destination: &str) -> String {
+    let hint = match source.starts_with("peer:") {
+        true => "",
+        false => " A service of a peer is written peer:NAME/SERVICE.",
+    };
+    format!("There was no intention from {source:?} to {destination:?}; nothing changed.{hint}")
 }

@@ -50,7 +50,7 @@ impl Verb for Delete {
             return Err(Failure::new(format!("Error! Did not delete key {key}: CAS failed")));
         }
         let what = if self.recurse { "keys with prefix" } else { "key" };
-        Ok(Report::text(format!("Success! Deleted {what}: {key}")))
+        Ok(Report::line(format!("Success! Deleted {what}: {key}")))
     }
 }
 

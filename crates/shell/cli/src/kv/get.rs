@@ -70,7 +70,7 @@ impl Verb for Get {
             return self.all(&pairs).doing("Error rendering KV pair");
         }
         if self.keys {
-            return Ok(Report::lines(self.names(&client, &key).await.doing(querying)?));
+            return Ok(Report::raw_lines(self.names(&client, &key).await.doing(querying)?));
         }
         let Some(pair) = one(&client, &key).await.doing(querying)? else {
             return Err(Failure::new(format!("Error! No key exists at: {key}")));

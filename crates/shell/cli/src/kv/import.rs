@@ -85,7 +85,7 @@ impl Verb for Import {
                 .send_ok()
                 .await
                 .doing(&format!("Error! Failed writing data for key {key}"))?;
-            call.print(&Report::text(format!("Imported: {key}")));
+            call.print(&Report::line(format!("Imported: {key}")));
         }
         Ok(Report::silent())
     }

@@ -61,7 +61,7 @@ impl Verb for Put {
             }
             Err(error) => Err(Failure::new(format!("Error! Failed writing data: {error}"))),
             Ok(false) => Err(Failure::new(self.refusal(&key))),
-            Ok(true) => Ok(Report::text(format!("Success! {}: {key}", self.deed()))),
+            Ok(true) => Ok(Report::line(format!("Success! {}: {key}", self.deed()))),
         }
     }
 }

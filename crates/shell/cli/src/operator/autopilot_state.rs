@@ -12,6 +12,7 @@ use crate::go_json::Layout;
 use crate::goflag::FlagSet;
 use crate::help::Page;
 use crate::report::{Doing, Failure, Report};
+use crate::terminal;
 use crate::verb::{Call, Verb};
 
 pub(crate) struct AutopilotState {
@@ -134,6 +135,7 @@ impl Server {
             ("Last Term", &term),
             ("Last Index", &index),
         ] {
+            let value = terminal::cell(value);
             let _ = writeln!(text, "      {:<17}{value}", format!("{name}:"));
         }
         if self.read_replica {

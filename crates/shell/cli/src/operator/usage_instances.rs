@@ -82,7 +82,7 @@ impl Verb for UsageInstances {
             parts.push("Connect Services".to_owned());
             parts.push(of_mesh(&usage, self.all_datacenters));
         }
-        Ok(Report::lines(parts))
+        Ok(Report::blocks(parts))
     }
 }
 

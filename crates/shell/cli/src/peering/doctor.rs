@@ -9,6 +9,7 @@ use crate::go_json::Layout;
 use crate::goflag::FlagSet;
 use crate::help::Page;
 use crate::report::{Failure, Report};
+use crate::terminal;
 use crate::verb::{Call, Verb};
 
 #[derive(Default)]
@@ -73,14 +74,15 @@ fn told(found: &[Diagnosis], in_full: bool) -> String {
     for one in found {
         let Diagnosis { name, verdict, summary, .. } = one;
         let gap = if *verdict == Verdict::Impaired { " " } else { "  " };
-        text += &format!("{name}  {verdict}{gap}{summary}\n");
+        text += &terminal::cell(&format!("{name}  {verdict}{gap}{summary}"));
+        text.push('\n');
         if verdict.is_healthy() && !in_full {
             continue;
         }
         let paragraphs = [one.details.clone(), steps(&one.steps)];
         for lines in paragraphs.iter().filter(|lines| !lines.is_empty()) {
             text.push('\n');
-            lines.iter().for_each(|line| text += &format!("  {line}\n"));
+            lines.iter().for_each(|line| text += &format!("  {}\n", terminal::cell(line)));
         }
         if found.len() > 1 {
             text.push('\n');

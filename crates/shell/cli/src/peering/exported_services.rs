@@ -50,7 +50,8 @@ impl Verb for ExportedServices {
                 Report::json(&ids.into(), Layout::Compact)
             }
             // With no services at all this is one empty line, as in the official command.
-            Format::Pretty => Report::text(services.join("\n")),
+            Format::Pretty if services.is_empty() => Report::text(""),
+            Format::Pretty => Report::lines(services),
         })
     }
 }

@@ -15,6 +15,7 @@ use crate::go_json::Layout;
 use crate::goflag::FlagSet;
 use crate::help::Page;
 use crate::report::{Doing, Failure, Report};
+use crate::terminal;
 use crate::verb::{Call, Verb};
 
 pub(crate) struct Read {
@@ -175,16 +176,16 @@ fn block(peering: &Peering) -> Result<String, Error> {
         writeln!(out, "Meta:")?;
     }
     for (key, value) in &peering.meta {
-        writeln!(out, "    {key}={value}")?;
+        writeln!(out, "    {}={}", terminal::cell(key), terminal::cell(value))?;
     }
-    writeln!(out, "\nPeer ID:               {}", peering.peer_id)?;
-    writeln!(out, "Peer Servers Name:      {}", peering.peer_server_name)?;
+    writeln!(out, "\nPeer ID:               {}", terminal::cell(&peering.peer_id))?;
+    writeln!(out, "Peer Servers Name:      {}", terminal::cell(&peering.peer_server_name))?;
     writeln!(out, "Peer CA Pems:          {}", peering.peer_ca_pems.len())?;
     if !peering.peer_server_addresses.is_empty() {
         writeln!(out, "Peer Servers Addresses:")?;
     }
     for address in &peering.peer_server_addresses {
-        write!(out, "    {address}")?;
+        write!(out, "    {}", terminal::cell(address))?;
     }
     let status = &peering.stream_status;
     writeln!(out, "\nImported Services: {}", status.imported_services.len())?;

@@ -54,7 +54,7 @@ impl Verb for Deregister {
                 .send_ok()
                 .await
                 .doing(&format!("Error deregistering service \"{id}\""))?;
-            call.print(&Report::text(format!("Deregistered service: {id}")));
+            call.print(&Report::line(format!("Deregistered service: {id}")));
         }
         Ok(Report::silent())
     }

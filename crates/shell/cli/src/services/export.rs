@@ -83,7 +83,7 @@ impl Verb for Export {
             let text = "Config entry was changed during update. Please try again";
             return Err(Failure::new(text));
         }
-        Ok(Report::text(self.success()).warnings(answer.warnings()))
+        Ok(Report::line(self.success()).warnings(answer.warnings()))
     }
 }
 

@@ -33,7 +33,7 @@ impl Verb for Register {
         about: &[
             "Registers one service that flags describe, or all services that files define, with \
              the agent that is asked. Files are written as the agent's configuration files are. \
-             Flags beside the file of one service add to it.",
+             Flags beside the file of one service add to it; with several services they are ignored.",
             "$ consul services register -name web -port 8080",
             "$ consul services register web.hcl db.json",
         ],
@@ -71,7 +71,9 @@ impl Verb for Register {
             (true, false) => vec![self.definition(&tagged)],
             (false, true) => {
                 let mut definitions = from_files(call)?;
-                self.complete(&mut definitions, &tagged)?;
+                if let Some(warning) = self.complete(&mut definitions, &tagged) {
+                    call.say(&warning);
+                }
                 definitions
             }
         };
@@ -84,7 +86,7 @@ impl Verb for Register {
                 .send_ok()
                 .await
                 .doing(&format!("Error registering service \"{name}\""))?;
-            call.print(&Report::text(format!("Registered service: {name}")));
+            call.print(&Report::line(format!("Registered service: {name}")));
         }
         Ok(Report::silent())
     }
@@ -107,25 +109,26 @@ impl Register {
         self.tagged_addresses.iter().map(parse).collect()
     }
 
-    /// Adds what flags say to the service that files define.
+    /// Adds what flags say to the service that files define. With several services the flags are
+    /// ignored, and the result is the warning.
     fn complete(
         &self,
         definitions: &mut [Definition],
         tagged: &Map<String, Value>,
-    ) -> Result<(), Failure> {
+    ) -> Option<String> {
         let mut flags = self.definition(tagged).body;
         let flags = flags.as_object_mut().map(std::mem::take).unwrap_or_default();
         let flags: Map<_, _> = flags.into_iter().filter(|(name, _)| name != "Name").collect();
         match definitions {
-            _ if flags.is_empty() => Ok(()),
+            _ if flags.is_empty() => None,
             [only] => {
                 only.add(flags);
-                Ok(())
+                None
             }
-            several => Err(Failure::new(format!(
-                "The flags describe one service, and the files define {}: leave the flags out, or name the file of that service alone",
+            several => Some(format!(
+                "Warning: the service flags are ignored, because they describe one service and the files define {}; to apply them, register one service at a time",
                 several.len()
-            ))),
+            )),
         }
     }
 

@@ -37,7 +37,7 @@ impl Verb for Save {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CS);
-        let doc = "What to put behind the file's name: version, dc, or both with a comma between.";
+        let doc = "Append these to the file name, comma-separated: version, dc, node, status.";
         set.string(&mut self.appended, "append-filename", doc);
     }
 
@@ -67,18 +67,27 @@ async fn extended(client: &Client, typed: &str, appended: &str) -> Result<String
         .doing("Error connecting to Consul agent and fetching datacenter/version")?;
     let has = |word: &str| appended.split(',').any(|asked| asked.trim() == word);
     if let Some(unknown) =
-        appended.split(',').find(|word| !["version", "dc"].contains(&word.trim()))
+        appended.split(',').find(|word| !["version", "dc", "node", "status"].contains(&word.trim()))
     {
-        let text =
-            format!("Unknown value of -append-filename: {unknown:?}; use version, dc or both");
+        let text = format!(
+            "Unknown value of -append-filename: {unknown:?}; use version, dc, node or status"
+        );
         return Err(Failure::new(text));
     }
     let path = Path::new(typed);
     let mut name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-    for (word, field) in [("version", "Version"), ("dc", "Datacenter")] {
+    let config = |field: &str| own["Config"][field].as_str().unwrap_or_default();
+    let status = if own["Stats"]["consul"]["leader"] == "true" { "leader" } else { "follower" };
+    for (word, value) in [
+        ("version", config("Version")),
+        ("dc", config("Datacenter")),
+        ("node", config("NodeName")),
+        ("status", status),
+    ] {
         if has(word) {
             name.push('-');
-            name.push_str(own["Config"][field].as_str().unwrap_or_default());
+            // A node name may contain a slash, and must not choose the directory.
+            name.push_str(&value.replace('/', "_"));
         }
     }
     if let Some(extension) = path.extension() {

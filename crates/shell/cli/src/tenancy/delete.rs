@@ -32,6 +32,6 @@ impl<N: Noun> Verb for Delete<N> {
         if let Some(first) = noun.get_mut(..1) {
             first.make_ascii_uppercase();
         }
-        Ok(Report::text(format!("{noun} \"{name}\" deleted successfully")))
+        Ok(Report::line(format!("{noun} \"{name}\" deleted successfully")))
     }
 }

@@ -114,7 +114,7 @@ impl Verb for CertCreate {
             .doing(&format!("Error signing with {ca} and {key}"))?;
         names.write(call.environment, &pair)?;
         let warning = (kind == "server").then(|| WARNING.to_owned());
-        Ok(Report::lines(warning.into_iter().chain([
+        Ok(Report::blocks(warning.into_iter().chain([
             format!("==> Using {ca} and {key}"),
             format!("==> Saved {}", names.certificate),
             format!("==> Saved {}", names.key),

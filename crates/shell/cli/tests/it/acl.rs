@@ -195,3 +195,14 @@ fn a_missing_flag_is_named_without_the_page_of_help() {
     let said = Run::against(&server).consul(&["acl", "policy", "create"]);
     assert_eq!((said.exit, &*said.stderr), (1, "Missing required '-name' flag\n"));
 }
+
+#[test]
+fn the_name_of_a_built_in_policy_is_accepted_as_its_id() {
+    let server = Server::start(vec![Answer::put("/v1/acl/role", json!({"Name": "r"}))]);
+    let ids = ["-policy-id=global-management", "-policy-id=builtin/global-read-only"];
+    let outcome =
+        Run::against(&server).consul(&["acl", "role", "create", "-name=r", ids[0], ids[1]]);
+    assert_eq!(outcome.exit, 0, "{outcome:?}");
+    let link = |last: u8| json!({"ID": format!("00000000-0000-0000-0000-00000000000{last}")});
+    assert_eq!(server.asked()[0].json()["Policies"], json!([link(1), link(2)]));
+}

@@ -124,3 +124,38 @@ fn one_intention_is_shown_and_deleted() {
     assert_eq!(intention(&run, &["get"]), failure(1, text));
     assert_eq!(intention(&run, &["delete", "a", "b", "c"]), failure(1, text));
 }
+
+#[test]
+fn an_intention_is_created_for_a_service_of_a_peer() {
+    let edited = "cannot use legacy intention API to edit intentions with a destination of \"db\"";
+    let server = Server::start(vec![
+        Answer::post(ALL, json!({ "ID": "x" })),
+        Answer::new("POST", ALL, 500, edited),
+        Answer::new("POST", ALL, 500, "duplicate intention found: web => db"),
+        Answer::put(EXACT, true),
+    ]);
+    let run = Run::against(&server);
+    let create = || intention(&run, &["create", "peer:east/web", "db"]);
+    for _ in 0..2 {
+        assert_eq!(create(), success("Created: web (peer east) => db (allow)\n"));
+    }
+    let body = json!({
+        "SourceType": "consul", "Action": "allow", "SourcePeer": "east", "SourceName": "web",
+        "DestinationName": "db",
+    });
+    assert_eq!(server.asked()[0].json(), body);
+    assert_eq!(server.lines()[2], format!("PUT {EXACT}?destination=db&source=peer%3Aeast%2Fweb"));
+    assert_eq!(create().exit, 1);
+    let remote = intention(&run, &["create", "web", "peer:east/db"]);
+    assert!(remote.exit == 1 && remote.stderr.contains("that cluster decides"), "{remote:?}");
+    assert_eq!(server.lines().len(), 4);
+}
+
+#[test]
+fn deleting_an_intention_that_does_not_exist_says_so() {
+    let absent = Answer::new("GET", EXACT, 404, "Intention not found");
+    let server = Server::start(vec![absent, Answer::delete(EXACT, true)]);
+    let outcome = intention(&Run::against(&server), &["delete", "web", "db"]);
+    assert_eq!((outcome.exit, &*outcome.stdout), (0, ""));
+    assert!(outcome.stderr.starts_with("There was no intention from \"web\" to \"db\""));
+}

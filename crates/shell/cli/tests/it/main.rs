@@ -8,6 +8,7 @@ mod acl;
 mod config;
 mod connect;
 mod debug;
+mod escaping;
 mod golden;
 mod help;
 mod http;

@@ -202,3 +202,10 @@ fn a_peering_that_may_not_be_read_may_still_be_deleted() {
     let outcome = Run::against(&server).consul(&["peering", "delete", "-name", "c"]);
     assert_eq!(outcome, success("Successfully submitted peering connection, c, for deletion\n"));
 }
+
+#[test]
+fn the_help_does_not_offer_deletion_as_a_remedy() {
+    let help = Run::default().consul(&["peering", "-h"]).stdout;
+    let (before, remedies) = help.split_once("When something is wrong").unwrap();
+    assert!(before.contains("peering delete") && !remedies.contains("peering delete"), "{help}");
+}

@@ -51,3 +51,14 @@ fn what_is_unknown_is_named() {
         assert_eq!(run.consul(arguments), failure(1, &format!("{text}\n")));
     }
 }
+
+#[test]
+fn the_agent_has_a_coordinate_before_it_has_published_one() {
+    let own = json!({"Config": {"NodeName": "n1"}, "Coord": row("n1", 0.0)["Coord"]});
+    let server = Server::start(vec![
+        Answer::get("/v1/coordinate/nodes", json!([row("n2", 0.002)])),
+        Answer::get("/v1/agent/self", own),
+    ]);
+    let told = success("Estimated n2 <-> n1 rtt: 3.000 ms (using LAN coordinates)\n");
+    assert_eq!(Run::against(&server).consul(&["rtt", "n2"]), told);
+}

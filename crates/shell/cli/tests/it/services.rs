@@ -56,7 +56,7 @@ fn services_are_registered_and_removed_by_files() {
 }
 
 #[test]
-fn flags_beside_a_file_add_to_its_service_and_are_refused_where_there_are_several() {
+fn flags_beside_a_file_add_to_its_service_and_are_ignored_with_a_warning_where_there_are_several() {
     let server = Server::start(vec![Answer::new("PUT", "/v1/agent/service/register", 200, "")]);
     let scratch = Scratch::new("services-flags");
     scratch.write("web.hcl", "service { name = \"web\" port = 80 meta { a = \"1\" } }");
@@ -67,8 +67,10 @@ fn flags_beside_a_file_add_to_its_service_and_are_refused_where_there_are_severa
     let body = json!({ "Name": "web", "Port": 99, "Meta": { "a": "1", "b": "2" } });
     assert_eq!(bodies(&server), [body]);
     let outcome = run.consul(&[&flags[..], &["db.hcl"]].concat());
-    assert!(outcome.exit == 1 && outcome.stderr.contains("the files define 2"), "{outcome:?}");
-    assert_eq!(bodies(&server).len(), 1);
+    assert!(outcome.exit == 0 && outcome.stderr.contains("flags are ignored"), "{outcome:?}");
+    let web = json!({ "Name": "web", "Port": 80, "Meta": { "a": "1" } });
+    let sent = bodies(&server);
+    assert!(sent.len() == 3 && sent.contains(&web) && sent.contains(&json!({ "Name": "db" })));
 }
 
 #[test]

@@ -32,6 +32,19 @@ fn scratch(name: &str) -> (Scratch, Run) {
 }
 
 #[test]
+fn the_node_and_its_raft_status_are_appended_to_the_file_name() {
+    let scratch = Scratch::new("snapshot-append");
+    let own = json!({"Config": {"NodeName": "a/b"}, "Stats": {"consul": {"leader": "true"}}});
+    let server = Server::start(vec![
+        Answer::get("/v1/agent/self", own),
+        Answer::bytes("GET", "/v1/snapshot", &archive()).index(8),
+    ]);
+    let run = Run::against(&server).directory(scratch.path());
+    let outcome = run.consul(&["snapshot", "save", "-append-filename=status,node", "b.snap"]);
+    assert!(scratch.path().join("b-a_b-leader.snap").exists(), "{outcome:?}");
+}
+
+#[test]
 fn a_snapshot_is_checked_and_only_its_owner_can_read_it() {
     let (scratch, _) = scratch("snapshot-save");
     let own = json!({"Config": {"Version": "1.22.0", "Datacenter": "east"}});
@@ -47,7 +60,7 @@ fn a_snapshot_is_checked_and_only_its_owner_can_read_it() {
     let path = scratch.path().join("b-1.22.0-east.snap");
     assert_eq!(std::fs::read(&path).unwrap(), archive());
     assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
-    let wrong = "Unknown value of -append-filename: \"host\"; use version, dc or both\n";
+    let wrong = "Unknown value of -append-filename: \"host\"; use version, dc, node or status\n";
     let line = ["snapshot", "save", "-append-filename=host", "b.snap"];
     assert_eq!(run.consul(&line), failure(1, wrong));
 }

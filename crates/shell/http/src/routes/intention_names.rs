@@ -79,6 +79,16 @@ pub(super) fn service(
     text: &str,
     any: bool,
 ) -> Result<Service, Failure> {
+    if let Some((peer, _)) = text.strip_prefix("peer:").and_then(|rest| rest.split_once('/')) {
+        return Err(Failure::bad_request(match parameter {
+            "destination" => format!(
+                "destination {text:?} is a service of peer {peer:?}, and that cluster decides who may call it; manage and check its intentions there"
+            ),
+            _ => format!(
+                "{parameter} {text:?} is a service of a peer, and only local services can be matched; list the intentions with the filter SourcePeer == {peer:?}"
+            ),
+        }));
+    }
     let Parts { name, namespace, partition } = Parts::of(parameter, text)?;
     let place = Place::Query(parameter);
     let tenancy = call.tenancy_of_parts([(place, partition), (place, namespace)], any)?;

@@ -47,7 +47,9 @@ pub(super) async fn exact(call: Call) -> Result<Reply, Failure> {
             // What is not there is 404 for everybody; the right is that to what was found.
             let read = call.ask_as(&Asking::Agent, &query, call.read_request()?).await?;
             let (entry, meta) = rows!(read, Entry);
-            let one = unsorted(entry.as_deref()).find(|one| one.is_between(caller, destination));
+            // The entry was found regardless of case, as a write would find it.
+            let mut all = unsorted(entry.as_deref());
+            let one = all.find(|one| one.is_between(caller, &one.destination()));
             found(&call, one.as_ref(), &meta)
         }
     }

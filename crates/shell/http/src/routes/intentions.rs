@@ -8,7 +8,7 @@ use mesh::DefaultPolicy;
 use model::{
     Str, Tenancy,
     intention::{self, Service, by_precedence, sorted, unsorted},
-    rights::{self, Access, Resource, Right},
+    rights::{Access, Resource, Right},
 };
 use server::{Answer, Question};
 use state::Query;
@@ -22,6 +22,7 @@ use crate::{
     call::Call,
     error::Failure,
     filter::fields::INTENTION,
+    intention_policy,
     meta::Meta,
     read::{Read, rows},
     read_options::ReadRequest,
@@ -138,8 +139,5 @@ pub(super) async fn callers(
 
 /// What holds where no intention speaks: without a word about it, what holds where no rule speaks.
 pub(super) fn default_policy(call: &Call) -> DefaultPolicy {
-    let (config, acl) = (call.api.agent().config(), &call.api.agent().first_config().acl);
-    let is_closed = acl.enabled && acl.default_policy == rights::DefaultPolicy::Deny;
-    let policy = config.default_intention_policy;
-    policy.map_or(DefaultPolicy::Implied(!is_closed), |policy| DefaultPolicy::Set(policy.allows()))
+    intention_policy::of(call.api.agent())
 }

@@ -9,16 +9,20 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
-use model::Caller;
+use model::{Caller, acl::ANONYMOUS_ACCESSOR};
 use server::{Identity, Question};
-use tokio::{
-    sync::OwnedSemaphorePermit,
-    time::{Instant, sleep_until},
-};
-use ui::{Parts, Shell, Visitor, beat};
+use tokio::time::{Instant, sleep_until};
+use ui::{Page, Parts, Shell, Visitor, beat, page::Topic};
 
 use super::{Visit, page, visitor::Guest};
-use crate::{api::HttpApi, error::Failure, query::Params, reply::Reply, views::View};
+use crate::{
+    api::HttpApi,
+    error::Failure,
+    query::Params,
+    reply::Reply,
+    stream_quota::{Share, StreamPermit},
+    views::View,
+};
 
 /// How often a silent stream says that the server is there.
 const BEAT: Duration = Duration::from_secs(10);
@@ -39,7 +43,7 @@ struct Following {
     shown: Option<(Arc<View>, Arc<Identity>)>,
     next_beat: Instant,
     next_update: Instant,
-    _seat: OwnedSemaphorePermit,
+    _permit: StreamPermit,
 }
 
 impl Visit {
@@ -60,14 +64,20 @@ impl Visit {
             // The page says so, and what everybody may see.
             return Err(Failure::new(StatusCode::FORBIDDEN, "ACL not found"));
         }
+        let permit = self.api.views().streams().acquire(match &visitor {
+            Visitor::Holder { accessor, .. } if &**accessor != ANONYMOUS_ACCESSOR => {
+                vec![Share::Token(accessor.clone())]
+            }
+            Visitor::Anybody => vec![Share::Address(self.client)],
+            _ => vec![Share::Address(self.client), Share::Anonymous],
+        })?;
         let question = Question::Page(Box::new(page.clone()));
         // A refusal is an answer of its own, and no stream that ends at once.
         page::ask(&self.api, &caller, &question).await?;
-        let full = || Failure::new(StatusCode::SERVICE_UNAVAILABLE, "too many pages are open");
         let (now, shell) = (Instant::now(), self.shell(visitor));
         let following = Following {
             api: self.api.clone(),
-            name: format!("{} {}", page::form(&shell), page.path()),
+            name: view_name(&shell, &page),
             caller,
             question,
             shell,
@@ -75,7 +85,7 @@ impl Visit {
             shown: None,
             next_beat: now,
             next_update: now,
-            _seat: self.api.views().seat().ok_or_else(full)?,
+            _permit: permit,
         };
         let events = futures_util::stream::unfold(following, |mut following| async move {
             let events = following.next().await?;
@@ -85,6 +95,16 @@ impl Visit {
         // The second is for proxies that would keep events until there are many.
         Ok(reply.with_header("cache-control", "no-store").with_header("x-accel-buffering", "no"))
     }
+}
+
+/// Identifies what the live parts of a page depend on beside its facts. Only the ACL pages depend on
+/// which token reads them: they mark the reader's own.
+fn view_name(shell: &Shell, page: &Page) -> String {
+    let mut shell = shell.clone();
+    if matches!(shell.visitor, Visitor::Holder { .. }) && !matches!(page.topic, Topic::Acl(_)) {
+        shell.visitor = Visitor::Holder { name: "".into(), accessor: "".into() };
+    }
+    format!("{} {}", page::form(&shell), page.path())
 }
 
 impl Following {
@@ -138,5 +158,21 @@ impl Following {
         self.shown = Some((view, identity));
         self.next_update = Instant::now() + PAUSE;
         Some(events)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tokens_share_a_view_unless_the_page_marks_the_readers_own() {
+        let name = |accessor: &str, path: &str| {
+            let visitor = Visitor::Holder { name: "n".into(), accessor: accessor.into() };
+            view_name(&Shell { visitor, ..Shell::new("dc1", "1") }, &Page::parse(path, "").unwrap())
+        };
+        assert_eq!(name("a", "dc1/services"), name("b", "dc1/services"));
+        assert_ne!(name("a", "dc1/services"), name("a", "dc1/nodes"));
+        assert_ne!(name("a", "dc1/acls/tokens"), name("b", "dc1/acls/tokens"));
     }
 }

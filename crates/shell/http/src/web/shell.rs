@@ -1,9 +1,11 @@
 //! What a page says of the agent that serves it.
 
 use http::{HeaderMap, Uri, header::HOST, uri::Authority};
-use ui::{Shell, Switch, Visitor};
+use mesh::DefaultPolicy;
+use ui::{IntentionPolicy, Shell, Switch, Visitor};
 
 use super::Visit;
+use crate::intention_policy;
 
 /// The host and port that the client asked for, if it named one that could be.
 pub(super) fn host(uri: &Uri, headers: &HeaderMap) -> Option<String> {
@@ -21,7 +23,10 @@ impl Visit {
         };
         let host = self.host.as_deref().unwrap_or("127.0.0.1:8500");
         let address = format!("{}://{host}", self.api.views().scheme());
+        let policy = intention_policy::of(self.api.agent());
+        let allows_peers = policy == DefaultPolicy::Set(true);
         Shell {
+            intention_policy: IntentionPolicy { allows_local: policy.allows(), allows_peers },
             base: self.base().into(),
             address: address.into(),
             peering,

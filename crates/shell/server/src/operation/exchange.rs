@@ -24,6 +24,8 @@ const OWN: &str = "that is this very server, not the other cluster; generate a t
 /// What follows where a machine answers and the port does not.
 const NOBODY: &str =
     "; see whether that server runs, and what addresses.grpc_tls is in its configuration";
+/// Appended when an address does not answer: tutorials open only 8502, which is off by default.
+const BLOCKED: &str = " Either open the other cluster's ports.grpc_tls (8503 by default) in the firewall, or, if only 8502 is open, set ports.grpc = 8502 and a reachable addresses.grpc there and generate a new token";
 /// Pause between two attempts.
 const PACE: Duration = Duration::from_millis(150);
 
@@ -111,6 +113,9 @@ fn list(failures: &[(&str, String)]) -> String {
         let address: String = address.chars().take(MAX_ADDRESS).collect();
         text.push_str("\n\t* failed to exchange peering secret through address \"");
         text.push_str(&format!("{address}\": {failure}"));
+        if failure == NO_ANSWER {
+            text.push_str(BLOCKED);
+        }
     }
     text.push_str("\n\n");
     text

@@ -150,3 +150,15 @@ fn tls_files_follow_the_same_rule() {
     assert!(tls.skip_verify);
     assert!(!resolve(&flags, &[]).ok().unwrap().tls.skip_verify);
 }
+
+#[test]
+fn a_tls_server_name_may_have_a_port() {
+    for (typed, name) in [
+        ("localhost:8501", "localhost"),
+        ("server.dc1.consul", "server.dc1.consul"),
+        ("[::1]:8501", "::1"),
+        ("::1", "::1"),
+    ] {
+        assert_eq!(super::without_port(typed), name);
+    }
+}

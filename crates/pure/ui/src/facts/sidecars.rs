@@ -1,0 +1,47 @@
+//! Mesh membership: which sidecar proxies stand in front of an instance.
+
+use std::collections::BTreeMap;
+
+use model::{CheckServiceNode, Scope, Str, catalog::CONNECT_PROXY};
+use state::{Query, ServiceQuery};
+
+/// Sidecar proxies of one cluster, by namespace, destination service and node, all in lower case.
+#[derive(Debug)]
+pub(crate) struct Sidecars<'a>(BTreeMap<[String; 3], Vec<&'a CheckServiceNode>>);
+
+impl<'a> Sidecars<'a> {
+    /// Indexes the sidecars among `instances`.
+    pub(crate) fn among(instances: &'a [CheckServiceNode]) -> Self {
+        let mut index: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for proxy in instances.iter().filter(|one| is_sidecar(one)) {
+            let destination = &proxy.service.proxy.destination_service_name;
+            index.entry(key(proxy, destination)).or_default().push(proxy);
+        }
+        Self(index)
+    }
+
+    /// The sidecars of one instance: those on its node that name its ID, or no ID at all.
+    pub(crate) fn of(&self, instance: &CheckServiceNode) -> Vec<&'a CheckServiceNode> {
+        let on_node = self.0.get(&key(instance, &instance.service.service));
+        let is_its = |proxy: &&CheckServiceNode| {
+            let id = &proxy.service.proxy.destination_service_id;
+            id.is_empty() || id.eq_ignore_ascii_case(&instance.service.id)
+        };
+        on_node.into_iter().flatten().copied().filter(is_its).collect()
+    }
+}
+
+fn key(instance: &CheckServiceNode, service: &str) -> [String; 3] {
+    [&*instance.service.namespace, service, &*instance.node.node].map(str::to_lowercase)
+}
+
+pub(super) fn is_sidecar(instance: &CheckServiceNode) -> bool {
+    &*instance.service.kind == CONNECT_PROXY
+}
+
+/// The query for all that accepts mesh connections for a service: sidecars, native instances and
+/// terminating gateways.
+pub(super) fn mesh_endpoints(scope: Scope, namespace: &Str, name: &Str) -> Query {
+    let (namespace, name) = (namespace.clone(), name.clone());
+    Query::Service(ServiceQuery { scope, namespace, name, connect: true, tags: Vec::new() })
+}

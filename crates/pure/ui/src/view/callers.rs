@@ -1,0 +1,107 @@
+//! "Who may call": the decision for each caller of a service, ending with the default policy.
+
+use askama::{Template, filters::HtmlSafe};
+
+use super::{
+    cluster::Cluster,
+    rule::{caller, effect},
+};
+use crate::{
+    facts::{CallerRow, Callers, Decision, Effect, Rule},
+    look::{Look, Mark, Tone},
+};
+
+const UNKNOWN: Mark = Mark::small(Tone::None, "unknown", "Unknown");
+
+/// The table of decisions.
+#[derive(Clone, Debug, Template)]
+#[template(path = "callers.html")]
+pub(super) struct CallerTable {
+    rows: Vec<Row>,
+    is_decided: bool,
+    has_hidden: bool,
+}
+
+impl HtmlSafe for CallerTable {}
+
+#[derive(Clone, Debug)]
+struct Row {
+    id: String,
+    caller: String,
+    /// `None` stands for all peers.
+    cluster: Option<Cluster>,
+    mark: Mark,
+    reason: String,
+    description: String,
+}
+
+impl CallerTable {
+    pub(super) fn new(look: &Look<'_>, callers: &Callers) -> Self {
+        let mut rows: Vec<Row> = callers.rows.iter().map(|one| row(look, one)).collect();
+        let policy = look.shell.intention_policy;
+        let default = |id: &str, caller: &str, cluster, allows: bool, reason: &str| Row {
+            id: id.to_owned(),
+            caller: caller.to_owned(),
+            cluster,
+            mark: match (callers.is_decided, allows) {
+                (false, _) => UNKNOWN,
+                (true, true) => effect(Effect::Allow),
+                (true, false) => effect(Effect::Deny),
+            },
+            reason: reason.to_owned(),
+            description: String::new(),
+        };
+        let other = "Any other caller";
+        let local = if callers.has_wildcard { "Callers in other namespaces" } else { other };
+        let here = Some(Cluster::of(look, ""));
+        rows.push(default("default-local", local, here, policy.allows_local, "Default policy"));
+        if callers.is_exported || !look.facts.peers.is_empty() {
+            let reason = match (callers.is_decided && !callers.is_exported, policy.allows_peers) {
+                (true, _) => "Not exported to any peer",
+                (false, true) => "Default policy, for the peers that it is exported to",
+                (false, false) => "Default policy for peers",
+            };
+            let allows = callers.is_exported && policy.allows_peers;
+            rows.push(default("default-peers", other, None, allows, reason));
+        }
+        Self { rows, is_decided: callers.is_decided, has_hidden: callers.has_hidden }
+    }
+}
+
+fn row(look: &Look<'_>, CallerRow { rule, decision }: &CallerRow) -> Row {
+    let (mark, reason) = match decision {
+        None => (UNKNOWN, summary(rule)),
+        Some(Decision::Applies) if rule.effect == Effect::ByRequest => {
+            let reason = "L7 permissions; the built-in proxy denies these connections";
+            (effect(rule.effect), reason.to_owned())
+        }
+        Some(Decision::Applies) => (effect(rule.effect), summary(rule)),
+        Some(Decision::OverriddenBy(other)) => {
+            (effect(other.effect), format!("{} is overridden by {}", summary(rule), summary(other)))
+        }
+        Some(Decision::NotExported) => {
+            let reason = format!("Not exported to {}; {} has no effect", rule.peer, summary(rule));
+            (effect(Effect::Deny), reason)
+        }
+    };
+    let is_here = rule.source_namespace == look.facts.page.place.tenancy.namespace
+        && rule.source_partition.is_empty();
+    Row {
+        id: rule.element_id(),
+        caller: if is_here { caller(&rule.source) } else { caller(&rule.source_name()) },
+        cluster: Some(Cluster::of(look, &rule.peer)),
+        mark,
+        reason,
+        description: rule.description.to_string(),
+    }
+}
+
+/// `web → db (allow)`
+fn summary(rule: &Rule) -> String {
+    let action = match rule.effect {
+        Effect::Allow => "allow",
+        Effect::Deny => "deny",
+        Effect::ByRequest => "L7",
+    };
+    format!("{} → {} ({action})", rule.source_name(), rule.called())
+}

@@ -1,0 +1,61 @@
+//! Which services of a peer can call an exported service.
+
+use std::fmt;
+
+use crate::{
+    facts::{Effect, ExportRow},
+    look::Look,
+};
+
+/// The effective answer, from mesh membership, intentions and the default policy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Reach {
+    /// The service has no sidecar, so callers connect to it directly.
+    OutsideMesh,
+    /// ACLs hide intentions.
+    Unknown,
+    /// Every service but these.
+    AllExcept(Vec<String>),
+    /// These services only; possibly none.
+    Only(Vec<String>),
+}
+
+impl Reach {
+    pub(super) fn of(look: &Look<'_>, export: &ExportRow) -> Self {
+        if !export.is_in_mesh {
+            return Self::OutsideMesh;
+        }
+        let Some(callers) = &export.callers else { return Self::Unknown };
+        let named = |unless: Effect| {
+            let rules = callers.rules.iter().filter(|(_, effect)| *effect != unless);
+            let names = rules.map(|(name, effect)| match effect {
+                Effect::ByRequest => format!("{name} (L7 permissions)"),
+                _ => name.to_string(),
+            });
+            names.collect()
+        };
+        let by_default = look.shell.intention_policy.allows_peers;
+        match callers.wildcard().map_or(by_default, |effect| effect == Effect::Allow) {
+            true => Self::AllExcept(named(Effect::Allow)),
+            false => Self::Only(named(Effect::Deny)),
+        }
+    }
+
+    /// Whether intentions apply and deny every caller.
+    pub(super) const fn is_nobody(&self) -> bool {
+        matches!(self, Self::Only(names) if names.is_empty())
+    }
+}
+
+impl fmt::Display for Reach {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OutsideMesh => f.write_str("Not in the mesh: intentions do not apply"),
+            Self::Unknown => f.write_str("Unknown: needs intention:read"),
+            Self::AllExcept(names) if names.is_empty() => f.write_str("all services"),
+            Self::AllExcept(names) => write!(f, "all services except {}", names.join(", ")),
+            Self::Only(names) if names.is_empty() => f.write_str("nobody"),
+            Self::Only(names) => f.write_str(&names.join(", ")),
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Pages show the effective decision for a call, and the form keeps what an intention says.
+
+use serde_json::{Value, json};
+use ui::{IntentionPolicy, Shell};
+
+use super::{
+    sample::{Sample, shell},
+    text::{row, rows},
+};
+
+const EXPORTED: &str = "fra1/peers/ams1/exported-services";
+
+fn intentions(sample: &mut Sample, name: &str, sources: &Value) {
+    sample.write(&json!({"Kind": "service-intentions", "Name": name, "Sources": sources}));
+}
+
+fn with_policy(allows_local: bool, allows_peers: bool) -> Shell {
+    Shell { intention_policy: IntentionPolicy { allows_local, allows_peers }, ..shell() }
+}
+
+fn callers(html: &str) -> Vec<String> {
+    let (_, section) = html.split_once("id=\"callers\"").unwrap();
+    rows(section.split_once("</section>").unwrap().0)
+}
+
+fn form(html: &str) -> &str {
+    html.split_once("<form id=\"rule\"").unwrap().1.split_once("</form>").unwrap().0
+}
+
+#[test]
+fn an_overridden_intention_shows_the_decision_and_the_default_comes_last() {
+    let mut sample = Sample::empty();
+    sample.register("", "n1", "api", "passing");
+    sample.register("", "n1", "db", "passing");
+    intentions(&mut sample, "api", &json!([{"Name": "*", "Action": "deny"}]));
+    intentions(&mut sample, "*", &json!([{"Name": "prometheus", "Action": "allow"}]));
+    assert_eq!(
+        callers(&sample.html("fra1/services/api")),
+        [
+            "Any service fra1 Deny * → api (deny)",
+            "prometheus fra1 Deny prometheus → * (allow) is overridden by * → api (deny)",
+            "Callers in other namespaces fra1 Allow Default policy",
+        ]
+    );
+    for (allows, default) in [(true, "Allow"), (false, "Deny")] {
+        let html = sample.facts("fra1/services/db").html(&with_policy(allows, false));
+        let last = format!("Any other caller fra1 {default} Default policy");
+        assert_eq!(callers(&html), ["prometheus fra1 Allow prometheus → * (allow)", &last]);
+    }
+}
+
+#[test]
+fn a_peer_is_denied_what_is_not_exported_to_it() {
+    let mut sample = Sample::new();
+    let sources = json!([{"Name": "web", "Peer": "ams1", "Action": "allow"}]);
+    intentions(&mut sample, "invoices", &sources);
+    let html = sample.facts("fra1/services/invoices").html(&with_policy(true, true));
+    assert_eq!(
+        callers(&html),
+        [
+            "web ams1 Deny Not exported to ams1; web → invoices (allow) has no effect",
+            "Any other caller fra1 Allow Default policy",
+            "Any other caller Peers Deny Not exported to any peer",
+        ]
+    );
+}
+
+#[test]
+fn intentions_that_acls_hide_are_not_listed_and_the_page_says_so() {
+    let mut sample = Sample::empty();
+    sample.register("", "n1", "api", "passing");
+    intentions(&mut sample, "*", &json!([{"Name": "intruder", "Action": "deny"}]));
+    let rules = r#"service "api" { policy = "read" } node_prefix "" { policy = "read" }"#;
+    let html = sample.facts_within("fra1/services/api", rules).html(&shell());
+    assert!(html.contains("ACLs hide some intentions") && !html.contains("intruder"), "{html}");
+}
+
+#[test]
+fn an_export_without_a_sidecar_is_not_said_to_be_protected() {
+    let mut sample = Sample::new();
+    let outside = "products Not in the mesh: intentions do not apply";
+    assert_eq!(row(&sample.html(EXPORTED), "products"), outside);
+    assert!(!sample.html("fra1/peers/ams1").contains("Nobody there may call"));
+    assert!(sample.html("fra1/services/products").contains("intentions do not apply"));
+    sample.register_sidecar("fra1-app-04", "products", "passing");
+    assert_eq!(row(&sample.html(EXPORTED), "products"), "products nobody");
+    assert!(sample.html("fra1/peers/ams1").contains("Nobody there may call products"));
+    assert!(!sample.html("fra1/services/products").contains("intentions do not apply"));
+}
+
+#[test]
+fn the_callers_of_an_export_follow_precedence_and_the_default_policy() {
+    let mut sample = Sample::new();
+    sample.register_sidecar("fra1-app-04", "products", "passing");
+    let from = |name, action| json!({"Name": name, "Peer": "ams1", "Action": action});
+    let shown = |sample: &Sample, allows_peers| {
+        row(&sample.facts(EXPORTED).html(&with_policy(true, allows_peers)), "products")
+    };
+    assert_eq!(shown(&sample, true), "products all services");
+    intentions(&mut sample, "*", &json!([from("audit", "allow")]));
+    intentions(&mut sample, "products", &json!([from("batch", "deny")]));
+    assert_eq!(shown(&sample, false), "products audit");
+    assert_eq!(shown(&sample, true), "products all services except batch");
+    intentions(&mut sample, "products", &json!([from("*", "deny")]));
+    assert_eq!(shown(&sample, true), "products nobody");
+    let html = sample.facts_within(EXPORTED, r#"peering = "read" mesh = "read""#).html(&shell());
+    assert_eq!(row(&html, "products"), "products Unknown: needs intention:read");
+}
+
+#[test]
+fn the_form_opens_with_the_stored_action_description_and_peer() {
+    let mut sample = Sample::empty();
+    let sources = json!([
+        {"Name": "web", "Action": "deny", "Description": "incident"},
+        {"Name": "web", "Peer": "unlisted", "Action": "allow", "Description": "partner"},
+    ]);
+    intentions(&mut sample, "db", &sources);
+    let html = sample.html("fra1/intentions?source=web&destination=db");
+    let local = form(&html);
+    assert!(local.contains(r#"value="deny" checked"#) && local.contains(r#"value="incident""#));
+    assert!(!local.contains(r#"value="allow" checked"#), "{local}");
+    let html = sample.html("fra1/intentions?source-peer=unlisted&source=web&destination=db");
+    for field in [r#"value="allow" checked"#, r#"value="partner""#, r#"value="unlisted" selected"#]
+    {
+        assert!(form(&html).contains(field), "{field}: {}", form(&html));
+    }
+}
+
+#[test]
+fn an_intention_that_the_form_would_write_elsewhere_is_not_offered_for_editing() {
+    let mut sample = Sample::empty();
+    let sources = json!([
+        {"Name": "own", "Action": "deny"},
+        {"Name": "web", "Namespace": "team", "Action": "deny"},
+        {"Name": "web", "Partition": "finance", "Action": "deny"},
+    ]);
+    intentions(&mut sample, "db", &sources);
+    let html = sample.html("fra1/intentions");
+    assert!(html.contains("?source=own") && !html.contains("?source=web"), "{html}");
+    let html = sample.html("fra1/intentions?delete=rp-finance-default-web-default-db");
+    assert!(html.contains("exact?source=finance%2Fdefault%2Fweb"), "{html}");
+}

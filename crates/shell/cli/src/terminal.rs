@@ -1,0 +1,72 @@
+//! Escapes characters that a terminal would interpret. Names and check output come from other
+//! clients and from peers, and must not move the cursor, set the title or forge a line.
+//!
+//! The escapes are JSON's, so escaping a JSON document leaves its value unchanged.
+
+use std::fmt::Write;
+
+/// Text of several lines: line ends and tabs stay.
+pub(crate) fn block(text: &str) -> String {
+    let lines: Vec<String> =
+        text.split("\r\n").map(|part| escape(part, |c| matches!(c, '\n' | '\t'))).collect();
+    lines.join("\r\n")
+}
+
+/// Text that must stay on one line: only tabs stay.
+pub(crate) fn line(text: &str) -> String {
+    escape(text, |c| c == '\t')
+}
+
+/// A table cell or a single value: no control character stays.
+pub(crate) fn cell(text: &str) -> String {
+    escape(text, |_| false)
+}
+
+/// Control characters, Unicode's line separators, and the overrides of text direction.
+fn is_interpreted(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+fn escape(text: &str, stays: fn(char) -> bool) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        match c {
+            c if !is_interpreted(c) || stays(c) => escaped.push(c),
+            '\n' => escaped.push_str("\\n"),
+            '\r' => escaped.push_str("\\r"),
+            '\t' => escaped.push_str("\\t"),
+            c => {
+                // Writing to a String cannot fail.
+                let _ = write!(escaped, "\\u{:04x}", u32::from(c));
+            }
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn each_context_keeps_only_its_own_layout() {
+        let text = "a\x1b[2J\x07\u{9b}\u{202e}\tgrün\r\nb\rc\n";
+        let start = r"a\u001b[2J\u0007\u009b\u202e";
+        assert_eq!(block(text), format!("{start}\tgrün\r\nb\\rc\n"));
+        assert_eq!(line(text), format!("{start}\tgrün\\r\\nb\\rc\\n"));
+        assert_eq!(cell(text), format!("{start}\\tgrün\\r\\nb\\rc\\n"));
+    }
+
+    proptest! {
+        #[test]
+        fn nothing_interpreted_is_left_and_json_keeps_its_value(text in "[\\x00-\\xa0\u{2020}-\u{2070}]*") {
+            let escaped = cell(&text);
+            prop_assert!(!escaped.contains(is_interpreted));
+            prop_assert_eq!(&block(&escaped), &escaped);
+            let json = block(&serde_json::to_string(&text).unwrap());
+            prop_assert_eq!(serde_json::from_str::<String>(&json).unwrap(), text);
+        }
+    }
+}

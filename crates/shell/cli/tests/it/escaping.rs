@@ -1,0 +1,62 @@
+//! Names and check output reach the terminal as text; data stays raw.
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use serde_json::{Value, json};
+
+use crate::run::{Run, success};
+use crate::server::{Answer, Server};
+
+const NAME: &str = "x\x1b[2J\x07\u{9b}\nforged";
+const ESCAPED: &str = r"x\u001b[2J\u0007\u009b\nforged";
+
+#[test]
+fn control_characters_are_escaped_in_tables_and_sentences() {
+    let diagnosis = json!([{
+        "Name": "east", "Verdict": "IMPAIRED", "Summary": NAME, "Details": [NAME],
+        "Steps": [{"Purpose": NAME, "Place": "", "Command": "c", "Remark": NAME}],
+        "Findings": [], "Addresses": [], "Imported": [], "Exported": [],
+    }]);
+    let peering = json!({"ID": "1", "Name": "east", "State": "ACTIVE", "Meta": {"k": NAME},
+        "StreamStatus": {"ExportedServices": [NAME]}});
+    let named = json!([{"ID": "1", "Name": NAME, "Description": NAME}]);
+    let cases: [(&str, &str, Value); 13] = [
+        ("peering doctor", "/v1/peering/doctor/", diagnosis),
+        ("peering list", "/v1/peerings", json!([peering])),
+        ("peering read -name east", "/v1/peering/east", peering.clone()),
+        ("peering exported-services -name east", "/v1/peering/east", peering),
+        ("services imported-services", "/v1/imported-services", json!([{"Service": NAME}])),
+        ("catalog services", "/v1/catalog/services", json!({NAME: []})),
+        ("catalog services -tags", "/v1/catalog/services", json!({"web": [NAME]})),
+        ("catalog nodes", "/v1/catalog/nodes", json!([{"Node": NAME}])),
+        ("intention list", "/v1/connect/intentions", json!([{"SourceName": NAME}])),
+        ("config list -kind service-defaults", "/v1/config/service-defaults", named.clone()),
+        ("acl policy list", "/v1/acl/policies", named.clone()),
+        ("acl token list", "/v1/acl/tokens", named.clone()),
+        ("namespace list", "/v1/namespaces", named),
+    ];
+    for (command, path, body) in cases {
+        let server = Server::start(vec![Answer::get(path, body)]);
+        let outcome = Run::against(&server).consul(&command.split(' ').collect::<Vec<_>>());
+        assert!(outcome.stdout.contains(ESCAPED), "{command}: {outcome:?}");
+        let is_raw = outcome.stdout.contains(['\x1b', '\x07', '\u{9b}']);
+        assert!(!is_raw && !outcome.stdout.contains("\nforged"), "{command}: {outcome:?}");
+    }
+}
+
+#[test]
+fn an_error_of_the_agent_is_escaped() {
+    let server = Server::start(vec![Answer::new("GET", "/v1/catalog/services", 500, "a\x1b[2J")]);
+    let outcome = Run::against(&server).consul(&["catalog", "services"]);
+    assert!(outcome.stderr.contains(r"(a\u001b[2J)"), "{outcome:?}");
+}
+
+#[test]
+fn keys_and_values_stay_raw() {
+    let server = Server::start(vec![
+        Answer::get("/v1/kv/k", json!([{"Key": "k", "Value": STANDARD.encode(NAME)}])),
+        Answer::get("/v1/kv/dir", json!([NAME])),
+    ]);
+    let (run, raw) = (Run::against(&server), success(&format!("{NAME}\n")));
+    assert_eq!(run.consul(&["kv", "get", "k"]), raw);
+    assert_eq!(run.consul(&["kv", "get", "-keys", "dir"]), raw);
+}

@@ -1,0 +1,121 @@
+//! Limits on the live update streams of UI pages, so that no client can take all of them.
+
+use std::{
+    collections::BTreeMap,
+    net::IpAddr,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use http::StatusCode;
+use model::Str;
+
+use crate::error::Failure;
+
+/// Maximum number of streams of one listener.
+const MAX_STREAMS: usize = 1000;
+/// Maximum number of streams of one token, or of one address without a token. Equal to the default
+/// of `limits.http_max_conns_per_client`.
+const MAX_PER_CLIENT: usize = 200;
+/// Maximum number of streams without a token while ACLs are enabled. The rest is reserved for
+/// tokens, however many addresses anonymous clients have.
+const MAX_ANONYMOUS: usize = MAX_STREAMS / 2;
+
+/// A limit that a stream counts against.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Share {
+    /// The streams of the token with this accessor ID.
+    Token(Str),
+    /// The streams without a token from this address; `None` is a Unix socket.
+    Address(Option<IpAddr>),
+    /// All streams without a token, while ACLs are enabled.
+    Anonymous,
+    /// All streams.
+    Listener,
+}
+
+/// The number of open streams in each share. Shares without any are removed.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StreamQuota(Arc<Mutex<BTreeMap<Share, usize>>>);
+
+/// Counts as one stream until it is dropped.
+#[derive(Debug)]
+pub(crate) struct StreamPermit {
+    quota: StreamQuota,
+    shares: Vec<Share>,
+}
+
+impl Share {
+    const fn limit(&self) -> usize {
+        match self {
+            Self::Token(_) | Self::Address(_) => MAX_PER_CLIENT,
+            Self::Anonymous => MAX_ANONYMOUS,
+            Self::Listener => MAX_STREAMS,
+        }
+    }
+
+    fn exhausted(&self) -> Failure {
+        let too_many = StatusCode::TOO_MANY_REQUESTS;
+        let (status, whose, remedy) = match self {
+            Self::Token(_) => (too_many, "with this token", "close some"),
+            Self::Address(_) => (too_many, "from this address", "close some"),
+            Self::Anonymous => (too_many, "without a token", "log in"),
+            Self::Listener => (StatusCode::SERVICE_UNAVAILABLE, "on this agent", "try again later"),
+        };
+        let limit = self.limit();
+        Failure::new(status, format!("too many pages are open {whose} (maximum {limit}); {remedy}"))
+    }
+}
+
+impl StreamQuota {
+    /// Counts a stream against `shares` and the listener's limit.
+    ///
+    /// # Errors
+    /// Names the first limit that is reached.
+    pub(crate) fn acquire(&self, mut shares: Vec<Share>) -> Result<StreamPermit, Failure> {
+        shares.push(Share::Listener);
+        let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_full = |share: &&Share| open.get(*share).is_some_and(|open| *open >= share.limit());
+        if let Some(share) = shares.iter().find(is_full) {
+            return Err(share.exhausted());
+        }
+        for share in &shares {
+            *open.entry(share.clone()).or_default() += 1;
+        }
+        Ok(StreamPermit { quota: self.clone(), shares })
+    }
+}
+
+impl Drop for StreamPermit {
+    fn drop(&mut self) {
+        let mut open = self.quota.0.lock().unwrap_or_else(PoisonError::into_inner);
+        for share in &self.shares {
+            match open.get_mut(share) {
+                Some(count) if *count > 1 => *count -= 1,
+                _ => drop(open.remove(share)),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fill(quota: &StreamQuota, shares: &[Share]) -> Vec<StreamPermit> {
+        std::iter::from_fn(|| quota.acquire(shares.to_vec()).ok()).collect()
+    }
+
+    #[test]
+    fn anonymous_clients_leave_half_of_the_streams_to_tokens() {
+        let quota = StreamQuota::default();
+        let from = |host: u8| [Share::Address(Some([127, 0, 0, host].into())), Share::Anonymous];
+        let anonymous = [1, 2, 3, 4].map(|host| fill(&quota, &from(host)));
+        assert_eq!(anonymous.each_ref().map(Vec::len), [200, 200, 100, 0]);
+        let tokens = ["a", "b", "c"].map(|id| fill(&quota, &[Share::Token(id.into())]));
+        assert_eq!(tokens.each_ref().map(Vec::len), [200, 200, 100]);
+        let full = quota.acquire(vec![Share::Token("d".into())]).unwrap_err();
+        assert_eq!(full.status, StatusCode::SERVICE_UNAVAILABLE);
+        drop((anonymous, tokens));
+        assert!(quota.0.lock().unwrap().is_empty());
+    }
+}

@@ -1,0 +1,59 @@
+//! Editing an intention keeps what it says, and replacing one takes a confirmation.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { assertNoComplaints, open } from "./browser.js";
+import { first } from "./cluster.js";
+import { expect } from "./expect.js";
+import { row } from "./steps.js";
+
+/** The only source of a destination. @param {string} destination */
+const stored = async (destination) => (await first.ask("GET", `/v1/config/service-intentions/${destination}`)).Sources[0];
+
+test("editing a Deny intention keeps it a Deny until a change is confirmed", async () => {
+  const Sources = [{ Name: "batch", Peer: "cluster-02", Action: "deny", Description: "incident" }];
+  await first.ask("PUT", "/v1/config", { Kind: "service-intentions", Name: "ledger", Sources });
+  const page = await open();
+  await page.goto(first.page("intentions"));
+  await row(page, "batch").getByRole("button", { name: "More" }).click();
+  await page.getByRole("link", { name: "Change" }).click();
+  await page.waitForURL("**/intentions?*destination=ledger");
+  assert.ok(await page.getByRole("radio", { name: "Deny" }).isChecked());
+  assert.equal(await page.getByLabel("Description").inputValue(), "incident");
+  await page.getByLabel("Description").fill("still under review");
+  await page.getByRole("button", { name: "Save intention" }).click();
+  // The form is replaced by a fresh one after it is saved.
+  await expect(page.locator("input[value='still under review']")).isThere();
+  const { Action, Peer, Description } = await stored("ledger");
+  assert.deepEqual({ Action, Peer, Description }, { Action: "deny", Peer: "cluster-02", Description: "still under review" });
+
+  await page.getByRole("radio", { name: "Allow" }).check();
+  await page.getByRole("button", { name: "Save intention" }).click();
+  await expect(page.getByText("The intention batch → ledger is deny. Replace it with allow?")).isThere();
+  assert.equal((await stored("ledger")).Action, "deny");
+  await page.getByRole("button", { name: "Replace intention" }).click();
+  await expect(row(page, "batch").getByText("Allow")).isThere();
+  assert.equal((await stored("ledger")).Action, "allow");
+  await first.ask("DELETE", "/v1/config/service-intentions/ledger");
+  assertNoComplaints();
+});
+
+test("typing the names of an L7 intention does not replace its permissions unasked", async () => {
+  await first.ask("PUT", "/v1/config", { Kind: "service-defaults", Name: "reports", Protocol: "http" });
+  const Permissions = [{ Action: "allow", HTTP: { PathPrefix: "/public" } }];
+  await first.ask("PUT", "/v1/config", { Kind: "service-intentions", Name: "reports", Sources: [{ Name: "portal", Permissions }] });
+  const page = await open();
+  await page.goto(first.page("intentions"));
+  await page.getByLabel("Caller", { exact: true }).fill("portal");
+  await page.getByLabel("Service", { exact: true }).fill("reports");
+  await page.keyboard.press("Enter");
+  await expect(page.getByText("has 1 L7 permission. Replace it with allow?")).isThere();
+  // A confirmation holds only for the values that it was asked about.
+  await page.getByRole("radio", { name: "Deny" }).check();
+  await page.getByRole("button", { name: "Replace intention" }).click();
+  await expect(page.getByText("has 1 L7 permission. Replace it with deny?")).isThere();
+  assert.deepEqual((await stored("reports")).Permissions, Permissions);
+  await first.ask("DELETE", "/v1/config/service-intentions/reports");
+  assertNoComplaints();
+});
