@@ -6,6 +6,7 @@ mod error;
 mod handler;
 mod question;
 mod seen;
+mod zero_values;
 
 pub use definition::Watch;
 pub use error::WatchError;

@@ -52,6 +52,10 @@ pub struct PreparedQuery {
     /// Its partition; printed when not `default`.
     #[serde(default = "default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
+    /// JSON names of the lists and maps of `service` that were written empty instead of absent. The
+    /// API prints these as `[]` or `{}`, and the others as `null`; they have no other effect.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub empty_fields: Vec<Str>,
     /// Index of its creation.
     #[serde(default)]
     pub create_index: u64,

@@ -94,6 +94,15 @@ impl<'a, 'p> Fields<'a, 'p> {
         below(&self.path, key)
     }
 
+    /// Whether `name` is `[]` or `{}`, which the readers take for absent. Call it before them.
+    pub fn is_empty_collection(&self, name: &str) -> bool {
+        self.left.iter().any(|(key, value)| {
+            let is_empty = value.as_array().is_some_and(Vec::is_empty)
+                || value.as_object().is_some_and(Map::is_empty);
+            is_empty && is_spelling_of(key, name)
+        })
+    }
+
     /// Takes the raw value of `name`, if it is there and not `null`.
     pub fn take(&mut self, name: &'static str) -> Option<(String, &'a Value)> {
         if self.left.is_empty() {

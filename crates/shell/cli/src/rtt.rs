@@ -93,8 +93,8 @@ impl Rtt {
     }
 }
 
-/// The agent's own coordinate, unless `known` has it: an agent publishes it to the catalog only some
-/// seconds after its start. `None` too if the token may not read the agent.
+/// The agent's own coordinate, unless `known` has it: an agent publishes it to the catalog only
+/// some seconds after its start. `None` too if the token may not read the agent.
 async fn own_coordinate(
     client: &Client,
     known: &[Arc<NodeCoordinate>],

@@ -1,6 +1,6 @@
 //! What the audit log is told of a request: who sends it, and what for.
 
-use std::{borrow::Cow, net::SocketAddr};
+use std::borrow::Cow;
 
 use agent::{Audited, Auditor};
 use http::{
@@ -8,11 +8,8 @@ use http::{
     header::{HOST, USER_AGENT},
 };
 
+pub(crate) use crate::client_address::ClientAddress;
 use crate::{api::HttpApi, query::Params, token, web};
-
-/// The address of the client that sends a request, as one of its extensions.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ClientAddress(pub(crate) SocketAddr);
 
 impl HttpApi {
     /// Writes a request down, if that is wanted and it is about the cluster. `path` has no secret

@@ -43,6 +43,7 @@ mod peer_link;
 mod peer_meta;
 mod read_options;
 
+mod client_address;
 mod intention_policy;
 mod stream_quota;
 mod views;

@@ -10,7 +10,7 @@ use std::{borrow::Cow, net::IpAddr};
 
 use http::{HeaderMap, Method, StatusCode, request::Parts};
 
-use crate::{api::HttpApi, audited::ClientAddress, query::Params, reply::Reply};
+use crate::{api::HttpApi, client_address::ClientAddress, query::Params, reply::Reply};
 
 /// A request for something of the UI.
 pub(crate) struct Visit {

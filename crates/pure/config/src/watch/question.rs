@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::WatchError;
+use super::{WatchError, zero_values};
 
 /// What says what to watch; empty where nothing is said.
 #[derive(Debug, Default)]
@@ -48,6 +48,10 @@ enum Answer {
     Rows,
     /// The only row of a list; null when there is nothing.
     Only,
+    /// Instances with their checks.
+    Instances,
+    /// Health checks.
+    Checks,
     /// Events, of which the old ones are left out.
     Events,
 }
@@ -69,8 +73,8 @@ impl Question {
             }
             "services" => Self::whole("/v1/catalog/services", ""),
             "nodes" => Self::whole("/v1/catalog/nodes", ""),
-            "service" => given.service_question()?,
-            "checks" => given.checks_question()?,
+            "service" => Self { answer: Answer::Instances, ..given.service_question()? },
+            "checks" => Self { answer: Answer::Checks, ..given.checks_question()? },
             _ => Self { answer: Answer::Events, ..Self::whole("/v1/event/list", "") },
         };
         if !stray.is_empty() {
@@ -131,6 +135,14 @@ impl Question {
             }
             (Answer::Rows, Some(Value::Array(keys))) => {
                 keys.into_iter().map(with_holder).collect::<Vec<_>>().into()
+            }
+            (Answer::Instances, Some(Value::Array(mut instances))) => {
+                instances.iter_mut().for_each(zero_values::complete_instance);
+                instances.into()
+            }
+            (Answer::Checks, Some(Value::Array(mut checks))) => {
+                checks.iter_mut().for_each(zero_values::complete_check);
+                checks.into()
             }
             (_, found) => found.unwrap_or_default(),
         }

@@ -52,7 +52,7 @@ impl CallerTable {
             description: String::new(),
         };
         let other = "Any other caller";
-        let local = if callers.has_wildcard { "Callers in other namespaces" } else { other };
+        let local = if callers.has_wildcard { "Other namespaces" } else { other };
         let here = Some(Cluster::of(look, ""));
         rows.push(default("default-local", local, here, policy.allows_local, "Default policy"));
         if callers.is_exported || !look.facts.peers.is_empty() {

@@ -132,7 +132,10 @@ fn row<'a>(
     let health = |check: &std::sync::Arc<model::HealthCheck>| Health::of(&check.status);
     let of_sidecars = Health::worst(sidecars.iter().flat_map(|one| &one.checks));
     let status = Health::worst(&instance.checks).max(of_sidecars);
-    let passing = instance.checks.iter().filter(|check| health(check) == Health::Passing).count();
+    // Node checks are among those of the instance already.
+    let own = sidecars.iter().flat_map(|one| &one.checks).filter(|one| !one.service_id.is_empty());
+    let checks: Vec<_> = instance.checks.iter().chain(own).collect();
+    let passing = checks.iter().filter(|check| health(check) == Health::Passing).count();
     let host = if service.address.is_empty() { &node.address } else { &service.address };
     Row {
         id: url::element_id("i", &[&node.node, &service.namespace, &service.id]),
@@ -146,9 +149,9 @@ fn row<'a>(
             ("", port) => format!("{host}:{port}"),
             (path, _) => path.to_owned(),
         },
-        checks: match instance.checks.len() - passing {
+        checks: match checks.len() - passing {
             0 => passing.to_string(),
-            _ => format!("{passing} of {}", instance.checks.len()),
+            _ => format!("{passing} of {}", checks.len()),
         },
     }
 }

@@ -39,7 +39,7 @@ fn an_overridden_intention_shows_the_decision_and_the_default_comes_last() {
         [
             "Any service fra1 Deny * → api (deny)",
             "prometheus fra1 Deny prometheus → * (allow) is overridden by * → api (deny)",
-            "Callers in other namespaces fra1 Allow Default policy",
+            "Other namespaces fra1 Allow Default policy",
         ]
     );
     for (allows, default) in [(true, "Allow"), (false, "Deny")] {
@@ -69,8 +69,9 @@ fn a_peer_is_denied_what_is_not_exported_to_it() {
 fn intentions_that_acls_hide_are_not_listed_and_the_page_says_so() {
     let mut sample = Sample::empty();
     sample.register("", "n1", "api", "passing");
-    intentions(&mut sample, "*", &json!([{"Name": "intruder", "Action": "deny"}]));
-    let rules = r#"service "api" { policy = "read" } node_prefix "" { policy = "read" }"#;
+    intentions(&mut sample, "api", &json!([{"Name": "intruder", "Action": "deny"}]));
+    let rules = r#"service "api" { policy = "read" intentions = "deny" }
+        node_prefix "" { policy = "read" }"#;
     let html = sample.facts_within("fra1/services/api", rules).html(&shell());
     assert!(html.contains("ACLs hide some intentions") && !html.contains("intruder"), "{html}");
 }

@@ -113,8 +113,53 @@ pub(super) fn as_api(value: &Value, kind: &Kind) -> Value {
                     (None, Omitted) => {}
                 }
             }
-            Value::Object(ordered)
+            let mut object = Value::Object(ordered);
+            complete_nested(&mut object);
+            object
         }
         other => other.clone(),
+    }
+}
+
+/// Adds what Consul's Go client prints inside an object: a template's variable as `Name`, and
+/// `Datacenters` of every expanded policy. The API's spelling `name` stays, for existing scripts.
+fn complete_nested(object: &mut Value) {
+    for field in ["TemplateVariables", "BindVars"] {
+        if let Some(Value::Object(variables)) = object.get_mut(field) {
+            let name = variables.get("name").cloned().unwrap_or_else(|| "".into());
+            variables.entry("Name").or_insert(name);
+        }
+    }
+    if let Some(Value::Array(policies)) = object.get_mut("ExpandedPolicies") {
+        for policy in policies.iter_mut().filter_map(Value::as_object_mut) {
+            policy.entry("Datacenters").or_insert(Value::Null);
+        }
+    }
+    for field in ["TemplatedPolicies", "ExpandedRoles"] {
+        if let Some(Value::Array(items)) = object.get_mut(field) {
+            items.iter_mut().for_each(complete_nested);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::{BINDING_RULE, TOKEN, as_api};
+
+    #[test]
+    fn nested_objects_have_the_fields_of_the_go_client() {
+        let templated = json!([{"TemplateVariables": {"name": "web"}}]);
+        let token = json!({
+            "TemplatedPolicies": templated, "ExpandedRoles": [{"TemplatedPolicies": templated}],
+            "ExpandedPolicies": [{"Name": "p"}],
+        });
+        let (token, both) = (as_api(&token, TOKEN), json!({"name": "web", "Name": "web"}));
+        for holder in [&token, &token["ExpandedRoles"][0]] {
+            assert_eq!(holder["TemplatedPolicies"][0]["TemplateVariables"], both);
+        }
+        assert_eq!(token["ExpandedPolicies"], json!([{"Name": "p", "Datacenters": null}]));
+        assert_eq!(as_api(&json!({"BindVars": {"name": "web"}}), BINDING_RULE)["BindVars"], both);
     }
 }

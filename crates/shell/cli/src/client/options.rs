@@ -40,7 +40,7 @@ pub(super) struct TlsOptions {
     pub(super) skip_verify: bool,
 }
 
-/// The host of `host:port` or `[host]:port`. Anything else, such as a bare IPv6 address, is unchanged.
+/// The host of `host:port` or `[host]:port`. A bare IPv6 address is unchanged.
 fn without_port(name: &str) -> &str {
     if let Some((host, _)) = name.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         return host;

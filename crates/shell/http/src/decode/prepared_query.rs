@@ -1,7 +1,7 @@
 //! The body of a prepared query. What comes with an answer, a client may change and send back.
 
 use model::{
-    PreparedQuery, Secret,
+    PreparedQuery, Secret, Str,
     prepared_query::{Failover, FailoverTarget, QueryDns, QueryTemplate, WantedService},
     tolerant::Fields,
 };
@@ -10,15 +10,19 @@ use syntax::lazy_pattern::LazyPattern;
 /// Reads a query. Its partition may be empty: then it is that of the request.
 pub(crate) fn read(fields: &mut Fields<'_, '_>) -> PreparedQuery {
     fields.ignore(&["CreateIndex", "ModifyIndex"]);
+    let mut empty_fields = Vec::new();
     PreparedQuery {
         id: fields.text("ID"),
         name: fields.text("Name"),
         session: fields.text("Session"),
         token: Secret::new(fields.text("Token").to_string()),
         template: fields.nested("Template", template).unwrap_or_default(),
-        service: fields.nested("Service", service).unwrap_or_default(),
+        service: fields
+            .nested("Service", |one| service(one, &mut empty_fields))
+            .unwrap_or_default(),
         dns: QueryDns { ttl: fields.nested("DNS", |dns| dns.text("TTL")).unwrap_or_default() },
         partition: fields.text("Partition"),
+        empty_fields,
         create_index: 0,
         modify_index: 0,
     }
@@ -32,11 +36,18 @@ fn template(fields: &mut Fields<'_, '_>) -> QueryTemplate {
     }
 }
 
-fn service(fields: &mut Fields<'_, '_>) -> WantedService {
+/// Adds those of `names` to `empty` that are written as `[]` or `{}`.
+fn note_empty(fields: &Fields<'_, '_>, names: &[&str], empty: &mut Vec<Str>) {
+    let found = names.iter().filter(|name| fields.is_empty_collection(name));
+    empty.extend(found.map(|name| Str::from(*name)));
+}
+
+fn service(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> WantedService {
+    note_empty(fields, &["IgnoreCheckIDs", "Tags", "NodeMeta", "ServiceMeta"], empty);
     WantedService {
         service: fields.text("Service"),
         sameness_group: fields.text("SamenessGroup"),
-        failover: fields.nested("Failover", failover).unwrap_or_default(),
+        failover: fields.nested("Failover", |one| failover(one, empty)).unwrap_or_default(),
         only_passing: fields.flag("OnlyPassing").unwrap_or_default(),
         ignore_check_ids: fields.texts("IgnoreCheckIDs"),
         near: fields.text("Near"),
@@ -50,7 +61,8 @@ fn service(fields: &mut Fields<'_, '_>) -> WantedService {
     }
 }
 
-fn failover(fields: &mut Fields<'_, '_>) -> Failover {
+fn failover(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> Failover {
+    note_empty(fields, &["Datacenters", "Targets"], empty);
     Failover {
         nearest_n: fields.number("NearestN"),
         datacenters: fields.texts("Datacenters"),

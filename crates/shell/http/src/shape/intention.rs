@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use model::{
     Str, Timestamp,
+    acl::hmac,
     config_entry::{Action, JwtRequirement, Permission},
     intention,
 };
 use serde::Serialize;
+use serde_json::json;
 
 /// Who may or may not call whom.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -43,6 +46,9 @@ pub(crate) struct Intention {
     created_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     updated_at: Option<Timestamp>,
+    /// A digest of the content, in base64; only intentions with an ID have one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hash: Option<String>,
     create_index: u64,
     modify_index: u64,
 }
@@ -53,7 +59,13 @@ impl From<&intention::Intention<'_>> for Intention {
         let (caller, destination) = (intention.caller().service, intention.destination());
         // An intention of the old API has metadata of its own; others share that of their entry.
         let meta = if source.legacy_id.is_empty() { &entry.meta } else { &source.legacy_meta };
+        let hash = (!source.legacy_id.is_empty()).then(|| {
+            let (peer, description) = (&source.peer, &source.description);
+            let content = json!([peer, caller, destination, source.action, description, meta]);
+            STANDARD.encode(hmac(source.legacy_id.as_bytes(), content.to_string().as_bytes()))
+        });
         Self {
+            hash,
             id: source.legacy_id.clone(),
             description: source.description.clone(),
             source_namespace: caller.tenancy.namespace,

@@ -2,9 +2,10 @@
 
 use model::{
     CheckServiceNode, PreparedQuery, Str,
-    prepared_query::{QueryDns, QueryTemplate, WantedService},
+    prepared_query::{QueryDns, QueryTemplate},
 };
 use serde::Serialize;
+use serde_json::{Value, json};
 use state::Executed;
 
 use super::is_default;
@@ -21,7 +22,7 @@ pub(crate) struct ShownQuery<'q> {
     session: &'q str,
     token: &'q str,
     template: &'q QueryTemplate,
-    service: &'q WantedService,
+    service: Value,
     #[serde(rename = "DNS")]
     dns: &'q QueryDns,
     #[serde(skip_serializing_if = "is_default")]
@@ -38,12 +39,32 @@ impl<'q> From<&'q PreparedQuery> for ShownQuery<'q> {
             session: &query.session,
             token: query.token.expose(),
             template: &query.template,
-            service: &query.service,
+            service: service_of(query),
             dns: &query.dns,
             partition: &query.partition,
             create_index: query.create_index,
             modify_index: query.modify_index,
         }
+    }
+}
+
+/// `Service`, with `[]` or `{}` instead of `null` where the client wrote that.
+fn service_of(query: &PreparedQuery) -> Value {
+    let mut service = json!(query.service);
+    for name in &query.empty_fields {
+        show_empty(&mut service, name);
+    }
+    service
+}
+
+fn show_empty(service: &mut Value, name: &str) {
+    let (path, empty) = match name {
+        "Datacenters" | "Targets" => (format!("/Failover/{name}"), json!([])),
+        "NodeMeta" | "ServiceMeta" => (format!("/{name}"), json!({})),
+        _ => (format!("/{name}"), json!([])),
+    };
+    if let Some(field) = service.pointer_mut(&path).filter(|field| field.is_null()) {
+        *field = empty;
     }
 }
 
@@ -86,7 +107,11 @@ pub(crate) struct Explained<'q> {
 
 impl<'q> Explained<'q> {
     pub(crate) fn new(query: &'q PreparedQuery, meta: &Meta) -> Self {
-        Self { query: query.into(), meta: meta.into() }
+        let mut shown = ShownQuery::from(query);
+        if query.template.remove_empty_tags {
+            show_empty(&mut shown.service, "Tags");
+        }
+        Self { query: shown, meta: meta.into() }
     }
 }
 

@@ -97,8 +97,8 @@ impl Visit {
     }
 }
 
-/// Identifies what the live parts of a page depend on beside its facts. Only the ACL pages depend on
-/// which token reads them: they mark the reader's own.
+/// Identifies what the live parts of a page depend on beside its facts. Only the ACL pages depend
+/// on which token reads them: they mark the reader's own.
 fn view_name(shell: &Shell, page: &Page) -> String {
     let mut shell = shell.clone();
     if matches!(shell.visitor, Visitor::Holder { .. }) && !matches!(page.topic, Topic::Acl(_)) {

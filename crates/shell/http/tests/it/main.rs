@@ -11,6 +11,7 @@ mod events;
 mod gateways;
 mod golden;
 mod intentions;
+mod json_shapes;
 mod listener;
 mod mask;
 mod membership;

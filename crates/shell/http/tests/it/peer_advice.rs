@@ -1,7 +1,5 @@
 //! Errors about peers name the cause and the remedy.
 
-use serde_json::json;
-
 use crate::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]

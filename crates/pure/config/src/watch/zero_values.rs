@@ -1,0 +1,62 @@
+//! Fields that the HTTP API omits when they are zero, but that Consul's watch handlers always get,
+//! because Consul prints the structs of its Go client.
+
+use serde_json::{Map, Value, json};
+
+/// Completes an entry of `/v1/health/service/`.
+pub(super) fn complete_instance(instance: &mut Value) {
+    if let Some(Value::Object(service)) = instance.get_mut("Service") {
+        service.entry("Port").or_insert_with(|| 0.into());
+    }
+    if let Some(Value::Array(checks)) = instance.get_mut("Checks") {
+        checks.iter_mut().for_each(complete_check);
+    }
+}
+
+/// Completes a health check.
+pub(super) fn complete_check(check: &mut Value) {
+    let Value::Object(check) = check else { return };
+    let definition = check.entry("Definition").or_insert_with(|| Map::new().into());
+    let Value::Object(definition) = definition else { return };
+    let durations = ["Interval", "Timeout", "DeregisterCriticalServiceAfter"];
+    let texts = ["HTTP", "Method", "Body", "TLSServerName", "TCP", "UDP", "GRPC", "OSService"];
+    for (names, zero) in [
+        (&durations[..], json!("0s")),
+        (&texts[..], json!("")),
+        (&["TLSSkipVerify", "TCPUseTLS", "GRPCUseTLS"][..], json!(false)),
+        (&["Header"][..], Value::Null),
+    ] {
+        for name in names {
+            definition.entry(*name).or_insert_with(|| zero.clone());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::watch::{Parameters, Question};
+
+    #[test]
+    fn handlers_get_the_zero_fields_of_the_go_client() {
+        let check = json!({"Interval": "", "Definition": {"HTTP": "http://a", "Interval": "5s"}});
+        // `Definition` as `consul watch` 1.22 prints it for this check.
+        let printed = json!({"Interval": "", "Definition": {
+            "Interval": "5s", "Timeout": "0s", "DeregisterCriticalServiceAfter": "0s",
+            "HTTP": "http://a", "Header": null, "Method": "", "Body": "", "TLSServerName": "",
+            "TLSSkipVerify": false, "TCP": "", "TCPUseTLS": false, "UDP": "", "GRPC": "",
+            "OSService": "", "GRPCUseTLS": false,
+        }});
+        let given = Parameters { service: "web", ..Default::default() };
+        let value = |kind, found| Question::new(kind, &given).unwrap().value(Some(found));
+        assert_eq!(value("checks", json!([check])), json!([printed]));
+        assert_eq!(
+            value(
+                "service",
+                json!([{"Service": {}, "Checks": [check]}, {"Service": {"Port": 80}}])
+            ),
+            json!([{"Service": {"Port": 0}, "Checks": [printed]}, {"Service": {"Port": 80}}])
+        );
+    }
+}
