@@ -43,6 +43,7 @@ pub mod report;
 mod columns;
 mod go_json;
 mod progress;
+mod terminal;
 
 // The commands.
 mod acl;

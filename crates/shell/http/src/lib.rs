@@ -47,6 +47,9 @@ mod peer_link;
 mod peer_meta;
 mod read_options;
 
+mod client_address;
+mod intention_policy;
+mod stream_quota;
 mod views;
 mod watching;
 mod web;

@@ -218,12 +218,15 @@ async fn a_lock_delay_of_a_snapshot_from_the_future_ends_within_a_minute() {
     rt::CLOCK_ERROR.set(48 * HOUR);
     let source = started(None).await;
     lose_lock(&source).await;
-    let saved = source.door().operate(&Caller::Server, SaveArchive { is_stale: false }).await;
-    let archive = RestoreArchive::new(saved.unwrap().bytes.expose().to_vec());
+    let saved = source.door().save_archive(&Caller::Server, SaveArchive { is_stale: false }).await;
+    let chunks: Vec<_> = futures_util::TryStreamExt::try_collect(saved.unwrap().chunks).await.unwrap();
     source.shutdown().await;
     rt::CLOCK_ERROR.set(0);
     let server = started(None).await;
-    server.door().operate(&Caller::Server, archive).await.unwrap();
+    let door = server.door();
+    let upload = door.begin_restore(&Caller::Server).await.unwrap();
+    let upload = upload.append(&chunks.concat()).await.unwrap();
+    door.finish_restore(&Caller::Server, upload, RestoreArchive::default()).await.unwrap();
     assert!(!acquire(&server).await.1);
     pass(Duration::from_secs(61)).await;
     assert!(acquire(&server).await.1);
