@@ -1,6 +1,7 @@
 //! Config entries: settings of the whole cluster, written by operators.
 
 mod kinds;
+mod newer_fields;
 mod reading;
 mod refusal;
 mod settings;
@@ -115,6 +116,9 @@ pub enum DecodeError {
     /// A kind that nobody knows.
     #[error("invalid config entry kind: {}{}{}", shown(.0), crate::stray_space::note(.0), proposal(.0, known_kinds()))]
     UnknownKind(String),
+    /// A kind of a newer Consul release.
+    #[error("config entries of kind {0:?} are not supported")]
+    UnsupportedKind(String),
     /// A kind that is known and that nobody can write.
     #[error(transparent)]
     Unwritable(#[from] UnwritableKind),
@@ -142,7 +146,11 @@ impl ConfigEntry {
             .ok_or(DecodeError::NoKind)?;
         let kind = kind.1.as_str().ok_or(DecodeError::KindIsNoText)?;
         let (mut problems, mut more) = (Vec::new(), Vec::new());
-        let entry = read_object("", value, &mut problems, |fields| {
+        if newer_fields::NEWER_KINDS.contains(&kind) {
+            return Err(DecodeError::UnsupportedKind(kind.to_owned()));
+        }
+        let value = newer_fields::without_newer_fields(kind, value, &mut more);
+        let entry = read_object("", &value, &mut problems, |fields| {
             fields.ignore(&["Kind"]);
             Self::read(kind, fields, &mut more).ok_or_else(|| match UnwritableKind::named(kind) {
                 Some(unwritable) => unwritable.into(),

@@ -13,6 +13,7 @@
 //! ```
 
 mod problem;
+mod unsupported;
 
 use std::{collections::BTreeMap, str::FromStr, sync::Arc};
 
@@ -20,6 +21,7 @@ use serde_json::{Map, Value};
 use syntax::{duration::GoDuration, spelling, strconv::parse_bool};
 
 pub use problem::{Problem, Problems};
+pub(crate) use unsupported::is_zero_value;
 
 use crate::Str;
 

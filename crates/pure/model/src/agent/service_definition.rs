@@ -83,6 +83,7 @@ impl ServiceDefinition {
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {
         let single = fields.nested("Check", CheckDefinition::read);
         let single = single.filter(|check| *check != CheckDefinition::default());
+        fields.unsupported("AI");
         let checks = fields.objects("Checks", CheckDefinition::read);
         let proxy = fields.nested("Proxy", read_proxy);
         let connect = fields.nested("Connect", read_connect);

@@ -17,6 +17,7 @@ impl ConnectProxy {
             fields.ignore(&["Port"]);
             Expose::read(fields)
         });
+        fields.unsupported("LocalServicePorts");
         Self {
             transparent_proxy: fields
                 .nested("TransparentProxy", TransparentProxy::read)
@@ -41,6 +42,7 @@ impl Upstream {
     fn read(fields: &mut Fields<'_, '_>) -> Self {
         // Set by the official build on upstreams that it made from config entries.
         fields.ignore(&["CentrallyConfigured"]);
+        fields.unsupported("DestinationPort");
         Self {
             destination_type: fields.text("DestinationType"),
             destination_namespace: fields.text("DestinationNamespace"),

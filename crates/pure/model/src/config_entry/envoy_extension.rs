@@ -43,6 +43,8 @@ pub(super) fn extension_problems(extensions: &[EnvoyExtension]) -> Vec<String> {
             Some(format!("{at}.EnvoyVersion: Malformed constraint: {bad}"))
         } else if let Some(bad) = malformed_constraint(consul_version) {
             Some(format!("{at}.ConsulVersion: Malformed constraint: {bad}"))
+        } else if &**name == "builtin/ext-proc" {
+            Some(format!("{at}[{name}]: this extension is not supported"))
         } else if !BUILT_IN.contains(&&**name) {
             Some(format!("{at}[{name}]: name {name:?} is not a built-in extension"))
         } else {

@@ -52,6 +52,12 @@ pub enum Problem {
         /// The other.
         second: String,
     },
+    /// A field of a newer Consul release is set.
+    #[error("\"{}\" is not supported; remove it", escaped(.path))]
+    Unsupported {
+        /// The field's path.
+        path: String,
+    },
 }
 
 /// A path before what is said of it.

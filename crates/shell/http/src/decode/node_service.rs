@@ -27,6 +27,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> NodeService {
     service.locality = fields.nested("Locality", Locality::read);
     service.proxy = fields.nested("Proxy", ConnectProxy::read).unwrap_or_default();
     service.connect = fields.nested("Connect", read_connect).unwrap_or_default();
+    fields.unsupported("AI");
     service.partition = fields.text("Partition");
     service.namespace = fields.text("Namespace");
     service

@@ -1,0 +1,153 @@
+//! Fields that Consul's Go client v1.34.5 has in config entries, and that are not supported.
+//!
+//! The client sends some of them even when they are unset, so an unset field is dropped. A set one
+//! is rejected: ignoring `ExtAuthz` or `Invert` would change which requests are let through.
+
+use std::borrow::Cow;
+
+use serde_json::Value;
+
+use crate::tolerant::{Problem, is_spelling_of, is_zero_value};
+
+/// The kinds of that client that are not supported.
+pub(super) const NEWER_KINDS: [&str; 1] = ["rate-limit"];
+
+/// Kind, paths of the enclosing objects (lists are transparent), and field names.
+const NEWER_FIELDS: &[(&str, &[&str], &[&str])] = &[
+    ("api-gateway", &[""], &["TLS", "Defaults", "ExtAuthz"]),
+    ("api-gateway", &["Listeners"], &["MaxRequestHeadersKB"]),
+    ("api-gateway", &["Listeners.TLS"], &["SDS"]),
+    ("http-route", &["Rules.Filters", "Rules.Services.Filters"], &["ExtProc", "ExtAuthz"]),
+    ("http-route", &["Rules.Matches.Headers"], &["Invert"]),
+    ("http-route", &["Rules.Services"], &["TLS", "Limits"]),
+    ("tcp-route", &["Services"], &["TLS", "Limits"]),
+    (
+        "ingress-gateway",
+        &["Defaults.PassiveHealthCheck", "Listeners.Services.PassiveHealthCheck"],
+        OUTLIER_DETECTION,
+    ),
+    ("service-defaults", &[""], &["MaxRequestHeadersKB"]),
+    (
+        "service-defaults",
+        &["UpstreamConfig.Defaults.Limits", "UpstreamConfig.Overrides.Limits"],
+        &["PassiveHealthCheck"],
+    ),
+    (
+        "service-defaults",
+        &[
+            "UpstreamConfig.Defaults.PassiveHealthCheck",
+            "UpstreamConfig.Overrides.PassiveHealthCheck",
+        ],
+        OUTLIER_DETECTION,
+    ),
+];
+
+const OUTLIER_DETECTION: &[&str] =
+    &["Consecutive5xx", "ConsecutiveGatewayFailure", "EnforcingConsecutiveGatewayFailure"];
+
+/// Fields whose zero value means "not set". The others are pointers in Go, where `0` and
+/// `{"Enabled": false}` are settings.
+const UNSET_WHEN_ZERO: [&str; 3] = ["TLS", "ExtProc", "Invert"];
+
+/// The entry without the newer fields of its kind. Each one that is set adds a problem.
+pub(super) fn without_newer_fields<'v>(
+    kind: &str,
+    entry: &'v Value,
+    problems: &mut Vec<Problem>,
+) -> Cow<'v, Value> {
+    let mut entry = Cow::Borrowed(entry);
+    for (_, parents, names) in NEWER_FIELDS.iter().filter(|row| row.0 == kind) {
+        for parent in *parents {
+            let steps: Vec<&str> = parent.split_terminator('.').collect();
+            remove(entry.to_mut(), &steps, names, "", problems);
+        }
+    }
+    entry
+}
+
+/// Removes `names` from the objects at `steps` below `value`, which is at `path`.
+fn remove(
+    value: &mut Value,
+    steps: &[&str],
+    names: &[&str],
+    path: &str,
+    problems: &mut Vec<Problem>,
+) {
+    let below = |key: &str| if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") };
+    match (value, steps.split_first()) {
+        (Value::Array(items), _) => {
+            for (index, item) in items.iter_mut().enumerate() {
+                remove(item, steps, names, &format!("{path}[{index}]"), problems);
+            }
+        }
+        (Value::Object(fields), Some((step, rest))) => {
+            for (key, inner) in fields.iter_mut().filter(|(key, _)| is_spelling_of(key, step)) {
+                remove(inner, rest, names, &below(key), problems);
+            }
+        }
+        (Value::Object(fields), None) => fields.retain(|key, value| {
+            let Some(name) = names.iter().find(|name| is_spelling_of(key, name)) else {
+                return true;
+            };
+            if !(value.is_null() || UNSET_WHEN_ZERO.contains(name) && is_zero_value(value)) {
+                problems.push(Problem::Unsupported { path: below(key) });
+            }
+            false
+        }),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::config_entry::ConfigEntry;
+
+    #[test]
+    fn unset_fields_of_the_newer_client_are_accepted() {
+        let filters = json!({"Headers": null, "JWT": null, "ExtProc": null, "ExtAuthz": null});
+        let rule = json!({"Filters": filters, "Services": [{"Name": "web", "Filters": filters}]});
+        for (newer, older) in [
+            (
+                json!({"Kind": "api-gateway", "Name": "g", "TLS": {"Enabled": false}}),
+                json!({"Kind": "api-gateway", "Name": "g"}),
+            ),
+            (
+                json!({"Kind": "http-route", "Name": "r", "Rules": [rule]}),
+                json!({"Kind": "http-route", "Name": "r", "Rules": [{"Services": [{"Name": "web"}]}]}),
+            ),
+        ] {
+            assert_eq!(ConfigEntry::decode(&newer).unwrap(), ConfigEntry::decode(&older).unwrap());
+        }
+    }
+
+    #[test]
+    fn set_fields_of_the_newer_client_are_not_supported() {
+        let check = json!({"passive_health_check": {"consecutive_5xx": 0}});
+        for (kind, mut entry, path) in [
+            ("api-gateway", json!({"TLS": {"Enabled": true}}), "TLS"),
+            ("api-gateway", json!({"ExtAuthz": {"Enabled": false}}), "ExtAuthz"),
+            ("api-gateway", json!({"Listeners": [{"TLS": {"SDS": {}}}]}), "Listeners[0].TLS.SDS"),
+            (
+                "http-route",
+                json!({"Rules": [{"Matches": [{"Headers": [{"Invert": true}]}]}]}),
+                "Rules[0].Matches[0].Headers[0].Invert",
+            ),
+            ("tcp-route", json!({"Services": [{"Limits": {}}]}), "Services[0].Limits"),
+            ("service-defaults", json!({"MaxRequestHeadersKB": 96}), "MaxRequestHeadersKB"),
+            (
+                "ingress-gateway",
+                json!({"defaults": check}),
+                "defaults.passive_health_check.consecutive_5xx",
+            ),
+        ] {
+            entry["Kind"] = json!(kind);
+            let error = ConfigEntry::decode(&entry).unwrap_err().to_string();
+            let expected = format!("1 error occurred:\n\t* \"{path}\" is not supported; remove it");
+            assert_eq!(error.trim_end(), expected);
+        }
+        let error = ConfigEntry::decode(&json!({"Kind": "rate-limit"})).unwrap_err();
+        assert_eq!(error.to_string(), "config entries of kind \"rate-limit\" are not supported");
+    }
+}

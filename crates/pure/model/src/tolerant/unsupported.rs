@@ -1,0 +1,47 @@
+//! Fields of newer Consul releases that are known and not supported.
+
+use serde_json::Value;
+
+use super::{Fields, Problem};
+
+/// Whether this is how Go serializes a field that was never set.
+pub(crate) fn is_zero_value(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(flag) => !flag,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.values().all(is_zero_value),
+    }
+}
+
+impl Fields<'_, '_> {
+    /// Skips the field `name` if it is unset, and reports it as not supported otherwise.
+    pub fn unsupported(&mut self, name: &'static str) {
+        if let Some((path, _)) = self.take(name).filter(|(_, value)| !is_zero_value(value)) {
+            self.problems.push(Problem::Unsupported { path });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::{agent::ServiceDefinition, tolerant::decode};
+
+    #[test]
+    fn newer_fields_of_a_service_are_named_as_not_supported() {
+        let upstreams = json!({"Upstreams": [{"DestinationPort": "admin"}]});
+        for (service, path) in [
+            (json!({"AI": {"Role": "agent"}}), "AI"),
+            (json!({"Proxy": {"LocalServicePorts": [{"Port": 1}]}}), "Proxy.LocalServicePorts"),
+            (json!({"Proxy": upstreams}), "Proxy.Upstreams[0].DestinationPort"),
+        ] {
+            let error = decode(&service, ServiceDefinition::read).unwrap_err().to_string();
+            assert_eq!(error, format!("\"{path}\" is not supported; remove it"));
+        }
+        assert!(decode(&json!({"AI": null}), ServiceDefinition::read).is_ok());
+    }
+}
