@@ -6,6 +6,7 @@ mod error;
 mod evaluate;
 mod expression;
 mod literal;
+mod missing_keys;
 mod parser;
 mod scanner;
 mod schema;

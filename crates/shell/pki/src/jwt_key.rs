@@ -1,6 +1,9 @@
 //! Verifies what others have signed with keys of their own: JSON web tokens.
 
-use aws_lc_rs::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey};
+use aws_lc_rs::{
+    rand::SystemRandom,
+    signature::{self, RsaKeyPair, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey},
+};
 use model::acl::login::{Jwt, SigningKey};
 use x509_parser::{
     oid_registry::asn1_rs::FromDer, public_key::PublicKey, x509::SubjectPublicKeyInfo,
@@ -64,6 +67,16 @@ pub fn is_signed_by(jwt: &Jwt, key: &SigningKey) -> bool {
     }
 }
 
+/// Signs `message` with an RSA private key in PEM (PKCS #8 or PKCS #1). `None` if `key_pem` is not
+/// an unencrypted RSA key of 2048 to 8192 bits.
+pub fn sign_rs256(key_pem: &str, message: &[u8]) -> Option<Vec<u8>> {
+    let der = pem::blocks(key_pem).find(|block| block.label.ends_with("PRIVATE KEY"))?.contents;
+    let key = RsaKeyPair::from_pkcs8(&der).or_else(|_| RsaKeyPair::from_der(&der)).ok()?;
+    let mut signed = vec![0; key.public_modulus_len()];
+    key.sign(&signature::RSA_PKCS1_SHA256, &SystemRandom::new(), message, &mut signed).ok()?;
+    Some(signed)
+}
+
 fn rsa(algorithm: &str) -> Option<&'static RsaParameters> {
     Some(match algorithm {
         "RS256" => &signature::RSA_PKCS1_2048_8192_SHA256,
@@ -78,10 +91,7 @@ fn rsa(algorithm: &str) -> Option<&'static RsaParameters> {
 
 #[cfg(test)]
 mod tests {
-    use aws_lc_rs::{
-        rand::SystemRandom,
-        signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair},
-    };
+    use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
     use serde_json::Value;
 
     use super::*;

@@ -48,7 +48,7 @@ pub use check::{CaError, check_ca_pems};
 pub use cross_sign::vouch;
 pub use facts::{CertificateError, CertificateFacts, describe};
 pub use https_client::https_client;
-pub use jwt_key::{is_signed_by, read_signing_key};
+pub use jwt_key::{is_signed_by, read_signing_key, sign_rs256};
 pub use leaf::{ServerLeaf, SignError, is_key_of, issue_server};
 pub use listener::{ListenerConfigs, ListenerRules, ListenerTls};
 pub use name::{ServerNameError, peering_server_name, server_name, trust_domain};

@@ -1,27 +1,52 @@
-//! Asks the HTTP servers of others: identity providers, Kubernetes, AWS. Answers are small, and do
-//! not lead anywhere else.
+//! The HTTP client for identity providers, Kubernetes and AWS: small responses, the environment's
+//! forward proxy, redirects of GET requests, and optional retries.
+
+mod proxy;
+mod redirect;
+mod retry;
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, header::HOST};
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Uri,
+    header::{CONTENT_TYPE, HOST, PROXY_AUTHORIZATION, USER_AGENT},
+};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
     client::conn::http1,
     rt::{Read, Write},
 };
-use hyper_util::rt::TokioIo;
+use hyper_util::{client::proxy::matcher::Intercept, rt::TokioIo};
 use tokio_rustls::{TlsConnector, rustls::pki_types::ServerName};
 
+use self::proxy::ChooseProxy;
+pub(crate) use self::retry::Retry;
 use crate::{dial, rt};
 
 /// How long an answer may take.
 const PATIENCE: Duration = Duration::from_secs(15);
 /// Length of the longest answer that is read, in bytes.
 const LONGEST: usize = 1 << 20;
+/// Maximum number of redirects that one request follows.
+const MAX_REDIRECTS: usize = 10;
 
-/// A request to another server.
-#[derive(Debug)]
+const PRODUCT: &str = concat!("proconsul/", env!("CARGO_PKG_VERSION"));
+
+/// Headers about the connection. They are never copied from a client's signed request.
+const CONNECTION_HEADERS: [&str; 9] = [
+    "host",
+    "content-length",
+    "connection",
+    "transfer-encoding",
+    "proxy-authorization",
+    "proxy-connection",
+    "expect",
+    "te",
+    "upgrade",
+];
+
+/// A request to another server. It has no `Debug` because headers and body hold credentials.
 pub(crate) struct Fetch<'f> {
     pub(crate) method: Method,
     pub(crate) url: &'f str,
@@ -31,23 +56,80 @@ pub(crate) struct Fetch<'f> {
     pub(crate) body: String,
 }
 
+/// A complete response.
+pub(crate) struct Fetched {
+    pub(crate) status: StatusCode,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
+}
+
+impl Fetched {
+    /// Whether `Content-Type` is this media type, with or without parameters.
+    pub(crate) fn is_of_type(&self, media_type: &str) -> bool {
+        let value = self.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        let found = value.and_then(|value| value.split(';').next());
+        found.is_some_and(|found| found.trim().eq_ignore_ascii_case(media_type))
+    }
+}
+
+/// A URL for errors and logs: without user, password and query, which may hold secrets.
+pub(crate) fn shown_url(url: &str) -> String {
+    let url = url.split(['?', '#']).next().unwrap_or_default();
+    let Some((scheme, rest)) = url.split_once("://") else { return model::escaped(url) };
+    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
+    model::escaped(&format!("{scheme}://{host}{path}"))
+}
+
 impl<'f> Fetch<'f> {
     /// A request to read something.
     pub(crate) fn get(url: &'f str, ca: &'f str) -> Self {
         Self { method: Method::GET, url, ca, headers: Vec::new(), body: String::new() }
     }
 
-    /// Sends it. Any status is an answer.
+    /// Sends it, and again as often as `retry` allows. Any status is a response.
     ///
     /// # Errors
-    /// The reason why there is no answer.
-    pub(crate) async fn send(self) -> Result<(StatusCode, Bytes), String> {
-        let answer = rt::timeout_at(rt::now() + PATIENCE, Box::pin(self.exchange())).await;
-        answer.map_err(|_| format!("no answer within {} s", PATIENCE.as_secs()))?
+    /// Why the last attempt got no response.
+    pub(crate) async fn send(&self, retry: Retry) -> Result<Fetched, String> {
+        let (start, mut retries) = (rt::now(), 0);
+        loop {
+            let attempt = Box::pin(self.follow(&proxy::of_environment));
+            let outcome = rt::timeout_at(rt::now() + PATIENCE, attempt).await;
+            let timed_out = |_| Err(format!("no answer within {} s", PATIENCE.as_secs()));
+            let outcome = outcome.unwrap_or_else(timed_out);
+            let Some(delay) = retry.delay(retries, rt::now() - start, outcome.as_ref().ok()) else {
+                return outcome;
+            };
+            rt::sleep(delay).await;
+            retries += 1;
+        }
     }
 
-    async fn exchange(self) -> Result<(StatusCode, Bytes), String> {
-        let uri: Uri = self.url.parse().map_err(|_| "this is no URL".to_owned())?;
+    /// One attempt. Only GET follows redirects, so signed requests and tokens in a body go nowhere
+    /// else.
+    async fn follow(&self, proxy_for: ChooseProxy<'_>) -> Result<Fetched, String> {
+        let (mut url, mut headers) = (self.url.to_owned(), self.headers.clone());
+        for _ in 0..=MAX_REDIRECTS {
+            let response = self.exchange(&url, &headers, proxy_for).await?;
+            let location = redirect::location(&response).filter(|_| self.method == Method::GET);
+            let Some(location) = location else { return Ok(response) };
+            let next = redirect::resolve(&url, location)?;
+            if !next.is_same_origin {
+                headers.retain(|(name, _)| name.eq_ignore_ascii_case("accept"));
+            }
+            url = next.url;
+        }
+        Err(format!("stopped after {MAX_REDIRECTS} redirects"))
+    }
+
+    async fn exchange(
+        &self,
+        url: &str,
+        headers: &[(String, String)],
+        proxy_for: ChooseProxy<'_>,
+    ) -> Result<Fetched, String> {
+        let uri: Uri = url.parse().map_err(|_| "this is no URL".to_owned())?;
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let is_tls = match uri.scheme_str() {
             Some("https") => true,
@@ -55,8 +137,13 @@ impl<'f> Fetch<'f> {
             _ => return Err("a URL begins with http:// or https://".to_owned()),
         };
         let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-        let request = self.request(&uri)?;
-        let stream = dial::connect((host, port)).await.map_err(|error| error.to_string())?;
+        let proxy = proxy_for(&uri);
+        let request = self.request(&uri, headers, proxy.as_ref().filter(|_| !is_tls))?;
+        let stream = match &proxy {
+            None => dial::connect((host, port)).await.map_err(|error| error.to_string())?,
+            Some(proxy) if is_tls => proxy::tunnel(proxy, &uri).await?,
+            Some(proxy) => proxy::connect(proxy).await?,
+        };
         if !is_tls {
             return talk(TokioIo::new(stream), request).await;
         }
@@ -67,19 +154,30 @@ impl<'f> Fetch<'f> {
         talk(TokioIo::new(stream.map_err(|error| error.to_string())?), request).await
     }
 
-    fn request(&self, uri: &Uri) -> Result<Request<Full<Bytes>>, String> {
+    /// `proxy` is set if a proxy reads the request itself instead of tunnelling it.
+    fn request(
+        &self,
+        uri: &Uri,
+        headers: &[(String, String)],
+        proxy: Option<&Intercept>,
+    ) -> Result<Request<Full<Bytes>>, String> {
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         let host = uri.authority().map_or("", |authority| authority.as_str());
         let host = host.rsplit_once('@').map_or(host, |(_, host)| host);
+        let target = if proxy.is_some() { format!("http://{host}{path}") } else { path.to_owned() };
+        let given =
+            |wanted: &str| headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted));
         // A signed request names the host that it was signed for.
-        let signed = self.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("host"));
-        let host = signed.map_or(host, |(_, host)| host);
-        let mut request = Request::builder().method(&self.method).uri(path).header(HOST, host);
-        for (name, value) in &self.headers {
-            let is_ours = ["host", "content-length", "connection", "transfer-encoding"]
-                .iter()
-                .any(|own| name.eq_ignore_ascii_case(own));
-            if !is_ours {
+        let host = given("host").map_or(host, |(_, host)| host);
+        let mut request = Request::builder().method(&self.method).uri(target).header(HOST, host);
+        if given("user-agent").is_none() {
+            request = request.header(USER_AGENT, PRODUCT);
+        }
+        if let Some(credentials) = proxy.and_then(Intercept::basic_auth) {
+            request = request.header(PROXY_AUTHORIZATION, credentials);
+        }
+        for (name, value) in headers {
+            if !CONNECTION_HEADERS.iter().any(|own| name.eq_ignore_ascii_case(own)) {
                 let invalid = |_| format!("{name} can be no header");
                 let header: HeaderName = name.parse().map_err(|_| "a header has no name")?;
                 request = request.header(header, HeaderValue::from_str(value).map_err(invalid)?);
@@ -89,7 +187,7 @@ impl<'f> Fetch<'f> {
     }
 }
 
-async fn talk<S>(stream: S, request: Request<Full<Bytes>>) -> Result<(StatusCode, Bytes), String>
+async fn talk<S>(stream: S, request: Request<Full<Bytes>>) -> Result<Fetched, String>
 where
     S: Read + Write + Unpin + Send,
 {
@@ -97,11 +195,13 @@ where
     let (mut sender, connection) = http1::handshake(stream).await.map_err(text)?;
     // The sender goes with the exchange, and the connection with the sender.
     let exchange = async move {
-        let response: Response<_> = sender.send_request(request).await.map_err(text)?;
-        let status = response.status();
-        let body = Limited::new(response.into_body(), LONGEST).collect().await;
+        let (head, body) = sender.send_request(request).await.map_err(text)?.into_parts();
+        let body = Limited::new(body, LONGEST).collect().await;
         let body = body.map_err(|error| format!("the answer breaks off: {error}"))?;
-        Ok((status, body.to_bytes()))
+        Ok(Fetched { status: head.status, headers: head.headers, body: body.to_bytes() })
     };
     tokio::join!(exchange, connection).0
 }
+
+#[cfg(test)]
+mod tests;

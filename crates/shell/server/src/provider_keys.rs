@@ -9,10 +9,16 @@ use std::{
 
 use model::acl::login::{KeySet, KeySource};
 
-use crate::rt::Instant;
+use crate::rt::{self, Instant};
 
-/// How long a set is kept, and so how long a key counts after its provider has withdrawn it.
+/// Age at which a set is refreshed, and so how long a key counts after a reachable provider has
+/// withdrawn it.
 const LIFETIME: Duration = Duration::from_secs(300);
+/// Maximum age of a set that is used while refreshing it fails.
+const MAX_STALE: Duration = Duration::from_secs(24 * 3_600);
+/// Interval between attempts to refresh a stale set. Logins in between do not wait for a provider
+/// that is down.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// Number of sets that are kept.
 const MAX_SETS: usize = 32;
 
@@ -27,23 +33,72 @@ struct Kept {
     keys: Option<Arc<KeySet>>,
     /// When the provider was asked for them, or when they were forgotten.
     since: Instant,
+    /// When the next login refreshes them.
+    refresh_at: Instant,
 }
 
 impl ProviderKeys {
-    /// The keys of a source, unless they are too old.
-    pub(crate) fn get(&self, source: &KeySource, now: Instant) -> Option<Arc<KeySet>> {
-        let is_good = |kept: &&Kept| kept.source == *source && now < kept.since + LIFETIME;
+    /// The set of `source` that `fits` accepts; `None` if the provider's current set does not fit.
+    /// `published` is awaited when the cached set is due for a refresh or does not fit: the
+    /// provider may have a new key, also under an old ID.
+    ///
+    /// # Errors
+    /// That of `published`, unless a cached set of at most [`MAX_STALE`] fits.
+    pub(crate) async fn fitting(
+        &self,
+        source: &KeySource,
+        fits: impl Fn(&KeySet) -> bool,
+        published: impl Future<Output = Result<KeySet, String>>,
+    ) -> Result<Option<Arc<KeySet>>, String> {
+        let asked = rt::now();
+        if let Some(keys) = self.get(source, asked).filter(|keys| fits(keys)) {
+            return Ok(Some(keys));
+        }
+        match published.await {
+            Ok(keys) => {
+                let keys = Arc::new(keys);
+                self.put(source, Arc::clone(&keys), asked);
+                Ok(Some(keys).filter(|keys| fits(keys)))
+            }
+            Err(error) => {
+                let stale = self.after_failure(source, &error, rt::now());
+                stale.filter(|keys| fits(keys)).map(Some).ok_or(error)
+            }
+        }
+    }
+
+    /// The keys of a source, unless they are due for a refresh.
+    fn get(&self, source: &KeySource, now: Instant) -> Option<Arc<KeySet>> {
+        let is_good = |kept: &&Kept| kept.source == *source && now < kept.refresh_at;
         self.sets().iter().find(is_good)?.keys.clone()
     }
 
+    /// Postpones the next refresh after one has failed, and returns the keys that remain usable.
+    fn after_failure(&self, source: &KeySource, error: &str, now: Instant) -> Option<Arc<KeySet>> {
+        let mut sets = self.sets();
+        let kept = sets.iter_mut().find(|kept| kept.source == *source)?;
+        let end = kept.since + MAX_STALE;
+        let keys = kept.keys.clone().filter(|_| now < end)?;
+        if now >= kept.refresh_at {
+            kept.refresh_at = end.min(now + REFRESH_INTERVAL);
+            tracing::warn!(
+                error,
+                expires_in_seconds = (end - now).as_secs(),
+                "failed to refresh the keys of an auth method's provider; using the cached keys"
+            );
+        }
+        Some(keys)
+    }
+
     /// Keeps keys that their provider was `asked` for at that time.
-    pub(crate) fn put(&self, source: &KeySource, keys: KeySet, asked: Instant) {
-        self.keep(Kept { source: source.clone(), keys: Some(Arc::new(keys)), since: asked });
+    fn put(&self, source: &KeySource, keys: Arc<KeySet>, asked: Instant) {
+        let (source, refresh_at) = (source.clone(), asked + LIFETIME);
+        self.keep(Kept { source, keys: Some(keys), since: asked, refresh_at });
     }
 
     /// Makes the next login ask the provider.
     pub(crate) fn forget(&self, source: &KeySource, now: Instant) {
-        self.keep(Kept { source: source.clone(), keys: None, since: now });
+        self.keep(Kept { source: source.clone(), keys: None, since: now, refresh_at: now });
     }
 
     fn keep(&self, new: Kept) {
@@ -71,24 +126,52 @@ mod tests {
     #[test]
     fn keys_that_were_asked_for_before_they_were_forgotten_are_not_kept() {
         let source = KeySource::KeySet { url: "a".into(), ca: "".into() };
-        let (kept, asked) = (ProviderKeys::default(), crate::rt::now());
+        let (kept, asked) = (ProviderKeys::default(), rt::now());
         let now = asked + Duration::from_secs(1);
         kept.forget(&source, now);
-        kept.put(&source, KeySet::default(), asked);
+        kept.put(&source, Arc::default(), asked);
         assert!(kept.get(&source, now).is_none());
-        kept.put(&source, KeySet::default(), now);
+        kept.put(&source, Arc::default(), now);
         assert!(kept.get(&source, now).is_some());
     }
 
     #[test]
     fn few_sets_are_kept_and_none_for_long() {
         let source = |n: usize| KeySource::KeySet { url: n.to_string().into(), ca: "".into() };
-        let (kept, now) = (ProviderKeys::default(), crate::rt::now());
+        let (kept, now) = (ProviderKeys::default(), rt::now());
         for n in 0..=MAX_SETS {
-            kept.put(&source(n), KeySet::default(), now);
+            kept.put(&source(n), Arc::default(), now);
         }
         assert!(kept.get(&source(0), now).is_none());
         assert!(kept.get(&source(1), now + LIFETIME / 2).is_some());
         assert!(kept.get(&source(1), now + LIFETIME).is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn cached_keys_outlast_an_outage_of_the_provider_for_a_day() {
+        let source = KeySource::KeySet { url: "a".into(), ca: "".into() };
+        let cache = ProviderKeys::default();
+        // Whether keys were found, and whether the provider was asked.
+        let log_in = async |is_up: bool, fits: bool| {
+            let mut asked = false;
+            let published = async {
+                asked = true;
+                if is_up { Ok(KeySet::default()) } else { Err("down".to_owned()) }
+            };
+            let found = cache.fitting(&source, |_| fits, published).await;
+            (found.is_ok_and(|keys| keys.is_some()), asked)
+        };
+        assert_eq!(log_in(true, true).await, (true, true));
+        tokio::time::advance(LIFETIME).await;
+        assert_eq!(log_in(false, true).await, (true, true));
+        assert_eq!(log_in(false, true).await, (true, false), "no login waits for each refresh");
+        assert_eq!(log_in(false, false).await, (false, true), "an unknown key");
+        tokio::time::advance(REFRESH_INTERVAL).await;
+        assert_eq!(log_in(false, true).await, (true, true));
+        tokio::time::advance(MAX_STALE).await;
+        assert_eq!(log_in(false, true).await, (false, true));
+        assert_eq!(log_in(true, true).await, (true, true));
+        cache.forget(&source, rt::now());
+        assert_eq!(log_in(false, true).await, (false, true), "forgotten keys do not come back");
     }
 }

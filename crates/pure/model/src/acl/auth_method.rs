@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use syntax::duration::GoDuration;
 
 use super::{InvalidObject, SHORTEST_TOKEN_TTL, name::is_method, place::object, token::REDACTED};
-use crate::{Str, shape, stored_times::duration_text};
+use crate::{Str, shape, stored_times::duration_text, tolerant::is_spelling_of};
 
 object! {
     /// A way to log in.
@@ -34,6 +34,9 @@ object! {
         /// `global` if its tokens hold in all datacenters, else `local` or empty.
         #[serde(default, skip_serializing_if = "str::is_empty")]
         pub token_locality: Str,
+        /// Template for the names of its tokens; without one they have no name.
+        #[serde(default, skip_serializing_if = "str::is_empty")]
+        pub token_name_format: Str,
         /// What its type needs to know.
         #[serde(default)]
         pub config: MethodConfig,
@@ -52,11 +55,39 @@ impl fmt::Debug for MethodConfig {
     }
 }
 
-/// The settings that are secrets, in whichever case they were written.
-const SECRETS: [&str; 2] = ["OIDCClientSecret", "ServiceAccountJWT"];
+/// The settings that are secrets, at any depth and in any spelling that the decoder accepts.
+const SECRETS: [&str; 3] = ["OIDCClientSecret", "ServiceAccountJWT", "PemKey"];
 
 fn is_secret(setting: &str) -> bool {
-    SECRETS.iter().any(|secret| setting.eq_ignore_ascii_case(secret))
+    SECRETS.iter().any(|secret| is_spelling_of(setting, secret))
+}
+
+fn redact_settings(settings: &mut Map<String, Value>) {
+    for (setting, value) in settings {
+        match is_secret(setting) {
+            true if value.is_null() || *value == "" => {}
+            true => *value = REDACTED.into(),
+            false => redact(value),
+        }
+    }
+}
+
+fn redact(value: &mut Value) {
+    match value {
+        Value::Object(settings) => redact_settings(settings),
+        Value::Array(items) => items.iter_mut().for_each(redact),
+        _ => {}
+    }
+}
+
+/// The first secret setting that holds the placeholder instead of a secret.
+fn redacted_setting(settings: &Map<String, Value>) -> Option<&str> {
+    settings.iter().find_map(|(setting, value)| match value {
+        _ if is_secret(setting) && *value == REDACTED => Some(setting.as_str()),
+        Value::Object(inner) => redacted_setting(inner),
+        Value::Array(items) => items.iter().filter_map(Value::as_object).find_map(redacted_setting),
+        _ => None,
+    })
 }
 
 impl AuthMethod {
@@ -64,9 +95,7 @@ impl AuthMethod {
     #[must_use]
     pub fn redacted(&self) -> Self {
         let mut method = self.clone();
-        for (_, value) in method.config.0.iter_mut().filter(|(setting, _)| is_secret(setting)) {
-            *value = REDACTED.into();
-        }
+        redact_settings(&mut method.config.0);
         method
     }
 
@@ -96,9 +125,7 @@ impl AuthMethod {
             return InvalidObject::because(text);
         }
         // Who read it without the right to its secrets would write them away.
-        let is_hidden =
-            |(setting, value): &(&String, &Value)| is_secret(setting) && **value == REDACTED;
-        if let Some((setting, _)) = self.config.0.iter().find(is_hidden) {
+        if let Some(setting) = redacted_setting(&self.config.0) {
             return invalid(&format!(
                 "{setting} is {REDACTED:?}, which only stands for the secret; write the secret itself"
             ));

@@ -3,21 +3,32 @@
 
 mod attributes;
 mod aws_iam;
+mod aws_principal;
+mod aws_response;
 mod binding;
 mod claims;
+mod client_assertion;
 mod interpolation;
 mod jwt;
 mod kubernetes;
 mod method;
 mod oidc;
 mod signing_key;
+mod token_name;
+mod unique_keys;
 
 pub use attributes::Attributes;
-pub use aws_iam::{AwsIamSettings, AwsIdentity, SignedRequest, entity_of};
+pub use aws_iam::{AwsIamSettings, SignedRequest};
+pub use aws_response::{AwsIdentity, AwsSessionKeys, aws_error, entity_of};
 pub use binding::{Binding, bind, check_binding_rule};
 pub use claims::{ClaimRules, Times};
+pub use client_assertion::ClientAssertion;
 pub use jwt::{Jwt, JwtSettings, KeySource, SUPPORTED_ALGORITHMS};
 pub use kubernetes::{KubernetesSettings, ServiceAccount};
 pub use method::{METHOD_TYPES, Method};
-pub use oidc::{OidcLogin, OidcSettings};
+pub use oidc::{ClientAuth, OidcLogin, OidcSettings};
 pub use signing_key::{KeySet, SigningKey};
+pub use token_name::{check_token_name_format, token_name};
+
+#[cfg(test)]
+mod tests;

@@ -17,6 +17,9 @@ pub const SHORTEST_TOKEN_TTL: GoDuration = GoDuration::from_secs(60);
 /// The longest time for which a token can be made: what a duration can hold.
 pub const LONGEST_TOKEN_TTL: GoDuration = GoDuration(i64::MAX);
 
+/// Maximum length of a token's name, in characters.
+pub(super) const MAX_TOKEN_NAME: usize = 256;
+
 /// A token. Its JSON is made by whoever knows that the secret may be seen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
@@ -24,6 +27,9 @@ pub struct Token {
     pub accessor_id: Str,
     /// What requests carry: a UUID, or any text that the operator has configured.
     pub secret_id: Secret<String>,
+    /// An optional label. It need not be unique.
+    #[serde(default, skip_serializing_if = "str::is_empty")]
+    pub name: Str,
     /// For people.
     #[serde(default)]
     pub description: Str,
@@ -68,6 +74,7 @@ impl Token {
         Self {
             accessor_id,
             secret_id,
+            name: "".into(),
             description: "".into(),
             grants: Grants::default(),
             roles: Vec::new(),
@@ -98,6 +105,10 @@ impl Token {
     /// # Errors
     /// The official reason.
     pub fn normalised(mut self) -> Result<Self, InvalidObject> {
+        if self.name.chars().count() > MAX_TOKEN_NAME {
+            let text = format!("Invalid Token: Name is longer than {MAX_TOKEN_NAME} characters");
+            return InvalidObject::because(text);
+        }
         self.grants.check_namespace(&self.namespace)?;
         self.grants = std::mem::take(&mut self.grants).normalised(self.holder())?;
         Ok(self)
@@ -156,7 +167,9 @@ impl Token {
     pub fn sealed(mut self) -> Self {
         let roles = self.roles.iter().flat_map(|role| ["role", &*role.id]);
         let local = if self.local { "local" } else { "global" };
-        let texts = [&*self.description, local].into_iter();
+        // Only if set, so that replaying an older log gives the hashes that it gave then.
+        let name = (!self.name.is_empty()).then_some(["name", &*self.name]);
+        let texts = [&*self.description, local].into_iter().chain(name.into_iter().flatten());
         self.hash = ContentHash::of(texts.chain(roles).chain(self.grants.texts()));
         self
     }

@@ -27,6 +27,11 @@ pub(super) fn method(method: &Value, meta: bool) -> String {
     lines.field("Description", text(method, "Description"));
     lines.field_if_any("MaxTokenTTL", text(method, "MaxTokenTTL"));
     lines.field_if_any("TokenLocality", text(method, "TokenLocality"));
+    // The label is wider than the column.
+    match text(method, "TokenNameFormat") {
+        "" => {}
+        format => lines.line(&format!("TokenNameFormat: {format}")),
+    }
     if meta {
         lines.meta(method);
     }
@@ -61,6 +66,7 @@ struct Details {
     description: String,
     ttl: GoDuration,
     locality: String,
+    token_name_format: String,
     config: String,
     host: String,
     ca: String,
@@ -77,6 +83,9 @@ impl Details {
         set.duration(&mut self.ttl, "max-token-ttl", doc);
         let doc = "Where its tokens hold: local (default) or global.";
         set.string(&mut self.locality, "token-locality", doc);
+        let doc =
+            "A template for the names of its tokens, such as ${auth_method_name}-${value.user}.";
+        set.string(&mut self.token_name_format, "token-name-format", doc);
         let doc = "Its settings as JSON; @FILE reads them from a file, and - from standard input.";
         set.string(&mut self.config, "config", doc);
         let doc = "For kubernetes: the URL of the API server.";
@@ -93,6 +102,7 @@ impl Details {
             ("DisplayName", &self.display_name),
             ("Description", &self.description),
             ("TokenLocality", &self.locality),
+            ("TokenNameFormat", &self.token_name_format),
         ] {
             if !value.is_empty() {
                 body[field] = json!(value);

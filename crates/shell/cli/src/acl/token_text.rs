@@ -16,6 +16,7 @@ pub(super) fn head(token: &Value, meta: bool) -> Lines {
     let mut lines = Lines::new("", 18);
     lines.field("AccessorID", text(token, "AccessorID"));
     lines.field("SecretID", text(token, "SecretID"));
+    lines.field_if_any("Name", text(token, "Name"));
     lines.place(token);
     lines.field("Description", text(token, "Description"));
     lines.field("Local", &token["Local"].to_string());

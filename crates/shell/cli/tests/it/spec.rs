@@ -14,7 +14,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     (
         "acl auth-method create",
         "CSM",
-        "meta type name display-name description max-token-ttl token-locality kubernetes-host kubernetes-ca-cert kubernetes-service-account-jwt config format",
+        "meta type name display-name description max-token-ttl token-locality token-name-format kubernetes-host kubernetes-ca-cert kubernetes-service-account-jwt config format",
     ),
     ("acl auth-method delete", "CSM", "name"),
     ("acl auth-method list", "CSM", "meta format"),
@@ -22,7 +22,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     (
         "acl auth-method update",
         "CSM",
-        "meta name display-name description max-token-ttl token-locality config kubernetes-host kubernetes-ca-cert kubernetes-service-account-jwt no-merge format",
+        "meta name display-name description max-token-ttl token-locality token-name-format config kubernetes-host kubernetes-ca-cert kubernetes-service-account-jwt no-merge format",
     ),
     (
         "acl binding-rule create",

@@ -82,6 +82,7 @@ pub(crate) fn token(fields: &mut Fields<'_, '_>) -> Placed<TokenBody> {
         let token = Token::new(&Tenancy::default(), fields.text("AccessorID"), secret);
         TokenBody {
             token: Token {
+                name: fields.text("Name"),
                 description: fields.text("Description"),
                 roles: links(fields, "Roles"),
                 local: fields.flag("Local").unwrap_or_default(),
@@ -103,6 +104,7 @@ pub(crate) fn auth_method(fields: &mut Fields<'_, '_>) -> Placed<AuthMethod> {
         description: fields.text("Description"),
         max_token_ttl: fields.duration("MaxTokenTTL").unwrap_or_default(),
         token_locality: fields.text("TokenLocality"),
+        token_name_format: fields.text("TokenNameFormat"),
         config: MethodConfig(fields.object("Config")),
         ..AuthMethod::new(&Tenancy::default())
     })

@@ -21,6 +21,8 @@ pub(crate) struct ShownToken<'t> {
     accessor_id: &'t str,
     #[serde(rename = "SecretID")]
     secret_id: &'t str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    name: &'t str,
     description: &'t str,
     #[serde(skip_serializing_if = "is_empty")]
     policies: &'t [Link],
@@ -60,6 +62,7 @@ impl<'t> From<&'t Token> for ShownToken<'t> {
         Self {
             accessor_id: &token.accessor_id,
             secret_id: token.secret_id.expose(),
+            name: &token.name,
             description: &token.description,
             // Before the roles, as officially.
             policies: &token.grants.policies,

@@ -150,8 +150,8 @@ impl Server {
         if ttl != 0 || !same_end {
             return refused(format!("Cannot change expiration time of {accessor}"));
         }
-        let Token { description, grants, roles, .. } = token;
-        Ok(Token { description, grants, roles, ..Token::clone(&stored) })
+        let Token { name, description, grants, roles, .. } = token;
+        Ok(Token { name, description, grants, roles, ..Token::clone(&stored) })
     }
 
     fn copied_token(

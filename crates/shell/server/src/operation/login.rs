@@ -10,7 +10,7 @@ use model::{
     Secret, Str, Tenancy,
     acl::{
         AuthMethod, BindingRule, Token,
-        login::{Attributes, Binding, Method, bind, check_binding_rule},
+        login::{Attributes, Binding, Method, bind, check_binding_rule, token_name},
     },
 };
 use serde::{Deserialize, Serialize};
@@ -113,6 +113,7 @@ impl Server {
         let Binding { grants, roles } =
             bind(rules, caller, &self.options().datacenter).map_err(invalid)?;
         let mut token = Token::new(&tenancy, "".into(), Secret::default());
+        token.name = token_name(method, caller).map_err(invalid)?;
         token.description = description(meta).into();
         token.local = &*method.token_locality != "global";
         token.auth_method = method.name.clone();
@@ -143,7 +144,7 @@ impl Server {
                 return Err(DoorError::Invalid(text.to_owned()));
             }
         }
-        let provider = Method::of(&method).map_err(invalid)?;
+        let provider = Method::validated(&method).map_err(invalid)?;
         let unusable = |reason| DoorError::Invalid(format!("Invalid Auth Method: {reason}"));
         ask::try_provider(&provider, self.provider_keys()).await.map_err(unusable)?;
         Ok(AclCommand::AuthMethodPut(method))

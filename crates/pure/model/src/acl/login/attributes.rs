@@ -25,7 +25,8 @@ impl Attributes {
     /// Whether a selector describes the caller. One that cannot be read, as a later release may
     /// have stored it, describes nobody.
     pub(super) fn match_selector(&self, selector: &str) -> bool {
-        Filter::new(selector, self.fields).is_ok_and(|filter| filter.matches(&self.selectable))
+        Filter::new(selector, self.fields)
+            .is_ok_and(|filter| filter.requiring_matched_keys().matches(&self.selectable))
     }
 
     /// Checks a selector before it is stored.

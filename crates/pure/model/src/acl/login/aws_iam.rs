@@ -7,7 +7,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use syntax::filter::{Field, Kind};
 
-use super::Attributes;
+use super::{Attributes, AwsIdentity, aws_principal};
 use crate::{Str, acl::InvalidObject, tolerant::Fields};
 
 const SERVER_ID: &str = "X-Consul-IAM-ServerID";
@@ -46,6 +46,8 @@ pub struct AwsIamSettings {
     iam_endpoint: Str,
     sts_endpoint: Str,
     allowed_headers: Vec<Str>,
+    /// `MaxRetries`: how often a failed request to AWS is repeated.
+    pub max_retries: u32,
 }
 
 /// A request that a caller has signed, ready to be sent.
@@ -65,20 +67,8 @@ impl std::fmt::Debug for SignedRequest {
     }
 }
 
-/// What AWS says of a caller.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AwsIdentity {
-    /// `arn:aws:iam::ACCOUNT:role/NAME` or `…:user/NAME`
-    arn: String,
-    id: String,
-    account: String,
-    path: String,
-    tags: BTreeMap<String, String>,
-}
-
 impl AwsIamSettings {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Result<Self, InvalidObject> {
-        fields.ignore(&["MaxRetries"]);
         let settings = Self {
             principals: fields.texts("BoundIAMPrincipalARNs"),
             details: fields.flag("EnableIAMEntityDetails").unwrap_or_default(),
@@ -87,16 +77,14 @@ impl AwsIamSettings {
             iam_endpoint: fields.text("IAMEndpoint"),
             sts_endpoint: fields.text("STSEndpoint"),
             allowed_headers: fields.texts("AllowedSTSHeaderValues"),
+            max_retries: retries(fields),
         };
         if settings.principals.is_empty() {
             let text = "BoundIAMPrincipalARNs is required and must have at least 1 entry";
             return InvalidObject::because(text);
         }
         for arn in &settings.principals {
-            let parts: Vec<&str> = arn.splitn(6, ':').collect();
-            let is_principal = matches!(parts[..], ["arn", _, "iam", "", account, name]
-                if !account.is_empty() && (name.starts_with("role/") || name.starts_with("user/")));
-            if !is_principal {
+            if !aws_principal::is_arn(arn) {
                 return InvalidObject::because(format!("Invalid principal ARN: {arn:?}"));
             }
             if arn.contains('*') && !settings.details {
@@ -110,6 +98,29 @@ impl AwsIamSettings {
             return InvalidObject::because(text);
         }
         Ok(settings)
+    }
+
+    /// The first bound ARN with a wildcard before its end. It admits no principal.
+    pub fn ineffective_principal(&self) -> Option<&str> {
+        self.principals.iter().map(|arn| &**arn).find(|arn| aws_principal::has_inner_wildcard(arn))
+    }
+
+    /// The checks for a method that is being written.
+    pub(super) fn validate(&self) -> Result<(), InvalidObject> {
+        if let Some(arn) = self.ineffective_principal() {
+            return InvalidObject::because(format!(
+                "Only one wildcard is allowed at the end of the bound IAM principal ARN: {arn:?}"
+            ));
+        }
+        for (url, name) in
+            [(&self.sts_endpoint, "STSEndpoint"), (&self.iam_endpoint, "IAMEndpoint")]
+        {
+            if !(url.is_empty() || has_prefix(url, "https://") || has_prefix(url, "http://")) {
+                let text = format!("{name} is invalid: it must begin with https:// or http://");
+                return InvalidObject::because(text);
+            }
+        }
+        Ok(())
     }
 
     /// The request of a bearer token that tells who the caller is, and if details are wanted the
@@ -142,9 +153,8 @@ impl AwsIamSettings {
         }
         let part = |name: &str| {
             let wanted = format!("{ENTITY}{name}");
-            let mut headers = identity.headers.iter();
-            let found = headers.find(|(header, _)| header.eq_ignore_ascii_case(&wanted));
-            found.map(|(_, value)| &**value).ok_or_else(|| format!("missing header {wanted}"))
+            single(&identity.headers, &wanted)
+                .ok_or_else(|| format!("missing or repeated header {wanted}"))
         };
         if part("Method")? != "POST" {
             return Err(format!("{ENTITY}Method must be POST"));
@@ -165,7 +175,10 @@ impl AwsIamSettings {
     ) -> Result<SignedRequest, String> {
         self.check_headers(&headers)?;
         let (host, url) = self.target(service, typed)?;
-        headers.retain(|(name, _)| !name.eq_ignore_ascii_case("host"));
+        // `Accept` would let the client choose the format of the response.
+        let is_dropped =
+            |name: &str| ["host", "accept"].iter().any(|n| name.eq_ignore_ascii_case(n));
+        headers.retain(|(name, _)| !is_dropped(name));
         headers.push(("Host".to_owned(), host));
         Ok(SignedRequest { url, headers, body })
     }
@@ -183,18 +196,18 @@ impl AwsIamSettings {
         if self.server_id.is_empty() {
             return Ok(());
         }
-        let value = |name: &str| {
-            let found = headers.iter().find(|(header, _)| header.eq_ignore_ascii_case(name));
-            found.map_or("", |(_, value)| &**value)
-        };
-        if value(SERVER_ID) != &*self.server_id {
+        if single(headers, SERVER_ID) != Some(&*self.server_id) {
             return Err(format!("expected {SERVER_ID} to be the method's ServerIDHeaderValue"));
         }
-        // A header that is not signed could have been added by anybody.
-        let signed = value("Authorization").split(',').find_map(|part| {
-            part.trim().rsplit_once("SignedHeaders=").map(|(_, names)| names.split(';'))
-        });
-        match signed.into_iter().flatten().any(|name| name.eq_ignore_ascii_case(SERVER_ID)) {
+        // A header that is not signed could have been added by anybody. With two lists of signed
+        // headers, AWS might verify the other one.
+        let authorization = single(headers, "Authorization").unwrap_or_default();
+        let lists: Vec<&str> = authorization.split("SignedHeaders=").skip(1).collect();
+        let signed = match lists[..] {
+            [only] => only.split([',', ' ']).next().unwrap_or_default(),
+            _ => "",
+        };
+        match signed.split(';').any(|name| name.eq_ignore_ascii_case(SERVER_ID)) {
             true => Ok(()),
             false => Err(format!("the header {SERVER_ID} is not signed")),
         }
@@ -230,11 +243,7 @@ impl AwsIamSettings {
         details: Option<&str>,
     ) -> Result<Attributes, InvalidObject> {
         let identity = AwsIdentity::read(identity, details).map_err(InvalidObject)?;
-        let is_trusted = |arn: &Str| match arn.strip_suffix('*') {
-            Some(beginning) => identity.arn.starts_with(beginning),
-            None => identity.arn == **arn,
-        };
-        if !self.principals.iter().any(is_trusted) {
+        if !self.principals.iter().any(|entry| aws_principal::admits(entry, &identity.arn)) {
             let text = format!("IAM principal {} is not trusted", identity.arn);
             return InvalidObject::because(text);
         }
@@ -242,7 +251,7 @@ impl AwsIamSettings {
     }
 
     pub(super) fn attributes(&self, identity: &AwsIdentity) -> Attributes {
-        let name = identity.arn.rsplit('/').next().unwrap_or_default();
+        let name = identity.name();
         let mut values = BTreeMap::from([
             ("entity_name".to_owned(), name.to_owned()),
             ("entity_id".to_owned(), identity.id.clone()),
@@ -267,62 +276,17 @@ impl AwsIamSettings {
     }
 }
 
-impl AwsIdentity {
-    fn read(identity: &str, details: Option<&str>) -> Result<Self, String> {
-        let arn = only(identity, "Arn")?;
-        let user = only(identity, "UserId")?;
-        let id = user.split(':').next().unwrap_or_default().to_owned();
-        let account = only(identity, "Account")?.to_owned();
-        let arn = principal_of(arn)?;
-        let Some(details) = details else {
-            return Ok(Self { arn, id, account, ..Self::default() });
-        };
-        let kind = if arn.contains(":role/") { "Role" } else { "User" };
-        if only(details, &format!("{kind}Id"))? != id {
-            return Err("the IAM entity is not that of the caller".to_owned());
-        }
-        let path = only(details, "Path")?.to_owned();
-        let tags = details.split("<member>").skip(1).filter_map(|member| {
-            Some((only(member, "Key").ok()?.to_owned(), only(member, "Value").ok()?.to_owned()))
-        });
-        let arn = only(details, "Arn")?.to_owned();
-        Ok(Self { arn, id, account, path, tags: tags.collect() })
-    }
+/// `MaxRetries`. Earlier releases stored any value, so one that is not a count means none.
+fn retries(fields: &mut Fields<'_, '_>) -> u32 {
+    let Some((_, value)) = fields.take("MaxRetries") else { return 0 };
+    let count = value.as_f64().or_else(|| value.as_str()?.parse().ok());
+    count.map_or(0, |count| count as u32)
 }
 
-/// Whom an answer of STS names: `Role` or `User`, and its name.
-///
-/// # Errors
-/// When it names nobody of whom AWS could tell more.
-pub fn entity_of(identity: &str) -> Result<(&'static str, String), InvalidObject> {
-    let arn = only(identity, "Arn").and_then(principal_of).map_err(InvalidObject)?;
-    let kind = if arn.contains(":role/") { "Role" } else { "User" };
-    Ok((kind, arn.rsplit('/').next().unwrap_or_default().to_owned()))
-}
-
-/// The role or user of an ARN, without a session and without a path.
-fn principal_of(arn: &str) -> Result<String, String> {
-    let invalid = || format!("unexpected ARN of the caller: {}", crate::shown(arn));
-    let parts: Vec<&str> = arn.splitn(6, ':').collect();
-    let ["arn", partition, _, _, account, entity] = parts[..] else { return Err(invalid()) };
-    let mut names = entity.split('/');
-    let (kind, name) = match names.next() {
-        Some("assumed-role") => ("role", names.next()),
-        Some(kind @ ("role" | "user")) => (kind, names.next_back()),
-        _ => return Err(invalid()),
-    };
-    let name = name.filter(|name| !name.is_empty()).ok_or_else(invalid)?;
-    Ok(format!("arn:{partition}:iam::{account}:{kind}/{name}"))
-}
-
-/// The text of an XML element that must be there once.
-fn only<'x>(xml: &'x str, element: &str) -> Result<&'x str, String> {
-    let (begin, end) = (format!("<{element}>"), format!("</{element}>"));
-    let found = xml.split_once(&*begin).and_then(|(_, rest)| rest.split_once(&*end));
-    match found {
-        Some((text, rest)) if !rest.contains(&*begin) => Ok(text.trim()),
-        _ => Err(format!("the answer of AWS must have one {element}")),
-    }
+/// The value of a header that occurs exactly once.
+fn single<'h>(headers: &'h [(String, String)], name: &str) -> Option<&'h str> {
+    let mut found = headers.iter().filter(|(header, _)| header.eq_ignore_ascii_case(name));
+    found.next().filter(|_| found.next().is_none()).map(|(_, value)| value.as_str())
 }
 
 fn has_prefix(name: &str, prefix: &str) -> bool {
@@ -333,9 +297,14 @@ fn has_prefix(name: &str, prefix: &str) -> bool {
 fn is_aws_host(service: &str, host: &str) -> bool {
     let Some(rest) = host.strip_suffix(".amazonaws.com") else { return false };
     let (name, region) = rest.split_once('.').unwrap_or((rest, ""));
-    let is_region = region
-        .bytes()
-        .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
+    // Regions begin like `eu-` or `eusc-`. `sts.s3.amazonaws.com` and `sts.s3-us-west-2.…` are the
+    // addresses of an S3 bucket called `sts`.
+    let is_area =
+        |area: &str| (2..=4).contains(&area.len()) && area.chars().all(|c| c.is_ascii_lowercase());
+    let is_region = rest == name
+        || region.split_once('-').is_some_and(|(area, rest)| {
+            is_area(area) && rest.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'))
+        });
     is_region && name.strip_suffix("-fips").unwrap_or(name) == service
 }
 
@@ -429,6 +398,8 @@ mod tests {
             "https://iam.amazonaws.com/",
             "https://sts.amazonaws.com/other",
             "https://127.0.0.1/",
+            "https://sts.s3.amazonaws.com/",
+            "https://sts.s3-us-west-2.amazonaws.com/",
         ] {
             assert!(url(&open, bad).is_err(), "{bad}");
         }
@@ -437,7 +408,11 @@ mod tests {
         let own = settings(own);
         assert_eq!(url(&own, "https://example.com/").unwrap(), "http://127.0.0.1:1/sts/");
         assert!(url(&own, "https://example.com/?Action=GetSessionToken").is_err());
-        let token = token("https://example.com/", BODY, json!({"host": "elsewhere", "A": "b"}));
+        let token = token(
+            "https://example.com/",
+            BODY,
+            json!({"host": "elsewhere", "A": "b", "Accept": "application/json"}),
+        );
         let headers = own.requests(&token).unwrap().0.headers;
         let header = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         assert_eq!(headers, [header("A", "b"), header("Host", "example.com")]);
@@ -464,6 +439,8 @@ mod tests {
         assert!(refused(BODY, json!({"Authorization": signed})).contains("expected X-Consul"));
         let unsigned = json!({"Authorization": "x", "X-Consul-IAM-ServerID": "here"});
         assert!(refused(BODY, unsigned).contains("is not signed"));
+        let twice = json!({"Authorization": [signed, "x"], "X-Consul-IAM-ServerID": "here"});
+        assert!(refused(BODY, twice).contains("is not signed"));
         let nobody = settings.requests("nope").unwrap_err().to_string();
         assert!(nobody.starts_with("invalid token: "), "{nobody}");
     }
@@ -493,7 +470,7 @@ mod tests {
         }));
         let role = |id: &str| {
             format!(
-                "<Role><Path>/team/</Path><Arn>arn:aws:iam::123456789012:role/team/shop</Arn><RoleId>{id}</RoleId><Tags><member><Key>service</Key><Value>web</Value></member></Tags></Role>"
+                "<GetRoleResponse><GetRoleResult><Role><Path>/team/</Path><Arn>arn:aws:iam::123456789012:role/team/shop</Arn><RoleId>{id}</RoleId><Tags><member><Key>service</Key><Value>web</Value></member></Tags></Role></GetRoleResult></GetRoleResponse>"
             )
         };
         let facts = settings.identify(ANSWER, Some(&role("AROA1"))).unwrap();

@@ -62,7 +62,14 @@ fn add(
             .push(NodeIdentity { node_name: name(is_identity)?, datacenter: datacenter.clone() }),
         "role" => binding.roles.push(link(name(is_role)?)),
         "policy" => {
-            binding.grants.policies.push(link(name(|name| check_policy(name).is_ok())?));
+            // Consul fails the login for a name with a slash, so no claim reaches `team/admin`.
+            let name = name(|name| check_policy(name).is_ok())?;
+            if !is_role(&name) {
+                return Err(format!(
+                    "invalid bind name: {name:?}; to bind a policy with '/' in its name, bind a role that has it"
+                ));
+            }
+            binding.grants.policies.push(link(name));
         }
         "templated-policy" => {
             if Template::named(&rule.bind_name).is_none() {

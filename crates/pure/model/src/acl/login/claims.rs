@@ -17,6 +17,10 @@ const DEFAULT_SPAN: i64 = 150;
 /// How far clocks may differ, in seconds.
 const DEFAULT_SKEW: i64 = 60;
 
+/// Largest magnitude of a numeric claim: 2^53 - 1. Consul rounds larger numbers, so a selector
+/// would see another value there.
+const MAX_NUMBER: f64 = 9_007_199_254_740_991.0;
+
 const FIELDS: &[Field] = &[
     Field::new("value", Kind::Map(&Kind::String)),
     Field::new("list", Kind::Map(&Kind::List(&Kind::String))),
@@ -52,23 +56,40 @@ pub struct Times {
 }
 
 fn seconds(span: GoDuration, default: i64) -> i64 {
-    match span.0 / 1_000_000_000 {
+    match span.0 {
         0 => default,
-        seconds => seconds.max(0),
+        nanoseconds => (nanoseconds / 1_000_000_000).max(0),
+    }
+}
+
+/// A time claim in seconds since the Unix epoch; `None` if it is missing or null.
+pub(super) fn time_claim(claims: &Value, name: &str) -> Result<Option<i64>, String> {
+    let Some(value) = claims.get(name).filter(|value| !value.is_null()) else { return Ok(None) };
+    let time = value.as_f64().filter(|time| time.abs() <= MAX_NUMBER);
+    time.map(|time| Some(time as i64)).ok_or_else(|| format!("the claim {name:?} is no time"))
+}
+
+/// Checks the types of the registered string claims (RFC 7519, 4.1). A malformed `aud` must not
+/// pass for an absent one.
+pub(super) fn check_registered(claims: &Value) -> Result<(), String> {
+    let is_malformed = |name: &&str| !(claims[*name].is_null() || claims[*name].is_string());
+    if let Some(name) = ["iss", "sub", "jti"].into_iter().find(is_malformed) {
+        return Err(format!("error validating claims: the claim {name:?} must be a string"));
+    }
+    match claims.get("aud") {
+        None | Some(Value::String(_)) => Ok(()),
+        Some(Value::Array(all)) if all.iter().all(Value::is_string) => Ok(()),
+        Some(_) => {
+            Err("error validating claims: the claim \"aud\" must be a string or a list of strings"
+                .to_owned())
+        }
     }
 }
 
 impl Times {
     /// Checks that the claims hold at `now`, in seconds since the Unix epoch.
     pub(super) fn check(self, claims: &Value, now: i64) -> Result<(), String> {
-        let at = |name: &str| {
-            let value = claims.get(name).filter(|value| !value.is_null());
-            match value.map(|value| value.as_f64().map(|time| time as i64)) {
-                None => Ok(0),
-                Some(Some(time)) => Ok(time),
-                Some(None) => Err(format!("the claim {name:?} is no time")),
-            }
-        };
+        let at = |name: &str| time_claim(claims, name).map(Option::unwrap_or_default);
         let (issued, begin, end) = (at("iat")?, at("nbf")?, at("exp")?);
         if issued == 0 && begin == 0 && end == 0 {
             let text = "no issue time, notbefore, or expiration time encoded in token";
@@ -88,7 +109,8 @@ impl Times {
         if now.saturating_add(skew) < begin {
             return invalid("token not valid yet (nbf)");
         }
-        if now.saturating_sub(skew) > end {
+        // `now` is rounded down, so at equality the token has already expired.
+        if now.saturating_sub(skew) >= end {
             return invalid("token is expired (exp)");
         }
         if now.saturating_add(skew) < issued {
@@ -114,21 +136,20 @@ pub(super) fn check_audience(claims: &Value, bound: &[Str], strict: bool) -> Res
     Err(format!("error validating claims: {reason}"))
 }
 
-/// The facts that the claims give.
+/// The attributes that the claims map to. A missing or null claim is absent for selectors, and
+/// the empty string in `${…}`.
 pub(crate) fn attributes_of(claims: &Value, rules: &ClaimRules) -> Result<Attributes, String> {
-    let mut values: BTreeMap<&str, String> =
-        rules.values.values().map(|name| (&**name, String::new())).collect();
+    let mut values: BTreeMap<&str, String> = BTreeMap::new();
     for (claim, name) in &rules.values {
-        let Some(value) = claim_of(claims, claim) else { continue };
+        let Some(value) = claim_of(claims, claim)? else { continue };
         let text = text_of(value).ok_or_else(|| {
             format!("error converting claim '{claim}' to string: it is {}", kind_of(value))
         })?;
         values.insert(name, text);
     }
-    let mut lists: BTreeMap<&str, Vec<String>> =
-        rules.lists.values().map(|name| (&**name, Vec::new())).collect();
+    let mut lists: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (claim, name) in &rules.lists {
-        let Some(value) = claim_of(claims, claim) else { continue };
+        let Some(value) = claim_of(claims, claim)? else { continue };
         let items = match value {
             Value::Array(items) => items.as_slice(),
             single => std::slice::from_ref(single),
@@ -138,17 +159,36 @@ pub(crate) fn attributes_of(claims: &Value, rules: &ClaimRules) -> Result<Attrib
             .ok_or_else(|| format!("{claim:?} list claim could not be converted to string list"))?;
         lists.insert(name, texts.into_iter().filter(|text| !text.is_empty()).collect());
     }
+    let variable =
+        |name: &Str| (format!("value.{name}"), values.get(&**name).cloned().unwrap_or_default());
     Ok(Attributes {
         selectable: json!({"value": values, "list": lists}),
         fields: FIELDS,
-        values: values.into_iter().map(|(name, text)| (format!("value.{name}"), text)).collect(),
+        values: rules.values.values().map(variable).collect(),
     })
 }
 
-/// A claim by its name, or by a JSON pointer.
-fn claim_of<'c>(claims: &'c Value, name: &str) -> Option<&'c Value> {
-    let found = if name.starts_with('/') { claims.pointer(name) } else { claims.get(name) };
-    found.filter(|value| !value.is_null())
+/// A claim by its name, or by a JSON pointer; `None` if it is missing or null.
+fn claim_of<'c>(claims: &'c Value, name: &str) -> Result<Option<&'c Value>, String> {
+    let found = if name.starts_with('/') { pointed(claims, name)? } else { claims.get(name) };
+    Ok(found.filter(|value| !value.is_null()))
+}
+
+/// Follows a JSON pointer. Consul also takes `01`, `+1`, `0x1` and the empty string for a list
+/// index; treating those as absent would satisfy a `not in` selector that Consul rejects.
+fn pointed<'c>(claims: &'c Value, pointer: &str) -> Result<Option<&'c Value>, String> {
+    for (at, _) in pointer.match_indices('/') {
+        let (parent, rest) = pointer.split_at(at);
+        let index = rest.split('/').nth(1).unwrap_or_default();
+        let is_numeric = index.chars().next().is_none_or(|c| matches!(c, '0'..='9' | '+' | '-'));
+        let is_plain = index.parse::<usize>().is_ok_and(|number| number.to_string() == index);
+        if is_numeric && !is_plain && claims.pointer(parent).is_some_and(Value::is_array) {
+            return Err(format!(
+                "the claim mapping {pointer:?} has the list index {index:?}; write 0, 1, 2 and so on"
+            ));
+        }
+    }
+    Ok(claims.pointer(pointer))
 }
 
 fn text_of(value: &Value) -> Option<String> {
@@ -156,8 +196,8 @@ fn text_of(value: &Value) -> Option<String> {
         Value::String(text) => Some(text.clone()),
         Value::Bool(flag) => Some(flag.to_string()),
         Value::Number(number) => {
-            let whole = number.as_i64().or_else(|| number.as_f64().map(|number| number as i64));
-            whole.map(|number| number.to_string())
+            let exact = number.as_f64().filter(|number| number.abs() <= MAX_NUMBER);
+            exact.map(|number| (number as i64).to_string())
         }
         _ => None,
     }
@@ -167,6 +207,7 @@ const fn kind_of(value: &Value) -> &'static str {
     match value {
         Value::Array(_) => "a list",
         Value::Object(_) => "an object",
+        Value::Number(_) => "a number beyond 2^53 - 1; have the provider send it as a string",
         _ => "no text",
     }
 }

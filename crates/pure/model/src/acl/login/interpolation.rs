@@ -11,6 +11,28 @@ pub(super) fn interpolated(
     text: &str,
     values: &BTreeMap<String, String>,
 ) -> Result<String, String> {
+    substituted(text, values, lower_case)
+}
+
+/// Lower case, except that no other character becomes an ASCII letter: the Kelvin sign would turn
+/// a look-alike claim into the name of another service.
+fn lower_case(value: &str) -> String {
+    let mut lower = String::with_capacity(value.len());
+    for c in value.chars() {
+        match !c.is_ascii() && c.to_lowercase().any(|part| part.is_ascii()) {
+            true => lower.push(c),
+            false => lower.extend(c.to_lowercase()),
+        }
+    }
+    lower
+}
+
+/// The text with `convert(value)` in place of each `${name}`.
+pub(super) fn substituted(
+    text: &str,
+    values: &BTreeMap<String, String>,
+    convert: fn(&str) -> String,
+) -> Result<String, String> {
     let mut done = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find("${") {
@@ -27,7 +49,7 @@ pub(super) fn interpolated(
             after.split_once('}').ok_or_else(|| format!("\"${{\" without \"}}\" in {text:?}"))?;
         let value = values.get(name.trim());
         let value = value.ok_or_else(|| format!("unknown variable accessed: {}", name.trim()))?;
-        done.push_str(&value.to_lowercase());
+        done.push_str(&convert(value));
         rest = behind;
     }
     done.push_str(rest);

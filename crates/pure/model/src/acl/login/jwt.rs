@@ -5,7 +5,8 @@ use serde_json::Value;
 
 use super::{
     Attributes, ClaimRules, Times,
-    claims::{attributes_of, check_audience},
+    claims::{attributes_of, check_audience, check_registered, time_claim},
+    unique_keys::has_unique_keys,
 };
 use crate::{Str, acl::InvalidObject, tolerant::Fields};
 
@@ -13,6 +14,15 @@ use crate::{Str, acl::InvalidObject, tolerant::Fields};
 /// are none.
 pub const SUPPORTED_ALGORITHMS: [&str; 10] =
     ["RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA"];
+
+/// How far `nbf` of a discovered provider's token may be ahead of our clock, in seconds.
+const DISCOVERY_NBF_LEEWAY: i64 = 300;
+
+/// Google's discovery URL. Its tokens may name the issuer without the scheme.
+const GOOGLE: &str = "https://accounts.google.com";
+
+/// Registered claims (RFC 7519, 4.1) that decide whether a token is valid.
+const VALIDATED: [&str; 5] = ["iss", "aud", "exp", "nbf", "iat"];
 
 /// A JSON web token, taken apart.
 #[derive(Clone, PartialEq, Eq)]
@@ -49,15 +59,19 @@ impl Jwt {
         };
         let decoded = |part: &str| URL_SAFE_NO_PAD.decode(part.trim_end_matches('='));
         let json = |part: &str| {
-            let bytes = decoded(part).ok()?;
+            let bytes = decoded(part).ok().filter(|bytes| has_unique_keys(bytes))?;
             serde_json::from_slice::<Value>(&bytes).ok().filter(Value::is_object)
         };
-        let facts = json(header).ok_or("its header is no JSON object")?;
+        let facts = json(header).ok_or("its header is not a JSON object with unique keys")?;
+        // RFC 7515, 4.1.11: an extension that the recipient does not know invalidates the token.
+        if !facts["crit"].is_null() {
+            return Err("its header names critical extensions (crit), which are not supported");
+        }
         let text_of = |name: &str| facts.get(name).and_then(Value::as_str).map(str::to_owned);
         Ok(Self {
             algorithm: text_of("alg").ok_or("its header names no algorithm")?,
             key_id: text_of("kid"),
-            claims: json(claims).ok_or("its claims are no JSON object")?,
+            claims: json(claims).ok_or("its claims are not a JSON object with unique keys")?,
             signed: format!("{header}.{claims}"),
             signature: decoded(signature).map_err(|_| "its signature is not base64")?,
         })
@@ -90,7 +104,7 @@ pub enum KeySource {
 pub struct JwtSettings {
     /// Where the signer's keys come from.
     pub source: KeySource,
-    /// Which algorithms may be used; with discovery `RS256` if there is none.
+    /// `JWTSupportedAlgs`; see [`Self::allows_algorithm`].
     pub algorithms: Vec<Str>,
     issuer: Str,
     audiences: Vec<Str>,
@@ -167,6 +181,18 @@ impl JwtSettings {
         attributes_of(&Value::Null, &self.claims).unwrap_or_else(|_| Attributes::none())
     }
 
+    /// Whether a token may be signed with `algorithm`. With discovery the configured algorithms
+    /// count, else those that the provider has `announced`, else `RS256`. Without discovery only
+    /// the key restricts the algorithm, as in Consul.
+    pub fn allows_algorithm(&self, algorithm: &str, announced: &[String]) -> bool {
+        match (&self.source, &self.algorithms[..], announced) {
+            (KeySource::Static(_) | KeySource::KeySet { .. }, ..) => true,
+            (_, [], []) => algorithm == "RS256",
+            (_, [], announced) => announced.iter().any(|name| name == algorithm),
+            (_, configured, _) => configured.iter().any(|name| &**name == algorithm),
+        }
+    }
+
     /// What a token says of its caller, once its signature has been verified. `now` is in seconds
     /// since the Unix epoch.
     ///
@@ -183,21 +209,52 @@ impl JwtSettings {
 
     /// Checks that a token holds now and here.
     pub(super) fn check_claims(&self, jwt: &Jwt, now: i64) -> Result<(), String> {
-        let issuer = jwt.claims.get("iss").and_then(Value::as_str).unwrap_or_default();
-        self.times.check(&jwt.claims, now)?;
-        let is_discovered = match &self.source {
-            KeySource::Discovery { url, .. } if **url != *issuer => {
-                return Err(format!(
-                    "error validating signature: id token issued by a different provider, expected {url:?} got {issuer:?}"
-                ));
-            }
-            KeySource::Discovery { .. } => true,
-            _ if !self.issuer.is_empty() && *self.issuer != *issuer => {
-                return Err("error validating claims: invalid issuer claim (iss)".to_owned());
-            }
-            _ => false,
-        };
-        check_audience(&jwt.claims, &self.audiences, !is_discovered)
+        let claims = &jwt.claims;
+        check_registered(claims)?;
+        check_spelling(claims)?;
+        let issuer = claims["iss"].as_str().unwrap_or_default();
+        if let KeySource::Discovery { url, .. } = &self.source {
+            check_id_token(claims, url, issuer, now)
+                .map_err(|reason| format!("error validating signature: {reason}"))?;
+            return check_audience(claims, &self.audiences, false);
+        }
+        self.times.check(claims, now)?;
+        if !self.issuer.is_empty() && *self.issuer != *issuer {
+            return Err("error validating claims: invalid issuer claim (iss)".to_owned());
+        }
+        check_audience(claims, &self.audiences, true)
+    }
+}
+
+/// Go's JSON decoder lets `EXP` stand for `exp`, so Consul may enforce a claim that we would skip.
+fn check_spelling(claims: &Value) -> Result<(), String> {
+    let mut keys = claims.as_object().into_iter().flatten().map(|(key, _)| key.as_str());
+    let is_variant =
+        |key: &&str| VALIDATED.iter().any(|name| key != name && key.eq_ignore_ascii_case(name));
+    keys.find(is_variant).map_or(Ok(()), |key| {
+        Err(format!("error validating claims: the claim {key:?} must be written in lower case"))
+    })
+}
+
+/// The rules for tokens of a discovered provider: `exp` is required and has no leeway, and the
+/// configured leeways do not apply.
+fn check_id_token(claims: &Value, provider: &str, issuer: &str, now: i64) -> Result<(), String> {
+    let is_google = provider == GOOGLE && GOOGLE.strip_prefix("https://") == Some(issuer);
+    if provider != issuer && !is_google {
+        return Err(format!(
+            "id token issued by a different provider, expected {provider:?} got {issuer:?}"
+        ));
+    }
+    time_claim(claims, "iat")?;
+    let expiry = time_claim(claims, "exp")?.ok_or("token has no expiration time (exp)")?;
+    if expiry <= now {
+        return Err("token is expired (exp)".to_owned());
+    }
+    match time_claim(claims, "nbf")? {
+        Some(begin) if begin > now.saturating_add(DISCOVERY_NBF_LEEWAY) => {
+            Err("token not valid yet (nbf)".to_owned())
+        }
+        _ => Ok(()),
     }
 }
 
@@ -229,7 +286,7 @@ mod tests {
     /// acl/A-51
     #[test]
     fn an_audience_counts_unless_a_provider_was_asked_for_the_keys() {
-        let claims = json!({"iss": "https://idp", "aud": "other", "iat": 1_000});
+        let claims = json!({"iss": "https://idp", "aud": "other", "iat": 1_000, "exp": 1_060});
         let jwt = Jwt::parse(&encoded(&json!({"alg": "RS256"}), &claims)).unwrap();
         let refusal = |source: Value| {
             let settings = read_object("", &source, &mut Vec::new(), JwtSettings::read).unwrap();

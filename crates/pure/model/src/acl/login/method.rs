@@ -3,14 +3,39 @@
 use serde_json::Value;
 use syntax::duration::GoDuration;
 
-use super::{Attributes, AwsIamSettings, JwtSettings, KubernetesSettings, OidcSettings};
+use super::{
+    Attributes, AwsIamSettings, JwtSettings, KubernetesSettings, OidcSettings,
+    check_token_name_format,
+};
 use crate::{
     acl::{AuthMethod, InvalidObject},
-    tolerant::read_object,
+    tolerant::{Fields, is_zero_value, read_object},
 };
 
 /// The types of auth methods.
 pub const METHOD_TYPES: [&str; 4] = ["aws-iam", "jwt", "kubernetes", "oidc"];
+
+/// Settings of type `oidc` only. Consul's Go client sends them, unset, for type `jwt` too.
+const OIDC_ONLY: [&str; 7] = [
+    "OIDCClientID",
+    "OIDCClientSecret",
+    "OIDCClientAssertion",
+    "OIDCClientUsePKCE",
+    "OIDCScopes",
+    "OIDCACRValues",
+    "AllowedRedirectURIs",
+];
+
+/// Settings of type `jwt` only, which that client likewise sends for type `oidc`.
+const JWT_ONLY: [&str; 7] = [
+    "JWKSURL",
+    "JWKSCACert",
+    "JWTValidationPubKeys",
+    "BoundIssuer",
+    "ExpirationLeeway",
+    "NotBeforeLeeway",
+    "ClockSkewLeeway",
+];
 
 /// Whom to ask, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,10 +59,12 @@ impl Method {
         let config = Value::Object(method.config.0.clone());
         let mut problems = Vec::new();
         let read = read_object("", &config, &mut problems, |fields| match &*method.kind {
-            "jwt" => JwtSettings::read(fields).map(Self::Jwt),
+            "jwt" => unset(fields, &OIDC_ONLY, "jwt").and(JwtSettings::read(fields)).map(Self::Jwt),
             "kubernetes" => KubernetesSettings::read(fields).map(Self::Kubernetes),
             "aws-iam" => AwsIamSettings::read(fields).map(Self::AwsIam),
-            "oidc" => OidcSettings::read(fields).map(Self::Oidc),
+            "oidc" => {
+                unset(fields, &JWT_ONLY, "oidc").and(OidcSettings::read(fields)).map(Self::Oidc)
+            }
             _ => InvalidObject::because(format!(
                 "Type should be one of: [{}]",
                 METHOD_TYPES.join(" ")
@@ -54,6 +81,23 @@ impl Method {
         }
     }
 
+    /// Like [`Self::of`], for a method that is being written. It also rejects mistakes that a
+    /// stored method may have without failing its other logins.
+    ///
+    /// # Errors
+    /// The first invalid setting.
+    pub fn validated(method: &AuthMethod) -> Result<Self, InvalidObject> {
+        let read = Self::of(method)?;
+        let checked = match &read {
+            Self::AwsIam(settings) => settings.validate(),
+            _ => Ok(()),
+        };
+        checked
+            .and_then(|()| check_token_name_format(method, &read.blank()))
+            .map_err(|reason| InvalidObject(format!("Invalid Auth Method: {reason}")))?;
+        Ok(read)
+    }
+
     /// Which facts there can be about a caller, all of them empty.
     pub fn blank(&self) -> Attributes {
         match self {
@@ -63,6 +107,21 @@ impl Method {
             Self::AwsIam(settings) => settings.attributes(&super::AwsIdentity::default()),
         }
     }
+}
+
+/// Takes settings that belong to another type than `kind`, and rejects any that has a value.
+fn unset(
+    fields: &mut Fields<'_, '_>,
+    names: &[&'static str],
+    kind: &str,
+) -> Result<(), InvalidObject> {
+    let mut result = Ok(());
+    for name in names {
+        if fields.take(name).is_some_and(|(_, value)| !is_zero_value(value)) && result.is_ok() {
+            result = InvalidObject::because(format!("'{name}' must not be set for type {kind:?}"));
+        }
+    }
+    result
 }
 
 #[cfg(test)]

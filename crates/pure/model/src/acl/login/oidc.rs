@@ -12,12 +12,13 @@ use base64::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use sha2::{Digest, Sha256};
 
-use super::{Attributes, Jwt, JwtSettings, claims::check_audience};
+use super::{Attributes, ClientAssertion, Jwt, JwtSettings, claims::check_audience};
 use crate::{
     Secret, Str,
     acl::{
-        InvalidObject,
+        InvalidObject, REDACTED,
         digest::{hex, hmac},
     },
     tolerant::Fields,
@@ -25,6 +26,23 @@ use crate::{
 
 /// How long somebody may take to log in at the provider, in seconds.
 const PATIENCE: i64 = 600;
+
+/// Maximum length of a provider's error message that is passed on, in characters.
+const MAX_ERROR: usize = 400;
+
+/// `client_assertion_type` of a JWT (RFC 7523, 2.2).
+const JWT_BEARER: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
+
+/// How a token request authenticates the client.
+#[derive(Clone, Debug)]
+pub enum ClientAuth {
+    /// `client_secret_basic`
+    Basic,
+    /// `client_secret_post`
+    Form,
+    /// `private_key_jwt`, with this assertion.
+    Assertion(Secret<String>),
+}
 
 /// The settings of such a method.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,8 +53,12 @@ pub struct OidcSettings {
     pub provider: Str,
     /// PEM certificates that the provider is trusted by; the machine's if empty.
     pub ca: Str,
-    client: Str,
+    /// `OIDCClientID`
+    pub client: Str,
+    /// Replaces the client secret if it is set.
+    pub assertion: Option<ClientAssertion>,
     secret: Secret<String>,
+    pkce: bool,
     redirects: Vec<Str>,
     scopes: Vec<Str>,
     classes: Vec<Str>,
@@ -62,11 +84,19 @@ impl OidcSettings {
         let (client, secret) = (fields.text("OIDCClientID"), fields.text("OIDCClientSecret"));
         let redirects = fields.texts("AllowedRedirectURIs");
         let (scopes, classes) = (fields.texts("OIDCScopes"), fields.texts("OIDCACRValues"));
+        let pkce = fields.flag("OIDCClientUsePKCE").unwrap_or(true);
+        let assertion =
+            fields.nested("OIDCClientAssertion", |fields| ClientAssertion::read(fields, &provider));
         let tokens = JwtSettings::read_provider(fields, &provider, &ca)?;
+        let assertion = assertion.transpose()?;
+        if assertion.is_some() && !secret.is_empty() {
+            let text = "only one of 'OIDCClientSecret' and 'OIDCClientAssertion' may be set";
+            return InvalidObject::because(text);
+        }
         for (is_missing, field) in [
             (provider.is_empty(), "OIDCDiscoveryURL"),
             (client.is_empty(), "OIDCClientID"),
-            (secret.is_empty(), "OIDCClientSecret"),
+            (secret.is_empty() && assertion.is_none(), "OIDCClientSecret"),
             (redirects.is_empty(), "AllowedRedirectURIs"),
         ] {
             if is_missing {
@@ -74,7 +104,18 @@ impl OidcSettings {
             }
         }
         let secret = Secret::new(secret.to_string());
-        Ok(Self { tokens, provider, ca, client, secret, redirects, scopes, classes })
+        Ok(Self {
+            tokens,
+            provider,
+            ca,
+            client,
+            assertion,
+            secret,
+            pkce,
+            redirects,
+            scopes,
+            classes,
+        })
     }
 
     /// Checks where the provider is to send a browser to. On the user's own machine any port will
@@ -114,7 +155,8 @@ impl OidcSettings {
     /// Proves that whoever knows the client's secret has put these texts together.
     fn code(&self, texts: &[&str]) -> String {
         let text: String = texts.iter().map(|text| format!("{} {text} ", text.len())).collect();
-        hex(&hmac(self.secret.expose().as_bytes(), text.as_bytes()))
+        let key = self.assertion.as_ref().map_or(&self.secret, |assertion| &assertion.key);
+        hex(&hmac(key.expose().as_bytes(), text.as_bytes()))
     }
 
     /// What the provider's token must repeat, so that one of another login is of no use.
@@ -122,11 +164,18 @@ impl OidcSettings {
         self.code(&["nonce", state])
     }
 
+    /// The PKCE code verifier of a login (RFC 7636). It is derived, so that any server can finish
+    /// the login, and never passes through the browser.
+    fn verifier(&self, state: &str) -> String {
+        self.code(&["pkce", state])
+    }
+
     /// Where a browser begins a login: `endpoint` is the provider's.
     pub fn login_url(&self, endpoint: &str, login: &OidcLogin, state: &str) -> String {
         let scopes = ["openid"].into_iter().chain(self.scopes.iter().map(|scope| &**scope));
         let (scopes, nonce) = (scopes.collect::<Vec<_>>().join(" "), self.nonce(state));
         let classes = self.classes.join(" ");
+        let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(self.verifier(state)));
         let mut fields = vec![
             ("client_id", &*self.client),
             ("nonce", &nonce),
@@ -135,6 +184,9 @@ impl OidcSettings {
             ("scope", &scopes),
             ("state", state),
         ];
+        if self.pkce {
+            fields.extend([("code_challenge", &*challenge), ("code_challenge_method", "S256")]);
+        }
         if !classes.is_empty() {
             fields.insert(0, ("acr_values", &classes));
         }
@@ -142,26 +194,56 @@ impl OidcSettings {
         format!("{endpoint}{mark}{}", form(&fields))
     }
 
-    /// The form that a code is exchanged with, and the header that says who does it. Some providers
-    /// want the client's secret in the form instead.
+    /// The body and the `Authorization` header of the token request that redeems `code`.
     pub fn exchange(
         &self,
         login: &OidcLogin,
+        state: &str,
         code: &str,
-        in_form: bool,
+        auth: &ClientAuth,
     ) -> (String, Option<String>) {
-        let secret = self.secret.expose();
+        let (secret, verifier) = (self.secret.expose().as_str(), self.verifier(state));
         let mut fields = vec![
             ("code", code),
             ("grant_type", "authorization_code"),
             ("redirect_uri", &login.redirect),
         ];
-        if in_form {
-            fields.extend([("client_id", &*self.client), ("client_secret", secret)]);
-            return (form(&fields), None);
+        if self.pkce {
+            fields.push(("code_verifier", &verifier));
         }
-        let pair = format!("{}:{}", escaped(&self.client), escaped(secret));
-        (form(&fields), Some(format!("Basic {}", STANDARD.encode(pair))))
+        match auth {
+            ClientAuth::Basic => {
+                let pair = format!("{}:{}", escaped(&self.client), escaped(secret));
+                return (form(&fields), Some(format!("Basic {}", STANDARD.encode(pair))));
+            }
+            ClientAuth::Form => {
+                fields.extend([("client_id", &*self.client), ("client_secret", secret)]);
+            }
+            ClientAuth::Assertion(jwt) => fields.extend([
+                ("client_id", &*self.client),
+                ("client_assertion_type", JWT_BEARER),
+                ("client_assertion", jwt.expose().as_str()),
+            ]),
+        }
+        (form(&fields), None)
+    }
+
+    /// `error` and `error_description` of a token endpoint's error response (RFC 6749, 5.2), on one
+    /// line, shortened, and without the client's credentials in case the provider echoes them.
+    pub fn error_of(&self, body: &[u8], auth: &ClientAuth) -> Option<String> {
+        let response: Value = serde_json::from_slice(body).ok()?;
+        let parts = ["error", "error_description"].map(|name| response[name].as_str());
+        let mut text = parts.into_iter().flatten().collect::<Vec<_>>().join(": ");
+        let credential = match auth {
+            ClientAuth::Assertion(jwt) => jwt.expose(),
+            ClientAuth::Basic | ClientAuth::Form => self.secret.expose(),
+        };
+        let basic = STANDARD.encode(format!("{}:{}", escaped(&self.client), escaped(credential)));
+        for echo in [basic, escaped(credential), credential.clone()] {
+            text = text.replace(&echo, REDACTED);
+        }
+        let text: String = text.chars().take(MAX_ERROR).collect();
+        (!text.is_empty()).then(|| crate::escaped(&text))
     }
 
     /// Checks the provider's token at the end of the login `state`, once its signature has been
@@ -289,11 +371,12 @@ mod tests {
         let url = settings.login_url("http://provider/auth", &login(), "s");
         let redirect = "redirect_uri=http%3A%2F%2Flocalhost%3A8550%2Foidc%2Fcallback";
         assert!(url.starts_with("http://provider/auth?client_id=consul&nonce="), "{url}");
-        assert!(url.contains(redirect) && url.ends_with("&scope=openid+groups&state=s"), "{url}");
-        let (form, header) = settings.exchange(&login(), "c/d", false);
+        assert!(url.contains(redirect) && url.contains("&scope=openid+groups&state=s&"), "{url}");
+        let (form, header) = settings.exchange(&login(), "s", "c/d", &ClientAuth::Basic);
         assert!(form.starts_with("code=c%2Fd&grant_type=authorization_code&"), "{form}");
         assert_eq!(header.as_deref(), Some("Basic Y29uc3VsOmh1bnRlcjI="));
-        assert!(settings.exchange(&login(), "c", true).0.ends_with("&client_secret=hunter2"));
+        let (form, _) = settings.exchange(&login(), "s", "c", &ClientAuth::Form);
+        assert!(form.ends_with("&client_secret=hunter2"));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::Value;
 
-use super::Jwt;
+use super::{Jwt, SUPPORTED_ALGORITHMS};
 
 /// Number of keys that are read of one set.
 const MOST_KEYS: usize = 100;
@@ -26,16 +26,28 @@ pub enum SigningKey {
 
 /// Keys by their names, as at `jwks_uri` of a provider.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct KeySet(Vec<(Option<String>, SigningKey)>);
+pub struct KeySet {
+    keys: Vec<(Option<String>, SigningKey)>,
+    /// The supported signature algorithms among those that the provider announces.
+    pub algorithms: Vec<String>,
+}
 
 impl KeySet {
     /// Reads a set. Keys of unknown kinds, and those that are not for signatures, are passed over.
     pub fn read(set: &Value) -> Self {
         let keys = set["keys"].as_array().into_iter().flatten().take(MOST_KEYS);
-        Self(
-            keys.filter_map(|key| Some((key["kid"].as_str().map(str::to_owned), read(key)?)))
-                .collect(),
-        )
+        let keys =
+            keys.filter_map(|key| Some((key["kid"].as_str().map(str::to_owned), read(key)?)));
+        Self { keys: keys.collect(), algorithms: Vec::new() }
+    }
+
+    /// Adds the algorithms from the provider's discovery document.
+    #[must_use]
+    pub fn announced_by(self, discovery: &Value) -> Self {
+        let announced = discovery["id_token_signing_alg_values_supported"].as_array();
+        let is_announced = |name: &&str| announced.into_iter().flatten().any(|one| one == name);
+        let algorithms = SUPPORTED_ALGORITHMS.into_iter().filter(is_announced);
+        Self { algorithms: algorithms.map(str::to_owned).collect(), ..self }
     }
 
     /// The keys that may have signed a token.
@@ -44,7 +56,7 @@ impl KeySet {
             (Some(name), Some(wanted)) => name == wanted,
             _ => true,
         };
-        self.0.iter().filter(move |(name, _)| is_meant(name)).map(|(_, key)| key)
+        self.keys.iter().filter(move |(name, _)| is_meant(name)).map(|(_, key)| key)
     }
 }
 
@@ -95,9 +107,9 @@ mod tests {
             {"kty": "OKP", "crv": "Ed25519", "x": "AQ"},
             7,
         ]}));
-        assert_eq!(set.0.len(), 2);
+        assert_eq!(set.keys.len(), 2);
         let rsa = SigningKey::Rsa { modulus: vec![1, 2], exponent: vec![1, 0, 1] };
-        assert_eq!(set.0[0], (Some("k1".to_owned()), rsa));
+        assert_eq!(set.keys[0], (Some("k1".to_owned()), rsa));
         assert_eq!(KeySet::read(&json!([])), KeySet::default());
     }
 }

@@ -110,6 +110,7 @@ impl Adoption<'_> {
         known(&self.store.acl_policies, &mut grants.policies);
         known(&self.store.acl_roles, &mut roles);
         let token = Token {
+            name: record.text("Name").into(),
             description: record.text("Description").into(),
             grants,
             roles,

@@ -1,5 +1,7 @@
 //! Logging in: callers that stand-ins on this machine vouch for.
 
+mod providers;
+
 use std::{
     sync::{Arc, Mutex},
     time::{SystemTime, UNIX_EPOCH},
@@ -15,7 +17,8 @@ use tokio::{
 
 use super::Guarded;
 
-/// A server that answers each path with a text, and remembers what it was asked.
+/// A server that answers each path with a text, and remembers what it was asked. A text is the
+/// body, unless it is a whole response made by [`response`].
 struct StandIn {
     url: String,
     asked: Arc<Mutex<Vec<String>>>,
@@ -39,16 +42,30 @@ impl StandIn {
                 let path = request.split(' ').nth(1).unwrap_or_default().to_owned();
                 let answer = answers(&own, &path);
                 seen.lock().unwrap().push(request);
-                let status = if answer.is_some() { "200 OK" } else { "404 Not Found" };
-                let body = answer.unwrap_or_default();
-                let length = body.len();
-                let text = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n{body}");
+                let text = match answer {
+                    Some(whole) if whole.starts_with("HTTP/1.1 ") => whole,
+                    Some(xml) if xml.starts_with('<') => {
+                        response("200 OK\r\ncontent-type: text/xml", &xml)
+                    }
+                    Some(body) => response("200 OK", &body),
+                    None => response("404 Not Found", ""),
+                };
                 let _ = stream.write_all(text.as_bytes()).await;
             }
         });
         Self { url, asked }
     }
 }
+
+/// A whole response. `head` is the status, and any header lines.
+fn response(head: &str, body: &str) -> String {
+    format!("HTTP/1.1 {head}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+}
+
+/// What STS says about a session of the role `shop`.
+const CALLER: &str = "<GetCallerIdentityResponse><GetCallerIdentityResult>\
+    <Arn>arn:aws:sts::123456789012:assumed-role/shop/s</Arn><UserId>AROA:s</UserId>\
+    <Account>123456789012</Account></GetCallerIdentityResult></GetCallerIdentityResponse>";
 
 fn is_whole(request: &[u8]) -> bool {
     let text = String::from_utf8_lossy(request).to_lowercase();
@@ -181,14 +198,7 @@ async fn a_provider_publishes_its_keys() {
 #[tokio::test(flavor = "multi_thread")]
 async fn aws_is_asked_with_what_the_caller_has_signed() {
     let guarded = Guarded::start().await;
-    let aws = StandIn::start(|_, _| {
-        Some(
-            "<GetCallerIdentityResult><Arn>arn:aws:sts::123456789012:assumed-role/shop/s</Arn>\
-             <UserId>AROA:s</UserId><Account>123456789012</Account></GetCallerIdentityResult>"
-                .to_owned(),
-        )
-    })
-    .await;
+    let aws = StandIn::start(|_, _| Some(CALLER.to_owned())).await;
     let config = json!({
         "BoundIAMPrincipalARNs": ["arn:aws:iam::123456789012:role/shop"],
         "STSEndpoint": aws.url,
@@ -225,14 +235,12 @@ async fn path_and_tags_of_a_role_choose_the_rights() {
     let guarded = Guarded::start().await;
     let aws = StandIn::start(|_, path| {
         let answer = match path {
-            "/sts/" => {
-                "<GetCallerIdentityResult><Arn>arn:aws:sts::123456789012:assumed-role/shop/s</Arn>\
-                 <UserId>AROA:s</UserId><Account>123456789012</Account></GetCallerIdentityResult>"
-            }
+            "/sts/" => CALLER,
             "/iam/" => {
-                "<Role><Path>/eu/</Path><Arn>arn:aws:iam::123456789012:role/eu/shop</Arn>\
+                "<GetRoleResponse><GetRoleResult><Role><Path>/eu/</Path>\
+                 <Arn>arn:aws:iam::123456789012:role/eu/shop</Arn>\
                  <RoleId>AROA</RoleId><RoleName>shop</RoleName><Tags><member><Value>web</Value>\
-                 <Key>service</Key></member></Tags></Role>"
+                 <Key>service</Key></member></Tags></Role></GetRoleResult></GetRoleResponse>"
             }
             _ => return None,
         };

@@ -3,11 +3,15 @@
 use http::{Method as Verb, StatusCode};
 use model::acl::login::{
     Attributes, AwsIamSettings, Jwt, JwtSettings, KeySet, KeySource, KubernetesSettings, Method,
-    ServiceAccount, SignedRequest,
+    ServiceAccount, SignedRequest, aws_error,
 };
 use serde_json::Value;
 
-use crate::{fetch::Fetch, provider_keys::ProviderKeys, rt};
+use crate::{
+    fetch::{Fetch, Fetched, Retry, shown_url},
+    provider_keys::ProviderKeys,
+    rt,
+};
 
 /// Where OpenID providers say what they offer.
 const DISCOVERY: &str = "/.well-known/openid-configuration";
@@ -36,8 +40,17 @@ pub(super) async fn identify(
 pub(super) async fn try_provider(method: &Method, kept: &ProviderKeys) -> Result<(), String> {
     let settings = match method {
         Method::Jwt(settings) => settings,
-        Method::Oidc(settings) => &settings.tokens,
-        Method::Kubernetes(_) | Method::AwsIam(_) => return Ok(()),
+        Method::Oidc(settings) => {
+            let key = settings.assertion.as_ref().map(|assertion| assertion.key.expose());
+            if key.is_some_and(|key| pki::sign_rs256(key, b"").is_none()) {
+                return Err("OIDCClientAssertion.PrivateKey.PemKey must be an unencrypted RSA \
+                            private key of at least 2048 bits in PEM"
+                    .to_owned());
+            }
+            &settings.tokens
+        }
+        Method::Kubernetes(settings) => return check_ca("CACert", &settings.ca),
+        Method::AwsIam(_) => return Ok(()),
     };
     // Writing a method again is how an operator gets rid of a withdrawn key at once.
     kept.forget(&settings.source, rt::now());
@@ -51,14 +64,24 @@ pub(super) async fn try_provider(method: &Method, kept: &ProviderKeys) -> Result
             })
         }
         KeySource::KeySet { url, ca } => {
-            let keys = fetch_json(Fetch::get(url, ca)).await;
+            check_ca("JWKSCACert", ca)?;
+            let keys = key_set(url, ca).await;
             keys.map(drop).map_err(|error| format!("error checking JWKSURL: {error}"))
         }
         KeySource::Discovery { url, ca } => {
-            let found = discover(url, ca).await;
+            check_ca("OIDCDiscoveryCACert", ca)?;
+            let found = facts(url, ca).await.and_then(|found| endpoint(&found, "jwks_uri"));
             found.map(drop).map_err(|error| format!("error checking OIDCDiscoveryURL: {error}"))
         }
     }
+}
+
+/// Checks that the setting `name`, unless it is empty, holds a certificate.
+fn check_ca(name: &str, pem: &str) -> Result<(), String> {
+    if pem.is_empty() || pki::https_client(pem, Vec::new).is_ok() {
+        return Ok(());
+    }
+    Err(format!("error checking {name}: it holds no valid certificate in PEM"))
 }
 
 async fn signed_by_others(
@@ -94,38 +117,31 @@ pub(super) async fn check_signature(
             }
         }
         KeySource::KeySet { url, ca } => {
-            let verified = verify(jwt, &settings.source, kept, Box::pin(key_set(url, ca))).await;
+            let verified = verify(jwt, settings, kept, Box::pin(key_set(url, ca))).await;
             verified.map_err(|error| format!("error verifying token: {error}"))
         }
         KeySource::Discovery { url, ca } => {
-            let invalid = |error: String| format!("error validating signature: {error}");
-            let mut known = settings.algorithms.iter().map(|name| &**name);
-            let is_known = if settings.algorithms.is_empty() {
-                jwt.algorithm == "RS256"
-            } else {
-                known.any(|name| name == jwt.algorithm)
+            let published = async {
+                let discovery = facts(url, ca).await?;
+                let keys = key_set(&endpoint(&discovery, "jwks_uri")?, ca).await?;
+                Ok(keys.announced_by(&discovery))
             };
-            if !is_known {
-                return Err(invalid(
-                    "the token is signed with an unsupported algorithm".to_owned(),
-                ));
-            }
-            let published = async { key_set(&discover(url, ca).await?, ca).await };
-            verify(jwt, &settings.source, kept, Box::pin(published)).await.map_err(invalid)
+            let verified = verify(jwt, settings, kept, Box::pin(published)).await;
+            verified.map_err(|error| format!("error validating signature: {error}"))
         }
     }
 }
 
-/// The URL of a provider's key set.
-async fn discover(url: &str, ca: &str) -> Result<String, String> {
-    let keys = facts(url, ca).await?["jwks_uri"].as_str().map(str::to_owned);
-    keys.ok_or_else(|| "the provider names no jwks_uri".to_owned())
+/// The URL called `name` in a discovery document.
+pub(super) fn endpoint(discovery: &Value, name: &str) -> Result<String, String> {
+    let url = discovery[name].as_str().map(str::to_owned);
+    url.ok_or_else(|| format!("the provider names no {name}"))
 }
 
 /// What an OpenID provider says of itself.
 pub(super) async fn facts(url: &str, ca: &str) -> Result<Value, String> {
     let page = format!("{}{DISCOVERY}", url.trim_end_matches('/'));
-    let facts = fetch_json(Fetch::get(&page, ca)).await?;
+    let facts = fetch_json(Fetch::get(&page, ca), Retry::Never).await?;
     let issuer = facts["issuer"].as_str().unwrap_or_default();
     if issuer != url {
         return Err(format!("the provider at {url:?} calls itself {issuer:?}"));
@@ -134,29 +150,26 @@ pub(super) async fn facts(url: &str, ca: &str) -> Result<Value, String> {
 }
 
 async fn key_set(url: &str, ca: &str) -> Result<KeySet, String> {
-    Ok(KeySet::read(&fetch_json(Fetch::get(url, ca)).await?))
+    Ok(KeySet::read(&fetch_json(Fetch::get(url, ca), Retry::Never).await?))
 }
 
-/// Asks for the `published` keys only when none of the kept ones fits: the provider may have a new
-/// one, also under an old name.
+/// Verifies a token's signature and algorithm against the cached or the `published` keys.
 async fn verify(
     jwt: &Jwt,
-    source: &KeySource,
+    settings: &JwtSettings,
     kept: &ProviderKeys,
     published: impl Future<Output = Result<KeySet, String>>,
 ) -> Result<(), String> {
     let fits = |keys: &KeySet| keys.candidates(jwt).any(|key| pki::is_signed_by(jwt, key));
-    let asked = rt::now();
-    if kept.get(source, asked).is_some_and(|keys| fits(&keys)) {
+    let keys = kept.fitting(&settings.source, fits, published).await?;
+    let keys = keys.ok_or("failed to verify id token signature")?;
+    if settings.allows_algorithm(&jwt.algorithm, &keys.algorithms) {
         return Ok(());
     }
-    let keys = published.await?;
-    let is_signed = fits(&keys);
-    kept.put(source, keys, asked);
-    match is_signed {
-        true => Ok(()),
-        false => Err("failed to verify id token signature".to_owned()),
-    }
+    Err(format!(
+        "the token is signed with an unsupported algorithm: add {} to JWTSupportedAlgs",
+        jwt.algorithm
+    ))
 }
 
 async fn service_account(
@@ -179,41 +192,65 @@ async fn service_account(
         headers: headers(),
         body: ServiceAccount::review(bearer).to_string(),
     };
-    let review = fetch_json(review).await.map_err(|error| format!("lookup failed: {error}"))?;
+    let review = fetch_json(review, Retry::WhenAsked).await;
+    let review = review.map_err(|error| format!("lookup failed: {error}"))?;
     let account = ServiceAccount::of_review(&review).map_err(|error| error.to_string())?;
     let ServiceAccount { namespace, name, .. } = &account;
     let url = format!("{host}/api/v1/namespaces/{namespace}/serviceaccounts/{name}");
-    let found = fetch_json(Fetch { headers: headers(), ..Fetch::get(&url, &settings.ca) }).await;
+    let lookup = Fetch { headers: headers(), ..Fetch::get(&url, &settings.ca) };
+    let found = fetch_json(lookup, Retry::WhenAsked).await;
     let found = found.map_err(|error| format!("annotation lookup failed: {error}"))?;
     Ok(account.renamed_by(&found).into())
 }
 
 async fn aws_identity(settings: &AwsIamSettings, bearer: &str) -> Result<Attributes, String> {
     let (identity, details) = settings.requests(bearer).map_err(|error| error.to_string())?;
-    let identity = pass_on(identity).await?;
+    let retry = Retry::Times(settings.max_retries);
+    let identity = pass_on(identity, retry).await?;
     let details = match details {
-        Some(request) => Some(pass_on(request).await?),
+        Some(request) => Some(pass_on(request, retry).await?),
         None => None,
     };
+    if let Some(arn) = settings.ineffective_principal() {
+        tracing::warn!(
+            arn,
+            "an entry of BoundIAMPrincipalARNs matches nothing: a wildcard is allowed only at the end"
+        );
+    }
     settings.identify(&identity, details.as_deref()).map_err(|error| error.to_string())
 }
 
-async fn pass_on(request: SignedRequest) -> Result<String, String> {
+async fn pass_on(request: SignedRequest, retry: Retry) -> Result<String, String> {
     let SignedRequest { url, headers, body } = request;
     let failed = |reason: String| format!("error making upstream request: {reason}");
     let fetch = Fetch { method: Verb::POST, url: &url, ca: "", headers, body };
-    let (status, body) = fetch.send().await.map_err(failed)?;
-    if status != StatusCode::OK {
-        return Err(failed(format!("AWS answered {status}")));
+    let response = fetch.send(retry).await.map_err(failed)?;
+    let text = str::from_utf8(&response.body);
+    if response.status != StatusCode::OK {
+        let code = text.ok().and_then(aws_error).map(|code| format!(" ({code})"));
+        let (status, code) = (response.status, code.unwrap_or_default());
+        return Err(failed(format!("AWS answered {status}{code}")));
     }
-    String::from_utf8(body.into()).map_err(|_| failed("the answer is no text".to_owned()))
+    let xml = text.ok().filter(|_| response.is_of_type("text/xml"));
+    xml.map(str::to_owned).ok_or_else(|| failed("the response of AWS is not text/xml".to_owned()))
 }
 
-pub(super) async fn fetch_json(fetch: Fetch<'_>) -> Result<Value, String> {
-    let url = fetch.url.to_owned();
-    let (status, body) = fetch.send().await.map_err(|error| format!("{url}: {error}"))?;
-    if !status.is_success() {
-        return Err(format!("{url} answered {status}"));
+/// Sends a request; a status other than 2xx is an error.
+pub(super) async fn fetch_ok(fetch: &Fetch<'_>, retry: Retry) -> Result<Fetched, String> {
+    let url = shown_url(fetch.url);
+    let response = fetch.send(retry).await.map_err(|error| format!("{url}: {error}"))?;
+    match response.status.is_success() {
+        true => Ok(response),
+        false => Err(format!("{url} answered {}", response.status)),
     }
-    serde_json::from_slice(&body).map_err(|_| format!("{url} did not answer with JSON"))
+}
+
+async fn fetch_json(fetch: Fetch<'_>, retry: Retry) -> Result<Value, String> {
+    json_of(&fetch_ok(&fetch, retry).await?, fetch.url)
+}
+
+/// The body of a response from `url`.
+pub(super) fn json_of(response: &Fetched, url: &str) -> Result<Value, String> {
+    serde_json::from_slice(&response.body)
+        .map_err(|_| format!("{} did not answer with JSON", shown_url(url)))
 }

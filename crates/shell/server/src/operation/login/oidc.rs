@@ -7,7 +7,7 @@ use model::{
     Secret, Str, Tenancy,
     acl::{
         AuthMethod,
-        login::{Attributes, Jwt, Method, OidcLogin, OidcSettings},
+        login::{Attributes, ClientAuth, Jwt, Method, OidcLogin, OidcSettings},
     },
 };
 use serde::{Deserialize, Serialize};
@@ -15,9 +15,14 @@ use serde_json::Value;
 
 use super::{
     super::acl::invalid,
-    ask::{check_signature, facts, fetch_json, now},
+    ask::{check_signature, endpoint, facts, fetch_ok, json_of, now},
 };
-use crate::{DoorError, Server, fetch::Fetch, provider_keys::ProviderKeys, rt};
+use crate::{
+    DoorError, Server,
+    fetch::{Fetch, Retry, shown_url},
+    provider_keys::ProviderKeys,
+    rt,
+};
 
 /// A wish to log in with a browser.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -48,7 +53,8 @@ impl Server {
         let (method, provider) = self.provider(&tenancy, &method)?;
         let settings = settings(&method, &provider)?;
         settings.check_redirect(&redirect).map_err(invalid)?;
-        let endpoint = endpoint(settings, "authorization_endpoint").await;
+        let discovery = facts(&settings.provider, &settings.ca).await;
+        let endpoint = discovery.and_then(|found| endpoint(&found, "authorization_endpoint"));
         let endpoint = endpoint.map_err(DoorError::Invalid)?;
         let login = OidcLogin { redirect, meta, began: now(), salt: (rt::random(), rt::random()) };
         let state = settings.state(&method.name, &login, nonce.expose());
@@ -72,12 +78,6 @@ pub(super) fn unknown_state() -> DoorError {
     DoorError::Invalid("Provider login failed: Expired or missing OAuth state.".to_owned())
 }
 
-async fn endpoint(settings: &OidcSettings, name: &str) -> Result<String, String> {
-    let facts = facts(&settings.provider, &settings.ca).await?;
-    let url = facts[name].as_str().map(str::to_owned);
-    url.ok_or_else(|| format!("the provider names no {name}"))
-}
-
 /// Finds out who has logged in, with the provider's code.
 pub(super) async fn redeem(
     settings: &OidcSettings,
@@ -90,7 +90,8 @@ pub(super) async fn redeem(
     if code.is_empty() {
         return Err(failed("OAuth code parameter not provided".to_owned()));
     }
-    let answer = exchange(settings, login, code).await;
+    let discovery = facts(&settings.provider, &settings.ca).await.map_err(failed)?;
+    let answer = exchange(settings, &discovery, login, state, code).await;
     let answer = answer.map_err(|error| failed(format!("Error exchanging oidc code: {error}")))?;
     let unverified = |reason: String| format!("Token verification failed: {reason}");
     let Some(token) = answer["id_token"].as_str() else {
@@ -100,33 +101,79 @@ pub(super) async fn redeem(
     check_signature(&settings.tokens, kept, &jwt).await.map_err(unverified)?;
     let checked = settings.check(&jwt, state, now());
     checked.map_err(|error| unverified(error.to_string()))?;
-    let more = about(settings, &answer).await.unwrap_or_default();
+    // Few methods need these claims, so the login goes on without them, as in Consul.
+    let more = userinfo(settings, kept, &discovery, &answer).await.unwrap_or_else(|error| {
+        tracing::warn!(error, "failed to read an OIDC provider's userinfo; its claims are absent");
+        Value::Null
+    });
     settings.identify(jwt.claims, more).map_err(|error| unverified(error.to_string()))
 }
 
-async fn exchange(settings: &OidcSettings, login: &OidcLogin, code: &str) -> Result<Value, String> {
-    let url = endpoint(settings, "token_endpoint").await?;
-    let ask = async |in_form| {
-        let (body, authorization) = settings.exchange(login, code, in_form);
+/// The ways to authenticate the token request, in the order in which they are tried.
+fn client_auths(settings: &OidcSettings) -> Result<Vec<ClientAuth>, String> {
+    let Some(assertion) = &settings.assertion else {
+        return Ok(vec![ClientAuth::Basic, ClientAuth::Form]);
+    };
+    let id = format!("{:016x}{:016x}", rt::random(), rt::random());
+    let jwt = assertion.jwt(&settings.client, &id, now(), pki::sign_rs256);
+    let jwt = jwt.ok_or("the key of OIDCClientAssertion cannot sign; it must be an RSA key")?;
+    Ok(vec![ClientAuth::Assertion(Secret::new(jwt))])
+}
+
+/// Redeems the code at the token endpoint. The error has the reasons of all attempts, because only
+/// the one with the authentication that the provider expects names the cause.
+async fn exchange(
+    settings: &OidcSettings,
+    discovery: &Value,
+    login: &OidcLogin,
+    state: &str,
+    code: &str,
+) -> Result<Value, String> {
+    let url = endpoint(discovery, "token_endpoint")?;
+    let shown = shown_url(&url);
+    let mut reasons = Vec::new();
+    for auth in client_auths(settings)? {
+        let (body, authorization) = settings.exchange(login, state, code, &auth);
         let kind = "application/x-www-form-urlencoded".to_owned();
         let mut headers = vec![
             ("Content-Type".to_owned(), kind),
             ("Accept".to_owned(), "application/json".to_owned()),
         ];
         headers.extend(authorization.map(|value| ("Authorization".to_owned(), value)));
-        let (method, url, ca) = (Verb::POST, url.as_str(), &*settings.ca);
-        fetch_json(Fetch { method, url, ca, headers, body }).await
-    };
-    match ask(false).await {
-        Ok(answer) => Ok(answer),
-        Err(_) => ask(true).await,
+        let fetch = Fetch { method: Verb::POST, url: &url, ca: &settings.ca, headers, body };
+        let response = fetch.send(Retry::Never).await;
+        let response = response.map_err(|error| format!("{shown}: {error}"))?;
+        if response.status.is_success() {
+            return json_of(&response, &url);
+        }
+        reasons.push(match settings.error_of(&response.body, &auth) {
+            Some(error) => format!("{} ({error})", response.status),
+            None => response.status.to_string(),
+        });
     }
+    reasons.dedup();
+    Err(format!("{shown} answered {}", reasons.join(", then ")))
 }
 
-/// What else the provider says of somebody. Few need it, so that it may fail.
-async fn about(settings: &OidcSettings, answer: &Value) -> Option<Value> {
-    let access = answer["access_token"].as_str()?;
-    let url = endpoint(settings, "userinfo_endpoint").await.ok()?;
+/// The claims from the provider's userinfo endpoint; null if it has none.
+async fn userinfo(
+    settings: &OidcSettings,
+    kept: &ProviderKeys,
+    discovery: &Value,
+    tokens: &Value,
+) -> Result<Value, String> {
+    let (Some(url), Some(access)) =
+        (discovery["userinfo_endpoint"].as_str(), tokens["access_token"].as_str())
+    else {
+        return Ok(Value::Null);
+    };
     let headers = vec![("Authorization".to_owned(), format!("Bearer {access}"))];
-    fetch_json(Fetch { headers, ..Fetch::get(&url, &settings.ca) }).await.ok()
+    let fetch = Fetch { headers, ..Fetch::get(url, &settings.ca) };
+    let response = fetch_ok(&fetch, Retry::Never).await?;
+    if !response.is_of_type("application/jwt") {
+        return json_of(&response, url);
+    }
+    let jwt = Jwt::parse(&String::from_utf8_lossy(&response.body))?;
+    check_signature(&settings.tokens, kept, &jwt).await?;
+    Ok(jwt.claims)
 }

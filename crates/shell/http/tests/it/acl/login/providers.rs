@@ -1,0 +1,192 @@
+//! Logins against mock providers that fail, respond in other formats, or demand more of a client.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use base64::engine::general_purpose::STANDARD;
+use model::acl::login::Jwt;
+
+use super::*;
+
+/// Creates the method `m` with a rule that binds the service `name`.
+async fn create(guarded: &Guarded, kind: &str, config: Value, name: &str) {
+    let method = json!({"Name": "m", "Type": kind, "MaxTokenTTL": "5m", "Config": config});
+    guarded.put("/v1/acl/auth-method", method).await;
+    let rule = json!({"AuthMethod": "m", "BindType": "service", "BindName": name});
+    guarded.put("/v1/acl/binding-rule", rule).await;
+}
+
+/// A server that sends these responses in turn, and then 404.
+async fn scripted(responses: Vec<String>) -> StandIn {
+    let next = AtomicUsize::new(0);
+    StandIn::start(move |_, _| responses.get(next.fetch_add(1, Ordering::SeqCst)).cloned()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sts_is_retried_and_believed_only_as_xml() {
+    let guarded = Guarded::start().await;
+    let busy = response("503 x\r\nretry-after: 0", "");
+    let expired = "<ErrorResponse><Error><Code>ExpiredToken</Code></Error></ErrorResponse>";
+    let sts = scripted(vec![
+        busy.clone(),
+        CALLER.to_owned(),
+        response("200 OK\r\ncontent-type: application/json", CALLER),
+        response("307 x\r\nlocation: /", ""),
+        response("403 x", expired),
+        busy.clone(),
+        busy,
+    ])
+    .await;
+    let config = json!({
+        "BoundIAMPrincipalARNs": ["arn:aws:iam::123456789012:role/shop"],
+        "STSEndpoint": sts.url,
+        "MaxRetries": 1,
+    });
+    create(&guarded, "aws-iam", config, "${entity_name}").await;
+    let bearer = json!({
+        "iam_http_request_method": "POST",
+        "iam_request_url": STANDARD.encode(format!("{}/", sts.url)),
+        "iam_request_headers": STANDARD.encode(r#"{"Accept":["application/json"]}"#),
+        "iam_request_body": STANDARD.encode("Action=GetCallerIdentity&Version=2011-06-15"),
+    });
+    let body = login("m", &bearer.to_string());
+    let token = guarded.call("POST", "/v1/acl/login", body.clone()).await;
+    assert_eq!(token.json()["ServiceIdentities"][0]["ServiceName"], "shop");
+    for reason in
+        ["is not text/xml", "answered 307", "403 Forbidden (ExpiredToken)", "answered 503"]
+    {
+        let refused = guarded.call("POST", "/v1/acl/login", body.clone()).await;
+        assert!(refused.status == 500 && refused.body.contains(reason), "{refused:?}");
+    }
+    let requests = sts.asked.lock().unwrap().clone();
+    assert_eq!(requests.len(), 7);
+    assert!(!requests.concat().to_lowercase().contains("accept:"), "{requests:?}");
+    guarded.cluster.agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kubernetes_is_retried_when_it_asks_and_needs_a_real_ca() {
+    let guarded = Guarded::start().await;
+    let user = json!({"username": "system:serviceaccount:shop:web", "uid": "u"});
+    let api = scripted(vec![
+        response("429 x\r\nretry-after: 0", ""),
+        json!({"status": {"authenticated": true, "user": user}}).to_string(),
+        "{}".to_owned(),
+    ])
+    .await;
+    let jwt = signed(&KeyPair::generate_for(&PKCS_ED25519).unwrap(), &json!({}));
+    let config = |ca: &str| json!({"Host": api.url, "CACert": ca, "ServiceAccountJWT": jwt});
+    for (kind, config, setting) in [
+        ("kubernetes", config("nope"), "CACert"),
+        ("jwt", json!({"JWKSURL": api.url, "JWKSCACert": "nope"}), "JWKSCACert"),
+    ] {
+        let method = json!({"Name": "m", "Type": kind, "Config": config});
+        let refused = guarded.call("PUT", "/v1/acl/auth-method", method).await;
+        let text = format!(
+            "Invalid Auth Method: error checking {setting}: it holds no valid certificate in PEM"
+        );
+        assert_eq!(refused.error(), (500, &*text));
+    }
+    let ca = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap().cert.pem();
+    create(&guarded, "kubernetes", config(&ca), "${serviceaccount.name}").await;
+    let token = guarded.call("POST", "/v1/acl/login", login("m", &jwt)).await;
+    assert_eq!(token.json()["ServiceIdentities"][0]["ServiceName"], "web", "{token:?}");
+    guarded.cluster.agent.shutdown().await;
+}
+
+fn parameter(text: &str, name: &str) -> String {
+    let mut pairs = text.split(['?', '&', '\n']).filter_map(|pair| pair.split_once('='));
+    pairs.find(|pair| pair.0 == name).unwrap_or_else(|| panic!("{name}: {text}")).1.to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_oidc_client_uses_pkce_an_assertion_and_signed_userinfo() {
+    let guarded = Guarded::start().await;
+    let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
+    let nonce = Arc::new(Mutex::new(None::<String>));
+    let expected = nonce.clone();
+    let provider = StandIn::start(move |own, path| {
+        let x = URL_SAFE_NO_PAD.encode(key.public_key_raw());
+        Some(match (path, expected.lock().unwrap().clone()) {
+            ("/keys", _) => json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": x}]}).to_string(),
+            ("/token", None) => {
+                response("400 x", r#"{"error":"invalid_client","error_description":"expired"}"#)
+            }
+            ("/token", Some(nonce)) => {
+                let claims =
+                    json!({"iss": own, "sub": "1", "aud": "c", "exp": now() + 3_600, "nonce": nonce});
+                json!({"access_token": "a", "id_token": signed(&key, &claims)}).to_string()
+            }
+            ("/userinfo", _) => response(
+                "200 OK\r\ncontent-type: application/jwt",
+                &signed(&key, &json!({"sub": "1", "name": "Ann"})),
+            ),
+            _ => json!({
+                "issuer": own,
+                "authorization_endpoint": format!("{own}/authorize"),
+                "token_endpoint": format!("{own}/token"),
+                "userinfo_endpoint": format!("{own}/userinfo"),
+                "jwks_uri": format!("{own}/keys"),
+                "id_token_signing_alg_values_supported": ["EdDSA"],
+            })
+            .to_string(),
+        })
+    })
+    .await;
+    let client_key = KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256).unwrap();
+    let config = |pem: &str| {
+        json!({
+            "OIDCDiscoveryURL": provider.url,
+            "OIDCClientID": "c",
+            "OIDCClientAssertion": {"PrivateKey": {"PemKey": pem}},
+            "AllowedRedirectURIs": ["http://localhost/back"],
+            "ClaimMappings": {"name": "name"},
+        })
+    };
+    let bad = json!({"Name": "m", "Type": "oidc", "MaxTokenTTL": "5m", "Config": config("nope")});
+    let refused = guarded.call("PUT", "/v1/acl/auth-method", bad).await;
+    assert!(refused.body.contains("PemKey must be an unencrypted RSA"), "{refused:?}");
+    create(&guarded, "oidc", config(&client_key.serialize_pem()), "${value.name}").await;
+
+    let begin = json!({"AuthMethod": "m", "RedirectURI": "http://localhost/back"});
+    let begun = guarded.call_as("", "POST", "/v1/acl/oidc/auth-url", &begin).await.json();
+    let url = begun["AuthURL"].as_str().unwrap();
+    assert_eq!(parameter(url, "code_challenge_method"), "S256");
+    let end = json!({"AuthMethod": "m", "State": parameter(url, "state"), "Code": "x"});
+    let refused = guarded.call_as("", "POST", "/v1/acl/oidc/callback", &end).await;
+    assert!(refused.body.contains("400 Bad Request (invalid_client: expired)"), "{refused:?}");
+    *nonce.lock().unwrap() = Some(parameter(url, "nonce"));
+    let token = guarded.call_as("", "POST", "/v1/acl/oidc/callback", &end).await;
+    assert_eq!(token.json()["ServiceIdentities"][0]["ServiceName"], "ann", "{token:?}");
+
+    let requests = provider.asked.lock().unwrap().clone();
+    let request = requests.iter().rfind(|request| request.starts_with("POST /token")).unwrap();
+    assert_eq!(parameter(request, "code_verifier").len(), 64);
+    let assertion = Jwt::parse(&parameter(request, "client_assertion")).unwrap();
+    let public = pki::read_signing_key(&client_key.public_key_pem()).unwrap();
+    assert!(pki::is_signed_by(&assertion, &public));
+    let claims = ["iss", "sub", "aud"].map(|name| assertion.claims[name].as_str().unwrap());
+    assert_eq!(claims, ["c", "c", provider.url.as_str()]);
+    guarded.cluster.agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tokens_have_names_given_by_hand_or_by_the_method() {
+    let guarded = Guarded::start().await;
+    let token = guarded.put("/v1/acl/token", json!({"Name": "deploy"})).await;
+    let path = format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap());
+    assert_eq!(guarded.get(&path).await.json()["Name"], "deploy");
+    assert_eq!(guarded.put(&path, json!({"Name": "release"})).await["Name"], "release");
+    assert_eq!(guarded.put(&path, json!({})).await.get("Name"), None);
+
+    let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
+    let config =
+        json!({"JWTValidationPubKeys": [key.public_key_pem()], "ClaimMappings": {"sub": "user"}});
+    create(&guarded, "jwt", config.clone(), "web").await;
+    let format = "${auth_method_name}-${value.user}";
+    let method = json!({"Name": "m", "Type": "jwt", "TokenNameFormat": format, "Config": config});
+    assert_eq!(guarded.put("/v1/acl/auth-method/m", method).await["TokenNameFormat"], format);
+    let bearer = signed(&key, &json!({"iat": now(), "sub": "Ann"}));
+    let token = guarded.call("POST", "/v1/acl/login", login("m", &bearer)).await;
+    assert_eq!(token.json()["Name"], "m-Ann");
+    guarded.cluster.agent.shutdown().await;
+}

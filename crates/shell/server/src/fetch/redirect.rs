@@ -1,0 +1,37 @@
+//! Where a redirect leads, and whether it may be followed.
+
+use http::header::LOCATION;
+use url::Url;
+
+use super::{Fetched, shown_url};
+
+/// The target of a redirect.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Redirect {
+    pub(super) url: String,
+    /// Same scheme, host and port. Credentials go only there.
+    pub(super) is_same_origin: bool,
+}
+
+/// The `Location` of a response that is a redirect.
+pub(super) fn location(response: &Fetched) -> Option<&str> {
+    let is_redirect = matches!(response.status.as_u16(), 301 | 302 | 303 | 307 | 308);
+    response.headers.get(LOCATION).filter(|_| is_redirect)?.to_str().ok()
+}
+
+/// Resolves `location` against the URL that was requested.
+///
+/// # Errors
+/// It is not a URL, or leads from HTTPS to anything else.
+pub(super) fn resolve(from: &str, location: &str) -> Result<Redirect, String> {
+    let invalid = |_| "the redirect's Location is not a URL".to_owned();
+    let from = Url::parse(from).map_err(invalid)?;
+    let to = from.join(location).map_err(invalid)?;
+    if !matches!((from.scheme(), to.scheme()), (_, "https") | ("http", "http")) {
+        return Err(format!(
+            "refusing the redirect to {}: it is not HTTPS",
+            shown_url(to.as_str())
+        ));
+    }
+    Ok(Redirect { is_same_origin: from.origin() == to.origin(), url: to.into() })
+}

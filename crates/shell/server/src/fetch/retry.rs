@@ -1,0 +1,56 @@
+//! When a failed request is sent again.
+
+use std::time::Duration;
+
+use http::{StatusCode, header::RETRY_AFTER};
+
+use super::Fetched;
+
+/// Maximum number of retries of one request.
+const MAX_RETRIES: u32 = 10;
+/// No retry starts later than this after the first attempt: a client is waiting for its login.
+const MAX_ELAPSED: Duration = Duration::from_secs(30);
+/// Delay before the first retry, unless the server names one. It doubles with each retry.
+const FIRST_DELAY: Duration = Duration::from_millis(500);
+
+/// A retry policy. Status 429 and 5xx other than 501 count as transient.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Retry {
+    Never,
+    /// Up to this many times, after a transient status or no response.
+    Times(u32),
+    /// After a transient status with `Retry-After`, as Kubernetes clients do.
+    WhenAsked,
+}
+
+impl Retry {
+    /// The delay before the next attempt, after `retries` retries; `None` to give up.
+    pub(super) fn delay(
+        self,
+        retries: u32,
+        elapsed: Duration,
+        response: Option<&Fetched>,
+    ) -> Option<Duration> {
+        let is_transient = response.map(|response| response.status).is_none_or(|status| {
+            status == StatusCode::TOO_MANY_REQUESTS
+                || status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED
+        });
+        if !is_transient || retries >= MAX_RETRIES {
+            return None;
+        }
+        let asked = response.and_then(retry_after);
+        let delay = match self {
+            Self::Times(limit) if retries < limit => {
+                asked.unwrap_or_else(|| FIRST_DELAY * 2_u32.pow(retries))
+            }
+            Self::WhenAsked => asked?,
+            Self::Times(_) | Self::Never => return None,
+        };
+        (elapsed.saturating_add(delay) <= MAX_ELAPSED).then_some(delay)
+    }
+}
+
+fn retry_after(response: &Fetched) -> Option<Duration> {
+    let seconds = response.headers.get(RETRY_AFTER)?.to_str().ok()?.trim().parse().ok()?;
+    Some(Duration::from_secs(seconds))
+}

@@ -1,0 +1,136 @@
+//! The client against mock servers and proxies on the loopback address.
+
+use std::sync::{Arc, Mutex};
+
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpListener,
+};
+
+use super::*;
+
+/// A server that records request heads in lower case.
+struct Mock {
+    url: String,
+    requests: Arc<Mutex<Vec<String>>>,
+}
+
+impl Mock {
+    /// Sends these response heads in turn, one for each connection, and repeats the last one.
+    async fn start(heads: &[&str]) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let seen = Arc::clone(&requests);
+        let heads: Vec<String> = heads.iter().map(|head| (*head).to_owned()).collect();
+        tokio::spawn(async move {
+            for head in heads.iter().chain(heads.last().into_iter().cycle()) {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                let mut request = Vec::new();
+                while !request.ends_with(b"\r\n\r\n") {
+                    request.push(stream.read_u8().await.unwrap());
+                }
+                seen.lock().unwrap().push(String::from_utf8_lossy(&request).to_lowercase());
+                let response = format!("HTTP/1.1 {head}\r\ncontent-length: 0\r\n\r\n");
+                stream.write_all(response.as_bytes()).await.unwrap();
+            }
+        });
+        Self { url, requests }
+    }
+
+    fn requests(&self) -> Vec<String> {
+        self.requests.lock().unwrap().clone()
+    }
+}
+
+fn authorized(url: &str) -> Fetch<'_> {
+    Fetch { headers: vec![("Authorization".to_owned(), "s".to_owned())], ..Fetch::get(url, "") }
+}
+
+#[tokio::test]
+async fn a_get_follows_redirects_and_keeps_credentials_at_their_origin() {
+    let other = Mock::start(&["200 OK"]).await;
+    let away = format!("307 x\r\nlocation: {}/keys", other.url);
+    let first = Mock::start(&["301 x\r\nlocation: ../new", &away]).await;
+    let url = format!("{}/a/b/old", first.url);
+    assert_eq!(authorized(&url).send(Retry::Never).await.unwrap().status, 200);
+    let (second, third) = (&first.requests()[1], &other.requests()[0]);
+    assert!(second.starts_with("get /a/new ") && second.contains("authorization: s"), "{second}");
+    assert!(third.starts_with("get /keys ") && !third.contains("authorization"), "{third}");
+    assert!(third.contains("user-agent: proconsul/"), "{third}");
+}
+
+#[tokio::test]
+async fn a_post_is_not_redirected_and_a_loop_ends() {
+    let mock = Mock::start(&["307 x\r\nlocation: /"]).await;
+    let post = Fetch { method: Method::POST, ..Fetch::get(&mock.url, "") };
+    assert_eq!(post.send(Retry::Never).await.unwrap().status, 307);
+    assert_eq!(mock.requests().len(), 1);
+    let error = Fetch::get(&mock.url, "").send(Retry::Never).await.err();
+    assert_eq!(error.as_deref(), Some("stopped after 10 redirects"));
+}
+
+#[test]
+fn a_redirect_never_leaves_https() {
+    let error = redirect::resolve("https://idp/keys", "http://u:p@idp/keys?s=1").unwrap_err();
+    assert_eq!(error, "refusing the redirect to http://idp/keys: it is not HTTPS");
+    assert!(redirect::resolve("http://idp/keys", "file:///keys").is_err());
+    assert!(!redirect::resolve("http://idp/keys", "https://idp/keys").unwrap().is_same_origin);
+}
+
+#[test]
+fn the_environment_names_the_proxy_and_its_exceptions() {
+    let proxies = proxy::matcher(|name| match name {
+        "https_proxy" => Some("http://127.0.0.1:1".to_owned()),
+        "NO_PROXY" => Some(".internal".to_owned()),
+        _ => None,
+    });
+    let is_proxied = |url| proxy::for_target(&Uri::from_static(url), &proxies).is_some();
+    assert!(is_proxied("https://idp.example/"));
+    for direct in ["http://idp.example/", "https://idp.internal/", "https://[::1]:8443/"] {
+        assert!(!is_proxied(direct), "{direct}");
+    }
+}
+
+#[tokio::test]
+async fn a_proxy_gets_the_whole_url_or_a_connect_request() {
+    let target = Mock::start(&["500 x"]).await;
+    let mock = Mock::start(&["200 OK", "403 Forbidden"]).await;
+    let with_password = mock.url.replace("//", "//user:pw@");
+    let proxies = proxy::matcher(|name| {
+        (name != "NO_PROXY" && name != "no_proxy").then(|| with_password.clone())
+    });
+    let always = |uri: &Uri| proxies.intercept(uri);
+    let plain = format!("{}/keys", target.url);
+    assert_eq!(Fetch::get(&plain, "").follow(&always).await.unwrap().status, 200);
+    let secure = plain.replace("http:", "https:");
+    let error = authorized(&secure).follow(&always).await.err().unwrap();
+    assert!(error.starts_with("proxy: ") && !error.contains("pw"), "{error}");
+    let requests = mock.requests();
+    assert!(requests[0].starts_with(&format!("get {plain} ")), "{requests:?}");
+    let connect = format!("connect {} ", target.url.trim_start_matches("http://"));
+    assert!(requests[1].starts_with(&connect), "{requests:?}");
+    assert!(requests.iter().all(|request| request.contains("proxy-authorization: basic ")));
+    assert!(!requests[1].contains("\nauthorization") && target.requests().is_empty());
+}
+
+#[test]
+fn retries_are_bounded_in_number_and_time() {
+    let delay = |retry: Retry, retries, status: u16, after: Option<&'static str>| {
+        let header =
+            after.map(|after| (http::header::RETRY_AFTER, HeaderValue::from_static(after)));
+        let (status, headers) = (status.try_into().unwrap(), header.into_iter().collect());
+        let response = Fetched { status, headers, body: Bytes::new() };
+        retry.delay(retries, Duration::ZERO, Some(&response)).map(|delay| delay.as_millis())
+    };
+    let backoff = [0, 1, 2].map(|retries| delay(Retry::Times(2), retries, 503, None));
+    assert_eq!(backoff, [Some(500), Some(1_000), None]);
+    assert_eq!(delay(Retry::Times(2), 0, 403, None), None);
+    assert_eq!(delay(Retry::Never, 0, 503, Some("1")), None);
+    assert_eq!(delay(Retry::WhenAsked, 0, 429, Some("2")), Some(2_000));
+    assert_eq!(delay(Retry::WhenAsked, 0, 429, None), None);
+    assert_eq!(delay(Retry::WhenAsked, 0, 429, Some("31")), None);
+    assert_eq!(delay(Retry::Times(u32::MAX), 10, 503, Some("0")), None);
+    assert!(Retry::Times(1).delay(0, Duration::ZERO, None).is_some());
+    assert!(Retry::Times(1).delay(0, Duration::from_secs(30), None).is_none());
+}
