@@ -10,6 +10,7 @@ mod options;
 mod request;
 mod response;
 mod tls;
+mod tunnel;
 
 pub(crate) use encode::query as encode_query;
 pub(crate) use error::ClientError;

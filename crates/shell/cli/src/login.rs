@@ -1,6 +1,9 @@
 //! `consul login`: a proof from elsewhere against a token.
 
 mod aws;
+mod aws_credentials;
+mod aws_profile;
+mod aws_remote;
 mod browser;
 mod signature;
 

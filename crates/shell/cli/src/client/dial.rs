@@ -12,6 +12,7 @@ use tokio_rustls::TlsConnector;
 
 use super::address::Endpoint;
 use super::options::ClientOptions;
+use super::tunnel;
 use crate::input::reason;
 
 /// How long a connection may be silent before the system asks whether the other side is there.
@@ -36,6 +37,12 @@ pub(super) async fn dial(
             Err(error) => Err(format!("dial unix {}: connect: {}", path.display(), reason(&error))),
         },
         Endpoint::Tcp(host, port) => {
+            if let Some(proxy) = &options.proxy {
+                let (proxy_host, proxy_port) = tunnel::address(proxy)?;
+                let mut stream = connect(proxy_host, proxy_port, " (HTTPS_PROXY)").await?;
+                tunnel::open(&mut stream, proxy, host, *port).await?;
+                return encrypt(options, tls, host, stream).await;
+            }
             let advice = if options.is_agent { NOBODY } else { "" };
             encrypt(options, tls, host, connect(host, *port, advice).await?).await
         }

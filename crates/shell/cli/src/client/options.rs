@@ -26,6 +26,8 @@ pub(crate) struct ClientOptions {
     pub(super) stale: bool,
     /// Whether it is an agent that is asked.
     pub(super) is_agent: bool,
+    /// The forward proxy to tunnel through; never set for an agent.
+    pub(super) proxy: Option<hyper_util::client::proxy::matcher::Intercept>,
 }
 
 /// Files and names for TLS; paths as typed.
@@ -77,6 +79,7 @@ impl ClientOptions {
                 .collect(),
             stale: flags.stale,
             is_agent: true,
+            proxy: None,
         })
     }
 
@@ -91,6 +94,7 @@ impl ClientOptions {
             defaults: Vec::new(),
             stale: false,
             is_agent: false,
+            proxy: None,
         })
     }
 }

@@ -10,11 +10,12 @@ use serde_json::json;
 use syntax::gotime::GoTime;
 use tokio::time::timeout;
 
+use super::aws_credentials;
+use super::aws_profile::Profile;
 use super::signature::{Credentials, Form, signed};
 use crate::client::{Client, ClientOptions, encode_query};
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
-use crate::input;
 use crate::report::Failure;
 
 const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
@@ -38,7 +39,7 @@ pub(super) struct AwsFlags {
 impl AwsFlags {
     pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         let doc = "Prove who asks by a request to AWS that is signed with the usual credentials: \
-                   flags, environment, or ~/.aws/credentials.";
+                   flags, environment, web identity, ~/.aws, container or instance role.";
         set.switch(&mut self.auto, "aws-auto-bearer-token", doc);
         let doc = "Prove path and tags of the role or user too, for auth methods with \
                    EnableIAMEntityDetails. The role or user needs the right to iam:GetRole or \
@@ -81,21 +82,22 @@ impl AwsFlags {
 
     /// The proof.
     pub(super) async fn bearer(&self, environment: &Environment) -> Result<String, String> {
-        let region = self.region(environment)?;
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        let now = i64::try_from(now).ok().and_then(|now| GoTime::new(now, 0));
-        let signer = Signer {
-            by: self.credentials(environment)?,
-            time: now.unwrap_or(GoTime::ZERO).rfc3339().replace(['-', ':'], ""),
-            server_id: &self.server_id,
-        };
+        let region = &*self.region(environment)?;
         let url = match self.endpoint.as_str() {
             "" => format!("https://sts.{region}.{}/", Partition::of(region).domain),
             endpoint => format!("{}/", endpoint.trim_end_matches('/')),
         };
+        let by = self.credentials(environment, &url).await?;
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let now = i64::try_from(now).ok().and_then(|now| GoTime::new(now, 0));
+        let signer = Signer {
+            by,
+            time: now.unwrap_or(GoTime::ZERO).rfc3339().replace(['-', ':'], ""),
+            server_id: &self.server_id,
+        };
         let identity = Target { url, region, service: "sts" };
         let more = match self.entity {
-            true => signer.entity(&identity).await?,
+            true => signer.entity(&identity, environment).await?,
             false => Vec::new(),
         };
         let headers = signer.headers(&identity, BODY, more);
@@ -109,36 +111,31 @@ impl AwsFlags {
         .to_string())
     }
 
-    fn region<'a>(&'a self, environment: &'a Environment) -> Result<&'a str, String> {
+    fn region(&self, environment: &Environment) -> Result<String, String> {
         let variables = ["AWS_REGION", "AWS_DEFAULT_REGION"];
         let variables = variables.map(|name| environment.variable(name).unwrap_or_default());
-        let named = [self.region.as_str()].into_iter().chain(variables);
-        let mut named = named.filter(|region| !region.is_empty());
-        named.next().ok_or_else(|| "AWS region not found; name it with -aws-region".to_owned())
+        let mut named = [self.region.as_str()].into_iter().chain(variables);
+        let region = match named.find(|region| !region.is_empty()) {
+            Some(region) => Some(region.to_owned()),
+            None => Profile::load(environment)?.region(),
+        };
+        region.ok_or_else(|| "AWS region not found; name it with -aws-region".to_owned())
     }
 
-    fn credentials(&self, environment: &Environment) -> Result<Credentials, String> {
+    /// `sts` is the URL that the login's request is signed for.
+    async fn credentials(
+        &self,
+        environment: &Environment,
+        sts: &str,
+    ) -> Result<Credentials, String> {
         if !self.key_id.is_empty() {
             let (key_id, secret) = (self.key_id.clone(), self.secret.clone());
             return Ok(Credentials { key_id, secret, session: self.session.clone() });
         }
-        let variable = |name| environment.variable(name).unwrap_or_default().to_owned();
-        let (key_id, secret) = (variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY"));
-        if !key_id.is_empty() && !secret.is_empty() {
-            return Ok(Credentials { key_id, secret, session: variable("AWS_SESSION_TOKEN") });
-        }
-        let file = match variable("AWS_SHARED_CREDENTIALS_FILE") {
-            file if file.is_empty() => format!("{}/.aws/credentials", variable("HOME")),
-            file => file,
-        };
-        let profile = match variable("AWS_PROFILE") {
-            profile if profile.is_empty() => "default".to_owned(),
-            profile => profile,
-        };
-        let text = input::text(input::file(environment, &file))
-            .map_err(|error| format!("no AWS credentials in flags or environment, and: {error}"))?;
-        of_profile(&text, &profile)
-            .ok_or_else(|| format!("{file} has no credentials for the profile {profile:?}"))
+        let variables = ["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"];
+        let named = variables.into_iter().find_map(|name| environment.variable(name));
+        let sts = named.filter(|_| self.endpoint.is_empty()).unwrap_or(sts);
+        Box::pin(aws_credentials::find(environment, sts)).await
     }
 }
 
@@ -200,9 +197,14 @@ impl Signer<'_> {
     /// The request for the role or user that the credentials belong to, as headers of the request
     /// that tells who they are. It is signed here, and sent by the cluster's server. First STS has
     /// to say whose the credentials are.
-    async fn entity(&self, identity: &Target<'_>) -> Result<Vec<(String, String)>, String> {
+    async fn entity(
+        &self,
+        identity: &Target<'_>,
+        environment: &Environment,
+    ) -> Result<Vec<(String, String)>, String> {
         let failed = |error: String| format!("failed to get the caller's identity: {error}");
         let options = ClientOptions::elsewhere(&identity.url);
+        let options = options.map(|options| options.with_proxy_of(environment));
         let client = options.and_then(Client::new).map_err(|error| failed(error.to_string()))?;
         let headers = self.headers(identity, BODY, Vec::new());
         let asked = client.post("/").headers(headers).bytes(BODY.into()).send_ok();
@@ -237,36 +239,4 @@ fn in_json(headers: Vec<(String, String)>) -> String {
     let named = |name: &str| name.split('-').map(capital).collect::<Vec<_>>().join("-");
     let headers = headers.into_iter().map(|(name, value)| (named(&name), [value]));
     json!(headers.collect::<BTreeMap<_, _>>()).to_string()
-}
-
-/// The credentials of a profile in the file that all tools of AWS share.
-fn of_profile(text: &str, profile: &str) -> Option<Credentials> {
-    let heading = format!("[{profile}]");
-    let lines = text.lines().map(str::trim).skip_while(|line| *line != heading).skip(1);
-    let pairs: BTreeMap<&str, &str> = lines
-        .take_while(|line| !line.starts_with('['))
-        .filter_map(|line| line.split_once('='))
-        .map(|(name, value)| (name.trim(), value.trim()))
-        .collect();
-    let value = |name| pairs.get(name).map(|value| (*value).to_owned());
-    Some(Credentials {
-        key_id: value("aws_access_key_id")?,
-        secret: value("aws_secret_access_key")?,
-        session: value("aws_session_token").unwrap_or_default(),
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::of_profile;
-
-    #[test]
-    fn a_profile_ends_where_the_next_begins() {
-        let text = "[default]\naws_access_key_id = A\naws_secret_access_key = B\n\n[ci]\n\
-                    aws_access_key_id=C\naws_secret_access_key=D\naws_session_token=E\n";
-        let own = of_profile(text, "default").unwrap();
-        assert_eq!((&*own.key_id, &*own.secret, &*own.session), ("A", "B", ""));
-        assert_eq!(of_profile(text, "ci").unwrap().session, "E");
-        assert!(of_profile(text, "absent").is_none());
-    }
 }

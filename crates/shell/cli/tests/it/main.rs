@@ -14,6 +14,7 @@ mod http;
 mod intention;
 mod kv;
 mod login_aws;
+mod login_aws_roles;
 mod maint;
 mod membership;
 mod operator;

@@ -50,8 +50,13 @@ impl Run {
     /// Runs `consul` with these words.
     pub(crate) fn consul(&self, line: &[&str]) -> Outcome {
         let (out, err) = (Pipe::default(), Pipe::default());
+        let mut variables = self.variables.clone();
+        // No test may reach the real instance metadata service: it names a mock, or gets none.
+        if variables.get("AWS_EC2_METADATA_SERVICE_ENDPOINT").is_none_or(String::is_empty) {
+            variables.insert("AWS_EC2_METADATA_DISABLED".to_owned(), "true".to_owned());
+        }
         let environment = Environment {
-            variables: self.variables.clone(),
+            variables,
             stdin: Box::new(Cursor::new(self.stdin.clone())),
             console: Console::new(Box::new(out.clone()), Box::new(err.clone())),
             directory: self.directory.clone(),

@@ -1,0 +1,110 @@
+//! Reaching an HTTPS server that is not an agent through the proxy that `HTTPS_PROXY` names.
+
+use std::net::IpAddr;
+
+use http::Uri;
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+use super::options::ClientOptions;
+use crate::environment::Environment;
+
+/// Maximum length of the proxy's response to `CONNECT`, in bytes.
+const MAX_HEAD: usize = 8 * 1024;
+
+impl ClientOptions {
+    /// Honours `HTTPS_PROXY` and `NO_PROXY`. Loopback addresses are never proxied.
+    #[must_use]
+    pub(crate) fn with_proxy_of(mut self, environment: &Environment) -> Self {
+        let named = |name: &str| {
+            let value = environment.variable(name);
+            value
+                .or_else(|| environment.variable(&name.to_lowercase()))
+                .unwrap_or_default()
+                .to_owned()
+        };
+        let proxies = Matcher::builder().https(named("HTTPS_PROXY")).no(named("NO_PROXY")).build();
+        let is_remote = |uri: &Uri| {
+            let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+            host != "localhost" && !host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+        };
+        let target = self.address.base().parse::<Uri>().ok().filter(is_remote);
+        self.proxy = target.and_then(|uri| proxies.intercept(&uri));
+        self
+    }
+}
+
+/// The proxy's host and port.
+pub(super) fn address(proxy: &Intercept) -> Result<(&str, u16), String> {
+    let uri = proxy.uri();
+    match (uri.scheme_str(), uri.host()) {
+        (Some("http"), Some(host)) => {
+            Ok((host.trim_matches(['[', ']']), uri.port_u16().unwrap_or(80)))
+        }
+        _ => Err("HTTPS_PROXY must name an http:// proxy".to_owned()),
+    }
+}
+
+/// Turns a connection to the proxy into one to `host`.
+pub(super) async fn open(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    proxy: &Intercept,
+    host: &str,
+    port: u16,
+) -> Result<(), String> {
+    let failed = |error: std::io::Error| format!("proxy: {error}");
+    let target =
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    let credentials = proxy.basic_auth().and_then(|value| value.to_str().ok());
+    let credentials = credentials.map(|value| format!("Proxy-Authorization: {value}\r\n"));
+    let credentials = credentials.unwrap_or_default();
+    let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{credentials}\r\n");
+    stream.write_all(request.as_bytes()).await.map_err(failed)?;
+    // Byte by byte, because whatever follows the head belongs to the tunnel.
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        if head.len() == MAX_HEAD {
+            return Err(format!("proxy: its response is longer than {MAX_HEAD} bytes"));
+        }
+        head.push(stream.read_u8().await.map_err(failed)?);
+    }
+    match String::from_utf8_lossy(&head).split_whitespace().nth(1).unwrap_or_default() {
+        "200" => Ok(()),
+        status => Err(format!("proxy: status {} for CONNECT {target}", model::shown(status))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn proxy_for(url: &str) -> Option<Intercept> {
+        let mut environment = Environment::of_process();
+        environment.variables =
+            [("https_proxy", "http://u:p@127.0.0.1:1"), ("NO_PROXY", ".internal")]
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .into();
+        ClientOptions::elsewhere(url).unwrap().with_proxy_of(&environment).proxy
+    }
+
+    /// The proxy is an in-memory pipe; nothing is dialed.
+    #[tokio::test]
+    async fn remote_https_servers_are_reached_by_connect() {
+        for direct in ["http://sts.example", "https://sts.internal", "https://127.0.0.1:1"] {
+            assert!(proxy_for(direct).is_none(), "{direct}");
+        }
+        let proxy = proxy_for("https://sts.example").unwrap();
+        let refused = "proxy: status 407 for CONNECT sts.example:443".to_owned();
+        for (status, expected) in [(200, Ok(())), (407, Err(refused))] {
+            let (mut ours, mut theirs) = tokio::io::duplex(MAX_HEAD);
+            theirs.write_all(format!("HTTP/1.1 {status} x\r\n\r\nT").as_bytes()).await.unwrap();
+            assert_eq!(open(&mut ours, &proxy, "sts.example", 443).await, expected);
+            assert_eq!(ours.read_u8().await.unwrap(), b'T');
+            drop(ours);
+            let mut request = String::new();
+            theirs.read_to_string(&mut request).await.unwrap();
+            assert!(request.starts_with("CONNECT sts.example:443 HTTP/1.1\r\n"), "{request}");
+            assert!(request.contains("Proxy-Authorization: Basic dTpw\r\n"), "{request}");
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! The credential chain of the AWS SDKs. A source that is configured and fails ends the search:
+//! going on would log in as another principal.
+
+use super::aws_profile::Profile;
+use super::aws_remote;
+use super::signature::Credentials;
+use crate::environment::Environment;
+
+/// Looks in the environment, then for a web identity, in the shared files, at the container's
+/// endpoint, and at the instance metadata service. `sts` is where a web identity is exchanged.
+pub(super) async fn find(environment: &Environment, sts: &str) -> Result<Credentials, String> {
+    let variable = |name| environment.variable(name).map(str::to_owned);
+    if let (Some(key_id), Some(secret)) =
+        (variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY"))
+    {
+        let session = variable("AWS_SESSION_TOKEN").unwrap_or_default();
+        return Ok(Credentials { key_id, secret, session });
+    }
+    if let Some(file) = environment.variable("AWS_WEB_IDENTITY_TOKEN_FILE") {
+        let found = aws_remote::of_web_identity(environment, file, sts).await;
+        return found.map_err(|error| format!("failed to assume a role by web identity: {error}"));
+    }
+    if let Some(found) = Profile::load(environment)?.credentials()? {
+        return Ok(found);
+    }
+    let relative = environment.variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
+    let full = environment.variable("AWS_CONTAINER_CREDENTIALS_FULL_URI");
+    if let Some(url) = aws_remote::container_url(relative, full)? {
+        let found = aws_remote::of_container(environment, &url).await;
+        return found
+            .map_err(|error| format!("failed to get the container's credentials: {error}"));
+    }
+    let found = match aws_remote::is_true(environment, "AWS_EC2_METADATA_DISABLED") {
+        true => Err("disabled by AWS_EC2_METADATA_DISABLED".to_owned()),
+        false => aws_remote::of_instance(environment).await,
+    };
+    found.map_err(|error| {
+        format!(
+            "no AWS credentials in flags, environment or ~/.aws, and no web identity or container \
+             role; instance metadata: {error}"
+        )
+    })
+}

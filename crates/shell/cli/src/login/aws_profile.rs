@@ -1,0 +1,107 @@
+//! A profile in `~/.aws/credentials` and `~/.aws/config`.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+
+use super::signature::Credentials;
+use crate::environment::Environment;
+use crate::input;
+
+/// Settings that name a source of credentials that is not supported.
+const UNSUPPORTED: [&str; 4] = ["role_arn", "credential_process", "sso_session", "sso_start_url"];
+
+/// The settings of the profile that `AWS_PROFILE` names.
+pub(super) struct Profile {
+    name: String,
+    settings: BTreeMap<String, String>,
+}
+
+impl Profile {
+    /// Reads both files; the credentials file wins. A file that does not exist is empty.
+    pub(super) fn load(environment: &Environment) -> Result<Self, String> {
+        let name = environment.variable("AWS_PROFILE").unwrap_or("default").to_owned();
+        let mut settings = BTreeMap::new();
+        for (variable, file) in
+            [("AWS_CONFIG_FILE", "config"), ("AWS_SHARED_CREDENTIALS_FILE", "credentials")]
+        {
+            let usual = || environment.variable("HOME").map(|home| format!("{home}/.aws/{file}"));
+            let path = environment.variable(variable).map(str::to_owned).or_else(usual);
+            let Some(path) = path else { continue };
+            let found = std::fs::metadata(environment.path(&path));
+            if found
+                .is_err_and(|e| matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory))
+            {
+                continue;
+            }
+            let text = input::text(input::file(environment, &path));
+            settings.extend(section(&text.map_err(|error| error.to_string())?, &name));
+        }
+        Ok(Self { name, settings })
+    }
+
+    pub(super) fn region(&self) -> Option<String> {
+        self.settings.get("region").cloned()
+    }
+
+    /// The profile's static keys; `None` if the search goes on with the container or instance.
+    ///
+    /// # Errors
+    /// The profile was asked for and does not exist, or it names credentials that cannot be used.
+    pub(super) fn credentials(&self) -> Result<Option<Credentials>, String> {
+        let (name, value) = (&self.name, |setting: &str| self.settings.get(setting).cloned());
+        match (value("aws_access_key_id"), value("aws_secret_access_key")) {
+            (Some(key_id), Some(secret)) => {
+                let session = value("aws_session_token").unwrap_or_default();
+                return Ok(Some(Credentials { key_id, secret, session }));
+            }
+            (None, None) => {}
+            _ => {
+                return Err(format!(
+                    "the AWS profile {name:?} needs both aws_access_key_id and aws_secret_access_key"
+                ));
+            }
+        }
+        if let Some(setting) = UNSUPPORTED.into_iter().find(|setting| value(setting).is_some()) {
+            return Err(format!(
+                "{setting} in the AWS profile {name:?} is not supported; put its credentials into \
+                 the environment with `aws configure export-credentials --format env`"
+            ));
+        }
+        if self.settings.is_empty() && name != "default" {
+            return Err(format!("the AWS profile {name:?} was not found; check AWS_PROFILE"));
+        }
+        Ok(None)
+    }
+}
+
+/// The non-empty settings below `[NAME]` or `[profile NAME]`.
+fn section(text: &str, profile: &str) -> BTreeMap<String, String> {
+    let mut settings = BTreeMap::new();
+    let mut is_inside = false;
+    for line in text.lines().map(str::trim) {
+        if let Some(heading) = line.strip_prefix('[') {
+            let heading = heading.split(']').next().unwrap_or_default().trim();
+            is_inside = heading.strip_prefix("profile ").unwrap_or(heading).trim() == profile;
+        } else if let Some((name, value)) = line.split_once('=')
+            && is_inside
+            && !value.trim().is_empty()
+        {
+            settings.insert(name.trim().to_owned(), value.trim().to_owned());
+        }
+    }
+    settings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::section;
+
+    #[test]
+    fn a_profile_ends_where_the_next_begins() {
+        let text = "[default]\naws_access_key_id = A\naws_secret_access_key = B\n\n[profile ci]\n\
+                    aws_access_key_id=C\naws_secret_access_key=D\naws_session_token=E\n";
+        assert_eq!(section(text, "default").into_values().collect::<Vec<_>>(), ["A", "B"]);
+        assert_eq!(section(text, "ci")["aws_session_token"], "E");
+        assert!(section(text, "absent").is_empty());
+    }
+}

@@ -1,0 +1,203 @@
+//! Temporary AWS credentials of a role: by web identity (EKS), from a container's endpoint (ECS,
+//! EKS Pod Identity), or from the instance metadata service (EC2).
+//!
+//! Errors quote neither responses nor paths, since both can hold credentials.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::time::Duration;
+
+use http::Uri;
+use model::acl::login::{AwsSessionKeys, aws_error};
+use serde_json::Value;
+use tokio::time::timeout;
+
+use super::signature::Credentials;
+use crate::client::{Client, ClientError, ClientOptions, Request, Response, encode_query};
+use crate::environment::Environment;
+use crate::input;
+
+/// Timeout of a request to STS or to a container's endpoint.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// Default timeout of a metadata request. It is short because outside EC2 nothing responds.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
+
+const ECS: Ipv4Addr = Ipv4Addr::new(169, 254, 170, 2);
+/// The addresses besides loopback that may serve container credentials over plain HTTP.
+const CONTAINER_HOSTS: [IpAddr; 3] = [
+    IpAddr::V4(ECS),
+    IpAddr::V4(Ipv4Addr::new(169, 254, 170, 23)),
+    IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23)),
+];
+
+const ROLES: &str = "/latest/meta-data/iam/security-credentials/";
+
+/// Whether a variable is `true`, in any case.
+pub(super) fn is_true(environment: &Environment, name: &str) -> bool {
+    environment.variable(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
+
+/// Exchanges the token in `file` for the credentials of `AWS_ROLE_ARN`.
+pub(super) async fn of_web_identity(
+    environment: &Environment,
+    file: &str,
+    sts: &str,
+) -> Result<Credentials, String> {
+    let role = environment.variable("AWS_ROLE_ARN").ok_or("AWS_ROLE_ARN is not set")?;
+    let session = environment.variable("AWS_ROLE_SESSION_NAME").unwrap_or("consul-login");
+    let token = read_token(environment, file)?;
+    let [role, session, token] = [role, session, token.as_str()].map(encode_query);
+    let body = format!(
+        "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn={role}\
+         &RoleSessionName={session}&WebIdentityToken={token}"
+    );
+    let options = ClientOptions::elsewhere(sts).map(|options| options.with_proxy_of(environment));
+    let client = options.and_then(Client::new).map_err(|error| error.to_string())?;
+    let form = header("content-type", "application/x-www-form-urlencoded");
+    let response = send(client.post("/").headers(form).bytes(body.into()), TIMEOUT).await?;
+    let xml = String::from_utf8_lossy(&response.body);
+    if response.status != 200 {
+        let code = aws_error(&xml).unwrap_or_else(|| "no error code".to_owned());
+        return Err(format!("STS responded with status {} ({code})", response.status));
+    }
+    let AwsSessionKeys { key_id, secret, session } = AwsSessionKeys::of_web_identity(&xml)?;
+    Ok(Credentials { key_id, secret: secret.expose().clone(), session: session.expose().clone() })
+}
+
+/// The URL of the container's endpoint, from the values of its two variables.
+///
+/// # Errors
+/// The URL would send the authorization token to another host in plain text.
+pub(super) fn container_url(
+    relative: Option<&str>,
+    full: Option<&str>,
+) -> Result<Option<String>, String> {
+    if let Some(path) = relative {
+        return Ok(Some(format!("http://{ECS}/{}", path.trim_start_matches('/'))));
+    }
+    let Some(url) = full else { return Ok(None) };
+    let uri = url.parse::<Uri>().unwrap_or_default();
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    let is_local = host == "localhost"
+        || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback() || CONTAINER_HOSTS.contains(&ip));
+    match (uri.scheme_str(), is_local) {
+        (Some("https"), _) | (Some("http"), true) => Ok(Some(url.to_owned())),
+        _ => Err("AWS_CONTAINER_CREDENTIALS_FULL_URI must be an https:// URL, or an http:// URL \
+                  of a loopback, ECS or EKS address"
+            .to_owned()),
+    }
+}
+
+/// Fetches the credentials at a container's endpoint.
+pub(super) async fn of_container(
+    environment: &Environment,
+    url: &str,
+) -> Result<Credentials, String> {
+    let token = match environment.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
+        Some(file) => Some(read_token(environment, file)?),
+        None => environment.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(str::to_owned),
+    };
+    let headers = token.map(|token| header("authorization", &token)).unwrap_or_default();
+    // The client keeps the URL's path as a prefix, without a trailing slash.
+    let has_path = url.matches('/').count() > 2 && !url.ends_with('/');
+    let client = client(url)?;
+    let request = client.get(if has_path { "" } else { "/" }).headers(headers);
+    credentials(&successful(send(request, TIMEOUT).await?)?)
+}
+
+/// Fetches the credentials of the instance profile, by IMDSv2 or else IMDSv1.
+pub(super) async fn of_instance(environment: &Environment) -> Result<Credentials, String> {
+    let client = client(metadata_url(
+        environment.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT"),
+        environment.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"),
+    ))?;
+    let seconds = environment.variable("AWS_METADATA_SERVICE_TIMEOUT");
+    let seconds = seconds.and_then(|seconds| seconds.parse::<u16>().ok());
+    let limit = seconds.map_or(METADATA_TIMEOUT, |seconds| Duration::from_secs(seconds.into()));
+    let ttl = header("x-aws-ec2-metadata-token-ttl-seconds", "60");
+    let session = send(client.put("/latest/api/token").headers(ttl), limit).await;
+    // With a hop limit of 1, a container gets no response to this request, and IMDSv1 still works.
+    let headers = match session.and_then(successful) {
+        Ok(token) => {
+            header("x-aws-ec2-metadata-token", String::from_utf8_lossy(&token.body).trim())
+        }
+        Err(error) if is_true(environment, "AWS_EC2_METADATA_V1_DISABLED") => return Err(error),
+        Err(_) => Vec::new(),
+    };
+    let roles = send(client.get(ROLES).headers(headers.clone()), limit).await?;
+    if roles.status == 404 {
+        return Err("the instance has no IAM role".to_owned());
+    }
+    let roles = String::from_utf8_lossy(&successful(roles)?.body).into_owned();
+    let role = roles.split_whitespace().next().ok_or("the instance has no IAM role")?;
+    let request = client.get(&format!("{ROLES}{role}")).headers(headers);
+    credentials(&successful(send(request, limit).await?)?)
+}
+
+fn metadata_url<'u>(endpoint: Option<&'u str>, mode: Option<&str>) -> &'u str {
+    let is_ipv6 = mode.is_some_and(|mode| mode.eq_ignore_ascii_case("ipv6"));
+    endpoint.unwrap_or(if is_ipv6 { "http://[fd00:ec2::254]" } else { "http://169.254.169.254" })
+}
+
+/// A client that never uses a proxy: these endpoints are local to the machine.
+fn client(url: &str) -> Result<Client, String> {
+    ClientOptions::elsewhere(url).and_then(Client::new).map_err(|error| error.to_string())
+}
+
+fn header(name: &str, value: &str) -> Vec<(String, String)> {
+    vec![(name.to_owned(), value.to_owned())]
+}
+
+fn read_token(environment: &Environment, file: &str) -> Result<String, String> {
+    let text = input::text(input::file(environment, file)).map_err(|error| error.to_string())?;
+    Ok(text.trim().to_owned())
+}
+
+async fn send(request: Request<'_>, limit: Duration) -> Result<Response, String> {
+    match timeout(limit, request.send()).await {
+        Ok(Ok(response)) => Ok(response),
+        Ok(Err(ClientError::Transport { reason, .. })) => Err(reason),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err(format!("no response within {} s", limit.as_secs())),
+    }
+}
+
+fn successful(response: Response) -> Result<Response, String> {
+    match response.status {
+        200 => Ok(response),
+        status => Err(format!("the endpoint responded with status {status}")),
+    }
+}
+
+/// The JSON that both the container's endpoint and the metadata service send.
+fn credentials(response: &Response) -> Result<Credentials, String> {
+    let json: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+    let field = |name: &str| json[name].as_str().filter(|text| !text.is_empty()).map(str::to_owned);
+    match (field("AccessKeyId"), field("SecretAccessKey")) {
+        (Some(key_id), Some(secret)) => {
+            Ok(Credentials { key_id, secret, session: field("Token").unwrap_or_default() })
+        }
+        _ => Err("the response has no AccessKeyId and SecretAccessKey".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{container_url, metadata_url};
+
+    /// Only strings are compared; no test may send a request to these addresses.
+    #[test]
+    fn endpoints_are_those_of_the_sdks() {
+        let relative = container_url(Some("/v2/c"), Some("http://127.0.0.1/")).unwrap();
+        assert_eq!(relative.as_deref(), Some("http://169.254.170.2/v2/c"));
+        assert_eq!(container_url(None, None), Ok(None));
+        for good in ["http://169.254.170.23/v1", "http://[::1]:9/c", "https://other.example/c"] {
+            assert_eq!(container_url(None, Some(good)).unwrap().as_deref(), Some(good));
+        }
+        for bad in ["http://other.example/c", "http://10.0.0.1/c", "unix:///c", "nope nope"] {
+            assert!(container_url(None, Some(bad)).is_err(), "{bad}");
+        }
+        assert_eq!(metadata_url(None, None), "http://169.254.169.254");
+        assert_eq!(metadata_url(None, Some("IPv6")), "http://[fd00:ec2::254]");
+        assert_eq!(metadata_url(Some("http://127.0.0.1:9"), Some("IPv6")), "http://127.0.0.1:9");
+    }
+}
