@@ -9,6 +9,7 @@ mod exec;
 mod https;
 mod interop;
 mod locks;
+mod logins;
 mod packaging;
 mod profiles;
 mod released;

@@ -149,8 +149,8 @@ impl Verb for AuthMethodCreate {
         synopsis: "Creates a way to log in",
         usage: &["-name <name> -type <type> [options]"],
         about: &[
-            "Creates an auth method of the type jwt, kubernetes or aws-iam. Its settings are checked \
-             at once, and its provider is asked if it has a URL:",
+            "Creates an auth method of the type jwt, oidc, kubernetes or aws-iam. Its settings are \
+             checked at once, and its provider is asked if it has a URL:",
             "$ consul acl auth-method create -name ci -type jwt -max-token-ttl 10m -config @ci.json",
         ],
     };
@@ -158,7 +158,7 @@ impl Verb for AuthMethodCreate {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
         self.style.bind(set);
-        set.string(&mut self.kind, "type", "(Required) jwt, kubernetes or aws-iam.");
+        set.string(&mut self.kind, "type", "(Required) jwt, oidc, kubernetes or aws-iam.");
         self.details.bind(set);
     }
 

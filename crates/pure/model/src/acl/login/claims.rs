@@ -70,14 +70,15 @@ pub(super) fn time_claim(claims: &Value, name: &str) -> Result<Option<i64>, Stri
 }
 
 /// Checks the types of the registered string claims (RFC 7519, 4.1). A malformed `aud` must not
-/// pass for an absent one.
-pub(super) fn check_registered(claims: &Value) -> Result<(), String> {
+/// pass for an absent one. Consul accepts a null `aud` only with discovery.
+pub(super) fn check_registered(claims: &Value, is_discovered: bool) -> Result<(), String> {
     let is_malformed = |name: &&str| !(claims[*name].is_null() || claims[*name].is_string());
     if let Some(name) = ["iss", "sub", "jti"].into_iter().find(is_malformed) {
         return Err(format!("error validating claims: the claim {name:?} must be a string"));
     }
     match claims.get("aud") {
         None | Some(Value::String(_)) => Ok(()),
+        Some(Value::Null) if is_discovered => Ok(()),
         Some(Value::Array(all)) if all.iter().all(Value::is_string) => Ok(()),
         Some(_) => {
             Err("error validating claims: the claim \"aud\" must be a string or a list of strings"

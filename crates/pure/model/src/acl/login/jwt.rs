@@ -210,7 +210,7 @@ impl JwtSettings {
     /// Checks that a token holds now and here.
     pub(super) fn check_claims(&self, jwt: &Jwt, now: i64) -> Result<(), String> {
         let claims = &jwt.claims;
-        check_registered(claims)?;
+        check_registered(claims, matches!(self.source, KeySource::Discovery { .. }))?;
         check_spelling(claims)?;
         let issuer = claims["iss"].as_str().unwrap_or_default();
         if let KeySource::Discovery { url, .. } = &self.source {

@@ -59,11 +59,15 @@ impl Method {
         let config = Value::Object(method.config.0.clone());
         let mut problems = Vec::new();
         let read = read_object("", &config, &mut problems, |fields| match &*method.kind {
-            "jwt" => unset(fields, &OIDC_ONLY, "jwt").and(JwtSettings::read(fields)).map(Self::Jwt),
+            "jwt" => {
+                let settings = JwtSettings::read(fields);
+                unset(fields, &OIDC_ONLY, "jwt").and(settings).map(Self::Jwt)
+            }
             "kubernetes" => KubernetesSettings::read(fields).map(Self::Kubernetes),
             "aws-iam" => AwsIamSettings::read(fields).map(Self::AwsIam),
             "oidc" => {
-                unset(fields, &JWT_ONLY, "oidc").and(OidcSettings::read(fields)).map(Self::Oidc)
+                let settings = OidcSettings::read(fields);
+                unset(fields, &JWT_ONLY, "oidc").and(settings).map(Self::Oidc)
             }
             _ => InvalidObject::because(format!(
                 "Type should be one of: [{}]",

@@ -82,7 +82,7 @@ fn a_missing_or_null_claim_is_absent_for_jwt_and_oidc() {
         caller(&json!({})),
         caller(&null),
         oidc(json!({}), Value::Null),
-        oidc(json!({"svc": "web", "g": ["a"]}), null.clone()),
+        oidc(json!({"svc": "web", "g": ["a"]}), null),
     ] {
         for (selector, expected) in [
             (r#""svc" in value"#, false),
@@ -171,6 +171,7 @@ fn tokens_of_a_discovered_provider_follow_the_rules_of_id_tokens() {
     };
     for (times, expected) in [
         (json!({"exp": NOW + 3_600}), true),
+        (json!({"exp": NOW + 60, "aud": null}), true),
         (json!({"iat": NOW + 120, "nbf": NOW + 120, "exp": NOW + 600}), true),
         (json!({"nbf": NOW + 301, "exp": NOW + 600}), false),
         (json!({"iat": NOW}), false),

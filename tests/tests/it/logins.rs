@@ -1,0 +1,154 @@
+//! Login decisions compared with Consul's, on selectors, claim sets and bind names that are
+//! generated from a grammar. Ours may be stricter in the ways listed here, never more permissive.
+//!
+//! With `CONSUL_ORACLE` naming a Consul binary, a fresh corpus is compared as well.
+//! `LOGINS_SEED=N` repeats one, and `LOGINS_RECORD=1` stores a smaller one as the recorded sample.
+
+mod grammar;
+mod oracle;
+mod ours;
+
+use std::{env, fs, path::PathBuf};
+
+use product_tests::{project, random::Random, tell};
+use serde_json::{Value, json};
+
+use grammar::Corpus;
+
+/// What an implementation decided about a corpus.
+#[derive(Debug, Default)]
+struct Decisions {
+    /// For each selector, `1` or `0` for each claim set; empty if the rule was rejected.
+    selectors: Vec<String>,
+    /// For each bind type and name, what each claim set is bound to; empty for nothing.
+    names: Vec<Vec<String>>,
+    /// For each token case, whether the login succeeded.
+    tokens: Vec<bool>,
+}
+
+fn sample() -> PathBuf {
+    project::root().join("tests/data/logins/consul-1.22.jsonl")
+}
+
+/// One JSON array for each case: its kind, its input, and Consul's decision.
+fn record(corpus: &Corpus, consul: &Decisions) -> String {
+    let claims = corpus.claims.iter().map(|claims| json!(["claims", claims]));
+    let selectors = corpus.selectors.iter().zip(&consul.selectors);
+    let names = corpus.names.iter().zip(&consul.names);
+    let tokens = corpus.tokens.iter().zip(&consul.tokens);
+    claims
+        .chain(selectors.map(|(selector, matches)| json!(["selector", selector, matches])))
+        .chain(names.map(|(name, bound)| json!(["name", name, bound])))
+        .chain(tokens.map(|(token, is_valid)| json!(["token", token, is_valid])))
+        .map(|line| format!("{line}\n"))
+        .collect()
+}
+
+fn replay(text: &str) -> (Corpus, Decisions) {
+    let (mut corpus, mut consul) = (Corpus::default(), Decisions::default());
+    for line in text.lines() {
+        let mut line: Value = serde_json::from_str(line).unwrap();
+        let (input, decision) = (line[1].take(), line.get(2).cloned().unwrap_or_default());
+        match line[0].as_str().unwrap() {
+            "claims" => corpus.claims.push(input),
+            "selector" => {
+                corpus.selectors.push(serde_json::from_value(input).unwrap());
+                consul.selectors.push(serde_json::from_value(decision).unwrap());
+            }
+            "name" => {
+                corpus.names.push(serde_json::from_value(input).unwrap());
+                consul.names.push(serde_json::from_value(decision).unwrap());
+            }
+            "token" => {
+                corpus.tokens.push(input);
+                consul.tokens.push(decision == true);
+            }
+            other => panic!("unknown kind of line: {other}"),
+        }
+    }
+    (corpus, consul)
+}
+
+/// Whether Consul may match where we do not: a pattern applied to a missing claim, a string that is
+/// not UTF-8, or a number that Consul rounds.
+fn may_be_stricter(selector: &str, claims: &Value) -> bool {
+    selector.contains("matches") || selector.contains("\\xff") || has_huge_number(claims)
+}
+
+fn has_huge_number(claims: &Value) -> bool {
+    match claims {
+        Value::Number(number) => number.as_f64().is_some_and(|number| number.abs() > 9e15),
+        Value::Array(items) => items.iter().any(has_huge_number),
+        Value::Object(fields) => fields.values().any(has_huge_number),
+        _ => false,
+    }
+}
+
+fn differences(corpus: &Corpus, consul: &Decisions) -> Vec<String> {
+    let ours = ours::decide(corpus);
+    let mut found = Vec::new();
+    for (at, selector) in corpus.selectors.iter().enumerate() {
+        let differs = |(set, claims): &(usize, &Value)| {
+            let matches = |of: &Decisions| of.selectors[at].as_bytes().get(*set) == Some(&b'1');
+            let (ours, theirs) = (matches(&ours), matches(consul));
+            ours != theirs && (ours || !may_be_stricter(selector, claims))
+        };
+        if let Some((set, claims)) = corpus.claims.iter().enumerate().find(differs) {
+            let ours = ours.selectors[at].get(set..=set);
+            found.push(format!("{selector:?} with {claims}: ours {ours:?}"));
+        }
+    }
+    for (at, name) in corpus.names.iter().enumerate() {
+        for (set, claims) in corpus.claims.iter().enumerate() {
+            let (ours, theirs) = (&ours.names[at][set], &consul.names[at][set]);
+            // Consul folds the Kelvin sign and the dotted capital I to ASCII, and evaluates HIL.
+            let is_excused = claims.to_string().contains(['\u{212a}', '\u{130}'])
+                || name.1.contains('"')
+                || has_huge_number(claims);
+            if ours != theirs && !(ours.is_empty() && is_excused) {
+                found.push(format!("{name:?} with {claims}: ours {ours:?}, Consul {theirs:?}"));
+            }
+        }
+    }
+    for (at, case) in corpus.tokens.iter().enumerate() {
+        let (ours, theirs) = (ours.tokens[at], consul.tokens[at]);
+        if ours != theirs && (ours || case["is_odd"] != true) {
+            found.push(format!("{case}: ours {ours}, Consul {theirs}"));
+        }
+    }
+    found
+}
+
+fn assert_no_differences(corpus: &Corpus, consul: &Decisions) {
+    let found = differences(corpus, consul);
+    let first = found[..found.len().min(40)].join("\n");
+    assert!(found.is_empty(), "{} differences, among them:\n{first}", found.len());
+}
+
+#[test]
+fn recorded_decisions_of_consul_are_never_exceeded() {
+    let (corpus, consul) = replay(&fs::read_to_string(sample()).unwrap());
+    // The sample is worth something only if many of its cases can go either way.
+    let splits = |matches: &&String| matches.contains('0') && matches.contains('1');
+    assert!(consul.selectors.iter().filter(splits).count() >= 100);
+    assert!(consul.selectors.iter().filter(|matches| matches.is_empty()).count() >= 30);
+    assert!(consul.tokens.iter().filter(|is_valid| **is_valid).count() >= 30);
+    assert_no_differences(&corpus, &consul);
+}
+
+#[test]
+fn decisions_of_a_running_consul_are_never_exceeded() {
+    let Some(binary) = env::var_os("CONSUL_ORACLE").map(PathBuf::from) else {
+        return tell("skipped: no oracle");
+    };
+    let seed =
+        env::var("LOGINS_SEED").map_or_else(|_| Random::fresh_seed(), |s| s.parse().unwrap());
+    tell(&format!("LOGINS_SEED={seed}"));
+    let is_recording = env::var_os("LOGINS_RECORD").is_some();
+    let corpus = Corpus::generate(seed, if is_recording { 500 } else { 1_500 });
+    let consul = oracle::decide(&binary, &corpus);
+    if is_recording {
+        fs::write(sample(), record(&corpus, &consul)).unwrap();
+    }
+    assert_no_differences(&corpus, &consul);
+}

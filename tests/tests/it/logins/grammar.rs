@@ -1,0 +1,243 @@
+//! Generates selectors, claim sets, bind names and tokens, well formed and not.
+
+use product_tests::random::Random;
+use serde_json::{Map, Value, json};
+
+/// Roles and policies that exist.
+pub(super) const LINKED: [&str; 4] = ["web", "team-web", "team-", "42"];
+/// A policy that exists as well.
+pub(super) const NESTED_POLICY: &str = "team/web";
+
+/// In nanoseconds, the only form of a leeway that Consul accepts.
+const HOUR: i64 = 3_600_000_000_000;
+
+/// The inputs of one comparison.
+#[derive(Debug, Default)]
+pub(super) struct Corpus {
+    pub(super) claims: Vec<Value>,
+    pub(super) selectors: Vec<String>,
+    /// Bind type and bind name.
+    pub(super) names: Vec<(String, String)>,
+    /// `method`: an index into [`token_methods`]; `claims`, with times as offsets from now in
+    /// seconds; `is_odd`: it has a claim that only we may reject.
+    pub(super) tokens: Vec<Value>,
+}
+
+/// The configuration of the method that selectors and bind names are tried on.
+pub(super) fn mapping_method(key: &str) -> Value {
+    json!({
+        "JWTValidationPubKeys": [key],
+        "ClaimMappings": {"a": "a", "b": "b", "/n/x~1y": "x-y", "/g/0": "first"},
+        "ListClaimMappings": {"g": "g", "/n/h": "h"},
+    })
+}
+
+/// The configurations that tokens are tried on. `provider` is the issuer and the discovery URL.
+pub(super) fn token_methods(key: &str, provider: &str) -> Vec<Value> {
+    vec![
+        json!({"JWTValidationPubKeys": [key]}),
+        json!({"JWTValidationPubKeys": [key], "BoundIssuer": provider, "BoundAudiences": ["consul"]}),
+        json!({"JWTValidationPubKeys": [key], "ClockSkewLeeway": -1, "ExpirationLeeway": -1}),
+        json!({"JWKSURL": format!("{provider}/keys"), "NotBeforeLeeway": HOUR}),
+        json!({"OIDCDiscoveryURL": provider}),
+        json!({"OIDCDiscoveryURL": provider, "BoundAudiences": ["consul"], "ClockSkewLeeway": HOUR}),
+    ]
+}
+
+/// The claims of a token case at the time `now`.
+pub(super) fn token_claims(case: &Value, provider: &str, now: i64) -> Value {
+    let mut claims = case["claims"].clone();
+    for (name, value) in claims.as_object_mut().unwrap() {
+        match (name.to_lowercase().as_str(), value.as_i64()) {
+            ("iat" | "nbf" | "exp", Some(offset)) => *value = json!(now + offset),
+            _ if *value == "PROVIDER" => *value = json!(provider),
+            _ => {}
+        }
+    }
+    claims
+}
+
+impl Corpus {
+    /// `size` selectors, and half as many tokens.
+    pub(super) fn generate(seed: u64, size: usize) -> Self {
+        let mut grammar = Grammar(Random::seeded(seed));
+        let mut claims = vec![json!({}), json!({"a": null, "b": null, "g": null, "n": null})];
+        let names = ["Web", "team/web", "\u{212a}afka", "w\u{130}n", "a b", "web\n"];
+        claims.extend(names.map(|name| json!({"a": name})));
+        claims.extend((0..24).map(|_| grammar.claims()));
+        let templates = [
+            "${value.a}",
+            "team-${value.a}",
+            "team/${value.a}",
+            "${ value.b }${value.x-y}",
+            "$${value.a}",
+            "${value.none}",
+            "${list.g}",
+            "${value.a",
+            "${\"web\"}",
+        ];
+        let kinds = ["service", "node", "role", "policy"];
+        let names = kinds.map(|kind| templates.map(|name| (kind.to_owned(), name.to_owned())));
+        Self {
+            claims,
+            selectors: (0..size).map(|_| grammar.selector()).collect(),
+            names: names.concat(),
+            tokens: (0..size / 2).map(|_| grammar.token()).collect(),
+        }
+    }
+}
+
+struct Grammar(Random);
+
+impl Grammar {
+    fn one_in(&mut self, count: u64) -> bool {
+        self.0.below(count) == 0
+    }
+
+    fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
+        choices[self.0.below(choices.len() as u64) as usize].clone()
+    }
+
+    /// Mostly one of the `usual` choices.
+    fn mostly<T: Clone>(&mut self, usual: &[T], rare: &[T]) -> T {
+        let choices = if self.one_in(10) { rare } else { usual };
+        self.pick(choices)
+    }
+
+    fn scalar(&mut self) -> Value {
+        let usual = json!(["web", "web", "Web", "db", "", "a", "not", "é", 42, 42.9, -0.5, true]);
+        let rare = json!([null, null, null, 9_007_199_254_740_993_u64, 1e30, {}, []]);
+        self.mostly(usual.as_array().unwrap(), rare.as_array().unwrap())
+    }
+
+    fn list(&mut self) -> Value {
+        match self.0.below(5) {
+            4 => self.scalar(),
+            length => (0..length).map(|_| self.scalar()).collect(),
+        }
+    }
+
+    fn claims(&mut self) -> Value {
+        let nested = json!({"x/y": self.scalar(), "h": self.list()});
+        let all = [("a", self.scalar()), ("b", self.scalar()), ("g", self.list()), ("n", nested)];
+        let present = all.into_iter().filter(|_| !self.one_in(3));
+        present.map(|(name, value)| (name.to_owned(), value)).collect::<Map<_, _>>().into()
+    }
+
+    /// An expression; one in five has a character deleted, or a fragment inserted.
+    fn selector(&mut self) -> String {
+        let mut chars: Vec<char> = self.expression(2).chars().collect();
+        let at = self.0.below(chars.len() as u64) as usize;
+        let fragments = ["(", ")", "\"", "`", "[", "]", ".", " ", " not ", " in ", "\\", "-", "0"];
+        match self.0.below(10) {
+            0 => {
+                chars.remove(at);
+            }
+            1 => {
+                let rest = chars.split_off(at);
+                chars.extend(self.pick(&fragments).chars().chain(rest));
+            }
+            _ => {}
+        }
+        chars.into_iter().collect()
+    }
+
+    fn expression(&mut self, depth: u32) -> String {
+        let space = self.mostly(&[" "], &["  ", "\t", "\n", " ", ""]);
+        match if depth == 0 { 7 } else { self.0.below(8) } {
+            0 | 1 => format!("not{space}{}", self.expression(depth - 1)),
+            2 => format!("({})", self.expression(depth - 1)),
+            3 | 4 => {
+                let word = self.mostly(&["and", "or"], &["and", "or", "AND", "&&"]);
+                let (left, right) = (self.expression(depth - 1), self.expression(depth - 1));
+                format!("{left} {word}{space}{right}")
+            }
+            _ => self.comparison(),
+        }
+    }
+
+    fn comparison(&mut self) -> String {
+        let strings = ["value.a", "value.b", "value[\"x-y\"]", "value[ `a` ]", "value.first"];
+        let collections = ["value", "list", "list.g", "list.h", "list[\"g\"]"];
+        let odd =
+            ["value.none", "list.none", "value.A", "value.a.b", "list.g.0", "Value", "value[\"\"]"];
+        let not = self.pick(&["", "not "]);
+        let is_string = self.one_in(2) != self.one_in(20);
+        let field = self.mostly(if is_string { &strings } else { &collections }, &odd);
+        let value = self.literal();
+        match (self.0.below(4), is_string != self.one_in(20)) {
+            (0, _) => format!("{value} {not}in {field}"),
+            (1, _) => format!("{field} {not}contains {value}"),
+            (2, true) => format!("{field}{}{value}", self.pick(&["==", " == ", " != ", "!="])),
+            (_, true) => {
+                let patterns = ["`^web$`", "\"(?i)^w\"", "`.*`", "`^$`", "`\\d+`", "e", "`(`"];
+                format!("{field} {not}matches {}", self.pick(&patterns))
+            }
+            (_, false) => format!("{field} is {not}empty"),
+        }
+    }
+
+    fn literal(&mut self) -> &'static str {
+        let usual = ["web", "\"web\"", "`db`", "a", "\"b\"", "g", "`h`", "\"\"", "42", "true", "0"];
+        let rare = [
+            "not",
+            "in",
+            "and",
+            "empty",
+            "042",
+            "42.0",
+            "-0",
+            "1e1",
+            "a.b",
+            "a[\"b\"]",
+            "'web'",
+            "x-y",
+            "\"\\x77eb\"",
+            "\"\\167eb\"",
+            "\"\\u00e9\"",
+            "\"\\xff\"",
+            "\"\\'\"",
+            "\"\\ud800\"",
+            "\"\\\"\"",
+            "`w\reb`",
+            "9007199254740993",
+            "9007199254740992",
+        ];
+        let choices: &[&str] = if self.one_in(4) { &rare } else { &usual };
+        self.pick(choices)
+    }
+
+    /// The offsets stay at least 20 s away from every leeway, so a slow login decides the same.
+    fn token(&mut self) -> Value {
+        let method = self.0.below(6);
+        let mut claims = Map::new();
+        let mut add = |name: &str, is_present: bool, value: Value| {
+            claims.extend(is_present.then(|| (name.to_owned(), value)));
+        };
+        let starts = [-3_000, -120, -30, -30, 30, 120, 400];
+        add("iat", !self.one_in(3), json!(self.pick(&starts)));
+        add("nbf", self.one_in(3), json!(self.pick(&starts)));
+        add("exp", !self.one_in(4), json!(self.pick(&[-120, -30, 100, 100, 3_000, 9_000])));
+        let issuer = self.mostly(&[json!("PROVIDER")], &[json!("other"), json!(5), Value::Null]);
+        add("iss", !self.one_in(10), issuer);
+        let audiences =
+            json!(["consul", "consul", ["x", "consul"], "x", [], 5, null, ["consul", 5]]);
+        let has_audience = matches!(method, 1 | 5) != self.one_in(4);
+        add("aud", has_audience, self.pick(audiences.as_array().unwrap()));
+        add(
+            "sub",
+            self.one_in(3),
+            self.mostly(&[json!("ann")], &[json!(5), json!([]), Value::Null]),
+        );
+        let is_odd = self.one_in(8);
+        let odd = [
+            ("EXP", json!(-500)),
+            ("Aud", json!("x")),
+            ("exp", json!("9999999999")),
+            ("jti", json!(5)),
+        ];
+        let (name, value) = self.pick(&odd);
+        add(name, is_odd, value);
+        json!({"method": method, "claims": claims, "is_odd": is_odd})
+    }
+}

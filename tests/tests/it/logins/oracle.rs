@@ -1,0 +1,170 @@
+//! Consul's decisions, from logins at a running server.
+
+use std::{
+    collections::BTreeSet,
+    io::{BufRead, BufReader, Write},
+    net::TcpListener,
+    path::Path,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use product_tests::{
+    agent::{Agent, Plan},
+    poll,
+    scratch::Scratch,
+};
+use rcgen::{KeyPair, PKCS_ED25519, SigningKey};
+use serde_json::{Value, json};
+
+use super::{
+    Decisions,
+    grammar::{Corpus, LINKED, NESTED_POLICY, mapping_method, token_claims, token_methods},
+};
+
+const SETTINGS: &str = r#"
+disable_update_check = true
+performance { raft_multiplier = 1 }
+acl {
+  enabled = true
+  tokens {
+    initial_management = "aaaaaaaa-0000-0000-0000-00000000000a"
+    default = "aaaaaaaa-0000-0000-0000-00000000000a"
+  }
+}
+"#;
+
+/// Number of selectors for each auth method. One login evaluates them all.
+const BATCH: usize = 100;
+
+struct Oracle {
+    agent: Agent,
+    key: KeyPair,
+}
+
+fn now() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs().try_into().unwrap()
+}
+
+/// Serves a discovery document and the key on the loopback address until the process ends.
+fn start_provider(key: &KeyPair) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let x = URL_SAFE_NO_PAD.encode(key.public_key_raw());
+    // One document does for both paths.
+    let body = json!({
+        "issuer": url,
+        "jwks_uri": format!("{url}/keys"),
+        "id_token_signing_alg_values_supported": ["EdDSA"],
+        "keys": [{"kty": "OKP", "crv": "Ed25519", "x": x}],
+    })
+    .to_string();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            let head = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length";
+            drop(write!(stream, "{head}: {}\r\n\r\n{body}", body.len()));
+        }
+    });
+    url
+}
+
+impl Oracle {
+    fn put(&self, what: &str, body: &Value) -> Result<Value, String> {
+        self.agent.ask("PUT", &format!("/v1/acl/{what}"), &body.to_string())
+    }
+
+    fn method(&self, name: &str, config: &Value) {
+        self.put("auth-method", &json!({"Name": name, "Type": "jwt", "Config": config})).unwrap();
+    }
+
+    /// Whether the rule was accepted.
+    fn rule(&self, method: &str, kind: &str, name: &str, selector: &str) -> bool {
+        let rule =
+            json!({"AuthMethod": method, "BindType": kind, "BindName": name, "Selector": selector});
+        let response = self.agent.request("PUT", "/v1/acl/binding-rule", &rule.to_string());
+        response.unwrap().status == 200
+    }
+
+    /// The names that a login binds; none if it fails.
+    fn log_in(&self, method: &str, claims: &Value) -> BTreeSet<String> {
+        let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
+        let signed = format!("{}.{}", part(&json!({"alg": "EdDSA"})), part(claims));
+        let signature = URL_SAFE_NO_PAD.encode(self.key.sign(signed.as_bytes()).unwrap());
+        let body = json!({"AuthMethod": method, "BearerToken": format!("{signed}.{signature}")});
+        let token = self.agent.request("POST", "/v1/acl/login", &body.to_string()).unwrap().json();
+        let mut names = BTreeSet::new();
+        for (list, name) in [
+            ("ServiceIdentities", "ServiceName"),
+            ("NodeIdentities", "NodeName"),
+            ("Roles", "Name"),
+            ("Policies", "Name"),
+        ] {
+            let items = token[list].as_array().into_iter().flatten();
+            names.extend(items.map(|item| item[name].as_str().unwrap().to_owned()));
+        }
+        names
+    }
+
+    fn log_in_each(&self, method: &str, claim_sets: &[Value]) -> Vec<BTreeSet<String>> {
+        let log_in = |claims: &Value| {
+            let mut claims = claims.clone();
+            claims["iat"] = json!(now());
+            self.log_in(method, &claims)
+        };
+        claim_sets.iter().map(log_in).collect()
+    }
+}
+
+pub(super) fn decide(binary: &Path, corpus: &Corpus) -> Decisions {
+    let scratch = Scratch::new("logins").unwrap();
+    let plan = Plan { more: SETTINGS.to_owned(), ..Plan::new(binary, "oracle", "dc1") };
+    let agent = Agent::start(&scratch, plan).unwrap();
+    let oracle = Oracle { agent, key: KeyPair::generate_for(&PKCS_ED25519).unwrap() };
+    poll::until(poll::PATIENCE, || oracle.put("policy", &json!({"Name": NESTED_POLICY}))).unwrap();
+    for name in LINKED {
+        oracle.put("policy", &json!({"Name": name})).unwrap();
+        oracle.put("role", &json!({"Name": name})).unwrap();
+    }
+    let key = oracle.key.public_key_pem();
+    let mut decisions = Decisions::default();
+    for (batch, selectors) in corpus.selectors.chunks(BATCH).enumerate() {
+        let method = format!("selectors-{batch}");
+        oracle.method(&method, &mapping_method(&key));
+        let store = |(at, selector): (usize, &String)| {
+            let service = format!("s{at}");
+            oracle.rule(&method, "service", &service, selector).then_some(service)
+        };
+        let services: Vec<Option<String>> = selectors.iter().enumerate().map(store).collect();
+        let logins = oracle.log_in_each(&method, &corpus.claims);
+        for service in services {
+            let matches = |service: String| -> String {
+                logins
+                    .iter()
+                    .map(|names| if names.contains(&service) { '1' } else { '0' })
+                    .collect()
+            };
+            decisions.selectors.push(service.map(matches).unwrap_or_default());
+        }
+    }
+    for (at, (kind, name)) in corpus.names.iter().enumerate() {
+        let method = format!("names-{at}");
+        oracle.method(&method, &mapping_method(&key));
+        oracle.rule(&method, kind, name, "");
+        let logins = oracle.log_in_each(&method, &corpus.claims).into_iter();
+        decisions
+            .names
+            .push(logins.map(|mut names| names.pop_first().unwrap_or_default()).collect());
+    }
+    let provider = start_provider(&oracle.key);
+    for (at, config) in token_methods(&key, &provider).iter().enumerate() {
+        oracle.method(&format!("tokens-{at}"), config);
+        assert!(oracle.rule(&format!("tokens-{at}"), "service", "web", ""));
+    }
+    for case in &corpus.tokens {
+        let claims = token_claims(case, &provider, now());
+        let names = oracle.log_in(&format!("tokens-{}", case["method"]), &claims);
+        decisions.tokens.push(!names.is_empty());
+    }
+    decisions
+}

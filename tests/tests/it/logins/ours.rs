@@ -1,0 +1,75 @@
+//! Our decisions, from the functions that a server calls after it has verified a signature.
+
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use model::acl::{
+    AuthMethod, BindingRule,
+    login::{Attributes, Binding, Jwt, Method, bind, check_binding_rule},
+};
+use serde_json::{Value, json};
+
+use super::{
+    Decisions,
+    grammar::{Corpus, LINKED, NESTED_POLICY, mapping_method, token_claims, token_methods},
+};
+
+const NOW: i64 = 1_800_000_000;
+const PROVIDER: &str = "https://provider.example";
+
+fn method(config: &Value) -> Method {
+    let method = json!({"Name": "m", "Type": "jwt", "Config": config});
+    Method::validated(&serde_json::from_value::<AuthMethod>(method).unwrap()).unwrap()
+}
+
+fn identify(method: &Method, claims: &Value) -> Option<Attributes> {
+    let Method::Jwt(settings) = method else { panic!("{method:?}") };
+    let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
+    let jwt = format!("{}.{}.", part(&json!({"alg": "EdDSA"})), part(claims));
+    settings.identify(&Jwt::parse(&jwt).ok()?, NOW).ok()
+}
+
+/// The rule, if a server would store it.
+fn rule(method: &Method, kind: &str, name: &str, selector: &str) -> Option<BindingRule> {
+    let rule = json!({"ID": "", "AuthMethod": "m", "BindType": kind, "BindName": name, "Selector": selector});
+    let rule = serde_json::from_value(rule).unwrap();
+    check_binding_rule(&rule, method.blank()).is_ok().then_some(rule)
+}
+
+/// The name that one rule binds. A server drops links to roles and policies that do not exist.
+fn bound(rule: Option<&BindingRule>, caller: Option<&Attributes>) -> Option<String> {
+    let Binding { grants, roles } = bind([rule?], caller?, &"dc1".into()).ok()?;
+    let services = grants.service_identities.iter().map(|identity| &*identity.service_name);
+    let nodes = grants.node_identities.iter().map(|identity| &*identity.node_name);
+    let links = roles.iter().chain(&grants.policies).map(|link| &*link.name);
+    let links = links.filter(|name| LINKED.contains(name) || *name == NESTED_POLICY);
+    services.chain(nodes).chain(links).next().map(str::to_owned)
+}
+
+pub(super) fn decide(corpus: &Corpus) -> Decisions {
+    let mapping = method(&mapping_method("key"));
+    let caller = |claims: &Value| {
+        let mut claims = claims.clone();
+        claims["iat"] = json!(NOW);
+        identify(&mapping, &claims)
+    };
+    let callers: Vec<Option<Attributes>> = corpus.claims.iter().map(caller).collect();
+    let matches = |selector: &String| {
+        let Some(rule) = rule(&mapping, "service", "web", selector) else { return String::new() };
+        let matches = callers.iter().map(|caller| bound(Some(&rule), caller.as_ref()).is_some());
+        matches.map(|matches| if matches { '1' } else { '0' }).collect()
+    };
+    let names = |(kind, name): &(String, String)| {
+        let rule = rule(&mapping, kind, name, "");
+        let names = callers.iter().map(|caller| bound(rule.as_ref(), caller.as_ref()));
+        names.map(Option::unwrap_or_default).collect()
+    };
+    let methods: Vec<Method> = token_methods("key", PROVIDER).iter().map(method).collect();
+    let is_valid = |case: &Value| {
+        let method = &methods[case["method"].as_u64().unwrap() as usize];
+        identify(method, &token_claims(case, PROVIDER, NOW)).is_some()
+    };
+    Decisions {
+        selectors: corpus.selectors.iter().map(matches).collect(),
+        names: corpus.names.iter().map(names).collect(),
+        tokens: corpus.tokens.iter().map(is_valid).collect(),
+    }
+}
