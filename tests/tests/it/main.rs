@@ -10,6 +10,7 @@ mod exec;
 mod https;
 mod interop;
 mod locks;
+mod logins;
 mod oversized_export;
 mod packaging;
 mod profiles;

@@ -10,6 +10,7 @@ mod options;
 mod request;
 mod response;
 mod tls;
+mod tunnel;
 mod upload;
 
 pub(crate) use encode::query as encode_query;

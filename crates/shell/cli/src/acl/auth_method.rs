@@ -27,6 +27,11 @@ pub(super) fn method(method: &Value, meta: bool) -> String {
     lines.field("Description", text(method, "Description"));
     lines.field_if_any("MaxTokenTTL", text(method, "MaxTokenTTL"));
     lines.field_if_any("TokenLocality", text(method, "TokenLocality"));
+    // The label is wider than the column.
+    match text(method, "TokenNameFormat") {
+        "" => {}
+        format => lines.line(&format!("TokenNameFormat: {format}")),
+    }
     if meta {
         lines.meta(method);
     }
@@ -61,6 +66,7 @@ struct Details {
     description: String,
     ttl: GoDuration,
     locality: String,
+    token_name_format: String,
     config: String,
     host: String,
     ca: String,
@@ -77,6 +83,9 @@ impl Details {
         set.duration(&mut self.ttl, "max-token-ttl", doc);
         let doc = "Where its tokens hold: local (default) or global.";
         set.string(&mut self.locality, "token-locality", doc);
+        let doc =
+            "A template for the names of its tokens, such as ${auth_method_name}-${value.user}.";
+        set.string(&mut self.token_name_format, "token-name-format", doc);
         let doc = "Its settings as JSON; @FILE reads them from a file, and - from standard input.";
         set.string(&mut self.config, "config", doc);
         let doc = "For kubernetes: the URL of the API server.";
@@ -93,6 +102,7 @@ impl Details {
             ("DisplayName", &self.display_name),
             ("Description", &self.description),
             ("TokenLocality", &self.locality),
+            ("TokenNameFormat", &self.token_name_format),
         ] {
             if !value.is_empty() {
                 body[field] = json!(value);
@@ -139,8 +149,8 @@ impl Verb for AuthMethodCreate {
         synopsis: "Creates a way to log in",
         usage: &["-name <name> -type <type> [options]"],
         about: &[
-            "Creates an auth method of the type jwt, kubernetes or aws-iam. Its settings are checked \
-             at once, and its provider is asked if it has a URL:",
+            "Creates an auth method of the type jwt, oidc, kubernetes or aws-iam. Its settings are \
+             checked at once, and its provider is asked if it has a URL:",
             "$ consul acl auth-method create -name ci -type jwt -max-token-ttl 10m -config @ci.json",
         ],
     };
@@ -148,7 +158,7 @@ impl Verb for AuthMethodCreate {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
         self.style.bind(set);
-        set.string(&mut self.kind, "type", "(Required) jwt, kubernetes or aws-iam.");
+        set.string(&mut self.kind, "type", "(Required) jwt, oidc, kubernetes or aws-iam.");
         self.details.bind(set);
     }
 
