@@ -1,5 +1,6 @@
 //! Whole-product tests: the real binary, started, fed, killed and asked from outside.
 
+mod acl_policies;
 mod calls;
 mod daemon;
 mod differences;

@@ -14,7 +14,8 @@ mod tests;
 pub use authorizer::{Authorizer, DefaultPolicy};
 pub use level::Level;
 pub use refusal::{ANONYMOUS, Lack};
-pub use rules::{Rules, RulesError};
+pub(crate) use rules::quoted_label;
+pub use rules::{Rewritten, Rules, RulesError};
 
 use crate::{Caller, Str, Tenancy};
 

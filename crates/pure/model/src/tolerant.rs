@@ -355,6 +355,16 @@ impl<'a, 'p> Fields<'a, 'p> {
         items.into_iter().map(|(path, value)| self.read(&path, value, &mut read)).collect()
     }
 
+    /// Rejects `""` for a limit, where the readers would take it for "no limit". Call it before them.
+    pub fn reject_empty(&mut self, name: &str) {
+        for (key, value) in &self.left {
+            if value.as_str() == Some("") && is_spelling_of(key, name) {
+                let expected = "a non-empty value, or null for no limit";
+                self.problems.push(Problem::kind(&below(&self.path, key), expected, value));
+            }
+        }
+    }
+
     /// Two keys of this object contradict each other.
     pub fn conflict(&mut self, first: &str, second: &str) {
         let (first, second) = (self.path_of(first), self.path_of(second));

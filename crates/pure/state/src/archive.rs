@@ -154,7 +154,7 @@ impl Archive {
     pub fn restored(&self) -> Result<Restored, ArchiveError> {
         match self.meta.version {
             OFFICIAL => adopt(self.meta.index, &self.state),
-            _ => self.own_store().map(|store| Restored { store, remarks: Vec::new() }),
+            _ => self.own_store().map(|store| Restored { remarks: store.acl_warnings(), store }),
         }
     }
 

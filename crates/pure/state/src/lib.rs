@@ -35,6 +35,7 @@ mod answer;
 mod execution;
 pub mod exports;
 
+mod acl_warnings;
 mod rights;
 mod usage;
 

@@ -5,6 +5,7 @@ mod cursor;
 mod error;
 mod fold;
 mod heredoc;
+pub mod items;
 mod json;
 mod lexer;
 mod number;

@@ -3,6 +3,7 @@
 //! peerings, partitions and namespaces left behind, and restored nodes whose agents do not join.
 
 mod acl;
+mod acl_warnings;
 mod autopilot;
 mod awaited_nodes;
 mod ca;
@@ -65,6 +66,7 @@ impl Server {
         }
         if self.options().acl.enabled {
             self.duty(term, |server, term| async move { server.keep_acl(&term).await });
+            self.duty(term, |server, _| async move { server.log_acl_warnings().await });
         }
         self.duty(term, |server, term| async move { server.reap_tombstones(&term).await });
         self.duty(term, |server, term| async move { server.empty_deleted_tenancies(&term).await });

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use model::{
-    Caller, Str, Tenancy,
+    Caller, Str,
     acl::{ANONYMOUS_SECRET, Policy, Token, fingerprint},
-    rights::{Authorizer, Rules},
 };
 use state::{AclQuery, Answer, Query, Reader};
 
@@ -70,25 +69,10 @@ impl Server {
             return Err(DoorError::Forbidden(text.to_owned()));
         }
         let (policies, found) = found.unzip();
-        let rules = self.rules_of(&policies.unwrap_or_default())?;
+        let rights = self.identities().rules.authorizer(&policies.unwrap_or_default())?;
         let end = found.as_ref().and_then(|token| end_of(token, self.now()));
         let token = found.filter(|_| !is_anonymous);
-        let rights = Authorizer::new(rules, self.options().acl.default_policy);
         Ok(Identity::stored(token, rights, index, end, registration))
-    }
-
-    /// The rules of those policies that hold in this datacenter, as one set.
-    fn rules_of(&self, policies: &[Arc<Policy>]) -> Result<Rules, DoorError> {
-        let here = |policy: &&Arc<Policy>| policy.holds_in(&self.options().datacenter);
-        let holding = policies.iter().filter(here);
-        let rules: Vec<Rules> = holding.map(|policy| read(policy)).collect::<Result<_, _>>()?;
-        if rules.is_empty() && !policies.is_empty() {
-            tracing::warn!(
-                datacenter = &*self.options().datacenter,
-                "a token is used that has rights in other datacenters only"
-            );
-        }
-        Ok(Rules::merged(&rules))
     }
 }
 
@@ -105,13 +89,4 @@ fn policies_of(reader: &Reader<'_>, token: &Token) -> Vec<Arc<Policy>> {
         Answer::AclExpandedToken(Some(expanded)) => expanded.policies,
         _ => Vec::new(),
     }
-}
-
-fn read(policy: &Policy) -> Result<Rules, DoorError> {
-    let rules = Rules::parse_in(&policy.rules, &policy.tenancy()).map_err(|error| {
-        // To go on without it could give rights that it takes away.
-        DoorError::Failed(format!("the policy \"{}\" cannot be read: {error}", policy.name))
-    })?;
-    let is_for_all = policy.is_builtin() && policy.tenancy() == Tenancy::default();
-    Ok(if is_for_all { rules.everywhere() } else { rules })
 }

@@ -8,10 +8,10 @@ use std::{
 
 use model::{Str, rights::Authorizer};
 
-use crate::{ServerOptions, identity::Identity};
+use crate::{ServerOptions, identity::Identity, rule_cache::RuleCache};
 
-/// Number of tokens that are remembered: some kilobytes each. Whoever comes when there are more has
-/// the rules of all their policies read again.
+/// Number of tokens that are remembered: about a kilobyte each, plus the rules that they share.
+/// When there are more, all are resolved again.
 const MOST: usize = 16_384;
 
 /// Everybody who has asked lately.
@@ -21,6 +21,8 @@ pub(crate) struct Identities {
     pub(crate) unlimited: Arc<Identity>,
     /// The holder of this agent's recovery token.
     pub(crate) recovery: Arc<Identity>,
+    /// The compiled rules that the remembered tokens share.
+    pub(crate) rules: RuleCache,
     /// By the fingerprint of the secret.
     known: Mutex<HashMap<Str, Arc<Identity>>>,
 }
@@ -34,6 +36,7 @@ impl Identities {
                 format!("agent-recovery:{node}").into(),
                 Authorizer::recovery(node),
             )),
+            rules: RuleCache::new(options.datacenter.clone(), options.acl.default_policy),
             known: Mutex::default(),
         }
     }

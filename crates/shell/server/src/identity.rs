@@ -60,7 +60,7 @@ impl Identity {
     /// the rights change, which they last did at `index`.
     pub(crate) fn stored(
         token: Option<Arc<Token>>,
-        rights: Authorizer,
+        rights: Arc<Authorizer>,
         index: u64,
         end: Option<Instant>,
         registration: Registration,
@@ -69,7 +69,7 @@ impl Identity {
             accessor: token
                 .as_ref()
                 .map_or_else(|| ANONYMOUS.into(), |one| one.accessor_id.clone()),
-            rights: Some(Arc::new(rights)),
+            rights: Some(rights),
             token,
             index,
             end,

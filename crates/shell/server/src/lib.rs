@@ -8,6 +8,7 @@ mod handle;
 mod identification;
 mod identities;
 mod identity;
+mod rule_cache;
 
 mod answer_cache;
 mod cached_answer;

@@ -1,10 +1,15 @@
 //! What tokens and roles have in common: links to policies, identities and templated policies.
 
-use std::fmt;
+use std::{
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    fmt,
+};
 
 use serde::{Deserialize, Serialize};
 
-use super::{InvalidObject, NodeIdentity, ServiceIdentity, TemplatedPolicy};
+use super::{
+    InvalidObject, NodeIdentity, ServiceIdentity, TemplatedPolicy, policy::datacenter_warning,
+};
 use crate::{Str, tenancy::DEFAULT};
 
 /// A link to a policy or a role. Stored are IDs only, since names may change; answers have both.
@@ -76,13 +81,19 @@ impl Grants {
             let variable = policy.template_variables.clone().unwrap_or_default();
             ((policy.template_name.clone(), variable.name), &mut policy.datacenters)
         });
-        let mut seen = Vec::new();
+        let mut seen = BTreeSet::new();
         self.node_identities.retain(|identity| {
-            let is_new = !seen.contains(identity);
-            seen.push(identity.clone());
-            is_new
+            seen.insert((identity.node_name.clone(), identity.datacenter.clone()))
         });
         Ok(self)
+    }
+
+    /// A warning about an identity or template that names a datacenter which cannot exist.
+    pub fn warning(&self) -> Option<String> {
+        let of_services = self.service_identities.iter().flat_map(|one| &one.datacenters);
+        let of_nodes = self.node_identities.iter().map(|one| &one.datacenter);
+        let of_templates = self.templated_policies.iter().flat_map(|one| &one.datacenters);
+        datacenter_warning(of_services.chain(of_nodes).chain(of_templates))
     }
 
     /// Refuses what a token or role of another namespace than the default one cannot have: nodes
@@ -122,22 +133,28 @@ impl Grants {
 }
 
 /// Unites entries that differ in their datacenters only. Without any, an entry holds everywhere.
-fn unite<T, K: PartialEq>(entries: &mut Vec<T>, parts: impl Fn(&mut T) -> (K, &mut Vec<Str>)) {
+fn unite<T, K: Ord>(entries: &mut Vec<T>, parts: impl Fn(&mut T) -> (K, &mut Vec<Str>)) {
     let mut united: Vec<T> = Vec::with_capacity(entries.len());
+    let mut positions = BTreeMap::new();
     for mut entry in std::mem::take(entries) {
         let (key, datacenters) = parts(&mut entry);
+        match positions.entry(key) {
+            Entry::Vacant(position) => {
+                position.insert(united.len());
+                united.push(entry);
+            }
+            Entry::Occupied(position) => {
+                let (_, known) = parts(&mut united[*position.get()]);
+                match known.is_empty() || datacenters.is_empty() {
+                    true => known.clear(),
+                    false => known.append(datacenters),
+                }
+            }
+        }
+    }
+    for (_, datacenters) in united.iter_mut().map(&parts) {
         datacenters.sort();
         datacenters.dedup();
-        let twin = united.iter_mut().map(&parts).find(|(earlier, _)| *earlier == key);
-        match twin {
-            Some((_, known)) if known.is_empty() || datacenters.is_empty() => known.clear(),
-            Some((_, known)) => {
-                known.append(datacenters);
-                known.sort();
-                known.dedup();
-            }
-            None => united.push(entry),
-        }
     }
     *entries = united;
 }
@@ -174,6 +191,19 @@ mod tests {
         );
         assert_eq!(grants.templated_policies.len(), 1);
         assert_eq!(grants.templated_policies[0].datacenters, ["dc1".into(), "dc2".into()]);
+    }
+
+    #[test]
+    fn uniting_looks_at_each_entry_a_constant_number_of_times() {
+        let mut entries: Vec<_> =
+            (0..2_000).map(|n| service(&format!("s{}", n / 2), &[])).collect();
+        let looks = std::cell::Cell::new(0);
+        unite(&mut entries, |identity| {
+            looks.set(looks.get() + 1);
+            (identity.service_name.clone(), &mut identity.datacenters)
+        });
+        assert_eq!((entries.len(), &*entries[10].service_name), (1_000, "s10"));
+        assert!(looks.get() <= 4_000, "{}", looks.get());
     }
 
     #[test]

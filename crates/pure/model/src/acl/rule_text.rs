@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use crate::rights::quoted_label;
+
 /// One rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RuleLine {
@@ -34,8 +36,7 @@ impl RuleLine {
     }
 }
 
-/// The text of some rules, with `name` in place of the variable. The name must be one that needs no
-/// escapes.
+/// The text of some rules, with `name` in place of the variable.
 pub(super) fn write(rules: &[RuleLine], name: &str) -> String {
     let mut text = String::new();
     for RuleLine { resource, label, level, intentions } in rules {
@@ -43,11 +44,11 @@ pub(super) fn write(rules: &[RuleLine], name: &str) -> String {
         let _ = match label {
             None => write!(text, "\n{resource} = \"{level}\""),
             Some(label) => {
-                let label = label.replace("{name}", name);
+                let label = quoted_label(&label.replace("{name}", name));
                 let intentions = intentions
                     .map(|level| format!("\n\tintentions = \"{level}\""))
                     .unwrap_or_default();
-                write!(text, "\n{resource} \"{label}\" {{\n\tpolicy = \"{level}\"{intentions}\n}}")
+                write!(text, "\n{resource} {label} {{\n\tpolicy = \"{level}\"{intentions}\n}}")
             }
         };
     }

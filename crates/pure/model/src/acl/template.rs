@@ -229,6 +229,9 @@ impl TemplatedPolicy {
     fn rules_in(&self, place: &Tenancy) -> String {
         let name = self.template_variables.as_ref().map_or("", |variables| &*variables.name);
         let rules = Template::named(&self.template_name).map_or(&[][..], |template| template.rules);
+        if *place == Tenancy::default() {
+            return rule_text::write(rules, name);
+        }
         let texts = rules.iter().map(|rule| rule_text::write(&[*rule], name));
         texts.filter(|text| Rules::parse_in(text, place).is_ok()).collect()
     }

@@ -21,15 +21,16 @@ pub enum DefaultPolicy {
 pub struct Authorizer {
     /// The narrowest first: each speaks only where those before it are silent.
     blocks: Vec<(Place, Block)>,
+    /// Consulted where `blocks` are silent, and only for their denials.
+    limits: Vec<(Place, Block)>,
     default: DefaultPolicy,
 }
 
 impl Authorizer {
     /// Decides by these rules, and where they are silent by the default policy.
     pub fn new(rules: Rules, default: DefaultPolicy) -> Self {
-        let blocks = rules.into_blocks().into_iter();
-        let blocks = blocks.map(|(place, block)| (place, block.completed()));
-        Self { blocks: blocks.collect(), default }
+        let [blocks, limits] = rules.into_blocks();
+        Self { blocks, limits, default }
     }
 
     /// The rights of an agent's recovery token: enough to bring the agent of `node` back to its
@@ -38,7 +39,11 @@ impl Authorizer {
         let mut own = Block::default();
         own.rule(Resource::Agent, false, node, Level::Write);
         own.rule(Resource::Node, true, "", Level::Read);
-        Self { blocks: vec![(Place::everywhere(), own)], default: DefaultPolicy::Deny }
+        Self {
+            blocks: vec![(Place::everywhere(), own)],
+            limits: Vec::new(),
+            default: DefaultPolicy::Deny,
+        }
     }
 
     /// Whether the right is given.
@@ -51,24 +56,8 @@ impl Authorizer {
 
     /// What the rules say about a right; `None` if they are silent.
     pub fn decide(&self, right: &Right) -> Option<bool> {
-        if is_everywhere(&right.tenancy) {
-            return self.decide_everywhere(right);
-        }
-        let about = self.blocks.iter().filter(|(place, _)| place.has(&right.tenancy));
-        about.map(|(_, block)| block).find_map(|block| block.decide(right))
-    }
-
-    /// About all namespaces of a partition: for something in any of them one yes is enough, for
-    /// all else one no.
-    fn decide_everywhere(&self, right: &Right) -> Option<bool> {
-        let enough = right.names == Names::Any;
-        let partition = &right.tenancy.partition;
-        let about = self.blocks.iter().filter(|(place, _)| place.has_partition(partition));
-        let said: Vec<bool> = about.filter_map(|(_, block)| block.decide(right)).collect();
-        match said.contains(&enough) {
-            true => Some(enough),
-            false => said.first().copied(),
-        }
+        let limited = || decide(&self.limits, right).filter(|is_allowed| !is_allowed);
+        decide(&self.blocks, right).or_else(limited)
     }
 
     /// Whether there is any rule for just this namespace, or for one of just this partition:
@@ -121,11 +110,37 @@ impl Authorizer {
     }
 
     fn sees_imported(&self, resource: Resource, partition: &str) -> bool {
-        let all = |resource, access, names| {
-            self.allows(&Right { resource, access, names, tenancy: Tenancy::everywhere(partition) })
+        let all = |resource, access, names| Right {
+            resource,
+            access,
+            names,
+            tenancy: Tenancy::everywhere(partition),
         };
-        all(Resource::Service, Access::Write, Names::Any)
-            || all(resource, Access::Read, Names::Every)
+        // Only a rule counts as write access here. With the default policy, a token that is denied
+        // some nodes or services would see all imported ones.
+        self.decide(&all(Resource::Service, Access::Write, Names::Any)) == Some(true)
+            || self.allows(&all(resource, Access::Read, Names::Every))
+    }
+}
+
+fn decide(blocks: &[(Place, Block)], right: &Right) -> Option<bool> {
+    if is_everywhere(&right.tenancy) {
+        return decide_everywhere(blocks, right);
+    }
+    let about = blocks.iter().filter(|(place, _)| place.has(&right.tenancy));
+    about.map(|(_, block)| block).find_map(|block| block.decide(right))
+}
+
+/// About all namespaces of a partition: for something in any of them one yes is enough, for
+/// all else one no.
+fn decide_everywhere(blocks: &[(Place, Block)], right: &Right) -> Option<bool> {
+    let enough = right.names == Names::Any;
+    let partition = &right.tenancy.partition;
+    let about = blocks.iter().filter(|(place, _)| place.has_partition(partition));
+    let said: Vec<bool> = about.filter_map(|(_, block)| block.decide(right)).collect();
+    match said.contains(&enough) {
+        true => Some(enough),
+        false => said.first().copied(),
     }
 }
 

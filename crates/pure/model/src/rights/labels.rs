@@ -8,8 +8,8 @@ use crate::Str;
 /// Rules for single names, and for all names that begin with a text.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Labels {
-    pub(super) exact: BTreeMap<Str, Level>,
-    pub(super) prefix: BTreeMap<Str, Level>,
+    exact: BTreeMap<Str, Level>,
+    prefix: BTreeMap<Str, Level>,
 }
 
 impl Labels {
@@ -19,27 +19,46 @@ impl Labels {
         rules.entry(label.clone()).and_modify(|old| *old = level.max(*old)).or_insert(level);
     }
 
+    /// Adds a rule. Of two with the same label, the one that grants less stays.
+    pub(super) fn narrow(&mut self, is_prefix: bool, label: &Str, level: Level) {
+        let rules = if is_prefix { &mut self.prefix } else { &mut self.exact };
+        rules.entry(label.clone()).and_modify(|old| *old = level.narrower(*old)).or_insert(level);
+    }
+
+    /// Adds a rule unless there is one with this label.
+    pub(super) fn fill(&mut self, is_prefix: bool, label: &Str, level: Level) {
+        let rules = if is_prefix { &mut self.prefix } else { &mut self.exact };
+        rules.entry(label.clone()).or_insert(level);
+    }
+
     /// Adds all rules of another set.
     pub(super) fn add_all(&mut self, others: &Self) {
-        for (is_prefix, rules) in [(false, &others.exact), (true, &others.prefix)] {
-            for (label, level) in rules {
-                self.add(is_prefix, label, *level);
-            }
-        }
+        others.rules().for_each(|(is_prefix, label, level)| self.add(is_prefix, label, level));
+    }
+
+    /// The rule with exactly this label.
+    pub(super) fn get(&self, is_prefix: bool, label: &str) -> Option<Level> {
+        let rules = if is_prefix { &self.prefix } else { &self.exact };
+        rules.get(label).copied()
+    }
+
+    /// Each rule: whether it is for a prefix, its label and its level.
+    pub(super) fn rules(&self) -> impl Iterator<Item = (bool, &Str, Level)> {
+        let exact = self.exact.iter().map(|(label, level)| (false, label, *level));
+        exact.chain(self.prefix.iter().map(|(label, level)| (true, label, *level)))
     }
 
     /// The same rules with their labels in lower case. Of those that become one, the one stays that
     /// gives least.
     pub(super) fn folded(&self) -> Self {
-        let fold = |rules: &BTreeMap<Str, Level>| {
-            let mut folded: BTreeMap<Str, Level> = BTreeMap::new();
-            for (label, level) in rules {
-                let known = folded.entry(label.to_lowercase().into()).or_insert(*level);
-                *known = known.narrower(*level);
-            }
-            folded
-        };
-        Self { exact: fold(&self.exact), prefix: fold(&self.prefix) }
+        let mut folded = Self::default();
+        for (is_prefix, label, level) in self.rules() {
+            let lower = label.to_lowercase();
+            // Shares the label's allocation in the usual case.
+            let lower = if *lower == **label { label.clone() } else { lower.into() };
+            folded.narrow(is_prefix, &lower, level);
+        }
+        folded
     }
 
     /// The one rule that decides about a name: that for exactly this name, else the longest

@@ -1,11 +1,21 @@
 //! The rules of policies, and how those of several policies become one set.
 
+mod entries;
+mod error;
+mod review;
+mod statement;
 mod text;
 
 use std::collections::BTreeMap;
 
-pub use text::RulesError;
+pub use error::RulesError;
+pub use review::Rewritten;
+pub(crate) use statement::quoted_label;
 
+use self::{
+    statement::{Label, Setting, Statement},
+    text::Dialect,
+};
 use super::{Access, Level, Names, Resource, Right, labels::Labels, place::Place};
 use crate::{Tenancy, tenancy::ALL_NAMESPACES};
 
@@ -14,6 +24,8 @@ use crate::{Tenancy, tenancy::ALL_NAMESPACES};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
     blocks: BTreeMap<Place, Block>,
+    /// Rules that grant nothing. Where `blocks` are silent, they deny what they would not allow.
+    limits: BTreeMap<Place, Block>,
 }
 
 /// The rules for some partitions and namespaces.
@@ -23,7 +35,10 @@ pub(super) struct Block {
     plain: BTreeMap<Resource, Level>,
     /// Rules about names. Those about intentions are here only if they were written down.
     named: BTreeMap<Resource, Labels>,
-    /// The same in lower case, for names that the catalog compares without regard to case. They are
+    /// Rules about names that count only if `named` has none with their label; see
+    /// [`Setting::is_weak`]. For intentions, a denial here stands for a rule that does not set them.
+    weak: BTreeMap<Resource, Labels>,
+    /// The rules of `named` in lower case, for names that the catalog compares without regard to case. They are
     /// here only when all policies are merged.
     folded: BTreeMap<Resource, Labels>,
 }
@@ -55,15 +70,60 @@ impl Rules {
     /// # Errors
     /// As [`Self::parse`]; also rules that only have a meaning elsewhere.
     pub fn parse_in(text: &str, tenancy: &Tenancy) -> Result<Self, RulesError> {
-        text::read(text, tenancy)
+        let parsed = text::read(text, tenancy, Dialect::Own)?;
+        match parsed.defects.into_iter().next() {
+            Some(defect) => Err(defect.into()),
+            None => Ok(Self::of(&parsed.statements)),
+        }
+    }
+
+    /// Reads the text of a stored policy. It may have defects that [`Self::parse_in`] rejects,
+    /// because Consul or an earlier release accepted them; [`Self::warnings`] names those.
+    ///
+    /// # Errors
+    /// When the meaning of the text is unclear.
+    pub fn load(text: &str, tenancy: &Tenancy) -> Result<Self, RulesError> {
+        text::read(text, tenancy, Dialect::Own).map(|parsed| Self::of(&parsed.statements))
+    }
+
+    fn of(statements: &[Statement]) -> Self {
+        let (mut rules, mut restricting) = (Self::default(), Self::default());
+        for statement in statements {
+            let rules = if statement.only_restricts { &mut restricting } else { &mut rules };
+            rules.block(&statement.place).add_statement(statement);
+        }
+        rules.merge(&restricting.without_grants());
+        rules
+    }
+
+    /// The same rules, able to deny access but not to grant it.
+    #[must_use]
+    pub fn without_grants(&self) -> Self {
+        let mut rules = Self { blocks: BTreeMap::new(), limits: self.limits.clone() };
+        for (place, block) in &self.blocks {
+            rules.limits.entry(place.clone()).or_default().add_all(block);
+            let denials = block.denials();
+            if denials != Block::default() {
+                rules.blocks.insert(place.clone(), denials);
+            }
+        }
+        rules
+    }
+
+    /// Adds the rules of another policy.
+    pub fn merge(&mut self, other: &Self) {
+        for (own, others) in [(&mut self.blocks, &other.blocks), (&mut self.limits, &other.limits)]
+        {
+            for (place, block) in others {
+                own.entry(place.clone()).or_default().add_all(block);
+            }
+        }
     }
 
     /// The rules of several policies as one set.
     pub fn merged<'r>(all: impl IntoIterator<Item = &'r Self>) -> Self {
         let mut merged = Self::default();
-        for (place, block) in all.into_iter().flat_map(|rules| &rules.blocks) {
-            merged.block(place).add_all(block);
-        }
+        all.into_iter().for_each(|rules| merged.merge(rules));
         merged
     }
 
@@ -80,11 +140,14 @@ impl Rules {
         self.blocks.entry(place.clone()).or_default()
     }
 
-    /// The blocks, the narrowest first.
-    pub(super) fn into_blocks(self) -> Vec<(Place, Block)> {
-        let mut blocks: Vec<_> = self.blocks.into_iter().collect();
-        blocks.sort_by_key(|(place, _)| std::cmp::Reverse(place.narrowness()));
-        blocks
+    /// The completed blocks and limits, each with the narrowest first.
+    pub(super) fn into_blocks(self) -> [Vec<(Place, Block)>; 2] {
+        [self.blocks, self.limits].map(|blocks| {
+            let completed = blocks.into_iter().map(|(place, block)| (place, block.completed()));
+            let mut blocks: Vec<_> = completed.collect();
+            blocks.sort_by_key(|(place, _)| std::cmp::Reverse(place.narrowness()));
+            blocks
+        })
     }
 }
 
@@ -92,6 +155,47 @@ impl Block {
     fn add(&mut self, resource: Resource, level: Level) {
         let known = self.plain.entry(resource).or_insert(level);
         *known = level.max(*known);
+    }
+
+    fn add_statement(&mut self, statement: &Statement) {
+        let Statement { resource, policy, intentions, .. } = *statement;
+        let Some(label) = &statement.label else { return self.add(resource, policy.level) };
+        self.add_setting(resource, label, policy);
+        match intentions {
+            Some(intentions) => self.add_setting(Resource::Intention, label, intentions),
+            None if resource == Resource::Service => {
+                self.weak.entry(Resource::Intention).or_default().narrow(
+                    label.is_prefix,
+                    &label.text,
+                    Level::Deny,
+                );
+            }
+            None => {}
+        }
+    }
+
+    fn add_setting(&mut self, resource: Resource, label: &Label, setting: Setting) {
+        let Label { text, is_prefix } = label;
+        match setting.is_weak() {
+            // Consul keeps the first of two weak rules, in an order that depends on policy IDs.
+            true => self.weak.entry(resource).or_default().narrow(*is_prefix, text, setting.level),
+            false => self.labels(resource).add(*is_prefix, text, setting.level),
+        }
+    }
+
+    /// Only the rules that deny.
+    fn denials(&self) -> Self {
+        let mut denials = Self::default();
+        for (resource, _) in self.plain.iter().filter(|(_, level)| **level == Level::Deny) {
+            denials.add(*resource, Level::Deny);
+        }
+        for (resource, labels) in &self.named {
+            for (is_prefix, label, _) in labels.rules().filter(|(.., level)| *level == Level::Deny)
+            {
+                denials.labels(*resource).add(is_prefix, label, Level::Deny);
+            }
+        }
+        denials
     }
 
     /// Adds a rule about a name.
@@ -108,30 +212,40 @@ impl Block {
         for (resource, labels) in &others.named {
             self.labels(*resource).add_all(labels);
         }
+        for (resource, labels) in &others.weak {
+            let weak = self.weak.entry(*resource).or_default();
+            labels
+                .rules()
+                .for_each(|(is_prefix, label, level)| weak.narrow(is_prefix, label, level));
+        }
     }
 
     /// Adds what follows from the rules. Only after merging, or the silence of one policy would
     /// outdo the word of another.
-    pub(super) fn completed(self) -> Self {
-        let mut block = self.with_implied_intentions();
-        let named = block.named.iter().filter(|(resource, _)| ignores_case(**resource));
-        block.folded = named.map(|(resource, labels)| (*resource, labels.folded())).collect();
-        block
+    fn completed(mut self) -> Self {
+        self.imply_intentions();
+        for (resource, weak) in std::mem::take(&mut self.weak) {
+            // This also denies the intentions of a weak service rule that does not set them.
+            let labels = self.labels(resource);
+            weak.rules().for_each(|(is_prefix, label, level)| labels.fill(is_prefix, label, level));
+        }
+        let named = self.named.iter().filter(|(resource, _)| ignores_case(**resource));
+        self.folded = named.map(|(resource, labels)| (*resource, labels.folded())).collect();
+        self
     }
 
     /// Adds what rules about services say of intentions without a word: who may see a service sees
     /// who may call it.
-    fn with_implied_intentions(mut self) -> Self {
-        let Some(services) = self.named.get(&Resource::Service).cloned() else { return self };
-        let intentions = self.labels(Resource::Intention);
-        let implied = |level: Level| if level == Level::Deny { level } else { Level::Read };
-        for (label, level) in services.exact {
-            intentions.exact.entry(label).or_insert_with(|| implied(level));
+    fn imply_intentions(&mut self) {
+        let Some(services) = self.named.get(&Resource::Service).cloned() else { return };
+        let weak = self.weak.get(&Resource::Intention);
+        let intentions = self.named.entry(Resource::Intention).or_default();
+        for (is_prefix, label, level) in services.rules() {
+            let written = weak.and_then(|weak| weak.get(is_prefix, label));
+            let implied = if level == Level::Deny { level } else { Level::Read };
+            let level = written.filter(|level| *level != Level::Deny).unwrap_or(implied);
+            intentions.fill(is_prefix, label, level);
         }
-        for (label, level) in services.prefix {
-            intentions.prefix.entry(label).or_insert_with(|| implied(level));
-        }
-        self
     }
 
     /// What these rules say about a right; `None` if they are silent.

@@ -4,6 +4,8 @@ use proptest::prelude::*;
 
 use super::*;
 
+mod defects;
+mod generated;
 mod recorded;
 
 fn right(text: &str) -> Right {

@@ -3,6 +3,8 @@
 mod login_methods;
 mod tokens;
 
+use std::collections::BTreeSet;
+
 use model::{
     Str, Tenancy,
     acl::{Link, Policy, Role},
@@ -124,6 +126,7 @@ impl Transaction<'_> {
     /// The links with their IDs and without their names, each once.
     fn links(&self, linked: Linked, place: &Tenancy, links: &[Link]) -> Result<Vec<Link>, Refusal> {
         let mut found: Vec<Link> = Vec::with_capacity(links.len());
+        let mut ids = BTreeSet::new();
         for link in links {
             let id = (linked.find)(self.store, place, link);
             let Some(id) = id else {
@@ -133,7 +136,7 @@ impl Transaction<'_> {
                     id => format!("No such ACL {noun} with ID {id:?}"),
                 });
             };
-            if !found.iter().any(|earlier| earlier.id == id) {
+            if ids.insert(id.clone()) {
                 found.push(Link { id, name: "".into() });
             }
         }

@@ -33,7 +33,7 @@ struct Parser<'a> {
     repeats: Repeats,
 }
 
-impl<'a> Parser<'a> {
+impl Parser<'_> {
     /// Reads `key = value` and blocks, with or without commas between, up to the end or a brace.
     fn items(
         &mut self,
@@ -59,7 +59,7 @@ impl<'a> Parser<'a> {
         object: &mut Map<String, Value>,
         places: &mut Places,
     ) -> Result<(), HclError> {
-        let (keys, token) = self.keys()?;
+        let (keys, token) = keys(&mut self.lexer)?;
         let labels = keys.len().saturating_sub(1);
         let begins = keys.first().map_or(token.position, |key| key.position);
         self.deepen(labels, &token)?;
@@ -80,38 +80,6 @@ impl<'a> Parser<'a> {
         let key = names.next().unwrap_or_default();
         let item = Item { key, labels: names.collect(), value, begins, position: token.position };
         fold::add(object, item, self.repeats)
-    }
-
-    /// Reads the keys of an item, at least one, and the `=` or `{` after them.
-    fn keys(&mut self) -> Result<(Vec<Token<'a>>, Token<'a>), HclError> {
-        let mut keys: Vec<Token<'_>> = Vec::new();
-        loop {
-            let token = self.lexer.next()?;
-            let message = match token.kind {
-                Kind::Identifier | Kind::String(_) => {
-                    keys.push(token);
-                    continue;
-                }
-                Kind::Assign if keys.is_empty() => "no object keys found!".to_owned(),
-                Kind::Assign if keys.len() > 1 => {
-                    "nested object expected: LBRACE got: ASSIGN".to_owned()
-                }
-                Kind::LeftBrace if keys.is_empty() => {
-                    "expected: IDENT | STRING got: LBRACE".to_owned()
-                }
-                Kind::Assign | Kind::LeftBrace => return Ok((keys, token)),
-                Kind::EndOfFile | Kind::RightBrace if !keys.is_empty() => {
-                    let texts: Vec<&str> = keys.iter().map(|key| key.text).collect();
-                    let texts = texts.join(" ");
-                    format!("key '{texts}' expected start of object ('{{') or assignment ('=')")
-                }
-                other => {
-                    let name = other.name();
-                    format!("expected: IDENT | STRING | ASSIGN | LBRACE got: {name}")
-                }
-            };
-            return Err(token.position.error(message));
-        }
     }
 
     /// Reads what may stand after `=`.
@@ -196,6 +164,36 @@ impl<'a> Parser<'a> {
     }
 }
 
+/// Reads the keys of an item, at least one, and the `=` or `{` after them.
+pub(super) fn keys<'a>(lexer: &mut Lexer<'a>) -> Result<(Vec<Token<'a>>, Token<'a>), HclError> {
+    let mut keys: Vec<Token<'_>> = Vec::new();
+    loop {
+        let token = lexer.next()?;
+        let message = match token.kind {
+            Kind::Identifier | Kind::String(_) => {
+                keys.push(token);
+                continue;
+            }
+            Kind::Assign if keys.is_empty() => "no object keys found!".to_owned(),
+            Kind::Assign if keys.len() > 1 => {
+                "nested object expected: LBRACE got: ASSIGN".to_owned()
+            }
+            Kind::LeftBrace if keys.is_empty() => "expected: IDENT | STRING got: LBRACE".to_owned(),
+            Kind::Assign | Kind::LeftBrace => return Ok((keys, token)),
+            Kind::EndOfFile | Kind::RightBrace if !keys.is_empty() => {
+                let texts: Vec<&str> = keys.iter().map(|key| key.text).collect();
+                let texts = texts.join(" ");
+                format!("key '{texts}' expected start of object ('{{') or assignment ('=')")
+            }
+            other => {
+                let name = other.name();
+                format!("expected: IDENT | STRING | ASSIGN | LBRACE got: {name}")
+            }
+        };
+        return Err(token.position.error(message));
+    }
+}
+
 /// The value of a word that is one; the word itself otherwise.
 fn literal(kind: Kind) -> Result<Value, Kind> {
     match kind {
@@ -207,7 +205,7 @@ fn literal(kind: Kind) -> Result<Value, Kind> {
 }
 
 /// The name that a key's word stands for.
-fn key_text(token: Token<'_>) -> String {
+pub(super) fn key_text(token: Token<'_>) -> String {
     match token.kind {
         Kind::String(text) => text,
         _ => token.text.to_owned(),

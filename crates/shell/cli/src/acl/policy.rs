@@ -89,8 +89,10 @@ impl Verb for PolicyCreate {
             "Datacenters": self.datacenters,
             "Rules": rules.doing("Error loading rules")?,
         });
-        let created = client.put(POLICY.one).json(&body).fetch::<Value>().await;
-        self.style.print(&created.doing("Failed to create new policy")?, KIND, policy)
+        let creating = "Failed to create new policy";
+        let created = client.put(POLICY.one).json(&body).send_ok().await.doing(creating)?;
+        let report = self.style.print(&created.value().doing(creating)?, KIND, policy)?;
+        Ok(report.warnings(created.warnings()))
     }
 }
 
@@ -156,8 +158,9 @@ impl Verb for PolicyUpdate {
         if !self.datacenters.is_empty() {
             body["Datacenters"] = json!(self.datacenters);
         }
-        let updated = client.put(&path).json(&body).fetch::<Value>().await;
-        let updated = updated.doing(&format!("Error updating policy {id:?}"))?;
-        self.style.print(&updated, KIND, policy)
+        let updating = format!("Error updating policy {id:?}");
+        let updated = client.put(&path).json(&body).send_ok().await.doing(&updating)?;
+        let report = self.style.print(&updated.value().doing(&updating)?, KIND, policy)?;
+        Ok(report.warnings(updated.warnings()))
     }
 }

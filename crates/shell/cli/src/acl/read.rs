@@ -128,22 +128,21 @@ macro_rules! read_named {
                     return Err(Failure::new(text));
                 }
                 let client = call.client(&self.http)?;
-                let (found, shown) = if id.is_empty() {
-                    ($noun.named(&client, name).await, format!("name:{name}"))
+                let (path, shown) = if id.is_empty() {
+                    (format!("{}/name/{name}", $noun.one), format!("name:{name}"))
                 } else {
                     let id = $noun.id(&client, id).await;
                     let id = id.doing(concat!("Error determining ", $word, " ID"))?;
-                    let found = client.get(&format!("{}/{id}", $noun.one)).find().await;
-                    let found =
-                        found.and_then(|found| found.map(|found| found.value()).transpose());
-                    (found, format!("id:{id}"))
+                    (format!("{}/{id}", $noun.one), format!("id:{id}"))
                 };
-                let found = found.doing(&format!("Error reading {} {shown:?}", $word))?;
+                let reading = format!("Error reading {} {shown:?}", $word);
+                let found = client.get(&path).find().await.doing(&reading)?;
                 let Some(found) = found else {
                     let meant = if id.is_empty() { name } else { id };
                     return Err(Failure::new(format!("Error {} not found: {meant}", $word)));
                 };
-                self.style.print(&found, $kind, $text)
+                let report = self.style.print(&found.value().doing(&reading)?, $kind, $text)?;
+                Ok(report.warnings(found.warnings()))
             }
         }
     };

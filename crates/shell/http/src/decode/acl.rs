@@ -76,6 +76,9 @@ impl TokenBody {
 }
 
 pub(crate) fn token(fields: &mut Fields<'_, '_>) -> Placed<TokenBody> {
+    // An unset variable must not make a token that never expires.
+    fields.reject_empty("ExpirationTTL");
+    fields.reject_empty("ExpirationTime");
     Placed::read(fields, |fields| {
         fields.ignore(&["CreateTime", "AuthMethodNamespace"]);
         let secret = Secret::new(fields.text("SecretID").to_string());
@@ -96,6 +99,7 @@ pub(crate) fn token(fields: &mut Fields<'_, '_>) -> Placed<TokenBody> {
 }
 
 pub(crate) fn auth_method(fields: &mut Fields<'_, '_>) -> Placed<AuthMethod> {
+    fields.reject_empty("MaxTokenTTL");
     Placed::read(fields, |fields| AuthMethod {
         name: fields.text("Name"),
         kind: fields.text("Type"),

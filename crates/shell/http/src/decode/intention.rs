@@ -22,6 +22,8 @@ pub(crate) struct Body {
     pub(crate) destination: Str,
     /// Free pairs.
     pub(crate) meta: BTreeMap<Str, Str>,
+    /// Whether it has a JWT requirement, which only a config entry can change.
+    pub(crate) has_jwt: bool,
     /// The remaining fields, as a config entry writes them.
     rest: Map<String, Value>,
     source_place: (Str, Str),
@@ -31,7 +33,10 @@ pub(crate) struct Body {
 pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
     // These fields come with an answer, which a client may change and send back.
     fields.ignore(&["ID", "Precedence", "CreatedAt", "UpdatedAt", "Hash"]);
-    fields.ignore(&["CreateIndex", "ModifyIndex", "DefaultAddr", "DefaultPort", "JWT"]);
+    fields.ignore(&["CreateIndex", "ModifyIndex", "DefaultAddr", "DefaultPort"]);
+    let has_jwt = fields
+        .take("JWT")
+        .is_some_and(|(_, jwt)| jwt.as_object().is_none_or(|jwt| !jwt.is_empty()));
     let mut rest = Map::new();
     for (name, written) in [
         ("Action", "Action"),
@@ -53,6 +58,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
         peer: fields.text("SourcePeer"),
         destination: fields.text("DestinationName"),
         meta: fields.text_map("Meta"),
+        has_jwt,
         rest,
         source_place: (fields.text("SourcePartition"), fields.text("SourceNS")),
         destination_place: (fields.text("DestinationPartition"), fields.text("DestinationNS")),

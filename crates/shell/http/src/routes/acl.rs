@@ -48,7 +48,9 @@ fn placed<T>(call: &Call, body: Placed<T>) -> Result<(T, Tenancy), Failure> {
 /// Writes an object and answers with what is stored.
 async fn write(call: &Call, object: AclObject) -> Result<Reply, Failure> {
     match call.operate(SetAclObject(object)).await? {
-        AclObject::Policy(policy) => call.json(&policy),
+        AclObject::Policy(policy) => {
+            Ok(policies::with_warnings(call.json(&policy)?, Some(&policy)))
+        }
         AclObject::Role(role) => call.json(&role),
         AclObject::AuthMethod(method) => call.json(&method),
         AclObject::BindingRule(rule) => call.json(&rule),

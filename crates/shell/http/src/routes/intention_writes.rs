@@ -111,7 +111,7 @@ pub(super) async fn create(call: Call) -> Result<Reply, Failure> {
     let id = uuid::Uuid::new_v4().to_string();
     let source = source(&body, &caller, &id)?;
     change(&call, IntentionChange::Create { destination, source }).await?;
-    call.json(&json!({ "ID": id }))
+    Ok(warn_of_jwt(call.json(&json!({ "ID": id }))?, body.has_jwt))
 }
 
 /// Changes source, action or description of an intention that has a UUID.
@@ -122,7 +122,7 @@ async fn update(call: &Call) -> Result<Reply, Failure> {
     let source = source(&body, &caller, &call.rest)?;
     change(call, IntentionChange::Update { partition: call.partition()?, destination, source })
         .await?;
-    call.json(&json!({ "ID": call.rest }))
+    Ok(warn_of_jwt(call.json(&json!({ "ID": call.rest }))?, body.has_jwt))
 }
 
 async fn put(call: &Call, mut ends: Ends) -> Result<Reply, Failure> {
@@ -147,7 +147,13 @@ async fn put(call: &Call, mut ends: Ends) -> Result<Reply, Failure> {
     let source = decoded(&body, &caller)?;
     let meta = body.meta;
     change(call, IntentionChange::Put { destination, source, meta }).await?;
-    call.json(&true)
+    Ok(warn_of_jwt(call.json(&true)?, body.has_jwt))
+}
+
+/// A JWT requirement is part of responses, which clients send back, so it cannot be rejected.
+fn warn_of_jwt(reply: Reply, has_jwt: bool) -> Reply {
+    const WARNING: &str = "JWT is ignored here; set it in the service-intentions config entry";
+    if has_jwt { reply.with_warning(WARNING) } else { reply }
 }
 
 async fn change(call: &Call, change: IntentionChange) -> Result<(), Failure> {

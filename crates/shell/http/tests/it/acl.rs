@@ -2,6 +2,7 @@
 //! recorded with.
 
 mod login;
+mod rules;
 
 use http::Request;
 use http_body_util::Full;

@@ -3,7 +3,7 @@
 use super::*;
 
 /// What each text gives, and what it does not.
-const TAKEN: [(&str, &str, &str); 22] = [
+const TAKEN: [(&str, &str, &str); 21] = [
     ("", "", "acl:read,key:read a"),
     ("{}", "", "acl:read"),
     ("acl = \"\"", "", "acl:read"),
@@ -18,10 +18,8 @@ const TAKEN: [(&str, &str, &str); 22] = [
         "service:write b",
     ),
     (r#"{"service": {"a": {"policy": "read"}, "a": {"policy": "write"}}}"#, "service:write a", ""),
-    // The official build forgets the right to see intentions here.
-    (r#"service "a" { policy = "WRITE" }"#, "service:write a,intention:read a", ""),
+    (r#"service "a" { policy = "WRITE" }"#, "service:write a", "intention:read a"),
     (r#"Service "a" { Policy = "write" }"#, "service:write a", ""),
-    (r#"service { policy = "write" }"#, "", "service:write a"),
     (r#"service "" { policy = "write" }"#, "", "service:write a"),
     (r#"service "*" { policy = "write" }"#, "service:write *", "service:write a"),
     (

@@ -1,6 +1,6 @@
 //! All that gives a token its rights: its own links, its roles, and the defaults of its namespace.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
     Tenancy,
@@ -16,8 +16,9 @@ impl Reader<'_> {
         let own = token.roles.iter().flat_map(|link| self.role(place, &link.id));
         let mut roles: Vec<Arc<Role>> = own.collect();
         let mut policies: Vec<Arc<Policy>> = Vec::new();
+        let mut ids = BTreeSet::new();
         let mut add = |policy: Arc<Policy>| {
-            if !policies.iter().any(|known| known.id == policy.id) {
+            if ids.insert(policy.id.clone()) {
                 policies.push(policy);
             }
         };

@@ -1,14 +1,27 @@
-//! The objects of access control.
+//! The objects of access control. No token gets more permissions than it had in Consul, and whatever
+//! fails or is changed for that reason is named.
+
+mod scoped_grants;
+#[cfg(test)]
+mod tests;
 
 use model::{
     Indexed, Secret, Tenancy,
-    acl::{AuthMethod, BindingRule, Grants, Link, Policy, Role, Token},
+    acl::{
+        AuthMethod, BindingRule, Grants, Link, Policy, Role, Token,
+        login::{Method, check_binding_rule},
+    },
+    rights::Rules,
+    tenancy::DEFAULT,
 };
 use serde_json::Value as Json;
 use syntax::duration::GoDuration;
 
 use super::{Adoption, fields, keep_creation, row};
-use crate::{AclCommand, Key, Refusal, Reply, keys::acl_key, official::Value, table::Table};
+use crate::{
+    AclCommand, Key, Refusal, Reply, acl_warnings::policy_warning, keys::acl_key, official::Value,
+    table::Table,
+};
 
 /// The record of official servers about the first token.
 const BOOTSTRAP: &str = "acl-token-bootstrap";
@@ -39,7 +52,18 @@ fn spell_variables(variables: Option<&mut Json>) {
 
 impl Adoption<'_> {
     pub(super) fn policy(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let policy: Policy = row(content(record)?)?;
+        let mut policy: Policy = row(content(record)?)?;
+        // Only the Enterprise edition stores a namespace, and it applies namespace blocks.
+        if record.text("Namespace").is_empty()
+            && let Some(rewritten) = Rules::rewritten_from_consul(&policy.rules)
+        {
+            let (name, reason) = (&policy.name, rewritten.reason);
+            self.remark(&format!("the policy \"{name}\" was rewritten to grant what it did in Consul, and keeps its original rules as a comment: {reason}"));
+            policy.rules = rewritten.text.into();
+        }
+        if let Some(warning) = policy_warning(&policy) {
+            self.remark(&warning);
+        }
         let ((create, modify), key) = (policy.indexes(), acl_key(&policy.tenancy(), &policy.id));
         let name = policy.name.clone();
         let put = self.at(modify, |to| to.acl(&AclCommand::PolicyPut { policy, create: true }));
@@ -54,6 +78,7 @@ impl Adoption<'_> {
         let ((create, modify), key) = (role.indexes(), acl_key(&role.tenancy(), &role.id));
         known(&self.store.acl_policies, &mut role.grants.policies);
         let name = role.name.clone();
+        self.check_grants(&role.grants, "role", &name);
         let put = self.at(modify, |to| to.acl(&AclCommand::RolePut { role, create: true }));
         if self.has_taken(put, "role", &name) {
             keep_creation(&mut self.store.acl_roles, &key, create);
@@ -70,6 +95,11 @@ impl Adoption<'_> {
         let (create, modify) = method.indexes();
         let key = acl_key(&method.tenancy(), &method.name.to_lowercase());
         let name = method.name.clone();
+        if let Err(error) = Method::of(&method) {
+            self.remark(&format!(
+                "logins with the auth method \"{name}\" fail until it is updated: {error}"
+            ));
+        }
         let put = self.at(modify, |to| to.acl(&AclCommand::AuthMethodPut(method)));
         if self.has_taken(put, "auth method", &name) {
             keep_creation(&mut self.store.acl_auth_methods, &key, create);
@@ -81,6 +111,14 @@ impl Adoption<'_> {
         let rule: BindingRule = row(content(record)?)?;
         let ((create, modify), key) = (rule.indexes(), acl_key(&rule.tenancy(), &rule.id));
         let id = rule.id.clone();
+        let method = acl_key(&rule.tenancy(), &rule.auth_method.to_lowercase());
+        if let Some(Ok(method)) =
+            self.store.acl_auth_methods.get(&method).map(|row| Method::of(row))
+            && let Err(error) = check_binding_rule(&rule, method.blank())
+        {
+            let method = &rule.auth_method;
+            self.remark(&format!("the binding rule {id} of the auth method \"{method}\" binds nothing until it is updated: {error}"));
+        }
         let put = self.at(modify, |to| to.acl(&AclCommand::BindingRulePut { rule, create: true }));
         if self.has_taken(put, "binding rule", &id) {
             keep_creation(&mut self.store.acl_binding_rules, &key, create);
@@ -96,6 +134,14 @@ impl Adoption<'_> {
             *self.left_out.entry("tokens from before 1.4 without an accessor").or_default() += 1;
             return Ok(());
         }
+        if ["Partition", "Namespace"]
+            .iter()
+            .any(|field| !["", DEFAULT].contains(&record.text(field)))
+        {
+            // In the default namespace their identities would stand for other services.
+            *self.left_out.entry("tokens of other namespaces or partitions").or_default() += 1;
+            return Ok(());
+        }
         let mut roles: Vec<Link> = match fields["Roles"].take() {
             Json::Null => Vec::new(),
             roles => row(roles)?,
@@ -109,6 +155,13 @@ impl Adoption<'_> {
         let mut grants: Grants = row(fields.clone())?;
         known(&self.store.acl_policies, &mut grants.policies);
         known(&self.store.acl_roles, &mut roles);
+        self.check_grants(&grants, "token", accessor);
+        let role = |link: &Link| self.store.acl_roles.get(&acl_key(&Tenancy::default(), &link.id));
+        let of_roles = roles.iter().filter_map(role).map(|role| &role.grants);
+        if let Some(flattened) = scoped_grants::flattened(&grants, of_roles.collect()) {
+            (grants, roles) = (flattened, Vec::new());
+            self.remark(&format!("the roles of the token {accessor} were replaced by their contents: an identity or template is repeated with other datacenters, which would grant more here than in Consul"));
+        }
         let token = Token {
             description: record.text("Description").into(),
             grants,
@@ -134,6 +187,13 @@ impl Adoption<'_> {
             && let Some(index) = record.get("Value").and_then(Value::number)
         {
             self.at(index, |to| to.put(|store| &mut store.acl_bootstrap, Key::of(&[]), index));
+        }
+    }
+
+    fn check_grants(&mut self, grants: &Grants, noun: &str, name: &str) {
+        let invalid = grants.templated_policies.iter().find_map(|policy| policy.validate().err());
+        for warning in invalid.map(|error| error.0).into_iter().chain(grants.warning()) {
+            self.remark(&format!("the {noun} {name}: {warning}"));
         }
     }
 

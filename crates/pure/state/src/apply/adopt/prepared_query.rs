@@ -1,6 +1,6 @@
 //! Prepared queries, and where nodes are in the network.
 
-use model::{NodeCoordinate, PreparedQuery, tenancy::default_name};
+use model::{NodeCoordinate, PreparedQuery, shown, tenancy::default_name};
 
 use super::{Adoption, fields, json, keep_creation, row};
 use crate::{keys::query_key, official::Value};
@@ -9,6 +9,11 @@ impl Adoption<'_> {
     /// What was in force goes on, even if it could not be written now.
     pub(super) fn prepared_query(&mut self, record: &Value<'_>) -> Result<(), String> {
         let query: PreparedQuery = row(fields(record)?)?;
+        if let Err(error) = query.validate() {
+            // The ID of a query without a name is all that protects it, so it is not shown.
+            let name = shown(&query.name);
+            self.remark(&format!("the prepared query \"{name}\" is invalid here and may fail until it is updated: {error}"));
+        }
         let key = query_key(&query.partition, &query.id);
         let (create, modify) = (query.create_index, query.modify_index);
         self.at(modify, |to| to.put_prepared_query(&query));

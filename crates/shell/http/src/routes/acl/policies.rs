@@ -39,7 +39,7 @@ pub(crate) async fn policy_named(call: Call) -> Result<Reply, Failure> {
     require_acl(&call)?;
     let query = AclQuery::PolicyNamed(call.tenancy()?, call.named("Missing policy Name")?);
     let (found, meta) = rows!(call.read(&Query::Acl(query)).await?, AclPolicies);
-    one(&call, NOUN, &found, &meta)
+    Ok(with_warnings(one(&call, NOUN, &found, &meta)?, found.first()))
 }
 
 /// `GET`, `PUT`, `DELETE /v1/acl/policy/UUID`
@@ -60,7 +60,13 @@ pub(crate) async fn policy(call: Call) -> Result<Reply, Failure> {
         _ => {
             let query = Query::Acl(AclQuery::Policy(call.tenancy()?, id));
             let (found, meta) = rows!(call.read(&query).await?, AclPolicies);
-            one(&call, NOUN, &found, &meta)
+            Ok(with_warnings(one(&call, NOUN, &found, &meta)?, found.first()))
         }
     }
+}
+
+/// Adds a warning header for each part of the policy that does not do what it seems to.
+pub(super) fn with_warnings(reply: Reply, policy: Option<&Arc<Policy>>) -> Reply {
+    let warnings = policy.map(|policy| policy.warnings()).unwrap_or_default();
+    warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning))
 }

@@ -1,0 +1,221 @@
+//! Policies that are malformed, misspelt or ambiguous: what is rejected, what a stored one grants,
+//! and how it is named.
+
+use super::*;
+use crate::acl::{Policy, TemplatedPolicy};
+
+fn stored(texts: &[&str], default: DefaultPolicy) -> Authorizer {
+    let load = |text: &&str| Rules::load(text, &Tenancy::default()).expect(text);
+    Authorizer::new(Rules::merged(&texts.iter().map(load).collect::<Vec<_>>()), default)
+}
+
+fn allows(texts: &[&str], asked: &str) -> bool {
+    stored(texts, DefaultPolicy::Deny).allows(&right(asked))
+}
+
+fn warnings(text: &str) -> Vec<String> {
+    Rules::warnings(text, &Tenancy::default())
+}
+
+#[test]
+fn a_rule_without_a_label_is_rejected_and_grants_nothing_when_stored() {
+    for (text, asked) in [
+        (r#"service_prefix { name = "web" policy = "write" }"#, "service:read billing"),
+        (r#"service_prefix { name = "web" policy = "write" }"#, "service:read policy"),
+        (r#"key_prefix { prefix = "app/" policy = "write" }"#, "key:read billing"),
+        (r#"{"key_prefix":[{"segment":"app/","policy":"write"}]}"#, "key:read billing"),
+        (r#"key_prefix { policy = "write" }"#, "key:read billing"),
+        (r#"key_prefix { policy = "write" sentinel { code = "x" } }"#, "key:read billing"),
+        (r#"node_prefix = { policy = "write" }"#, "node:read billing"),
+        (r#"{"service_prefix":{"policy":"write"}}"#, "service:read billing"),
+        (r#"service { policy = "write" }"#, "service:read "),
+        (r#"namespace_prefix { acl = "write" }"#, "acl:read"),
+        (r#"namespace "default" { key_prefix { policy = "write" } }"#, "key:read billing"),
+    ] {
+        let error = Rules::parse(text).unwrap_err().to_string();
+        assert!(error.contains(" has no label; write "), "{text}: {error}");
+        assert!(!allows(&[text], asked), "{text}");
+        assert!(warnings(text)[0].contains("may grant less"), "{text}");
+    }
+}
+
+#[test]
+fn a_stored_rule_without_a_label_keeps_restricting() {
+    let denial = r#"key_prefix { prefix = "secret/" policy = "deny" }"#;
+    assert!(!allows(&[denial, r#"key_prefix "" { policy = "write" }"#], "key:read secret/a"));
+    assert!(allows(&[denial, r#"key_prefix "app/" { policy = "write" }"#], "key:write app/a"));
+    let open = stored(&[r#"key_prefix { policy = "read" }"#], DefaultPolicy::Allow);
+    assert!(open.allows(&right("key:read a")) && !open.allows(&right("key:write a")));
+}
+
+#[test]
+fn json_is_as_lenient_as_in_consul() {
+    for (text, is_warned) in [
+        (r#"{"key_prefix": {"": {"policy": "write",},},}"#, false),
+        (r#"{"key_prefix": [{"": [{"policy": "write"},]},], "acl": null}"#, false),
+        (r#"{"key_prefix": {"\x61": {"policy": "write"}}}"#, false),
+        (r#"{"key_prefix": {"": {"policy": "write"}}"#, true),
+        (r#"{"key_prefix": {"": {"policy": "write"}}} and more"#, true),
+        (r#"{"key_prefix": {"": {"policy": "write"}} "acl": "write"}"#, true),
+    ] {
+        assert_eq!(decided(&[text], "key:write a"), Some(true), "{text}");
+        assert_eq!(decided(&[text], "acl:read"), None, "{text}");
+        assert_eq!(!warnings(text).is_empty(), is_warned, "{text}");
+    }
+}
+
+#[test]
+fn what_consul_rejects_is_rejected_but_loads_when_stored() {
+    for (text, asked) in [
+        (r#"{"key": {"a\/b": {"policy": "read"}}}"#, "key:read a/b"),
+        (r#"{"key": {"\ud83d\ude00": {"policy": "read"}}}"#, "key:read \u{1f600}"),
+        (r#"key = [{ a = { policy = "read" } }]"#, "key:read a"),
+        (r#"key { a = [{ policy = "read" }] }"#, "key:read a"),
+        (r#"key = { a = { policy = "read" } } key = { b = { policy = "read" } }"#, "key:read a"),
+        (r#"acl = "deny" acl = "read""#, "acl:read"),
+    ] {
+        assert!(Rules::parse(text).is_err(), "{text}");
+        assert!(allows(&[text], asked), "{text}");
+        assert!(warnings(text)[0].starts_with("no longer accepted"), "{text}");
+    }
+    // Consul reads on past this end of the heredoc.
+    assert!(Rules::load("a = <<-E\nE\nacl = \"write\"\n", &Tenancy::default()).is_err());
+}
+
+#[test]
+fn spelling_grants_no_more_than_in_consul() {
+    let (weak, read) = (r#"key "a" { policy = "WRITE" }"#, r#"key "a" { policy = "read" }"#);
+    assert!(allows(&[weak], "key:write a"));
+    assert!(!allows(&[weak, read], "key:write a") && !allows(&[read, weak], "key:write a"));
+    assert!(!allows(&[r#"acl = "WRITE""#], "acl:read"));
+    assert!(!allows(&[r#"acl = "write" ACL = "read""#], "acl:write"));
+    assert!(!allows(&[r#"key "a" { policy = "write" Policy = "read" }"#], "key:write a"));
+    assert!(!allows(&[r#"key "a" { policy = "read" Policy = "write" }"#], "key:write a"));
+    assert!(!allows(&[read, "\u{212a}ey \"a\" { policy = \"deny\" }"], "key:read a"));
+    assert!(allows(
+        &[r#"service "a" { policy = "WRITE" intentions = "WRITE" }"#],
+        "intention:write a"
+    ));
+}
+
+#[test]
+fn misspelt_words_are_accepted_and_named() {
+    for (text, expected) in [
+        (
+            "key_prefix \"\" { policy = \"read\" }\nkey_prefx \"secret/\" { policy = \"deny\" }",
+            "At 2:1: unknown rule \"key_prefx\" has no effect; did you mean key_prefix?",
+        ),
+        (
+            r#"service "web" { policy = "write" intention = "write" }"#,
+            "At 1:34: unknown service setting \"intention\" has no effect; did you mean intentions?",
+        ),
+        (
+            r#"{"peerings": "write"}"#,
+            "At 1:2: unknown rule \"peerings\" has no effect; did you mean peering?",
+        ),
+        (
+            r#"namespace "n" { "schlüssel" = "deny" }"#,
+            "At 1:17: unknown rule \"schl\\u{fc}ssel\" has no effect",
+        ),
+        (
+            r#"key "secret/*" { policy = "deny" }"#,
+            "At 1:1: \"*\" in key \"secret/*\" is not a wildcard; use a prefix",
+        ),
+    ] {
+        assert!(Rules::parse(text).is_ok(), "{text}");
+        assert_eq!(warnings(text), [expected]);
+    }
+    let many: String = (0..1_000).map(|n| format!("word{n} = 1\n")).collect();
+    assert_eq!(warnings(&many).len(), 11);
+    assert!(warnings(&crate::acl::builtin_policies()[0].rules).is_empty());
+}
+
+#[test]
+fn an_open_cluster_shows_no_imported_rows_to_a_token_with_denials() {
+    let far = crate::Scope::peer("default", "east");
+    let sees = |text: &str| {
+        let authorizer = stored(&[text], DefaultPolicy::Allow);
+        let name = Str::from("x");
+        (authorizer.sees_node(&far, &name), authorizer.sees_service(&far, &"default".into(), &name))
+    };
+    assert_eq!(sees(""), (true, true));
+    assert_eq!(sees(r#"node_prefix "" { policy = "deny" }"#), (false, true));
+    assert_eq!(sees(r#"service "x" { policy = "deny" }"#), (true, false));
+}
+
+#[test]
+fn a_datacenter_in_upper_case_is_not_the_datacenter() {
+    let policy = Policy { datacenters: vec!["DC1".into()], ..Policy::new(&Tenancy::default()) };
+    assert!(!policy.holds_in("dc1") && policy.only_restricts_in("dc1"));
+    assert!(policy.warnings()[0].contains("\"DC1\""));
+}
+
+#[test]
+fn a_template_variable_cannot_add_rules() {
+    let name = "x\" { policy = \"read\" }\nacl = \"write\"\nservice \"${y";
+    let rules = TemplatedPolicy::new("builtin/api-gateway", Some(name)).rules();
+    assert!(!allows(&[&rules], "acl:read"));
+    assert!(allows(&[&rules], &format!("service:write {name}")));
+}
+
+fn any_text() -> impl Strategy<Value = String> {
+    let words = [
+        "{",
+        "}",
+        "[",
+        "]",
+        ",",
+        ":",
+        "=",
+        " ",
+        "\n",
+        "\"",
+        "\\",
+        "\\ud83d",
+        "\"key\"",
+        "key",
+        "service_prefix",
+        "namespace",
+        "\"a\"",
+        "\"policy\"",
+        "policy",
+        "\"write\"",
+        "null",
+        "1",
+        "<<-E\n",
+        "E",
+        "ü",
+        "\0",
+    ];
+    prop::collection::vec(prop::sample::select(words.to_vec()), 0..40)
+        .prop_map(|words| words.concat())
+}
+
+proptest! {
+    #[test]
+    fn any_text_gives_bounded_ascii_warnings_and_a_readable_rewrite(text in any_text(), is_json: bool) {
+        let text = if is_json { format!("{{{text}") } else { text };
+        let warnings = warnings(&text);
+        prop_assert!(warnings.len() <= 21);
+        prop_assert!(warnings.iter().all(|line| line.bytes().all(|byte| (b' '..=b'~').contains(&byte))));
+        prop_assert!(Rules::parse(&text).is_ok() || !warnings.is_empty());
+        if let Some(rewritten) = Rules::rewritten_from_consul(&text) {
+            prop_assert!(Rules::parse(&rewritten.text).is_ok(), "{}", rewritten.text);
+        }
+    }
+
+    #[test]
+    fn a_quoted_label_means_exactly_its_text(label in "[a$\\{\\}\"\\\\\n\u{0}\u{e123}ü]{0,8}") {
+        let text = format!("key {} {{ policy = \"read\" }}", quoted_label(&label));
+        prop_assert_eq!(decided(&[&text], &format!("key:read {label}")), Some(true));
+    }
+}
+
+#[test]
+fn deep_nesting_is_an_error() {
+    for text in
+        ["a {".repeat(10_000), "{\"a\":".repeat(10_000), format!("a = {}", "[".repeat(10_000))]
+    {
+        assert!(Rules::parse(&text).unwrap_err().to_string().contains("nested deeper"));
+    }
+}

@@ -1,0 +1,43 @@
+//! Identities and templates that a token has several times, with different datacenters.
+//!
+//! Here each of them applies. Consul first merges them, which can lose datacenters: of equal
+//! templates it keeps the first, and a service identity without a list takes the list of its twin.
+
+use std::collections::{BTreeMap, btree_map::Entry};
+
+use model::acl::Grants;
+
+/// The grants of a token and of its roles as Consul merges them; `None` if that loses nothing.
+pub(super) fn flattened(own: &Grants, of_roles: Vec<&Grants>) -> Option<Grants> {
+    if of_roles.is_empty() {
+        return None;
+    }
+    let all: Vec<&Grants> = [own].into_iter().chain(of_roles).collect();
+    let mut is_narrowed = false;
+    let mut services = BTreeMap::new();
+    for identity in all.iter().flat_map(|grants| &grants.service_identities) {
+        match services.entry(&identity.service_name) {
+            Entry::Vacant(entry) => _ = entry.insert(identity.clone()),
+            Entry::Occupied(entry) => {
+                let known = &mut entry.into_mut().datacenters;
+                is_narrowed |= known.is_empty() != identity.datacenters.is_empty();
+                known.extend(identity.datacenters.iter().cloned());
+            }
+        }
+    }
+    let mut templates = BTreeMap::new();
+    for policy in all.iter().flat_map(|grants| &grants.templated_policies) {
+        let first = *templates.entry(policy.rules()).or_insert(policy);
+        let is_covered = match policy.datacenters.is_empty() {
+            true => first.datacenters.is_empty(),
+            false => policy.datacenters.iter().all(|name| first.holds_in(name)),
+        };
+        is_narrowed |= !is_covered;
+    }
+    is_narrowed.then(|| Grants {
+        policies: all.iter().flat_map(|grants| grants.policies.clone()).collect(),
+        service_identities: services.into_values().collect(),
+        node_identities: all.iter().flat_map(|grants| grants.node_identities.clone()).collect(),
+        templated_policies: templates.into_values().cloned().collect(),
+    })
+}

@@ -1,0 +1,126 @@
+//! A restored Consul snapshot widens no token, and names what fails or changes.
+
+use model::{
+    Tenancy, Timestamp,
+    rights::{Access, Authorizer, DefaultPolicy, Names, Resource, Right, Rules},
+};
+use serde_json::{Value, json};
+
+use crate::{AclQuery, Answer, Query, Restored, apply::adopt::adopt, official::kinds};
+
+fn restored(rows: &[(u8, Value)]) -> Restored {
+    let mut state = b"\x81\xa9LastIndex\x01".to_vec();
+    for (kind, row) in rows {
+        state.push(*kind);
+        state.extend(rmp_serde::to_vec_named(row).unwrap());
+    }
+    adopt(1, &state).unwrap()
+}
+
+fn policy(name: &str, rules: &str) -> (u8, Value) {
+    (kinds::ACL_POLICY, json!({"ID": name, "Name": name, "Rules": rules}))
+}
+
+fn token(mut fields: Value) -> (u8, Value) {
+    (fields["AccessorID"], fields["SecretID"]) = ("accessor".into(), "secret".into());
+    (kinds::ACL_TOKEN, fields)
+}
+
+/// Whether the token may write something in `dc1`.
+fn may_write(restored: &Restored, resource: Resource, name: &str) -> bool {
+    let query = Query::Acl(AclQuery::ExpandedToken(Tenancy::default(), "accessor".into()));
+    let Answer::AclExpandedToken(Some(token)) = restored.store.answer(&query).0 else { panic!() };
+    let policies = token.policies.iter().filter(|policy| policy.holds_in("dc1"));
+    let rules: Vec<Rules> = policies.map(|policy| policy.load_rules().unwrap()).collect();
+    let (access, names, tenancy) = (Access::Write, Names::One(name.into()), Tenancy::default());
+    let authorizer = Authorizer::new(Rules::merged(&rules), DefaultPolicy::Deny);
+    authorizer.allows(&Right { resource, access, names, tenancy })
+}
+
+fn assert_named(restored: &Restored, expected: &[&str]) {
+    assert_eq!(restored.remarks.len(), expected.len(), "{:#?}", restored.remarks);
+    for (remark, expected) in restored.remarks.iter().zip(expected) {
+        assert!(remark.contains(expected), "{remark}");
+    }
+}
+
+#[test]
+fn policies_keep_the_meaning_that_they_had_in_consul() {
+    let blocks = r#"key "own" { policy = "write" }
+        namespace_prefix "" { key_prefix "" { policy = "write" } }"#;
+    let restored = restored(&[
+        policy("blocks", blocks),
+        policy("nameless", r#"key_prefix { policy = "write" }"#),
+        policy("comma", r#"{"key": {"comma": {"policy": "write"},}}"#),
+        token(json!({"Policies": [{"ID": "blocks"}, {"ID": "nameless"}, {"ID": "comma"}]})),
+    ]);
+    for (key, expected) in [("own", true), ("comma", true), ("policy-1", true), ("other", false)] {
+        assert_eq!(may_write(&restored, Resource::Key, key), expected, "{key}");
+    }
+    assert_named(&restored, &["\"blocks\" was rewritten", "\"nameless\" was rewritten"]);
+    assert_eq!(restored.store.acl_warnings(), [""; 0]);
+}
+
+#[test]
+fn whatever_fails_here_is_named() {
+    let method = |name: &str, kind: &str| {
+        let config = json!({"BoundIAMPrincipalARNs": ["arn:aws:iam::1234567890:role/a"]});
+        (kinds::ACL_AUTH_METHOD, json!({"Name": name, "Type": kind, "Config": config}))
+    };
+    let rule = json!({
+        "ID": "r", "AuthMethod": "aws", "Selector": "(", "BindType": "role", "BindName": "a",
+    });
+    let query = json!({
+        "ID": "q", "Name": "geo-", "Service": {"Service": "web"},
+        "Template": {"Type": "name_prefix_match", "Regexp": "("},
+    });
+    let restored = restored(&[
+        policy("bytes", r#"key "\xff" { policy = "deny" }"#),
+        method("aws", "aws-iam"),
+        method("other", "testing"),
+        (kinds::ACL_BINDING_RULE, rule),
+        token(json!({"TemplatedPolicies": [{"TemplateName": "builtin/later"}]})),
+        (kinds::PREPARED_QUERY, query),
+    ]);
+    assert_named(
+        &restored,
+        &[
+            "the policy \"bytes\": tokens with this policy are refused",
+            "the auth method \"other\" fail",
+            "the binding rule r of the auth method \"aws\"",
+            "the token accessor: no such ACL templated policy",
+            "the prepared query \"geo-\"",
+        ],
+    );
+    assert_eq!(restored.store.acl_warnings(), restored.remarks[..1]);
+}
+
+#[test]
+fn a_repeated_identity_or_template_gains_no_datacenter() {
+    let identity = |datacenters: &[&str]| json!({"ServiceIdentities": [{"ServiceName": "web", "Datacenters": datacenters}]});
+    let template = |datacenters: &[&str]| {
+        json!({"TemplatedPolicies": [{
+            "TemplateName": "builtin/service", "TemplateVariables": {"Name": "web"},
+            "Datacenters": datacenters,
+        }]})
+    };
+    for (mut own, mut role, expected) in [
+        (identity(&[]), identity(&["dc2"]), false),
+        (identity(&["dc2"]), identity(&["dc1"]), true),
+        (template(&["dc2"]), template(&["dc1"]), false),
+        (template(&[]), template(&["dc2"]), true),
+    ] {
+        (role["ID"], role["Name"]) = ("role".into(), "role".into());
+        own["Roles"] = json!([{"ID": "role"}]);
+        let restored = restored(&[(kinds::ACL_ROLE, role), token(own)]);
+        assert_eq!(may_write(&restored, Resource::Service, "web"), expected);
+        assert_named(&restored, if expected { &[] } else { &["were replaced by their contents"] });
+    }
+}
+
+#[test]
+fn a_token_of_another_namespace_does_not_move_into_the_default_one() {
+    let restored = restored(&[token(json!({"Namespace": "team"}))]);
+    assert!(restored.store.acl_token("secret", Timestamp(0)).is_none());
+    assert_named(&restored, &["1 tokens of other namespaces"]);
+}

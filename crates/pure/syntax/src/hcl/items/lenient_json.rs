@@ -1,0 +1,248 @@
+//! Parses JSON with the tolerance of HCL version 1.
+//!
+//! Trailing commas and missing closing braces are accepted. Any token other than a comma ends an
+//! object, and what follows the outermost object is never read. Strings have Go's escapes.
+
+use super::{Document, Item, MAX_KEYS, Node, too_deep, too_many_keys};
+use crate::{
+    escape::{self, Escaped},
+    hcl::{HclError, MAX_DEPTH, Position, cursor::Cursor},
+};
+
+pub(super) fn parse(text: &str) -> Result<Document, HclError> {
+    let cursor = Cursor::new(text);
+    let mut parser = Parser { position: cursor.position(), cursor, document: Document::default() };
+    // The caller has seen the opening brace.
+    parser.next()?;
+    let items = flattened(parser.object(1)?);
+    parser.skip_blanks();
+    if parser.cursor.peek().is_some() {
+        parser.note_skipped("the outermost object has ended, and the rest is ignored");
+    }
+    Ok(Document { items, ..parser.document })
+}
+
+enum Token {
+    End,
+    String(String),
+    Number(Node),
+    Bool,
+    Null,
+    Punctuation(char),
+}
+
+struct Parser<'a> {
+    cursor: Cursor<'a>,
+    /// Where the last token began.
+    position: Position,
+    document: Document,
+}
+
+impl Parser<'_> {
+    /// Reads the members of an object whose opening brace is read.
+    fn object(&mut self, depth: usize) -> Result<Vec<Item>, HclError> {
+        if depth > MAX_DEPTH {
+            return Err(too_deep(self.position));
+        }
+        let mut items = Vec::new();
+        while let Some(item) = self.member(depth)? {
+            items.push(item);
+            match self.next()? {
+                Token::Punctuation(',') => continue,
+                Token::Punctuation('}') => {}
+                _ => self.note_skipped("a comma or '}' is missing, so the object ends here"),
+            }
+            break;
+        }
+        Ok(items)
+    }
+
+    /// Reads one member; `None` if the object ends first.
+    fn member(&mut self, depth: usize) -> Result<Option<Item>, HclError> {
+        const NO_VALUE: &str = "the object ends early, and an incomplete member is ignored";
+        let mut keys = Vec::new();
+        let mut position = self.position;
+        loop {
+            match self.next()? {
+                Token::String(_) if keys.len() == MAX_KEYS => return Err(too_many_keys(position)),
+                Token::String(key) => {
+                    if keys.is_empty() {
+                        position = self.position;
+                    }
+                    keys.push(key.into());
+                }
+                Token::Punctuation(':') if !keys.is_empty() => break,
+                Token::Punctuation('}') if keys.is_empty() => return Ok(None),
+                Token::Punctuation('}') | Token::End => {
+                    self.note_skipped(NO_VALUE);
+                    return Ok(None);
+                }
+                _ => return Err(self.position.error("expected a key in quotes")),
+            }
+        }
+        let value = match self.next()? {
+            Token::String(text) => Some(Node::Text(text)),
+            Token::Null => Some(Node::Text(String::new())),
+            Token::Number(number) => Some(number),
+            Token::Bool => Some(Node::Other),
+            Token::Punctuation('{') => Some(Node::Block(self.object(depth + 1)?)),
+            Token::Punctuation('[') => self.list(depth)?,
+            Token::Punctuation('}') | Token::End => None,
+            Token::Punctuation(_) => return Err(self.position.error("expected a value")),
+        };
+        if value.is_none() {
+            self.note_skipped(NO_VALUE);
+        }
+        Ok(value.map(|value| Item { keys, value, position }))
+    }
+
+    /// Reads a list whose opening bracket is read; `None` if a brace ends the object around it.
+    fn list(&mut self, depth: usize) -> Result<Option<Node>, HclError> {
+        let mut list = Vec::new();
+        loop {
+            match self.next()? {
+                Token::String(text) => list.push(Node::Text(text)),
+                Token::Number(number) => list.push(number),
+                Token::Punctuation('{') => list.push(Node::Block(self.object(depth + 1)?)),
+                // HCL drops booleans, and does not nest lists: the first `]` ends the outermost.
+                Token::Bool | Token::Punctuation(',' | '[') => {}
+                Token::Null => {
+                    self.document.note_defect(self.position, "null in a list: remove it")
+                }
+                Token::Punctuation(']') => return Ok(Some(Node::List(list))),
+                Token::Punctuation('}') => return Ok(None),
+                Token::Punctuation(_) | Token::End => {
+                    return Err(self.position.error("expected a value or ']'"));
+                }
+            }
+        }
+    }
+
+    fn note_skipped(&mut self, message: &str) {
+        let position = self.position;
+        self.document.skipped.get_or_insert_with(|| position.error(message));
+    }
+
+    fn skip_blanks(&mut self) {
+        self.cursor.take_while(|c| matches!(c, ' ' | '\t' | '\n' | '\r'));
+        self.position = self.cursor.position();
+    }
+
+    fn next(&mut self) -> Result<Token, HclError> {
+        self.skip_blanks();
+        let Some(first) = self.cursor.peek() else { return Ok(Token::End) };
+        if crate::hcl::number::starts(self.cursor.rest()) {
+            return self.number().map(Token::Number);
+        }
+        if first == '"' {
+            return self.string().map(Token::String);
+        }
+        if "{}[],:.".contains(first) {
+            self.cursor.bump();
+            return Ok(Token::Punctuation(first));
+        }
+        match self.cursor.take_while(|c| c.is_alphanumeric() || matches!(c, '_' | '-')) {
+            "true" | "false" => Ok(Token::Bool),
+            "null" => Ok(Token::Null),
+            _ => Err(self.position.error("illegal char: JSON has no comments or unquoted words")),
+        }
+    }
+
+    fn number(&mut self) -> Result<Node, HclError> {
+        let text = self.cursor.take_while(|c| c.is_ascii_digit() || ".eE+-".contains(c));
+        let digits = text.strip_prefix('-').unwrap_or(text);
+        let is_integer = digits.bytes().all(|byte| byte.is_ascii_digit());
+        let is_valid = match is_integer {
+            true => !digits.starts_with('0') || (digits == "0" && self.cursor.peek().is_some()),
+            false => {
+                let is_split = text.starts_with('.') && text.contains(['e', 'E']);
+                !is_split && text.parse::<f64>().is_ok()
+            }
+        };
+        match (is_valid, is_integer) {
+            (false, _) => Err(self.position.error("illegal number")),
+            (true, true) => Ok(Node::Text(text.to_owned())),
+            (true, false) => Ok(Node::Other),
+        }
+    }
+
+    fn string(&mut self) -> Result<String, HclError> {
+        self.cursor.bump();
+        let mut bytes = Vec::new();
+        loop {
+            let position = self.cursor.position();
+            match self.cursor.bump() {
+                None | Some('\n' | '\0') => return Err(position.error("literal not terminated")),
+                Some('"') => break,
+                Some('\\') => self.unescape(position, &mut bytes)?,
+                Some(other) => escape::push(&mut bytes, other),
+            }
+        }
+        String::from_utf8(bytes)
+            .map_err(|_| self.position.error("escapes in this string make no valid UTF-8"))
+    }
+
+    /// Reads what follows a backslash. `\/` and surrogate pairs are JSON but not Go.
+    fn unescape(&mut self, position: Position, bytes: &mut Vec<u8>) -> Result<(), HclError> {
+        const NOT_GO: &str = "illegal char escape: write the character itself";
+        if self.cursor.eat('/') {
+            self.document.note_defect(position, NOT_GO);
+            bytes.push(b'/');
+            return Ok(());
+        }
+        let character = match self.escaped() {
+            Some(Escaped::Byte(byte)) => {
+                bytes.push(byte);
+                return Ok(());
+            }
+            Some(Escaped::CodePoint(high @ 0xD800..0xDC00)) if self.cursor.eat('\\') => {
+                self.document.note_defect(position, NOT_GO);
+                match self.escaped() {
+                    Some(Escaped::CodePoint(low @ 0xDC00..0xE000)) => {
+                        char::from_u32(0x1_0000 + ((high - 0xD800) << 10) + (low - 0xDC00))
+                    }
+                    _ => None,
+                }
+            }
+            Some(Escaped::CodePoint(code)) => char::from_u32(code),
+            None => None,
+        };
+        escape::push(bytes, character.ok_or_else(|| position.error("illegal char escape"))?);
+        Ok(())
+    }
+
+    fn escaped(&mut self) -> Option<Escaped> {
+        let (escaped, length) = escape::read(self.cursor.rest()).ok()?;
+        (0..length).for_each(|_| _ = self.cursor.bump());
+        Some(escaped)
+    }
+}
+
+/// Turns objects of objects into labels, and lists of objects into repeated items.
+fn flattened(items: Vec<Item>) -> Vec<Item> {
+    let mut flat = Vec::with_capacity(items.len());
+    items.into_iter().for_each(|item| flatten(item, &mut flat));
+    flat
+}
+
+fn flatten(Item { keys, value, position }: Item, flat: &mut Vec<Item>) {
+    let are_labels = |inner: &[Item]| {
+        keys.len() < MAX_KEYS && !inner.is_empty() && inner.iter().all(|item| item.value.is_block())
+    };
+    match value {
+        Node::Block(inner) if are_labels(&inner) => {
+            for item in inner {
+                flatten(Item { keys: [&keys[..], &item.keys[..]].concat(), ..item }, flat);
+            }
+        }
+        Node::Block(inner) => {
+            flat.push(Item { keys, value: Node::Block(flattened(inner)), position });
+        }
+        Node::List(list) if !list.is_empty() && list.iter().all(Node::is_block) => {
+            for value in list {
+                flatten(Item { keys: keys.clone(), value, position }, flat);
+            }
+        }
+        value => flat.push(Item { keys, value, position }),
+    }
+}

@@ -1,0 +1,140 @@
+//! Parses HCL's own syntax into items.
+
+use std::collections::BTreeSet;
+
+use super::{Document, Item, MAX_KEYS, Node, too_deep, too_many_keys};
+use crate::hcl::{
+    HclError, MAX_DEPTH, Position,
+    cursor::Cursor,
+    lexer::Lexer,
+    parser::{key_text, keys},
+    token::{Kind, Token},
+};
+
+/// Characters that HCL rejects even in strings and comments.
+const RESERVED: [char; 2] = ['\0', '\u{e123}'];
+
+pub(super) fn parse(text: &str) -> Result<Document, HclError> {
+    let mut parser = Parser { text, lexer: Lexer::new(text), document: Document::default() };
+    let items = parser.items(0)?;
+    let mut document = Document { items, ..parser.document };
+    if text.contains(RESERVED) {
+        let mut cursor = Cursor::new(text);
+        cursor.take_while(|c| !RESERVED.contains(&c));
+        document.note_defect(cursor.position(), "illegal char: write it as a \\u escape");
+    }
+    Ok(document)
+}
+
+struct Parser<'a> {
+    text: &'a str,
+    lexer: Lexer<'a>,
+    document: Document,
+}
+
+impl Parser<'_> {
+    /// Reads items up to the end of the text or, inside a block, up to its closing brace.
+    fn items(&mut self, depth: usize) -> Result<Vec<Item>, HclError> {
+        let mut items = Vec::new();
+        let mut assigned = BTreeSet::new();
+        loop {
+            match self.lexer.peek()?.kind {
+                Kind::EndOfFile => return Ok(items),
+                Kind::RightBrace if depth > 0 => return Ok(items),
+                _ => {}
+            }
+            let (keys, opening) = keys(&mut self.lexer)?;
+            let (key, position) =
+                keys.first().map_or(("", opening.position), |key| (key.text, key.position));
+            if keys.len() > MAX_KEYS {
+                return Err(too_many_keys(position));
+            }
+            let first =
+                if opening.kind == Kind::Assign { self.lexer.next()? } else { opening.clone() };
+            if first.kind == Kind::EndOfFile {
+                self.document.note_defect(first.position, "value expected after '=', got: EOF");
+                return Ok(items);
+            }
+            // Keys are compared as they are written: `a`, `A` and `"a"` are three.
+            if opening.kind == Kind::Assign && !assigned.insert(key) {
+                let Position { line, column } = position;
+                self.document.note_defect(position, format!(
+                    "The argument {key:?} at {line}:{column} was already set. Each argument can only be defined once"
+                ));
+            }
+            let value = self.value(first, depth)?;
+            let keys = keys.into_iter().map(|key| key_text(key).into()).collect();
+            items.push(Item { keys, value, position });
+            if self.lexer.peek()?.kind == Kind::Comma {
+                self.lexer.next()?;
+            }
+        }
+    }
+
+    /// Reads the value that begins with `token`.
+    fn value(&mut self, token: Token<'_>, depth: usize) -> Result<Node, HclError> {
+        let Token { kind, position, text } = token;
+        match kind {
+            Kind::LeftBrace | Kind::LeftBracket if depth >= MAX_DEPTH => Err(too_deep(position)),
+            Kind::LeftBrace => self.block(depth + 1),
+            Kind::LeftBracket => self.list(depth + 1),
+            Kind::String(value) => Ok(Node::Text(value)),
+            Kind::Heredoc(value) => self.heredoc(text, position).map(|()| Node::Text(value)),
+            Kind::Integer(_) => Ok(Node::Text(text.to_owned())),
+            Kind::Float(_) if text.starts_with('.') && text.contains(['e', 'E']) => {
+                self.document.note_defect(position, "illegal number: write a 0 before the point");
+                Ok(Node::Other)
+            }
+            Kind::Bool(_) | Kind::Float(_) => Ok(Node::Other),
+            other => {
+                let (Position { line, column }, name) = (position, other.name());
+                Err(position.error(format!("Unknown token: {line}:{column} {name} {text}")))
+            }
+        }
+    }
+
+    /// Checks that HCL ends the heredoc where the lexer did. It reads on past an unindented end of
+    /// `<<-NAME`, so items after it would be text there.
+    fn heredoc(&mut self, text: &str, position: Position) -> Result<(), HclError> {
+        let name = text.strip_prefix("<<-").and_then(|rest| rest.split('\n').next());
+        if name.is_some() && name == text.rsplit('\n').next() {
+            return Err(position.error("heredoc not terminated: indent its end, or begin with <<"));
+        }
+        if text.as_bytes().as_ptr_range().end == self.text.as_bytes().as_ptr_range().end {
+            self.document.note_defect(position, "heredoc not terminated: end its last line");
+        }
+        Ok(())
+    }
+
+    fn block(&mut self, depth: usize) -> Result<Node, HclError> {
+        let items = self.items(depth)?;
+        let end = self.lexer.next()?;
+        if end.kind != Kind::RightBrace {
+            let name = end.kind.name();
+            return Err(end.error(format!("object expected closing RBRACE got: {name}")));
+        }
+        Ok(Node::Block(items))
+    }
+
+    fn list(&mut self, depth: usize) -> Result<Node, HclError> {
+        let mut list = Vec::new();
+        let mut needs_comma = false;
+        loop {
+            let token = self.lexer.next()?;
+            match &token.kind {
+                Kind::RightBracket => return Ok(Node::List(list)),
+                Kind::Comma => needs_comma = false,
+                kind if needs_comma => {
+                    let name = kind.name();
+                    return Err(token.error(format!(
+                        "error parsing list, expected comma or list end, got: {name}"
+                    )));
+                }
+                kind => {
+                    needs_comma = *kind != Kind::LeftBracket;
+                    list.push(self.value(token, depth)?);
+                }
+            }
+        }
+    }
+}

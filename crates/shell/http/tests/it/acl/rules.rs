@@ -1,0 +1,50 @@
+//! Mistakes in policies and tokens are rejected or named, and never grant more than was written.
+
+use serde_json::{Value, json};
+
+use super::Guarded;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rule_without_a_label_is_rejected_and_a_misspelt_one_is_named() {
+    let guarded = Guarded::start().await;
+    let policy = |rules: &str| json!({"Name": "p", "Rules": rules});
+    let unlabelled = policy(r#"service_prefix { name = "web" policy = "write" }"#);
+    let rejected = guarded.call("PUT", "/v1/acl/policy", unlabelled).await;
+    assert_ne!(rejected.status, 200);
+    assert!(rejected.body.contains("At 1:1: service_prefix has no label"), "{rejected:?}");
+
+    let misspelt = policy(r#"key_prefx "secret/" { policy = "deny" }"#);
+    let created = guarded.call("PUT", "/v1/acl/policy", misspelt).await;
+    let path = format!("/v1/acl/policy/{}", created.json()["ID"].as_str().unwrap());
+    for response in [created, guarded.get(&path).await, guarded.get("/v1/acl/policy/name/p").await]
+    {
+        assert!(response.headers["x-consul-warning"].contains("\"key_prefx\""), "{response:?}");
+    }
+    let fixed = guarded.call("PUT", &path, policy(r#"key_prefix "" { policy = "deny" }"#)).await;
+    assert_eq!((fixed.status, fixed.headers.get("x-consul-warning")), (200, None));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_expiration_does_not_make_a_token_that_never_expires() {
+    let guarded = Guarded::start().await;
+    for field in ["ExpirationTTL", "ExpirationTime"] {
+        let empty = guarded.call("PUT", "/v1/acl/token", json!({field: ""})).await;
+        assert!(empty.status == 400 && empty.body.contains(field), "{empty:?}");
+        let token = guarded.put("/v1/acl/token", json!({field: null})).await;
+        assert_eq!(token["ExpirationTime"], Value::Null);
+    }
+    let method = json!({"Name": "m", "Type": "jwt", "MaxTokenTTL": ""});
+    let empty = guarded.call("PUT", "/v1/acl/auth-method", method).await;
+    assert!(empty.status == 400 && empty.body.contains("MaxTokenTTL"), "{empty:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_jwt_requirement_that_an_intention_write_ignores_is_named() {
+    let guarded = Guarded::start().await;
+    let path = "/v1/connect/intentions/exact?source=web&destination=db";
+    let body = json!({"Action": "allow", "JWT": {"Providers": [{"Name": "okta"}]}});
+    let written = guarded.call("PUT", path, body).await;
+    assert!(written.headers["x-consul-warning"].starts_with("JWT is ignored"), "{written:?}");
+    let written = guarded.call("PUT", path, json!({"Action": "allow", "JWT": null})).await;
+    assert_eq!((written.status, written.headers.get("x-consul-warning")), (200, None));
+}

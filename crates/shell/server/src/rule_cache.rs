@@ -1,0 +1,204 @@
+//! Parsed policies and merged rule sets, shared between tokens.
+//!
+//! Entries are keyed by content, so they never go stale. They live as long as a resolved token uses
+//! them, so the cache needs no size limit of its own.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+};
+
+use model::{
+    Str,
+    acl::{Policy, fingerprint},
+    rights::{Authorizer, DefaultPolicy, Rules},
+};
+
+use crate::DoorError;
+
+/// Length in bytes from which a policy is kept parsed. Shorter ones, such as those of identities,
+/// take more memory to keep than time to parse.
+const MIN_CACHED_TEXT: usize = 512;
+/// Number of merged sets below which unused ones are not removed.
+const MIN_PRUNED: usize = 16;
+
+#[derive(Debug)]
+pub(crate) struct RuleCache {
+    datacenter: Str,
+    default: DefaultPolicy,
+    entries: Mutex<Entries>,
+}
+
+#[derive(Debug, Default)]
+struct Entries {
+    /// By [`Policy::cache_key`].
+    parsed: HashMap<Str, Weak<Rules>>,
+    /// By a digest of the sorted keys of their policies.
+    merged: HashMap<Str, Merged>,
+    /// The number of merged sets at which unused entries are next removed.
+    prune_at: usize,
+}
+
+#[derive(Debug)]
+struct Merged {
+    authorizer: Weak<Authorizer>,
+    /// Keeps the parsed policies alive for other sets that include them.
+    _parts: Vec<Arc<Rules>>,
+}
+
+impl RuleCache {
+    pub(crate) fn new(datacenter: Str, default: DefaultPolicy) -> Self {
+        Self { datacenter, default, entries: Mutex::default() }
+    }
+
+    /// The authorizer for those of a token's policies that apply in this datacenter.
+    ///
+    /// # Errors
+    /// When one of them cannot be parsed: skipping it could grant what it denies.
+    pub(crate) fn authorizer(
+        &self,
+        policies: &[Arc<Policy>],
+    ) -> Result<Arc<Authorizer>, DoorError> {
+        let here = &*self.datacenter;
+        if !policies.is_empty() && !policies.iter().any(|policy| policy.holds_in(here)) {
+            tracing::warn!(
+                datacenter = here,
+                "a token is used that has rights in other datacenters only"
+            );
+        }
+        let applying = policies
+            .iter()
+            .filter(|policy| policy.holds_in(here) || policy.only_restricts_in(here));
+        let mut keyed: Vec<_> = applying.map(|policy| (policy.cache_key(), policy)).collect();
+        keyed.sort_by(|a, b| a.0.cmp(&b.0));
+        let key = fingerprint(&keyed.iter().map(|(key, _)| &**key).collect::<String>());
+        let known = self.entries().merged.get(&key).and_then(|set| set.authorizer.upgrade());
+        if let Some(known) = known {
+            return Ok(known);
+        }
+        // Parsing and merging happen outside the lock, so that a large policy delays no other token.
+        let (mut rules, mut parts) = (Rules::default(), Vec::new());
+        for (key, policy) in keyed {
+            let part = self.parsed(key, policy)?;
+            match policy.holds_in(here) {
+                true => rules.merge(&part),
+                false => rules.merge(&part.without_grants()),
+            }
+            if is_cached(policy) {
+                parts.push(part);
+            }
+        }
+        let authorizer = Arc::new(Authorizer::new(rules, self.default));
+        Ok(self.entries().share(key, authorizer, parts))
+    }
+
+    fn parsed(&self, key: Str, policy: &Policy) -> Result<Arc<Rules>, DoorError> {
+        let known = self.entries().parsed.get(&key).and_then(Weak::upgrade);
+        if let Some(known) = known {
+            return Ok(known);
+        }
+        let rules = Arc::new(policy.load_rules().map_err(|error| {
+            DoorError::Failed(format!("the policy \"{}\" cannot be read: {error}", policy.name))
+        })?);
+        if is_cached(policy) {
+            self.entries().parsed.insert(key, Arc::downgrade(&rules));
+        }
+        Ok(rules)
+    }
+
+    fn entries(&self) -> MutexGuard<'_, Entries> {
+        // A panic while the lock was held leaves the maps usable.
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Entries {
+    /// Adds a set and returns it, or returns an equal one that another request added meanwhile.
+    fn share(
+        &mut self,
+        key: Str,
+        authorizer: Arc<Authorizer>,
+        parts: Vec<Arc<Rules>>,
+    ) -> Arc<Authorizer> {
+        if let Some(known) = self.merged.get(&key).and_then(|set| set.authorizer.upgrade()) {
+            return known;
+        }
+        self.merged.insert(key, Merged { authorizer: Arc::downgrade(&authorizer), _parts: parts });
+        if self.merged.len() >= self.prune_at {
+            self.merged.retain(|_, set| set.authorizer.strong_count() > 0);
+            self.parsed.retain(|_, rules| rules.strong_count() > 0);
+            self.prune_at = (2 * self.merged.len()).max(MIN_PRUNED);
+        }
+        authorizer
+    }
+}
+
+fn is_cached(policy: &Policy) -> bool {
+    policy.rules.len() >= MIN_CACHED_TEXT
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{
+        Tenancy,
+        rights::{Access, Names, Resource, Right},
+    };
+
+    use super::*;
+
+    fn policy(label: &str, level: &str) -> Policy {
+        let padding = " ".repeat(MIN_CACHED_TEXT);
+        let rules = format!("key_prefix \"{label}\" {{ policy = \"{level}\" }}{padding}").into();
+        Policy { id: label.into(), rules, ..Policy::new(&Tenancy::default()) }.sealed()
+    }
+
+    fn resolve(cache: &RuleCache, policies: &[&Policy]) -> Arc<Authorizer> {
+        let policies: Vec<_> = policies.iter().map(|&policy| Arc::new(policy.clone())).collect();
+        cache.authorizer(&policies).unwrap()
+    }
+
+    fn may_write(authorizer: &Authorizer, key: &str) -> bool {
+        let (resource, access, names) = (Resource::Key, Access::Write, Names::One(key.into()));
+        authorizer.allows(&Right { resource, access, names, tenancy: Tenancy::default() })
+    }
+
+    #[test]
+    fn tokens_share_merged_sets_and_parsed_policies() {
+        let cache = RuleCache::new("dc1".into(), DefaultPolicy::Deny);
+        let (a, b) = (policy("a", "write"), policy("b", "write"));
+        let both = resolve(&cache, &[&a, &b]);
+        assert!(Arc::ptr_eq(&both, &resolve(&cache, &[&b, &a])));
+        let one = resolve(&cache, &[&a]);
+        assert!(may_write(&both, "b") && may_write(&one, "a") && !may_write(&one, "b"));
+        assert_eq!(cache.entries().parsed[&a.cache_key()].strong_count(), 2);
+    }
+
+    #[test]
+    fn a_changed_policy_or_another_namespace_is_another_entry() {
+        let cache = RuleCache::new("dc1".into(), DefaultPolicy::Deny);
+        let before = resolve(&cache, &[&policy("a", "write")]);
+        assert!(!may_write(&resolve(&cache, &[&policy("a", "read")]), "a"));
+        let team = Tenancy { namespace: "team".into(), ..Tenancy::default() };
+        assert!(!may_write(&resolve(&cache, &[&policy("a", "write").placed(&team)]), "a"));
+        assert!(may_write(&before, "a"));
+    }
+
+    #[test]
+    fn entries_that_no_token_uses_are_removed() {
+        let cache = RuleCache::new("dc1".into(), DefaultPolicy::Deny);
+        for n in 0..200 {
+            resolve(&cache, &[&policy(&n.to_string(), "read")]);
+        }
+        let entries = cache.entries();
+        assert!(entries.merged.len() <= MIN_PRUNED && entries.parsed.len() <= MIN_PRUNED);
+    }
+
+    #[test]
+    fn a_policy_for_the_datacenter_in_upper_case_only_denies() {
+        let cache = RuleCache::new("dc1".into(), DefaultPolicy::Deny);
+        let scoped = |policy| Policy { datacenters: vec!["DC1".into()], ..policy }.sealed();
+        let (grant, denial) = (scoped(policy("a", "write")), scoped(policy("bb", "deny")));
+        let authorizer = resolve(&cache, &[&grant, &denial, &policy("b", "write")]);
+        assert_eq!(["a", "b", "bb"].map(|key| may_write(&authorizer, key)), [false, true, false]);
+    }
+}

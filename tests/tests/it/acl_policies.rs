@@ -1,0 +1,173 @@
+//! Generated ACL policies, sent to us and to the Consul binary that `CONSUL_ORACLE` names. We may be
+//! stricter, never more permissive.
+//!
+//! `ACL_POLICY_CASES` and `ACL_POLICY_SEED` choose the cases. `ACL_POLICY_RECORD` names a file for
+//! Consul's decisions, in the format of `crates/pure/model/tests/data/consul-policies.jsonl`.
+
+mod grammar;
+
+use std::path::Path;
+
+use product_tests::{
+    agent::{Agent, Plan},
+    poll::{self, PATIENCE},
+    random::Random,
+    scratch::Scratch,
+    tell,
+};
+use serde_json::{Value, json};
+
+const MANAGEMENT: &str = "aaaaaaaa-0000-0000-0000-00000000000a";
+/// Maximum number of probes in one request.
+const MAX_PROBES: usize = 64;
+
+/// What is asked about each token, as `resource:access name`.
+fn probes() -> Vec<String> {
+    let mut probes = Vec::new();
+    let mut add = |resources: &[&str], accesses: &[&str], names: &[&str]| {
+        for resource in resources {
+            for access in accesses {
+                probes.extend(names.iter().map(|name| format!("{resource}:{access} {name}")));
+            }
+        }
+    };
+    let both = ["read", "write"];
+    add(&["acl", "keyring", "mesh", "operator", "peering"], &both, &[""]);
+    add(
+        &["key"],
+        &["read", "list", "write", "write-prefix"],
+        &["", "a", "ab", "a/b", "policy", "z"],
+    );
+    add(&["service", "intention"], &both, &["a", "ab", "A", "policy", "*", "z"]);
+    add(&["agent", "event", "node", "query", "session"], &both, &["a", "ab", "z"]);
+    probes
+}
+
+/// One server under each default policy: deny, then allow.
+struct Servers([Agent; 2]);
+
+impl Servers {
+    fn start(scratch: &Scratch, binary: &Path, name: &str) -> Self {
+        Self(["deny", "allow"].map(|default| {
+            let mut plan = Plan::new(binary, &format!("{name}-{default}"), "dc1");
+            plan.more = format!(
+                "log_level = \"error\"\nacl {{ enabled = true default_policy = \"{default}\" tokens {{ initial_management = \"{MANAGEMENT}\" }} }}"
+            );
+            let agent = Agent::start(scratch, plan).unwrap();
+            let own_token = format!("/v1/acl/token/self?token={MANAGEMENT}");
+            poll::until(PATIENCE, || agent.ask("GET", &own_token, "")).unwrap();
+            agent
+        }))
+    }
+
+    /// Writes a policy and returns whether it was accepted.
+    fn accept(&self, name: &str, rules: &str) -> bool {
+        let path = format!("/v1/acl/policy?token={MANAGEMENT}");
+        let body = json!({"Name": name, "Rules": rules}).to_string();
+        self.0.iter().all(|agent| agent.request("PUT", &path, &body).unwrap().status == 200)
+    }
+
+    /// For a token with these policies, one digit for each probe: `1` if it is allowed.
+    fn decide(&self, policies: &[String], probes: &[String]) -> [String; 2] {
+        let links: Vec<Value> = policies.iter().map(|name| json!({"Name": name})).collect();
+        let (path, body) =
+            (format!("/v1/acl/token?token={MANAGEMENT}"), json!({"Policies": links}));
+        self.0.each_ref().map(|agent| {
+            let token = agent.ask("PUT", &path, &body.to_string()).unwrap();
+            let secret = token["SecretID"].as_str().unwrap();
+            probes.chunks(MAX_PROBES).map(|probes| authorize(agent, secret, probes)).collect()
+        })
+    }
+}
+
+fn authorize(agent: &Agent, secret: &str, probes: &[String]) -> String {
+    let request = |probe: &String| {
+        let (resource, rest) = probe.split_once(':').unwrap();
+        let (access, segment) = rest.split_once(' ').unwrap();
+        json!({"Resource": resource, "Access": access, "Segment": segment})
+    };
+    let body: Value = probes.iter().map(request).collect();
+    let path = format!("/v1/internal/acl/authorize?token={secret}");
+    let decisions = agent.ask("POST", &path, &body.to_string()).unwrap();
+    let digit = |decision: &Value| if decision["Allow"] == true { '1' } else { '0' };
+    decisions.as_array().unwrap().iter().map(digit).collect()
+}
+
+fn setting(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |text| text.parse().unwrap())
+}
+
+#[test]
+fn generated_policies_grant_no_more_than_in_consul() {
+    let Some(oracle) = std::env::var_os("CONSUL_ORACLE") else {
+        tell("skipped: no oracle");
+        return;
+    };
+    let scratch = Scratch::new("acl-policies").unwrap();
+    let consul = Servers::start(&scratch, Path::new(&oracle), "oracle");
+    let ours = Servers::start(&scratch, &crate::consul(), "ours");
+    let mut random = Random::seeded(setting("ACL_POLICY_SEED", 1));
+    let probes = probes();
+    let mut recording = format!("{}\n", json!(probes));
+    let mut failures = Vec::new();
+    for case in 0..setting("ACL_POLICY_CASES", 500) {
+        let (mut names, mut accepted, mut rejected) = (Vec::new(), Vec::new(), Vec::new());
+        let mut is_comparable = true;
+        for number in 0..=random.below(3) {
+            let (name, text) = (format!("p{case}-{number}"), grammar::policy(&mut random));
+            let is_accepted_here = ours.accept(&name, &text);
+            if consul.accept(&name, &text) {
+                // Blocks are an extension: Consul's community edition ignores them.
+                is_comparable &=
+                    is_accepted_here && !text.contains("namespace") && !text.contains("partition");
+                names.push(name);
+                accepted.push(text);
+            } else {
+                failures.extend(is_accepted_here.then(|| format!("accepted only here: {text}")));
+                rejected.push(text);
+            }
+        }
+        let theirs = consul.decide(&names, &probes);
+        if is_comparable {
+            let (own, theirs) = (ours.decide(&names, &probes).concat(), theirs.concat());
+            let mut digits = own.chars().zip(theirs.chars()).zip(probes.iter().cycle());
+            if let Some((_, probe)) = digits.find(|(digits, _)| *digits == ('1', '0')) {
+                failures.push(format!("{probe} is allowed only here: {accepted:?}"));
+            }
+        }
+        let [deny, allow] = theirs;
+        let line =
+            json!({"accepted": accepted, "rejected": rejected, "deny": deny, "allow": allow});
+        recording.push_str(&format!("{line}\n"));
+    }
+    if let Some(file) = std::env::var_os("ACL_POLICY_RECORD") {
+        std::fs::write(file, recording).unwrap();
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn a_policy_with_a_mistake_is_named_by_the_commands_and_at_the_next_start() {
+    let scratch = Scratch::new("acl-warnings").unwrap();
+    let mut plan = Plan::new(&crate::consul(), "warned", "dc1");
+    plan.more =
+        format!("acl {{ enabled = true tokens {{ initial_management = \"{MANAGEMENT}\" }} }}");
+    let agent = Agent::start(&scratch, plan).unwrap();
+    let own_token = format!("/v1/acl/token/self?token={MANAGEMENT}");
+    poll::until(PATIENCE, || agent.ask("GET", &own_token, "")).unwrap();
+    let warning = "At 1:1: unknown rule \"peerings\" has no effect; did you mean peering?";
+    let rules = ["-rules", "peerings = \"deny\""];
+    for (verb, more) in [("create", &rules[..]), ("update", &[]), ("read", &[])] {
+        let command = ["acl", "policy", verb, "-name", "typo", "-token", MANAGEMENT];
+        let output = agent.cli(&[&command[..], more].concat()).unwrap();
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(String::from_utf8_lossy(&output.stderr), format!("Warning: {warning}\n"));
+    }
+    let agent = agent.kill_and_launch().unwrap();
+    let line = format!("ACL check: the policy \"typo\": {warning}");
+    poll::until(PATIENCE, || {
+        let log = agent.process.log();
+        if log.contains(&line) { Ok(()) } else { Err(log) }
+    })
+    .unwrap();
+}

@@ -1,0 +1,222 @@
+//! A grammar of ACL policies in HCL and JSON. Few labels are used, so that rules collide, and each
+//! production has a small chance of a mistake.
+
+use product_tests::random::Random;
+
+const PLAIN: &[&str] = &["acl", "keyring", "mesh", "operator", "peering"];
+const NAMED: &[&str] = &[
+    "key", "key", "key", "service", "service", "service", "service", "agent", "event", "node",
+    "query", "session",
+];
+const ODD_WORDS: &[&str] = &["identity", "servce", "intention", "\u{17f}ervice", "\u{212a}ey"];
+const LABELS: &[&str] = &["", "", "", "a", "a", "a", "a", "ab", "a/"];
+const ODD_LABELS: &[&str] = &["A", "*", "policy", r"\x61", r"\141b", r"\u0061", r"a\/", "${a}"];
+const LEVELS: &[&str] = &["\"read\"", "\"read\"", "\"write\"", "\"write\"", "\"deny\""];
+const ODD_LEVELS: &[&str] = &[
+    "\"WRITE\"",
+    "\"WRITE\"",
+    "\"Read\"",
+    "\"Read\"",
+    "\"DENY\"",
+    "\"list\"",
+    "\"\"",
+    "\"all\"",
+    "null",
+    "1",
+    "true",
+    "[]",
+    "{}",
+    "[\"write\"]",
+];
+const ODD_SETTINGS: &[&str] = &["name", "prefix", "intention", "intentions", "Policy", "policy"];
+/// What a mutation inserts.
+const TOKENS: &[&str] = &[
+    "{",
+    "}",
+    "[",
+    "]",
+    ",",
+    ":",
+    "=",
+    "\"a\"",
+    "\"policy\"",
+    "null",
+    "true",
+    "0",
+    "1.5",
+    "#",
+    "/* */",
+    "\n",
+];
+
+enum Value {
+    Literal(&'static str),
+    Block(Vec<Item>),
+}
+
+/// A word and its labels, with their value.
+struct Item(Vec<String>, Value);
+
+struct Generator<'r> {
+    random: &'r mut Random,
+    tokens: Vec<String>,
+}
+
+/// One policy's text.
+pub(super) fn policy(random: &mut Random) -> String {
+    let mut generator = Generator { random, tokens: Vec::new() };
+    let items = generator.items(true);
+    match generator.one_in(2) {
+        true => generator.json_object(&items),
+        false => generator.hcl_items(&items),
+    }
+    if generator.one_in(5) {
+        generator.mutate();
+    }
+    generator.tokens.join(" ")
+}
+
+impl Generator<'_> {
+    fn one_in(&mut self, count: u64) -> bool {
+        self.random.below(count) == 0
+    }
+
+    fn pick(&mut self, choices: &[&'static str]) -> &'static str {
+        choices[self.random.below(choices.len() as u64) as usize]
+    }
+
+    /// One of `usual`, or one of `odd` once in `count` times.
+    fn mostly(&mut self, usual: &[&'static str], odd: &[&'static str], count: u64) -> &'static str {
+        let choices = if self.one_in(count) { odd } else { usual };
+        self.pick(choices)
+    }
+
+    fn items(&mut self, is_top: bool) -> Vec<Item> {
+        (0..=self.random.below(4)).map(|_| self.item(is_top)).collect()
+    }
+
+    fn item(&mut self, is_top: bool) -> Item {
+        if self.one_in(4) {
+            let word = self.pick(PLAIN);
+            let word = if self.one_in(5) { word.to_uppercase() } else { word.to_owned() };
+            return Item(vec![word], self.level());
+        }
+        let is_block = is_top && self.one_in(25);
+        let noun = match is_block {
+            true => self.pick(&["namespace", "partition"]),
+            false => self.mostly(NAMED, ODD_WORDS, 15),
+        };
+        let mut keys = vec![format!("{noun}{}", self.pick(&["", "_prefix"]))];
+        let labels =
+            if self.one_in(10) { [0, 0, 0, 2, 3][self.random.below(5) as usize] } else { 1 };
+        keys.extend((0..labels).map(|_| self.mostly(LABELS, ODD_LABELS, 8).to_owned()));
+        let inside = if is_block { self.items(false) } else { self.settings(noun) };
+        Item(keys, Value::Block(inside))
+    }
+
+    fn settings(&mut self, noun: &str) -> Vec<Item> {
+        let mut settings = Vec::new();
+        if !self.one_in(50) {
+            let is_list = noun == "key" && self.one_in(5);
+            let level = if is_list { Value::Literal("\"list\"") } else { self.level() };
+            settings.push(Item(vec!["policy".to_owned()], level));
+        }
+        if noun == "service" && self.one_in(3) {
+            settings.push(Item(vec!["intentions".to_owned()], self.level()));
+        }
+        if self.one_in(12) {
+            let setting = Item(vec![self.pick(ODD_SETTINGS).to_owned()], self.level());
+            settings.insert(self.random.below(settings.len() as u64 + 1) as usize, setting);
+        }
+        settings
+    }
+
+    fn level(&mut self) -> Value {
+        Value::Literal(self.mostly(LEVELS, ODD_LEVELS, 8))
+    }
+
+    fn push(&mut self, tokens: &[&str]) {
+        self.tokens.extend(tokens.iter().map(|&token| token.to_owned()));
+    }
+
+    fn hcl_items(&mut self, items: &[Item]) {
+        for Item(keys, value) in items {
+            self.hcl_item(keys, value, true);
+            let separator = self.pick(&["\n", "\n", ",", ""]);
+            self.push(&[separator]);
+        }
+    }
+
+    fn hcl_item(&mut self, keys: &[String], value: &Value, is_word: bool) {
+        let (key, labels) = keys.split_first().unwrap();
+        let is_identifier = !key.is_empty() && key.chars().all(|c| c.is_alphabetic() || c == '_');
+        let is_bare = is_identifier && self.one_in(8) != is_word;
+        self.tokens.push(if is_bare { key.clone() } else { format!("\"{key}\"") });
+        match value {
+            Value::Literal(text) => self.push(&["=", text]),
+            Value::Block(_) if !labels.is_empty() && !self.one_in(6) => {
+                self.hcl_item(labels, value, false);
+            }
+            Value::Block(items) => {
+                let (opening, closing) = match self.random.below(40) {
+                    0 => (&["=", "[", "{"][..], &["}", "]"][..]),
+                    1 | 2 => (&["=", "{"][..], &["}"][..]),
+                    _ => (&["{"][..], &["}"][..]),
+                };
+                self.push(opening);
+                match labels.is_empty() {
+                    true => self.hcl_items(items),
+                    false => self.hcl_item(labels, value, false),
+                }
+                self.push(closing);
+            }
+        }
+    }
+
+    fn json_object(&mut self, items: &[Item]) {
+        self.push(&["{"]);
+        for (number, Item(keys, value)) in items.iter().enumerate() {
+            self.json_member(keys, value);
+            if number + 1 < items.len() || self.one_in(10) {
+                self.push(&[","]);
+            }
+        }
+        self.push(&["}"]);
+    }
+
+    fn json_member(&mut self, keys: &[String], value: &Value) {
+        let (key, labels) = keys.split_first().unwrap();
+        self.push(&[&format!("\"{key}\""), ":"]);
+        let items = match value {
+            Value::Literal(text) => return self.push(&[text]),
+            Value::Block(items) => items,
+        };
+        let is_listed = self.one_in(5);
+        self.push(if is_listed { &["["] } else { &[] });
+        if labels.is_empty() {
+            self.json_object(items);
+        } else {
+            self.push(&["{"]);
+            self.json_member(labels, value);
+            if self.one_in(6) {
+                let (label, settings) = (self.pick(LABELS).to_owned(), self.settings(key));
+                self.push(&[","]);
+                self.json_member(&[label], &Value::Block(settings));
+            }
+            self.push(&["}"]);
+        }
+        self.push(if is_listed { &["]"] } else { &[] });
+    }
+
+    /// Removes, inserts or replaces one token, or cuts the text off.
+    fn mutate(&mut self) {
+        let at = self.random.below(self.tokens.len() as u64) as usize;
+        let token = self.pick(TOKENS).to_owned();
+        match self.random.below(4) {
+            0 => drop(self.tokens.remove(at)),
+            1 => self.tokens.insert(at, token),
+            2 => self.tokens[at] = token,
+            _ => self.tokens.truncate(at),
+        }
+    }
+}
