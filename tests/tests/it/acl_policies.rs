@@ -1,5 +1,5 @@
-//! Generated ACL policies, sent to us and to the Consul binary that `CONSUL_ORACLE` names. We may be
-//! stricter, never more permissive.
+//! Generated ACL policies, sent to us and to the Consul binary that `CONSUL_ORACLE` names. We may
+//! be stricter, never more permissive.
 //!
 //! `ACL_POLICY_CASES` and `ACL_POLICY_SEED` choose the cases. `ACL_POLICY_RECORD` names a file for
 //! Consul's decisions, in the format of `crates/pure/model/tests/data/consul-policies.jsonl`.

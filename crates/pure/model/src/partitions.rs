@@ -138,6 +138,25 @@ impl Namespace {
         links.filter(|link| !link.id.is_empty() || !link.name.is_empty()).collect()
     }
 
+    /// Why part of `ACLs` would be ignored, so that a default which denies would deny nothing.
+    pub fn acl_problem(&self) -> Option<String> {
+        let is_link = |link: &Value| {
+            Link::deserialize(link).is_ok_and(|link| !link.id.is_empty() || !link.name.is_empty())
+        };
+        self.acls.iter().find_map(|(key, links)| {
+            let fields = ["PolicyDefaults", "RoleDefaults"];
+            let is_known = fields.iter().any(|field| key.eq_ignore_ascii_case(field));
+            let is_valid = match links {
+                Value::Array(links) => links.iter().all(|link| is_known && is_link(link)),
+                other => other.is_null(),
+            };
+            (!is_valid).then(|| format!(
+                "Invalid ACLs.{}: expected PolicyDefaults or RoleDefaults, as a list of objects with a Name or an ID",
+                shown(key)
+            ))
+        })
+    }
+
     /// Checks the name.
     ///
     /// # Errors

@@ -355,7 +355,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         items.into_iter().map(|(path, value)| self.read(&path, value, &mut read)).collect()
     }
 
-    /// Rejects `""` for a limit, where the readers would take it for "no limit". Call it before them.
+    /// Rejects `""` for a limit, which the readers take for "no limit". Call it before them.
     pub fn reject_empty(&mut self, name: &str) {
         for (key, value) in &self.left {
             if value.as_str() == Some("") && is_spelling_of(key, name) {

@@ -76,7 +76,7 @@ impl RuleCache {
         if let Some(known) = known {
             return Ok(known);
         }
-        // Parsing and merging happen outside the lock, so that a large policy delays no other token.
+        // Parsing and merging happen outside the lock, so a large policy delays no other token.
         let (mut rules, mut parts) = (Rules::default(), Vec::new());
         for (key, policy) in keyed {
             let part = self.parsed(key, policy)?;

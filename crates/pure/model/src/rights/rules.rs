@@ -36,10 +36,11 @@ pub(super) struct Block {
     /// Rules about names. Those about intentions are here only if they were written down.
     named: BTreeMap<Resource, Labels>,
     /// Rules about names that count only if `named` has none with their label; see
-    /// [`Setting::is_weak`]. For intentions, a denial here stands for a rule that does not set them.
+    /// [`Setting::is_weak`]. For intentions, a denial here stands for a rule that does not set
+    /// them.
     weak: BTreeMap<Resource, Labels>,
-    /// The rules of `named` in lower case, for names that the catalog compares without regard to case. They are
-    /// here only when all policies are merged.
+    /// The rules of `named` in lower case, for names that the catalog compares without regard to
+    /// case. They are here only when all policies are merged.
     folded: BTreeMap<Resource, Labels>,
 }
 

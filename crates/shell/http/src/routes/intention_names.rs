@@ -58,6 +58,10 @@ impl Ends {
 /// its namespace may be `*`.
 pub(super) fn caller(call: &Call, source: &str, any: bool) -> Result<Caller, Failure> {
     match source.strip_prefix("peer:").and_then(|rest| rest.split_once('/')) {
+        // Otherwise it would name the local service.
+        Some(("", _)) => {
+            Err(Failure::bad_request("the peer in \"source\" is empty; write peer:NAME/service"))
+        }
         Some((peer, rest)) => {
             let Parts { name, namespace, .. } = Parts::of("source", rest)?;
             Ok(of_peer(peer, namespace, name))

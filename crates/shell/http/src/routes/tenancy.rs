@@ -86,6 +86,9 @@ async fn put_namespace(call: &Call, namespace: Namespace, create: bool) -> Resul
     let partition = call.partition_with(&namespace.partition)?;
     let namespace = Namespace { partition: partition.clone(), ..namespace };
     namespace.validate().map_err(|error| Failure::bad_request(error.to_string()))?;
+    if let Some(problem) = namespace.acl_problem() {
+        return Err(Failure::bad_request(problem));
+    }
     let query = Query::Namespace(Tenancy { partition, namespace: namespace.name.clone() });
     written(call, Command::NamespacePut { namespace, create }).await?;
     let (found, meta) = rows!(stored(call, &query).await?, Namespaces);

@@ -1,5 +1,5 @@
-//! The objects of access control. No token gets more permissions than it had in Consul, and whatever
-//! fails or is changed for that reason is named.
+//! The objects of access control. No token gets more permissions than it had in Consul, and
+//! whatever fails or is changed for that reason is named.
 
 mod scoped_grants;
 #[cfg(test)]
@@ -117,7 +117,7 @@ impl Adoption<'_> {
             && let Err(error) = check_binding_rule(&rule, method.blank())
         {
             let method = &rule.auth_method;
-            self.remark(&format!("the binding rule {id} of the auth method \"{method}\" binds nothing until it is updated: {error}"));
+            self.remark(&format!("the binding rule {id} of the auth method \"{method}\" is invalid here until it is updated: {error}"));
         }
         let put = self.at(modify, |to| to.acl(&AclCommand::BindingRulePut { rule, create: true }));
         if self.has_taken(put, "binding rule", &id) {

@@ -48,3 +48,28 @@ async fn a_jwt_requirement_that_an_intention_write_ignores_is_named() {
     let written = guarded.call("PUT", path, json!({"Action": "allow", "JWT": null})).await;
     assert_eq!((written.status, written.headers.get("x-consul-warning")), (200, None));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_peer_does_not_name_a_local_source() {
+    let guarded = Guarded::start().await;
+    let path = "/v1/connect/intentions/exact?source=peer:/web&destination=db";
+    assert_eq!(guarded.call("PUT", path, json!({"Action": "allow"})).await.status, 400);
+    assert_eq!(guarded.get("/v1/connect/intentions").await.json(), json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn namespace_defaults_that_would_be_ignored_are_rejected() {
+    let guarded = Guarded::start().await;
+    for acls in [
+        json!({"PolicyDefault": [{"Name": "denies"}]}),
+        json!({"PolicyDefaults": {"Name": "denies"}}),
+        json!({"PolicyDefaults": ["denies"]}),
+        json!({"RoleDefaults": [{"Nmae": "denies"}]}),
+    ] {
+        let body = json!({"Name": "team", "ACLs": acls});
+        let rejected = guarded.call("PUT", "/v1/namespace", body).await;
+        assert!(rejected.status == 400 && rejected.body.contains("ACLs."), "{rejected:?}");
+    }
+    let acls = json!({"PolicyDefaults": [{"ID": "", "Name": "denies"}], "RoleDefaults": null});
+    guarded.put("/v1/namespace", json!({"Name": "team", "ACLs": acls})).await;
+}
