@@ -139,7 +139,7 @@ impl Archive {
         if store.apply_version() > APPLY_VERSION {
             return Err(ArchiveError::Newer);
         }
-        Ok(Restored { store, remarks: Vec::new() })
+        Ok(Restored { remarks: store.acl_warnings(), store })
     }
 }
 

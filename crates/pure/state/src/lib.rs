@@ -38,6 +38,7 @@ mod answer;
 mod execution;
 pub mod exports;
 
+mod acl_warnings;
 mod rights;
 mod usage;
 

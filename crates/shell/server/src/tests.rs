@@ -219,7 +219,8 @@ async fn a_lock_delay_of_a_snapshot_from_the_future_ends_within_a_minute() {
     let source = started(None).await;
     lose_lock(&source).await;
     let saved = source.door().save_archive(&Caller::Server, SaveArchive { is_stale: false }).await;
-    let chunks: Vec<_> = futures_util::TryStreamExt::try_collect(saved.unwrap().chunks).await.unwrap();
+    let chunks: Vec<_> =
+        futures_util::TryStreamExt::try_collect(saved.unwrap().chunks).await.unwrap();
     source.shutdown().await;
     rt::CLOCK_ERROR.set(0);
     let server = started(None).await;
