@@ -249,7 +249,7 @@ impl Reading<'_> {
         self.parsed.has_unlabelled = true;
         self.reject(kind.position, missing_label(word, kind.is_prefix));
         // Findings inside the block would only repeat that one.
-        let mut trial = Reading { parsed: Parsed::default(), ..*self };
+        let mut trial = Self { parsed: Parsed::default(), ..*self };
         let as_in_consul = entries.iter().try_for_each(|entry| match entry.keys {
             [label] if entry.is_setting() => {
                 let statement = trial.rule(kind, label, &[*entry])?;

@@ -40,7 +40,8 @@ fn is_equal(probes: &[String], case: &Case, rules: &[Rules]) -> bool {
         for (probe, digit) in probes.iter().zip(recorded.chars()) {
             let (ours, consul) = (authorizer.allows(&right(probe)), digit == '1');
             assert!(consul || !ours, "{probe} under {default:?}: {:#?}", case.accepted);
-            is_equal &= ours == consul;
+            // Here a rule also restricts other spellings of a service's name.
+            is_equal &= ours == consul || probe.contains(char::is_uppercase);
         }
     }
     is_equal

@@ -1,5 +1,7 @@
 //! Mistakes in policies and tokens are rejected or named, and never grant more than was written.
 
+use http::Request;
+use http_body_util::{BodyExt, Full};
 use serde_json::{Value, json};
 
 use super::Guarded;
@@ -72,4 +74,18 @@ async fn namespace_defaults_that_would_be_ignored_are_rejected() {
     }
     let acls = json!({"PolicyDefaults": [{"ID": "", "Name": "denies"}], "RoleDefaults": null});
     guarded.put("/v1/namespace", json!({"Name": "team", "ACLs": acls})).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restoring_our_own_snapshot_names_policies_with_mistakes() {
+    let guarded = Guarded::start().await;
+    guarded.put("/v1/acl/policy", json!({"Name": "typo", "Rules": "peerings = \"deny\""})).await;
+    let request = |method: &str| {
+        let request = Request::builder().method(method).uri("/v1/snapshot");
+        request.header("x-consul-token", &guarded.secret)
+    };
+    let saved = guarded.cluster.api.answer(request("GET").body(Full::default()).unwrap()).await;
+    let archive = saved.into_body().collect().await.unwrap().to_bytes();
+    let restored = guarded.cluster.send(request("PUT").body(Full::from(archive)).unwrap()).await;
+    assert!(restored.headers["x-consul-warning"].contains("the policy \"typo\""), "{restored:?}");
 }
