@@ -67,18 +67,5 @@ pub fn parse_placed(text: &str) -> Result<(Value, Places), HclError> {
     parser::parse(text).map_err(|error| unquoted::explain(text, error))
 }
 
-/// Reads a text in which a single value may stand only once, such as the rules of a policy: there,
-/// letting the last one count would hide a mistake. Objects under a doubled key add up, in JSON
-/// too.
-///
-/// # Errors
-/// Those of [`parse`], and the second of two single values under one key.
-pub fn parse_once(text: &str) -> Result<Value, HclError> {
-    if text.trim_start().starts_with('{') {
-        return json::parse_adding(text).map(json::in_the_shape_of_hcl);
-    }
-    parser::parse_once(&text.replace("\r\n", "\n")).map(|(value, _)| value)
-}
-
 #[cfg(test)]
 mod tests;

@@ -9,27 +9,12 @@ pub(super) struct Item {
     pub(super) key: String,
     pub(super) labels: Vec<String>,
     pub(super) value: Value,
-    /// The place of the key.
-    pub(super) begins: Position,
     /// The place of what follows the key and its labels.
     pub(super) position: Position,
 }
 
-/// What a second single value under the same key does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Repeats {
-    /// It counts instead of the first.
-    Replace,
-    /// It is an error.
-    Refused,
-}
-
 /// Adds an item to an object, which may have the key already.
-pub(super) fn add(
-    object: &mut Map<String, Value>,
-    item: Item,
-    repeats: Repeats,
-) -> Result<(), HclError> {
+pub(super) fn add(object: &mut Map<String, Value>, item: Item) -> Result<(), HclError> {
     let value = match item.value {
         Value::Object(_) => Value::Array(vec![under_labels(item.labels, item.value)]),
         other => other,
@@ -40,12 +25,6 @@ pub(super) fn add(
             Ok(())
         }
         Entry::Occupied(mut entry) => {
-            if repeats == Repeats::Refused && !value.is_array() {
-                let (key, Position { line, column }) = (entry.key(), item.begins);
-                return Err(item.begins.error(format!(
-                    "The argument \"{key}\" at {line}:{column} was already set. Each argument can only be defined once"
-                )));
-            }
             if entry.get().is_array() == value.is_array() {
                 combine(entry.get_mut(), value);
                 return Ok(());

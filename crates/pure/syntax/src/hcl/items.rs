@@ -46,6 +46,8 @@ pub struct Document {
     pub items: Vec<Item>,
     /// The first mistake that leaves the meaning clear, but for which a new text is rejected.
     pub defect: Option<HclError>,
+    /// The first construct that has one clear meaning, but that HCL itself rejects.
+    pub extension: Option<HclError>,
     /// The first syntax error that HCL's JSON parser tolerates by skipping part of the text.
     pub skipped: Option<HclError>,
 }
@@ -58,6 +60,10 @@ impl Node {
 }
 
 impl Document {
+    fn note_extension(&mut self, position: Position, message: impl Into<String>) {
+        self.extension.get_or_insert_with(|| position.error(message));
+    }
+
     fn note_defect(&mut self, position: Position, message: impl Into<String>) {
         self.defect.get_or_insert_with(|| position.error(message));
     }

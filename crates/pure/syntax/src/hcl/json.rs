@@ -10,19 +10,10 @@ use super::{HclError, Places, Position, cursor::Cursor};
 
 /// Reads a JSON text as it stands. Errors carry the line and column that the JSON parser saw.
 pub fn parse(text: &str) -> Result<(Value, Places), HclError> {
-    read(text, false)
-}
-
-/// Like [`parse`], but objects under a doubled key add up to a list.
-pub(super) fn parse_adding(text: &str) -> Result<Value, HclError> {
-    read(text, true).map(|(value, _)| value)
-}
-
-fn read(text: &str, adds: bool) -> Result<(Value, Places), HclError> {
     let text = &*crate::json_escapes::without_lone_surrogates(text);
     let mut places = Places::default();
     let mut json = serde_json::Deserializer::from_str(text);
-    let placed = Placed { cursor: &mut Cursor::new(text), places: &mut places, adds };
+    let placed = Placed { cursor: &mut Cursor::new(text), places: &mut places };
     let value = placed.deserialize(&mut json).and_then(|value| json.end().map(|()| value));
     value.map(|value| (value, places)).map_err(|error| {
         let (line, column) = (error.line(), error.column());
@@ -55,8 +46,6 @@ struct Placed<'t, 'p> {
     /// Follows the parser from key to key.
     cursor: &'p mut Cursor<'t>,
     places: &'p mut Places,
-    /// Whether objects under a doubled key add up.
-    adds: bool,
 }
 
 /// A key as it stands in the text; owned when it has escapes, and then its place is lost.
@@ -104,8 +93,8 @@ impl<'t> Visitor<'t> for Placed<'t, '_> {
 
     fn visit_seq<A: SeqAccess<'t>>(self, mut list: A) -> Result<Value, A::Error> {
         let mut values = Vec::new();
-        let Self { cursor, places, adds } = self;
-        while let Some(value) = list.next_element_seed(Placed { cursor, places, adds })? {
+        let Self { cursor, places } = self;
+        while let Some(value) = list.next_element_seed(Placed { cursor, places })? {
             values.push(value);
         }
         Ok(Value::Array(values))
@@ -113,29 +102,17 @@ impl<'t> Visitor<'t> for Placed<'t, '_> {
 
     fn visit_map<A: MapAccess<'t>>(self, mut object: A) -> Result<Value, A::Error> {
         let mut members = Map::new();
-        let Self { cursor, places, adds } = self;
+        let Self { cursor, places } = self;
         while let Some(Key(key)) = object.next_key()? {
             let position = match &key {
                 Cow::Borrowed(text) => Some(quote_before(text, cursor)),
                 Cow::Owned(_) => None,
             };
             let places = places.note(&key, position);
-            let value = object.next_value_seed(Placed { cursor, places, adds })?;
-            match members.get_mut(&*key) {
-                Some(earlier) if adds && value.is_object() => add(earlier, value),
-                _ => {
-                    members.insert(key.into_owned(), value);
-                }
-            }
+            let value = object.next_value_seed(Placed { cursor, places })?;
+            members.insert(key.into_owned(), value);
         }
         Ok(Value::Object(members))
-    }
-}
-
-fn add(earlier: &mut Value, later: Value) {
-    match earlier {
-        Value::Array(list) => list.push(later),
-        single => *single = Value::Array(vec![single.take(), later]),
     }
 }
 

@@ -4,23 +4,14 @@ use serde_json::{Map, Value};
 
 use super::{
     HclError, MAX_DEPTH, Places, Position,
-    fold::{self, Item, Repeats},
+    fold::{self, Item},
     lexer::Lexer,
     token::{Kind, Token},
 };
 
 /// Reads a whole HCL text: its object, and where the keys stand.
 pub(super) fn parse(text: &str) -> Result<(Value, Places), HclError> {
-    read(text, Repeats::Replace)
-}
-
-/// Like [`parse`], but refuses a single value that stands twice.
-pub(super) fn parse_once(text: &str) -> Result<(Value, Places), HclError> {
-    read(text, Repeats::Refused)
-}
-
-fn read(text: &str, repeats: Repeats) -> Result<(Value, Places), HclError> {
-    let mut parser = Parser { lexer: Lexer::new(text), depth: 0, repeats };
+    let mut parser = Parser { lexer: Lexer::new(text), depth: 0 };
     let mut places = Places::default();
     let object = parser.items(false, &mut places)?;
     Ok((Value::Object(object), places))
@@ -30,7 +21,6 @@ struct Parser<'a> {
     lexer: Lexer<'a>,
     /// Blocks, labels and lists around the next word.
     depth: usize,
-    repeats: Repeats,
 }
 
 impl Parser<'_> {
@@ -61,7 +51,6 @@ impl Parser<'_> {
     ) -> Result<(), HclError> {
         let (keys, token) = keys(&mut self.lexer)?;
         let labels = keys.len().saturating_sub(1);
-        let begins = keys.first().map_or(token.position, |key| key.position);
         self.deepen(labels, &token)?;
         let mut inside = places;
         let mut names = Vec::with_capacity(keys.len());
@@ -78,8 +67,8 @@ impl Parser<'_> {
         self.depth -= labels;
         let mut names = names.into_iter();
         let key = names.next().unwrap_or_default();
-        let item = Item { key, labels: names.collect(), value, begins, position: token.position };
-        fold::add(object, item, self.repeats)
+        let item = Item { key, labels: names.collect(), value, position: token.position };
+        fold::add(object, item)
     }
 
     /// Reads what may stand after `=`.

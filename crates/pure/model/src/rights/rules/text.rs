@@ -90,6 +90,9 @@ pub(super) fn read(text: &str, home: &Tenancy, dialect: Dialect) -> Result<Parse
         ..Parsed::default()
     };
     let mut reading = Reading { parsed, home, dialect };
+    if let Some(HclError { line, column, message }) = document.extension {
+        reading.extension(Position { line, column }, &message);
+    }
     reading.block(&Entry::all(&document.items), &Place::of(home))?;
     Ok(reading.parsed)
 }
@@ -186,7 +189,7 @@ impl Reading<'_> {
         if body.is_listed {
             let message =
                 format!("{word} is a list; write one {word} \"NAME\" block for each name");
-            self.reject(position, message);
+            self.extension(position, &message);
         }
         let Some(label) = body.label else {
             self.unlabelled(kind, &body.entries);
@@ -360,6 +363,11 @@ impl Reading<'_> {
 
     fn warn(&mut self, position: Position, message: String) {
         self.parsed.has_more |= !note(&mut self.parsed.warnings, position, message);
+    }
+
+    /// Accepts a form that earlier releases accepted and that can mean only one thing.
+    fn extension(&mut self, position: Position, advice: &str) {
+        self.warn(position, format!("Consul rejects this form: {advice}"));
     }
 
     fn reject(&mut self, position: Position, message: String) {

@@ -65,19 +65,26 @@ fn json_is_as_lenient_as_in_consul() {
 }
 
 #[test]
-fn what_consul_rejects_is_rejected_but_loads_when_stored() {
+fn unambiguous_forms_of_earlier_releases_are_accepted_with_a_warning() {
     for (text, asked) in [
         (r#"{"key": {"a\/b": {"policy": "read"}}}"#, "key:read a/b"),
         (r#"{"key": {"\ud83d\ude00": {"policy": "read"}}}"#, "key:read \u{1f600}"),
         (r#"key = [{ a = { policy = "read" } }]"#, "key:read a"),
         (r#"key { a = [{ policy = "read" }] }"#, "key:read a"),
         (r#"key = { a = { policy = "read" } } key = { b = { policy = "read" } }"#, "key:read a"),
-        (r#"acl = "deny" acl = "read""#, "acl:read"),
     ] {
-        assert!(Rules::parse(text).is_err(), "{text}");
+        assert!(Rules::parse(text).is_ok(), "{text}");
         assert!(allows(&[text], asked), "{text}");
-        assert!(warnings(text)[0].starts_with("no longer accepted"), "{text}");
+        assert!(warnings(text)[0].contains("Consul rejects this form"), "{text}");
     }
+}
+
+#[test]
+fn a_setting_that_is_assigned_twice_is_rejected_but_loads_when_stored() {
+    let text = r#"acl = "deny" acl = "read""#;
+    assert!(Rules::parse(text).is_err());
+    assert!(allows(&[text], "acl:read"));
+    assert!(warnings(text)[0].starts_with("no longer accepted"));
     // Consul reads on past this end of the heredoc.
     assert!(Rules::load("a = <<-E\nE\nacl = \"write\"\n", &Tenancy::default()).is_err());
 }

@@ -55,11 +55,13 @@ fn has_upper_case(case: &Case) -> bool {
 }
 
 #[test]
-fn a_policy_that_consul_rejects_is_rejected() {
+fn a_policy_that_consul_rejects_is_rejected_unless_it_has_a_form_of_earlier_releases() {
     let rejected: Vec<String> = sample().1.into_iter().flat_map(|case| case.rejected).collect();
     assert!(rejected.len() > 100);
     for text in rejected {
-        assert!(Rules::parse(&text).is_err(), "{text}");
+        let warnings = Rules::warnings(&text, &Tenancy::default());
+        let is_extension = warnings.iter().any(|line| line.contains("Consul rejects this form"));
+        assert!(Rules::parse(&text).is_err() || is_extension, "{text}");
     }
 }
 

@@ -184,9 +184,9 @@ impl Parser<'_> {
 
     /// Reads what follows a backslash. `\/` and surrogate pairs are JSON but not Go.
     fn unescape(&mut self, position: Position, bytes: &mut Vec<u8>) -> Result<(), HclError> {
-        const NOT_GO: &str = "illegal char escape: write the character itself";
+        const NOT_GO: &str = "write the character instead of its escape";
         if self.cursor.eat('/') {
-            self.document.note_defect(position, NOT_GO);
+            self.document.note_extension(position, NOT_GO);
             bytes.push(b'/');
             return Ok(());
         }
@@ -196,7 +196,7 @@ impl Parser<'_> {
                 return Ok(());
             }
             Some(Escaped::CodePoint(high @ 0xD800..0xDC00)) if self.cursor.eat('\\') => {
-                self.document.note_defect(position, NOT_GO);
+                self.document.note_extension(position, NOT_GO);
                 match self.escaped() {
                     Some(Escaped::CodePoint(low @ 0xDC00..0xE000)) => {
                         char::from_u32(0x1_0000 + ((high - 0xD800) << 10) + (low - 0xDC00))

@@ -57,10 +57,15 @@ impl Parser<'_> {
             }
             // Keys are compared as they are written: `a`, `A` and `"a"` are three.
             if opening.kind == Kind::Assign && !assigned.insert(key) {
-                let Position { line, column } = position;
-                self.document.note_defect(position, format!(
-                    "The argument {key:?} at {line}:{column} was already set. Each argument can only be defined once"
-                ));
+                if matches!(first.kind, Kind::LeftBrace | Kind::LeftBracket) {
+                    // Objects add up, while a second single value would hide the first.
+                    self.document.note_extension(position, format!("assign {key:?} only once"));
+                } else {
+                    let Position { line, column } = position;
+                    self.document.note_defect(position, format!(
+                        "The argument {key:?} at {line}:{column} was already set. Each argument can only be defined once"
+                    ));
+                }
             }
             let value = self.value(first, depth)?;
             let keys = keys.into_iter().map(|key| key_text(key).into()).collect();
