@@ -22,6 +22,22 @@ What the official build of the community edition has, and whether it is here. **
 [the list of differences](differences.md) has, each with its reason and its test; **differs** means that the page has rows that name it.
 ";
 
+const NEWER_FIELDS: &str = "
+## Newer fields of the Go client
+
+Version 1.34.5 of `github.com/hashicorp/consul/api` has fields that Consul 1.22 added late or lacks. Service `Ports`, token `Name`, `TokenNameFormat`,
+`OIDCClientUsePKCE` and `OIDCClientAssertion` are supported. These are ignored while unset, and otherwise rejected with \"not supported\":
+
+| object | fields |
+| --- | --- |
+| service | `AI`, `Proxy.LocalServicePorts`, `Upstreams.DestinationPort` |
+| `service-defaults` | `MaxRequestHeadersKB`, `Limits.PassiveHealthCheck`; of `PassiveHealthCheck`: `Consecutive5xx`, `ConsecutiveGatewayFailure`, `EnforcingConsecutiveGatewayFailure` |
+| `api-gateway` | `TLS`, `Defaults`, `ExtAuthz`, `Listeners.MaxRequestHeadersKB`, `Listeners.TLS.SDS` |
+| `http-route` | `Filters.ExtProc`, `Filters.ExtAuthz`, `Invert` of a header match |
+| `http-route`, `tcp-route` | `Services.TLS`, `Services.Limits` |
+| other config entries | the kind `rate-limit`, the extension `builtin/ext-proc` |
+";
+
 fn docs(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs").join(name)
 }
@@ -89,6 +105,7 @@ fn page() -> String {
     writeln!(page, "\nOnly here: {}.", quoted(only_here)).unwrap();
 
     settings(&mut page);
+    page.push_str(NEWER_FIELDS);
     page
 }
 
