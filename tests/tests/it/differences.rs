@@ -131,3 +131,18 @@ fn dev_mode_keeps_everything_in_memory() {
     assert_eq!(agent.ask("GET", "/v1/peerings", ""), Ok(json!([])));
     assert_eq!(std::fs::read_dir(&home).unwrap().count(), 0, "something was written");
 }
+
+#[test]
+fn malformed_acl_ids_and_a_missing_service_name_are_client_errors() {
+    let scratch = Scratch::new("client-errors").unwrap();
+    let mut plan = Plan::new(&consul(), "alpha", "dc1");
+    plan.more = r#"acl { enabled = true tokens { initial_management = "root" } }"#.to_owned();
+    let mut agent = Agent::start(&scratch, plan).unwrap();
+    agent.token = Some("root".to_owned());
+    for kind in ["policy", "role", "binding-rule"] {
+        let response = agent.request("GET", &format!("/v1/acl/{kind}/unknown"), "").unwrap();
+        assert_eq!(response.status, 404, "{kind}: {}", response.body);
+    }
+    let response = agent.request("GET", "/v1/agent/connect/ca/leaf/", "").unwrap();
+    assert_eq!((response.status, response.body.trim()), (400, "Missing service name"));
+}
