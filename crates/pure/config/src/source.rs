@@ -77,7 +77,12 @@ impl Source {
 fn parse_root(text: &str, format: Format) -> Result<(Map<String, Value>, Places), HclError> {
     let (value, places) = match format {
         Format::Hcl if !text.trim_start().starts_with('{') => hcl::parse_placed(text)?,
-        Format::Hcl | Format::Json => hcl::parse_repeated_json(text)?,
+        Format::Hcl => {
+            // Read again as HCL, where a single object may stand for a list of them.
+            let (joined, places) = hcl::parse_repeated_json(text)?;
+            (hcl::parse(&joined.to_string())?, places)
+        }
+        Format::Json => hcl::parse_repeated_json(text)?,
     };
     match value {
         Value::Object(root) => Ok((root, places)),

@@ -57,3 +57,12 @@ fn the_range_of_sidecar_ports_can_be_moved_or_disabled_but_not_reversed() {
     let error = build(&["-data-dir", "/d"], &hcl(30_001, 30_000)).unwrap_err().to_string();
     assert!(error.ends_with("They are 30001 and 30000."), "{error}");
 }
+
+#[test]
+fn json_in_an_hcl_file_may_give_one_object_for_a_list() {
+    let text = r#"{"service": {"name": "s", "checks": {"ttl": "1s"}, "connect": {"sidecar_service":
+        {"proxy": {"upstreams": {"destination_name": "db", "local_bind_port": 9}}}}}}"#;
+    let read = FileDefinitions::read(&config_of(Format::Hcl, text)).unwrap();
+    let service = &read.services[0];
+    assert_eq!((service.checks.len(), service.sidecar().unwrap().proxy.upstreams.len()), (1, 1));
+}
