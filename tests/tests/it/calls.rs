@@ -3,6 +3,7 @@
 
 mod crowd;
 mod default_deny;
+mod killed;
 mod new_roots;
 mod permission;
 mod pprof;

@@ -63,15 +63,19 @@ impl Connections {
         cut: impl Future<Output = ()>,
     ) -> End {
         let _open = Open::new(&self.counters);
+        // Set beforehand, so that it also holds if this process is killed: the kernel would
+        // otherwise close both ends in an orderly way, and a part would pass for the whole.
+        plain.abort();
+        tls.get_ref().0.get_ref().abort();
         let end = tokio::select! {
             result = relay(&mut plain, &mut tls, tally, self.limits.linger) => result.map_or_else(End::Broken, |()| End::Whole),
             () = cut => End::Cut,
             () = self.end.cancelled() => End::Late,
             () = self.suspension.clone().outlasts(self.limits.drain) => End::Late,
         };
-        if !matches!(end, End::Whole) {
-            plain.abort();
-            tls.get_ref().0.get_ref().abort();
+        if matches!(end, End::Whole) {
+            plain.cancel_abort();
+            tls.get_ref().0.get_ref().cancel_abort();
         }
         end
     }

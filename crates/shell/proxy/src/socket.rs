@@ -25,6 +25,9 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 pub(crate) trait Abort {
     /// Dropping it then resets the connection.
     fn abort(&self);
+
+    /// Undoes [`Self::abort`]: closing is orderly again.
+    fn cancel_abort(&self);
 }
 
 /// A stream whose written bytes may still wait in the kernel. A reset discards those at once, and
@@ -109,12 +112,22 @@ impl Abort for TcpStream {
     fn abort(&self) {
         let _ = self.set_zero_linger();
     }
+
+    fn cancel_abort(&self) {
+        let _ = SockRef::from(self).set_linger(None);
+    }
 }
 
 impl Abort for Local {
     fn abort(&self) {
         if let Self::Tcp(stream) = self {
             stream.abort();
+        }
+    }
+
+    fn cancel_abort(&self) {
+        if let Self::Tcp(stream) = self {
+            stream.cancel_abort();
         }
     }
 }

@@ -1,0 +1,20 @@
+//! A stream that is cut because a sidecar was killed must not look complete.
+
+use std::io::{ErrorKind, Read};
+
+use super::{Calls, proxy};
+
+#[test]
+fn a_killed_sidecar_resets_its_connections() {
+    let mut calls = Calls::start("killed-sidecar");
+    calls.allow();
+    for (side, whose) in ["the callee's", "the caller's"].into_iter().enumerate() {
+        let mut open = calls.first_answer();
+        calls.proxies[side].kill().unwrap();
+        let end = open.read(&mut [0]).map_err(|error| error.kind());
+        assert_eq!(end, Err(ErrorKind::ConnectionReset), "{whose} sidecar");
+        if side == 0 {
+            calls.proxies[0] = proxy(&calls.scratch, &calls.alpha, "db");
+        }
+    }
+}
