@@ -114,3 +114,16 @@ fn a_watch_that_is_terminated_ends_all_processes_of_its_handler() {
     watch.signal("TERM").unwrap();
     ends(handler, "the handler's child runs on");
 }
+
+#[test]
+fn a_job_that_is_cut_short_is_a_failed_child() {
+    let (scratch, agent) = setup("lock-cut-short");
+    for (name, job, message) in [
+        ("background", "sh worker background &", "Terminated background processes"),
+        ("supervisor", "kill -TERM $PPID; sh worker rest", "its supervisor was terminated"),
+    ] {
+        let mut holder = lock(&scratch, &agent, name, &["-child-exit-code", name, job]);
+        assert_eq!(holder.wait(PATIENCE).unwrap().code(), Some(2), "{}", holder.log());
+        assert!(holder.log().contains(message), "{}", holder.log());
+    }
+}

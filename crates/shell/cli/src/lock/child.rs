@@ -8,7 +8,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::job::{self, Scope};
-use super::supervisor::{ABANDONED, HEARTBEAT, SUPERVISOR};
+use super::supervisor::{ABANDONED, HEARTBEAT, SUPERVISOR, TERMINATED};
 use crate::environment::Environment;
 use crate::report::{Doing, Failure};
 
@@ -52,6 +52,12 @@ impl Child {
 
     /// Waits until the job has ended, and sends heartbeats meanwhile. Safe to drop and call again.
     pub(super) async fn ended(&mut self) -> Result<Outcome, Failure> {
+        let text = "Error running handler: its supervisor was terminated, which ended the child";
+        self.wait().await?.ok_or_else(|| Failure::new(text))
+    }
+
+    /// `None` if the supervisor ended the job because of a signal.
+    async fn wait(&mut self) -> Result<Option<Outcome>, Failure> {
         let status = loop {
             match timeout(HEARTBEAT_INTERVAL, self.0.wait()).await {
                 Ok(status) => break status.doing("Error running handler")?,
@@ -59,9 +65,10 @@ impl Child {
             }
         };
         match status.code() {
-            Some(0) => Ok(Outcome::Succeeded),
-            Some(code) if code == i32::from(ABANDONED) => Ok(Outcome::LockLost),
-            Some(_) => Ok(Outcome::Failed),
+            Some(0) => Ok(Some(Outcome::Succeeded)),
+            Some(code) if code == i32::from(ABANDONED) => Ok(Some(Outcome::LockLost)),
+            Some(code) if code == i32::from(TERMINATED) => Ok(None),
+            Some(_) => Ok(Some(Outcome::Failed)),
             None => {
                 // The job's processes are this one's orphans now.
                 job::terminate(Scope::All).await?;
@@ -71,9 +78,9 @@ impl Child {
     }
 
     /// Ends the job, and returns when all its processes are gone.
-    pub(super) async fn stop(&mut self) -> Result<Outcome, Failure> {
+    pub(super) async fn stop(&mut self) -> Result<(), Failure> {
         self.signal(Signal::TERM);
-        self.ended().await
+        self.wait().await.map(drop)
     }
 
     fn signal(&self, signal: Signal) {

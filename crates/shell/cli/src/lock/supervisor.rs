@@ -25,8 +25,10 @@ use crate::report::{Console, Doing, Failure};
 pub const SUPERVISOR: &str = "consul: job";
 /// The heartbeat. Its default action is to be ignored, so an early one does no harm.
 pub(super) const HEARTBEAT: Signal = Signal::URG;
-/// Exit code when the job was ended because heartbeats stopped. Any other failure is 1.
+/// Exit code when the job was ended because heartbeats stopped. A failure of the job is 1.
 pub(super) const ABANDONED: u8 = 3;
+/// Exit code when the job was ended because this process got SIGTERM or SIGINT.
+pub(super) const TERMINATED: u8 = 4;
 
 /// Maximum time between heartbeats. A session that is no longer renewed lives for at least 23
 /// seconds, which leaves time for [`job::GRACE`].
@@ -34,14 +36,14 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time for background processes to exit or become daemons after the program has exited.
 const SETTLE: Duration = Duration::from_secs(1);
 
-/// Runs a job and returns the exit code: 0 if the program succeeded or was ended on request.
+/// Runs a job and returns the exit code: 0 only if all of it ran to its end and the program succeeded.
 /// `arguments` are the PID of `consul lock`, the program and its arguments. Errors go to stderr.
 pub fn supervise(arguments: impl Iterator<Item = OsString>) -> i32 {
     let mut console = Environment::of_process().console;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.doing("Error starting handler");
     match runtime.and_then(|runtime| runtime.block_on(run(arguments, &mut console))) {
-        Ok(()) => 0,
+        Ok(code) => code.into(),
         Err(failure) => console.fail(&failure),
     }
 }
@@ -49,7 +51,7 @@ pub fn supervise(arguments: impl Iterator<Item = OsString>) -> i32 {
 async fn run(
     mut arguments: impl Iterator<Item = OsString>,
     console: &mut Console,
-) -> Result<(), Failure> {
+) -> Result<u8, Failure> {
     let starting = "Error starting handler";
     let mut stop = Interrupt::listen().doing(starting)?;
     let mut exits = signal(SignalKind::child()).doing(starting)?;
@@ -67,7 +69,7 @@ async fn run(
     let _ = setsid();
     let status = tokio::select! {
         biased;
-        () = stop.wait() => return job::terminate(Scope::All).await,
+        () = stop.wait() => return job::terminate(Scope::All).await.map(|()| TERMINATED),
         status = exit_of(program, &mut exits) => status,
         () = silence(async || heartbeats.recv().await) => {
             job::terminate(Scope::All).await?;
@@ -81,19 +83,21 @@ async fn run(
         return Err(Failure::new(format!("Error running handler: signal: {signal}")));
     };
     let background = Scope::Session(session);
-    match stop.or(job::wait_for_exit(background, &[], SETTLE)).await {
-        Some(true) => {}
+    let on_success = match stop.or(job::wait_for_exit(background, &[], SETTLE)).await {
+        Some(true) => 0,
         Some(false) => {
             job::terminate(background).await?;
             console.say(
                 "Terminated background processes of the child; start them with setsid if they \
                  should outlive the lock",
             );
+            // Their work is unfinished, as that of `gzip` in `dump > >(gzip > file)` would be.
+            1
         }
-        None => job::terminate(Scope::All).await?,
-    }
+        None => job::terminate(Scope::All).await.map(|()| TERMINATED)?,
+    };
     match code {
-        0 => Ok(()),
+        0 => Ok(on_success),
         code => Err(Failure::new(format!("Error running handler: exit status {code}"))),
     }
 }
