@@ -31,7 +31,7 @@ async fn ready(consensus: &Consensus) -> Result<(), NotReady> {
 }
 
 /// Opens consensus. Waits until it answers and the leader's own first writes are done.
-async fn opened(options: Options) -> Result<Consensus, OpenError> {
+pub(crate) async fn opened(options: Options) -> Result<Consensus, OpenError> {
     let version = options.apply_version;
     let consensus = Consensus::open(options).await?;
     ready(&consensus).await.unwrap();

@@ -1,5 +1,7 @@
 //! What a leader does by itself, even if it fails at first.
 
+mod node_ids;
+
 use std::{net::Ipv4Addr, path::Path, time::Duration};
 
 use model::{
@@ -22,7 +24,11 @@ async fn started(directory: &Path, node_id: &str) -> Server {
 }
 
 async fn started_with(directory: &Path, node_id: &str, acl: AclSettings) -> Server {
-    let options = ServerOptions {
+    Server::open(options(directory, node_id, acl)).await.unwrap()
+}
+
+fn options(directory: &Path, node_id: &str, acl: AclSettings) -> ServerOptions {
+    ServerOptions {
         node_name: "n".into(),
         node_id: node_id.into(),
         node_meta: Default::default(),
@@ -45,8 +51,7 @@ async fn started_with(directory: &Path, node_id: &str, acl: AclSettings) -> Serv
         peering: PeeringSwitch::On,
         connect: true,
         version: "1.22.0",
-    };
-    Server::open(options).await.unwrap()
+    }
 }
 
 /// The id of the node called `n`.

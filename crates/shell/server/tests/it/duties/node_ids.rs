@@ -1,0 +1,86 @@
+//! A server under a new node name, and node IDs that an earlier release stored under several names.
+
+use std::{fs, path::Path};
+
+use model::{Scope, acl::AclSettings, catalog::Registration};
+use server::{
+    Server, ServerOptions,
+    consensus::{Consensus, Options, Storage},
+    rt,
+};
+use state::{Answer, Command, Query, Reply};
+
+use super::{FIRST, SECOND, options, started, until};
+use crate::consensus::opened;
+
+/// The last apply version without renames.
+const BEFORE_RENAMES: u32 = 4;
+
+fn names(server: &Server) -> Vec<String> {
+    let Answer::Nodes(nodes) = server.store().answer(&Query::Nodes(Scope::default())).0 else {
+        panic!("wrong answer")
+    };
+    nodes.iter().map(|node| node.node.to_string()).collect()
+}
+
+async fn register(consensus: &Consensus, name: &str, id: &str) {
+    let node = serde_json::json!({"ID": id, "Node": name, "Address": "127.0.0.1"});
+    let command = Command::Register(Registration {
+        scope: Scope::default(),
+        node: serde_json::from_value(node).unwrap(),
+        skip_node_update: false,
+        service: None,
+        checks: Vec::new(),
+    });
+    assert_eq!(consensus.propose(rt::request_id(), command).await.unwrap(), Reply::Bool(true));
+}
+
+/// Writes the data directory of an earlier release with these nodes, as (name, ID).
+async fn write_old_data(directory: &Path, nodes: &[(&str, &str)]) {
+    let options = Options::new(Storage::Directory(directory.into()), "127.0.0.1:8300");
+    let consensus = opened(Options { apply_version: BEFORE_RENAMES, ..options }).await.unwrap();
+    for (name, id) in nodes {
+        register(&consensus, name, id).await;
+    }
+    consensus.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_server_that_restarts_under_a_new_name_leaves_no_old_node() {
+    let directory = tempfile::tempdir().unwrap();
+    for name in ["old", "new"] {
+        let options = options(directory.path(), FIRST, AclSettings::default());
+        let server = Server::open(ServerOptions { node_name: name.into(), ..options });
+        let server = server.await.unwrap();
+        until("it has its certificate", || server.certificate().is_ready()).await;
+        assert_eq!(names(&server), [name]);
+        server.shutdown().await;
+    }
+}
+
+#[tokio::test]
+async fn stored_former_names_of_the_server_are_removed_and_other_duplicates_are_reported() {
+    let directory = tempfile::tempdir().unwrap();
+    // The current name has the ID already, so registering it again is not a rename.
+    let nodes = [("former", FIRST), ("n", FIRST), ("x", SECOND), ("y", SECOND)];
+    write_old_data(directory.path(), &nodes).await;
+
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap());
+    // The runtime has one thread, so this also covers the server's tasks.
+    let _logging = tracing::subscriber::set_default(subscriber.finish());
+    let warnings = || -> Vec<String> {
+        let text = fs::read_to_string(log.path()).unwrap();
+        let lines = text.lines().filter(|line| line.contains("several nodes have one ID"));
+        lines.map(str::to_owned).collect()
+    };
+
+    let server = started(directory.path(), FIRST).await;
+    until("the duplicates are reported", || !warnings().is_empty()).await;
+    assert_eq!(names(&server), ["n", "x", "y"]);
+    let [warning] = &warnings()[..] else { panic!("not one warning: {:?}", warnings()) };
+    for part in ["WARN", SECOND, "\"x, y\""] {
+        assert!(warning.contains(part), "{warning}");
+    }
+    server.shutdown().await;
+}
