@@ -36,7 +36,7 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time for background processes to exit or become daemons after the program has exited.
 const SETTLE: Duration = Duration::from_secs(1);
 
-/// Runs a job and returns the exit code: 0 only if all of it ran to its end and the program succeeded.
+/// Runs a job and returns the exit code: 0 only if the program succeeded and nothing was killed.
 /// `arguments` are the PID of `consul lock`, the program and its arguments. Errors go to stderr.
 pub fn supervise(arguments: impl Iterator<Item = OsString>) -> i32 {
     let mut console = Environment::of_process().console;
