@@ -8,7 +8,7 @@ mod gateways;
 mod links;
 
 pub use binding::settle;
-pub use change::check_change;
+pub use change::{broken_chains, check_change};
 pub use gateways::check_ingress;
 pub use links::{Links, linked_services, reaches_gateway_route};
 

@@ -17,7 +17,8 @@ pub(crate) const GATEWAYS: u32 = 4;
 /// From this version on, a node ID that is registered under a new name replaces the old node.
 pub(crate) const NODE_RENAMES: u32 = 5;
 
-/// From this version on, the failover targets and redirects of a discovery chain are limited.
+/// From this version on, the failover targets and redirects of a discovery chain are limited, and
+/// so is the size of all chains that one write affects.
 pub(crate) const CHAIN_DETOURS: u32 = 5;
 
 /// From this version on, keys that are deleted together are remembered as one.

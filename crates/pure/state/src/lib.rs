@@ -39,6 +39,7 @@ mod execution;
 pub mod exports;
 
 mod acl_warnings;
+mod chain_warnings;
 mod rights;
 mod usage;
 

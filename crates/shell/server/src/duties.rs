@@ -7,6 +7,7 @@ mod acl_warnings;
 mod autopilot;
 mod awaited_nodes;
 mod ca;
+mod chain_warnings;
 mod dialer;
 mod initial_state;
 mod member;
@@ -69,6 +70,7 @@ impl Server {
             self.duty(term, |server, term| async move { server.keep_acl(&term).await });
             self.duty(term, |server, _| async move { server.log_acl_warnings().await });
         }
+        self.duty(term, |server, _| async move { server.log_chain_warnings().await });
         self.duty(term, |server, term| async move { server.reap_tombstones(&term).await });
         self.duty(term, |server, term| async move { server.empty_deleted_tenancies(&term).await });
         self.duty(term, |server, term| async move { server.keep_node_in_partition(&term).await });

@@ -4,7 +4,7 @@ use super::{
     ConfigEntry, EntryKind, ExportedServices, Mesh, ProxyDefaults, ServiceDefaults,
     ServiceIntentions, ServiceResolver, proxy_defaults,
 };
-use crate::Tenancy;
+use crate::{Tenancy, discovery_chain::ChainBudget};
 
 /// Reads config entries.
 pub trait Entries {
@@ -18,6 +18,11 @@ pub trait Entries {
     /// subset that a route or split leads to repeats those of its resolver.
     fn max_chain_detours(&self) -> usize {
         10_000
+    }
+
+    /// What the discovery chains that are compiled from these entries may cost together.
+    fn chain_budget(&self) -> Option<&ChainBudget> {
+        None
     }
 
     /// The settings of one entry.

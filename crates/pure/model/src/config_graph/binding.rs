@@ -1,10 +1,12 @@
 //! What becomes of API gateways and of the routes that are to be bound to them. It follows from
 //! what all entries say together, and is written into their `Status`.
 
+use std::collections::BTreeMap;
+
 use crate::{
     ConfigEntry, Str, Timestamp,
     config_entry::{
-        ApiGateway, ApiGatewayListener, Condition, Entries, EntryKind, HttpRoute,
+        ApiGateway, ApiGatewayListener, Condition, Entries, EntryKind, HttpRoute, InvalidEntry,
         ResourceReference, TcpRoute,
     },
     discovery_chain::{ServiceId, chain_of},
@@ -13,16 +15,20 @@ use crate::{
 const ACCEPTED: &str = "Accepted";
 const BOUND: &str = "Bound";
 
+/// The protocol of each chain that was compiled, so that routes to one service compile it once.
+type Protocols = BTreeMap<ServiceId, Result<Str, InvalidEntry>>;
+
 /// The entries whose `Status` does not hold any more, each with the one that does.
 pub fn settle(entries: &impl Entries, now: Timestamp) -> Vec<ConfigEntry> {
     let gateways = entries.entries(ApiGateway::KIND).into_iter();
     let mut gateways: Vec<Gateway<'_>> =
         gateways.filter_map(|entry| Gateway::of(entry, entries)).collect();
-    let mut settled = Vec::new();
+    let (mut settled, mut protocols) = (Vec::new(), Protocols::new());
     for kind in [HttpRoute::KIND, TcpRoute::KIND] {
         for entry in entries.entries(kind) {
             let Some(route) = Route::of(entry) else { continue };
-            let conditions = route.conditions(entries, &mut gateways);
+            let conditions =
+                route.conditions(route.problem(entries, &mut protocols), &mut gateways);
             settled.extend(entry.with_conditions(conditions, now));
         }
     }
@@ -191,9 +197,12 @@ impl<'e> Route<'e> {
     }
 
     /// What becomes of it. It is counted at the listeners to which it is bound.
-    fn conditions(&self, entries: &impl Entries, gateways: &mut [Gateway<'_>]) -> Vec<Condition> {
+    fn conditions(
+        &self,
+        problem: Option<(&str, String)>,
+        gateways: &mut [Gateway<'_>],
+    ) -> Vec<Condition> {
         let whole = ResourceReference::default();
-        let problem = self.problem(entries);
         let mut conditions = vec![match &problem {
             None => condition(ACCEPTED, true, ACCEPTED, "route is valid", whole),
             Some((reason, message)) => condition(ACCEPTED, false, reason, message, whole),
@@ -216,17 +225,24 @@ impl<'e> Route<'e> {
     }
 
     /// Why nothing can come through it, as a word and a sentence.
-    fn problem(&self, entries: &impl Entries) -> Option<(&'static str, String)> {
+    fn problem(
+        &self,
+        entries: &impl Entries,
+        protocols: &mut Protocols,
+    ) -> Option<(&'static str, String)> {
         if self.services.is_empty() {
             let message = "route must target at least one upstream service".to_owned();
             return Some(("NoUpstreamServicesTargeted", message));
         }
-        let of_service = |service| match chain_of(entries, service) {
-            Err(problem) => Some(problem.0),
-            Ok(chain) if *chain.protocol != *self.protocol => {
-                Some("route protocol does not match targeted service protocol".to_owned())
+        let of_service = |service: &ServiceId| {
+            let compile = || chain_of(entries, service).map(|chain| chain.protocol);
+            match protocols.entry(service.clone()).or_insert_with(compile) {
+                Err(problem) => Some(problem.0.clone()),
+                Ok(protocol) if **protocol != *self.protocol => {
+                    Some("route protocol does not match targeted service protocol".to_owned())
+                }
+                Ok(_) => None,
             }
-            Ok(_) => None,
         };
         let problem = self.services.iter().find_map(of_service);
         problem.map(|problem| ("InvalidDiscoveryChain", problem))

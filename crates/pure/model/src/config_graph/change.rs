@@ -1,6 +1,6 @@
 //! Whether an entry may be written, or deleted, beside the entries that are there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     exports::{Exports, check_exported_chain},
@@ -13,7 +13,7 @@ use crate::{
         Entries, EntryKind, InvalidEntry, Mesh, ServiceIntentions, ServiceResolver, refuse,
         refuse_all,
     },
-    discovery_chain::{ServiceId, chain_of, is_http_like},
+    discovery_chain::{ServiceId, chain_of, is_http_like, protocol},
 };
 
 /// Checks the change of the entry `kind`/`name` from what it is in `before` (absent: it is new) to
@@ -31,6 +31,9 @@ pub fn check_change(
     let partition = &*tenancy.partition;
     let new = after.entry(tenancy, kind, name);
     check_mutual_tls_mode(before.entry(tenancy, kind, name), new, after.mesh(partition))?;
+    if keeps_chains_valid(before, after, tenancy, kind, name) {
+        return Ok(());
+    }
     let own = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
     let mut chains: Vec<ServiceId> = Vec::new();
     let intentions = match (kind, new) {
@@ -72,6 +75,37 @@ pub fn check_change(
     chains.extend(of_services.map(|entry| ServiceId::from(*entry)));
     let protocols = check_chains(before, after, &own, chains)?;
     intentions.into_iter().try_for_each(|entry| check_permissions(before, entry, &protocols))
+}
+
+/// Whether defaults change only in what decides neither whether a chain compiles nor its protocol
+/// and targets. Then no chain needs a check.
+pub(super) fn keeps_chains_valid(
+    before: &impl Entries,
+    after: &impl Entries,
+    tenancy: &Tenancy,
+    kind: &str,
+    name: &str,
+) -> bool {
+    /// The protocol, and whether the service is external.
+    fn decisive(entries: &impl Entries, tenancy: &Tenancy, name: Option<&str>) -> (String, bool) {
+        let own = name.and_then(|name| entries.service_defaults(tenancy, name));
+        let is_external = own.is_some_and(|own| !own.external_sni.is_empty());
+        (protocol(own, entries.proxy_defaults(&tenancy.partition)), is_external)
+    }
+    let name = match kind {
+        "proxy-defaults" => None,
+        "service-defaults" => Some(name),
+        _ => return false,
+    };
+    decisive(before, tenancy, name) == decisive(after, tenancy, name)
+}
+
+/// The services with a resolver, splitter or router whose chain does not compile, with the reason.
+pub fn broken_chains(entries: &impl Entries) -> Vec<(ServiceId, InvalidEntry)> {
+    let services: BTreeSet<ServiceId> =
+        CHAIN_KINDS.iter().flat_map(|kind| entries.entries(kind)).map(id_of).collect();
+    let broken = |service| chain_of(entries, &service).err().map(|problem| (service, problem));
+    services.into_iter().filter_map(broken).collect()
 }
 
 /// The intentions about services of the partition whose chains can lead to `service`, with its own.

@@ -1,6 +1,6 @@
 //! What the entry of a gateway says must go with its services and with other gateways.
 
-use super::Links;
+use super::{Links, change::keeps_chains_valid};
 use crate::{
     Str, Tenancy,
     config_entry::{
@@ -52,6 +52,9 @@ pub fn check_ingress(
     kind: &str,
     name: &Str,
 ) -> Result<(), InvalidEntry> {
+    if keeps_chains_valid(before, after, tenancy, kind, name) {
+        return Ok(());
+    }
     let gateways = match kind {
         "proxy-defaults" => after.entries(IngressGateway::KIND),
         "service-defaults" | "service-resolver" | "service-router" | "service-splitter" => {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Chain, ChainRequest, Overrides, ServiceId,
+    Chain, ChainBudget, ChainRequest, Overrides, ServiceId,
     graph::{ChainNode, ChainRoute, ChainSplit, ChainTarget},
     reach::{Resolvers, reached},
     splitters::{flatten, in_order, retain_used},
@@ -28,6 +28,8 @@ pub(super) fn compile(
     request: &ChainRequest,
     trust_domain: &Str,
 ) -> Result<Chain, InvalidEntry> {
+    let budget = entries.chain_budget();
+    budget.map_or(Ok(()), ChainBudget::check)?;
     let asked = &*request.overrides.protocol;
     let none = ServiceResolver::default();
     let mut compiler = Compiler {
@@ -45,8 +47,13 @@ pub(super) fn compile(
         nodes: BTreeMap::new(),
         targets: BTreeMap::new(),
     };
-    let start = compiler.start()?;
-    compiler.finish(start)
+    let start = compiler.start();
+    let (size, mut splits) = (compiler.resolvers.len() + compiler.detours, 0);
+    let chain = start.and_then(|start| compiler.finish(start, &mut splits));
+    if let Some(budget) = budget {
+        budget.charge(size + splits);
+    }
+    chain
 }
 
 pub(super) struct Compiler<'e, E> {
@@ -159,13 +166,14 @@ impl<E: Entries> Compiler<'_, E> {
         ChainNode::Splitter { name, splits, load_balancer }
     }
 
-    fn finish(mut self, start_node: Str) -> Result<Chain, InvalidEntry> {
+    /// `splits` is set to the number of nested splits that were made, also after an error.
+    fn finish(mut self, start_node: Str, splits: &mut usize) -> Result<Chain, InvalidEntry> {
         let ServiceId { tenancy, name } = &self.request.service;
         let tells_apart = |node: &ChainNode| !matches!(node, ChainNode::Resolver { .. });
         let is_advanced = self.nodes.values().any(tells_apart);
         if is_advanced {
             let order = in_order(&self.nodes, &start_node)?;
-            flatten(&mut self.nodes, &order)?;
+            flatten(&mut self.nodes, &order, splits)?;
             retain_used(&mut self.nodes, &start_node);
         }
         let mut protocol = self.protocol.unwrap_or_default();

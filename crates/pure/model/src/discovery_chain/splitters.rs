@@ -47,12 +47,12 @@ pub(super) fn in_order(
 }
 
 /// Replaces each share that leads to a splitter by the shares of that one. `order`: see
-/// [`in_order`].
+/// [`in_order`]. `count` grows by what counts against [`MAX_SPLITS`].
 pub(super) fn flatten(
     nodes: &mut BTreeMap<Str, ChainNode>,
     order: &[Str],
+    count: &mut usize,
 ) -> Result<(), InvalidEntry> {
-    let mut count = 0;
     for key in order {
         let Some(ChainNode::Splitter { name, splits, .. }) = nodes.get(key) else { continue };
         let mut flat: Vec<ChainSplit> = Vec::new();
@@ -61,8 +61,8 @@ pub(super) fn flatten(
                 Some(ChainNode::Splitter { splits: inner, .. }) => {
                     let changes = changed_headers(split);
                     let each = inner.iter().map(|inner| 1 + changes + changed_headers(inner));
-                    count += each.sum::<usize>();
-                    if count > MAX_SPLITS {
+                    *count += each.sum::<usize>();
+                    if *count > MAX_SPLITS {
                         return refuse(format!(
                             "splitter {:?} leads to splitters with more than {MAX_SPLITS} splits and changes of headers together",
                             &**name

@@ -4,7 +4,7 @@ use model::{
     ConfigEntry, Str, Tenancy,
     config_entry::{Entries, InvalidEntry},
     config_graph::{Links, check_change, check_ingress},
-    discovery_chain::ServiceId,
+    discovery_chain::{ChainBudget, ServiceId},
 };
 
 use super::Transaction;
@@ -25,13 +25,16 @@ impl Transaction<'_> {
         kind: &str,
         name: &Str,
     ) -> Result<(), Refusal> {
-        let after = &self.store.config_view();
+        let spent = ChainBudget::default();
+        let budget = (self.store.apply_version >= CHAIN_DETOURS).then_some(&spent);
+        let after = &ConfigView { budget, ..self.store.config_view() };
         let before = &ConfigView { table: before, index: None, ..*after };
         let mut checked = check_change(before, after, tenancy, kind, name);
         if self.store.apply_version >= GATEWAYS {
             checked = checked.and_then(|()| check_ingress(before, after, tenancy, kind, name));
         }
-        checked.map_err(|InvalidEntry(problem)| Refusal::ConfigEntry(problem))
+        // The checks take a chain that was not compiled for one that was broken already.
+        spent.check().and(checked).map_err(|InvalidEntry(problem)| Refusal::ConfigEntry(problem))
     }
 }
 
@@ -41,12 +44,13 @@ pub(super) struct ConfigView<'s> {
     /// `None` if it is out of date; then the table is scanned.
     index: Option<&'s ConfigIndex>,
     apply_version: u32,
+    budget: Option<&'s ChainBudget>,
 }
 
 impl Store {
     pub(super) fn config_view(&self) -> ConfigView<'_> {
         let index = Some(&self.config_index).filter(|index| index.is_of(&self.config));
-        ConfigView { table: &self.config, index, apply_version: self.apply_version }
+        ConfigView { table: &self.config, index, apply_version: self.apply_version, budget: None }
     }
 }
 
@@ -61,6 +65,10 @@ impl Entries for ConfigView<'_> {
 
     fn max_chain_detours(&self) -> usize {
         if self.apply_version < CHAIN_DETOURS { usize::MAX } else { self.table.max_chain_detours() }
+    }
+
+    fn chain_budget(&self) -> Option<&ChainBudget> {
+        self.budget
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! A cheap filter runs on the thread of its request. Anything else continues on blocking threads in
 //! short slices, taking turns with other costly filters. No further slice starts once the client
-//! has left, because its request is dropped.
+//! has left, because its request is dropped. A simple filter over many rows has a queue of its own,
+//! so that it does not wait for the costly ones.
 
 use std::{
     collections::VecDeque,
@@ -27,14 +28,30 @@ const INLINE_LENGTH: usize = 2048;
 const INLINE_PATTERN_BYTES: usize = 32 * 1024;
 /// What a filter may use in one turn on a blocking thread.
 const BACKGROUND: Slice = Slice { time: Duration::from_millis(5), steps_per_row: 50_000_000 };
+/// Time after which a simple filter counts as a costly one.
+const MAX_SIMPLE_TIME: Duration = Duration::from_millis(500);
 /// Maximum time of all turns of one request, without the waits between them.
 const MAX_TIME: Duration = Duration::from_secs(10);
 
-/// Bounds the memory of compiled patterns: further costly filters wait before they are compiled.
-static ADMITTED: Semaphore = Semaphore::const_new(32);
-/// Bounds the blocking threads in use, which the disk needs too. Waiters are served in order.
-static THREADS: LazyLock<Semaphore> =
-    LazyLock::new(|| Semaphore::new(std::thread::available_parallelism().map_or(1, NonZero::get)));
+/// Filters within the inline limits for their patterns and for each row.
+static SIMPLE: LazyLock<Queue> = LazyLock::new(Queue::new);
+/// All other filters.
+static COSTLY_FILTERS: LazyLock<Queue> = LazyLock::new(Queue::new);
+
+/// Filters that take turns. Waiters are served in order.
+struct Queue {
+    /// Bounds the memory of compiled patterns: further filters wait before they are compiled.
+    admitted: Semaphore,
+    /// Bounds the blocking threads in use, which the disk needs too.
+    threads: Semaphore,
+}
+
+impl Queue {
+    fn new() -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+        Self { admitted: Semaphore::new(32), threads: Semaphore::new(cores) }
+    }
+}
 
 #[derive(Clone, Copy)]
 struct Slice {
@@ -61,10 +78,33 @@ pub(super) async fn filtered<T: Serialize + Send + 'static>(
 ) -> Result<Vec<T>, Failure> {
     let mut rows = Rows { pending: rows.into(), kept: Vec::new() };
     // Any error here is left to the second attempt, which has the real limits.
-    let is_done = expression.len() <= INLINE_LENGTH
+    let is_simple = expression.len() <= INLINE_LENGTH
         && Filter::for_listing(expression, fields, INLINE_PATTERN_BYTES)
-            .is_ok_and(|filter| rows.advance(&filter, INLINE).is_ok() && rows.pending.is_empty());
-    if is_done { Ok(rows.kept) } else { in_background(expression, fields, rows, MAX_TIME).await }
+            .is_ok_and(|filter| rows.advance(&filter, INLINE).is_ok());
+    if is_simple && !rows.pending.is_empty() {
+        rows = while_simple(expression, fields, rows).await?;
+    }
+    if is_simple && rows.pending.is_empty() {
+        return Ok(rows.kept);
+    }
+    in_background(expression, fields, rows, MAX_TIME).await
+}
+
+/// Decides rows until one is too costly or [`MAX_SIMPLE_TIME`] is spent.
+async fn while_simple<T: Serialize + Send + 'static>(
+    expression: &str,
+    fields: &'static [Field],
+    mut rows: Rows<T>,
+) -> Result<Rows<T>, Failure> {
+    let _admitted = SIMPLE.admitted.acquire().await.map_err(|_| Failure::shutting_down())?;
+    let mut filter = Filter::for_listing(expression, fields, INLINE_PATTERN_BYTES)?;
+    let (mut spent, mut is_simple) = (Duration::ZERO, true);
+    while is_simple && !rows.pending.is_empty() && spent < MAX_SIMPLE_TIME {
+        let slice = Slice { time: BACKGROUND.time, ..INLINE };
+        let advance = move || (rows.advance(&filter, slice).is_ok(), rows, filter);
+        (is_simple, rows, filter) = take_turn(&SIMPLE, &mut spent, advance).await?;
+    }
+    Ok(rows)
 }
 
 async fn in_background<T: Serialize + Send + 'static>(
@@ -73,10 +113,11 @@ async fn in_background<T: Serialize + Send + 'static>(
     mut rows: Rows<T>,
     max_time: Duration,
 ) -> Result<Vec<T>, Failure> {
-    let _admitted = ADMITTED.acquire().await.map_err(|_| Failure::shutting_down())?;
+    let _admitted =
+        COSTLY_FILTERS.admitted.acquire().await.map_err(|_| Failure::shutting_down())?;
     let (expression, mut spent) = (expression.to_owned(), Duration::ZERO);
     let compile = move || Filter::for_listing(&expression, fields, MAX_PATTERN_BYTES);
-    let mut filter = take_turn(&mut spent, compile).await??;
+    let mut filter = take_turn(&COSTLY_FILTERS, &mut spent, compile).await??;
     while !rows.pending.is_empty() {
         if spent >= max_time {
             return Err(Failure::bad_request(format!(
@@ -85,22 +126,26 @@ async fn in_background<T: Serialize + Send + 'static>(
             )));
         }
         let advance = move || rows.advance(&filter, BACKGROUND).map(|()| (rows, filter));
-        (rows, filter) = take_turn(&mut spent, advance).await?.map_err(|stop| match stop {
-            Stop::TooCostly(cause) => {
-                Failure::bad_request(format!("the filter is too costly for a row: {cause}"))
-            }
-            Stop::Failed(cause) => Failure::internal(format!("a row cannot be filtered: {cause}")),
-        })?;
+        (rows, filter) =
+            take_turn(&COSTLY_FILTERS, &mut spent, advance).await?.map_err(|stop| match stop {
+                Stop::TooCostly(cause) => {
+                    Failure::bad_request(format!("the filter is too costly for a row: {cause}"))
+                }
+                Stop::Failed(cause) => {
+                    Failure::internal(format!("a row cannot be filtered: {cause}"))
+                }
+            })?;
     }
     Ok(rows.kept)
 }
 
 /// Runs `work` on a blocking thread when one is free, and adds its time to `spent`.
 async fn take_turn<R: Send + 'static>(
+    queue: &'static Queue,
     spent: &mut Duration,
     work: impl FnOnce() -> R + Send + 'static,
 ) -> Result<R, Failure> {
-    let permit = THREADS.acquire().await.map_err(|_| Failure::shutting_down())?;
+    let permit = queue.threads.acquire().await.map_err(|_| Failure::shutting_down())?;
     let turn = tokio::task::spawn_blocking(move || {
         // Held by the thread, which finishes its slice even if the request is dropped.
         let _permit = permit;
@@ -177,6 +222,15 @@ mod tests {
         assert!(own <= 1, "{own} rows were looked at inline");
         let expected = watched(40, &threads).into_iter().step_by(2);
         assert!(kept.into_iter().map(|row| row.0).eq(expected.map(|row| row.0)));
+    }
+
+    #[tokio::test]
+    async fn a_simple_filter_over_many_rows_does_not_wait_for_costly_ones() {
+        let _all = COSTLY_FILTERS.admitted.acquire_many(32).await.unwrap();
+        let rows: Vec<Value> = (0..3_000).map(|at| json!({"Name": at.to_string()})).collect();
+        let kept = filtered("Name == `2999`", &FIELDS, rows);
+        let kept = tokio::time::timeout(Duration::from_secs(30), kept).await.unwrap();
+        assert_eq!(kept, Ok(vec![json!({"Name": "2999"})]));
     }
 
     #[tokio::test]

@@ -67,6 +67,7 @@ impl Server {
         let prepared = rt::blocking(move || {
             let archive = Archive::open_for_restore(Box::new(spool))?;
             let Restored { mut store, mut remarks } = archive.restored()?;
+            remarks.extend(store.chain_warnings());
             remarks.extend(check_ca(&mut store, Timestamp::from_millis(now)));
             remarks.extend(about_former_servers(&store.servers_other_than(&own.node.node)));
             remarks.extend(about_lost_services(&store, &own.node.node, &wanted.own_services));

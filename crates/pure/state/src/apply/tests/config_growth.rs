@@ -106,6 +106,63 @@ fn a_log_from_before_the_limit_replays_as_it_was_applied() {
     assert_eq!(delete(&mut store, "service-router", "web"), Reply::Bool(true));
 }
 
+#[test]
+fn a_stored_chain_above_the_limit_loads_and_is_named_in_a_warning() {
+    let mut old = http_cluster(CHAIN_DETOURS - 1);
+    assert_eq!(route_to_subsets(&mut old, 101), Reply::Bool(true));
+    let mut bytes = Vec::new();
+    old.write_snapshot_to(&mut bytes).unwrap();
+    let mut store = Store::read_snapshot(&bytes).unwrap();
+    assert_eq!(store.config.entries("service-router"), old.config.entries("service-router"));
+    let [warning] = &store.chain_warnings()[..] else { panic!("not one warning") };
+    assert!(warning.starts_with("the config entries of the service \"web\" are kept"), "{warning}");
+    assert!(warning.contains("more than 10000 failover targets"), "{warning}");
+    apply(&mut store, Command::RaiseApplyVersion { version: APPLY_VERSION });
+    assert_eq!(delete(&mut store, "service-router", "web"), Reply::Bool(true));
+    assert_eq!(store.chain_warnings(), [""; 0]);
+}
+
+/// Writes `count` splitters whose chains have 9,000 nested splits each, and all lead to `shared`.
+fn lead_to_shared(store: &mut Store, count: usize) {
+    let inner = (0..10).map(|at| json!({"Weight": 10, "Service": format!("v{at}")}));
+    let shared =
+        json!({"Kind": "service-splitter", "Name": "shared", "Splits": inner.collect::<Value>()});
+    assert_eq!(put(store, &shared), Reply::Bool(true));
+    let headers: Value = (0..899).map(|at| format!("x-{at}")).collect();
+    for number in 0..count {
+        let split =
+            json!({"Weight": 100, "Service": "shared", "RequestHeaders": {"Remove": headers}});
+        let outer =
+            json!({"Kind": "service-splitter", "Name": format!("s{number}"), "Splits": [split]});
+        assert_eq!(put(store, &outer), Reply::Bool(true));
+    }
+}
+
+#[test]
+fn a_write_that_many_large_chains_lead_to_is_rejected_after_bounded_work() {
+    let resolver = json!({"Kind": "service-resolver", "Name": "shared", "ConnectTimeout": "1s"});
+    let mut old = http_cluster(CHAIN_DETOURS - 1);
+    lead_to_shared(&mut old, 8);
+    assert_eq!(put(&mut old, &resolver), Reply::Bool(true), "an old log replays as it was applied");
+
+    let mut store = http_cluster(APPLY_VERSION);
+    lead_to_shared(&mut store, 8);
+    let Reply::Refused(refusal) = put(&mut store, &resolver) else { panic!("it was accepted") };
+    assert!(refusal.to_string().contains("too many large discovery chains"), "{refusal}");
+    assert!(store.config.entries("service-resolver").is_empty());
+    // Defaults that keep the protocol compile no chain.
+    for defaults in [
+        json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http", "a": 1}}),
+        json!({"Kind": "service-defaults", "Name": "shared", "Protocol": "http"}),
+    ] {
+        assert_eq!(put(&mut store, &defaults), Reply::Bool(true));
+    }
+    for name in ["s0", "s1"] {
+        assert_eq!(delete(&mut store, "service-splitter", name), Reply::Bool(true));
+    }
+    assert_eq!(put(&mut store, &resolver), Reply::Bool(true));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
 

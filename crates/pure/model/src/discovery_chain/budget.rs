@@ -1,0 +1,37 @@
+//! Bounds the work of compiling many discovery chains for one write, during which other writes
+//! wait. The numbers decide which writes are rejected, so changing them needs an apply version.
+
+use std::cell::Cell;
+
+use crate::config_entry::{InvalidEntry, refuse};
+
+/// The size up to which a chain costs nothing, so that any number of ordinary chains may lead to a
+/// service. A size is the number of services, failover targets, redirects and nested splits.
+const FREE_SIZE: usize = 200;
+
+/// Maximum total of the sizes beyond that. A write may compile one chain of the maximum size
+/// several times.
+const MAX_EXCESS: usize = 60_000;
+
+/// The work that large chains have caused so far.
+#[derive(Debug, Default)]
+pub struct ChainBudget(Cell<usize>);
+
+impl ChainBudget {
+    /// Whether a further chain may be compiled.
+    ///
+    /// # Errors
+    /// Once the budget is exceeded.
+    pub fn check(&self) -> Result<(), InvalidEntry> {
+        if self.0.get() <= MAX_EXCESS {
+            return Ok(());
+        }
+        refuse(format!(
+            "this change affects too many large discovery chains: beyond {FREE_SIZE} each, they have more than {MAX_EXCESS} services, failover targets, redirects and nested splits together; first simplify or delete the routers, splitters and resolvers that lead here"
+        ))
+    }
+
+    pub(super) fn charge(&self, size: usize) {
+        self.0.set(self.0.get().saturating_add(size.saturating_sub(FREE_SIZE)));
+    }
+}

@@ -1,0 +1,13 @@
+//! Names stored discovery chains that do not compile, once per term of leadership.
+
+use crate::{Server, rt};
+
+impl Server {
+    pub(super) async fn log_chain_warnings(&self) {
+        let store = self.store();
+        // The task fails only when the server is stopping.
+        for warning in rt::blocking(move || store.chain_warnings()).await.unwrap_or_default() {
+            tracing::warn!("{warning}");
+        }
+    }
+}
