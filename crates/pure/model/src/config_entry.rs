@@ -30,6 +30,7 @@ mod service_splitter;
 mod tcp_route;
 mod terminating_gateway;
 
+mod chain_budget;
 mod entries;
 mod entry_tenancy;
 mod hash;
@@ -47,6 +48,7 @@ use syntax::spelling::proposal;
 pub use api_gateway::{
     ApiGateway, ApiGatewayListener, ApiGatewayPolicy, ApiGatewayTls, GatewayJwt,
 };
+pub use chain_budget::ChainBudget;
 pub use entries::Entries;
 pub use entry_tenancy::EntryTenancy;
 pub use exported_services::{Consumer, ExportedService, ExportedServices};

@@ -16,12 +16,10 @@ mod request;
 
 mod reach;
 
-mod budget;
 mod compile;
 mod resolve;
 mod splitters;
 
-pub use budget::ChainBudget;
 pub use graph::{
     Chain, ChainFailover, ChainNode, ChainResolver, ChainRoute, ChainSplit, ChainTarget,
 };

@@ -1,10 +1,10 @@
 //! The entries of a cluster, as laws among them look at them.
 
 use super::{
-    ConfigEntry, EntryKind, ExportedServices, Mesh, ProxyDefaults, ServiceDefaults,
+    ChainBudget, ConfigEntry, EntryKind, ExportedServices, Mesh, ProxyDefaults, ServiceDefaults,
     ServiceIntentions, ServiceResolver, proxy_defaults,
 };
-use crate::{Tenancy, discovery_chain::ChainBudget};
+use crate::Tenancy;
 
 /// Reads config entries.
 pub trait Entries {

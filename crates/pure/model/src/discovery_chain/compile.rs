@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Chain, ChainBudget, ChainRequest, Overrides, ServiceId,
+    Chain, ChainRequest, Overrides, ServiceId,
     graph::{ChainNode, ChainRoute, ChainSplit, ChainTarget},
     reach::{Resolvers, reached},
     splitters::{flatten, in_order, retain_used},
@@ -13,8 +13,8 @@ use super::{
 use crate::{
     Str,
     config_entry::{
-        Entries, HttpRouteMatch, InvalidEntry, RouteDestination, RouteMatch, ServiceResolver,
-        ServiceRoute, ServiceRouter, ServiceSplitter, is_http_like, refuse,
+        ChainBudget, Entries, HttpRouteMatch, InvalidEntry, RouteDestination, RouteMatch,
+        ServiceResolver, ServiceRoute, ServiceRouter, ServiceSplitter, is_http_like, refuse,
     },
 };
 

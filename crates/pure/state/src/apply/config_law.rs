@@ -2,9 +2,9 @@
 
 use model::{
     ConfigEntry, Str, Tenancy,
-    config_entry::{Entries, InvalidEntry},
+    config_entry::{ChainBudget, Entries, InvalidEntry},
     config_graph::{Links, check_change, check_ingress},
-    discovery_chain::{ChainBudget, ServiceId},
+    discovery_chain::ServiceId,
 };
 
 use super::Transaction;

@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 
-use crate::config_entry::{InvalidEntry, refuse};
+use super::refusal::{InvalidEntry, refuse};
 
 /// The size up to which a chain costs nothing, so that any number of ordinary chains may lead to a
 /// service. A size is the number of services, failover targets, redirects and nested splits.
@@ -31,7 +31,7 @@ impl ChainBudget {
         ))
     }
 
-    pub(super) fn charge(&self, size: usize) {
+    pub(crate) fn charge(&self, size: usize) {
         self.0.set(self.0.get().saturating_add(size.saturating_sub(FREE_SIZE)));
     }
 }
