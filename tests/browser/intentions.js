@@ -57,3 +57,22 @@ test("typing the names of an L7 intention does not replace its permissions unask
   await first.ask("DELETE", "/v1/config/service-intentions/reports");
   assertNoComplaints();
 });
+
+test("another spelling of a caller does not add an intention that overrides a Deny", async () => {
+  const Sources = [{ Name: "intern", Action: "deny" }, { Name: "intern", Namespace: "team", Peer: "cluster-02", Action: "deny" }];
+  await first.ask("PUT", "/v1/config", { Kind: "service-intentions", Name: "payroll", Sources });
+  const count = async () => (await first.ask("GET", "/v1/config/service-intentions/payroll")).Sources.length;
+  const page = await open();
+  await page.goto(first.page("intentions?source=Intern&destination=payroll"));
+  await page.getByRole("button", { name: "Save intention" }).click();
+  await expect(page.getByText('there is an intention for "intern". Change or delete that one.')).isThere();
+  assert.equal(await count(), 2);
+
+  // The same name in another cluster or namespace is another caller.
+  await page.goto(first.page("intentions?source-peer=cluster-02&source=Intern&destination=payroll"));
+  await page.getByRole("button", { name: "Save intention" }).click();
+  await expect(page.getByText("Saved the intention")).isThere();
+  assert.equal(await count(), 3);
+  await first.ask("DELETE", "/v1/config/service-intentions/payroll");
+  assertNoComplaints();
+});

@@ -17,7 +17,7 @@ export async function mayReplace(form, isConfirmed) {
   if (wanted.SourcePeer) lookup.searchParams.set("source", `peer:${wanted.SourcePeer}/${wanted.SourceName}`);
   const response = await ask(lookup.pathname + lookup.search);
   notice.hidden = true;
-  if (response.status === 404) return true;
+  if (response.status === 404) return hasNoOtherSpelling(form, wanted, lookup);
   if (!response.ok) {
     const reason = (await response.text()).trim();
     // The write is refused for the same reason, and explains what to do about the token.
@@ -39,5 +39,31 @@ export async function mayReplace(form, isConfirmed) {
   write(/** @type {HTMLElement} */ (find("[data-text]", notice)), text);
   notice.hidden = false;
   notice.scrollIntoView({ block: "nearest" });
+  return false;
+}
+
+/** Callers match regardless of case, but a write replaces only the same spelling. Another spelling would add a second intention for that
+ * caller, which overrides the first or has no effect; the form refuses that.
+ * @param {HTMLFormElement} form @param {Record<string, any>} wanted @param {URL} lookup The URL of the wanted intention. */
+async function hasNoOtherSpelling(form, wanted, lookup) {
+  const place = new URLSearchParams(lookup.search);
+  for (const name of ["source", "destination"]) place.delete(name);
+  const response = await ask(`/v1/config/service-intentions/${encodeURIComponent(wanted.DestinationName)}?${place}`);
+  // A token that cannot read the entry cannot write it either, and the write says so.
+  if (response.status === 404 || response.status === 403) return true;
+  if (!response.ok) {
+    say(form, `Not saved: cannot check for an existing intention. ${(await response.text()).trim()}`);
+    return false;
+  }
+  const entry = await response.json();
+  const namespace = (!wanted.SourcePeer && entry.Namespace) || "default";
+  const partition = entry.Partition || "default";
+  const key = (/** @type {Record<string, any>} */ { Name, Peer, Namespace, Partition }) =>
+    JSON.stringify([Name, Peer ?? "", Namespace || namespace, Partition || partition]).toLowerCase();
+  const sources = /** @type {Record<string, any>[]} */ (entry.Sources);
+  const other = sources.find((source) => key(source) === key({ Name: wanted.SourceName, Peer: wanted.SourcePeer }));
+  if (!other) return true;
+  const caller = other.Peer ? `"${other.Name}" of peer "${other.Peer}"` : `"${other.Name}"`;
+  say(form, `Not saved: names match regardless of case, and there is an intention for ${caller}. Change or delete that one.`);
   return false;
 }
