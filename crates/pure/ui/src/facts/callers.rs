@@ -95,6 +95,8 @@ impl Callers {
 pub struct PeerCallers {
     /// Caller and effect, highest precedence first. Overridden intentions are left out.
     pub rules: Vec<(Str, Effect)>,
+    /// Whether one of them is for `*/*`. A plain `*` matches only the peer's default namespace.
+    pub covers_all_namespaces: bool,
 }
 
 impl PeerCallers {
@@ -117,7 +119,8 @@ impl PeerCallers {
             has_wildcard |= &*name == ANY;
             rules.push((name, rule.effect));
         }
-        Some(Self { rules })
+        let covers_all_namespaces = all.iter().any(|one| &*one.source.namespace == ANY);
+        Some(Self { rules, covers_all_namespaces })
     }
 
     /// The effect on callers that no intention names, or `None` if the default policy decides.

@@ -37,7 +37,13 @@ impl Reach {
         let by_default = look.shell.intention_policy.allows_peers;
         match callers.wildcard().map_or(by_default, |effect| effect == Effect::Allow) {
             true => Self::AllExcept(named(Effect::Allow)),
-            false => Self::Only(named(Effect::Deny)),
+            false => {
+                let mut names: Vec<String> = named(Effect::Deny);
+                if by_default && !callers.covers_all_namespaces {
+                    names.push("services outside the default namespace".to_owned());
+                }
+                Self::Only(names)
+            }
         }
     }
 

@@ -103,6 +103,11 @@ fn the_callers_of_an_export_follow_precedence_and_the_default_policy() {
     assert_eq!(shown(&sample, false), "products audit");
     assert_eq!(shown(&sample, true), "products all services except batch");
     intentions(&mut sample, "products", &json!([from("*", "deny")]));
+    assert_eq!(shown(&sample, false), "products nobody");
+    assert_eq!(shown(&sample, true), "products services outside the default namespace");
+    let everyone = json!([{"Name": "*", "Namespace": "*", "Peer": "ams1", "Action": "deny"}]);
+    intentions(&mut sample, "*", &json!([from("audit", "deny")]));
+    intentions(&mut sample, "products", &everyone);
     assert_eq!(shown(&sample, true), "products nobody");
     let html = sample.facts_within(EXPORTED, r#"peering = "read" mesh = "read""#).html(&shell());
     assert_eq!(row(&html, "products"), "products Unknown: needs intention:read");
