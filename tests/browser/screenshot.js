@@ -10,6 +10,14 @@ import { logIn } from "./steps.js";
 const README = "docs/ui.png";
 
 await fill();
+// Without a sidecar, intentions would not apply to the export.
+await first.ask("PUT", "/v1/agent/service/register", {
+  Kind: "connect-proxy",
+  Name: "backend-service-sidecar-proxy",
+  Port: 21000,
+  Proxy: { DestinationServiceName: "backend-service", DestinationServiceID: "backend-service", LocalServicePort: 9001 },
+  Check: { TTL: "10m", Status: "passing" },
+});
 const [folder] = process.argv.slice(2);
 if (folder) {
   await mkdir(folder, { recursive: true });
