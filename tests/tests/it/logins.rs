@@ -69,10 +69,11 @@ fn replay(text: &str) -> (Corpus, Decisions) {
     (corpus, consul)
 }
 
-/// Whether Consul may match where we do not: a pattern applied to a missing claim, a string that is
-/// not UTF-8, or a number that Consul rounds.
+/// Whether Consul may match where we do not: a pattern or the empty string compared with a missing
+/// claim, a string that is not UTF-8, or a number that Consul rounds.
 fn may_be_stricter(selector: &str, claims: &Value) -> bool {
-    selector.contains("matches") || selector.contains("\\xff") || has_huge_number(claims)
+    ["matches", "\"\"", "``", "\\xff"].iter().any(|part| selector.contains(part))
+        || has_huge_number(claims)
 }
 
 fn has_huge_number(claims: &Value) -> bool {

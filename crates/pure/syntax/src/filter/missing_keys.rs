@@ -1,17 +1,20 @@
-//! A stricter `matches` for expressions that grant access.
+//! Stricter handling of missing map keys, for expressions that grant access.
 //!
-//! go-bexpr evaluates `map.key matches "…"` to true when the map lacks the key. In a binding rule
-//! that would admit every client that leaves the claim out.
+//! go-bexpr evaluates `map.key matches "…"` and `map.key != ""` to true when the map lacks the key.
+//! In a binding rule that would admit every client that leaves the claim out.
+
+use serde_json::{Value, json};
 
 use super::{
     Filter, Kind,
     compile::{Operand, Question, Test},
     expression::{Operator, Verb},
 };
+use crate::pattern::Budget;
 
 impl Filter {
-    /// Makes `field.key matches PATTERN` require the key, where `field` is a top-level map, unless
-    /// the pattern matches the empty string. The result never accepts a row that `self` rejects.
+    /// In a top-level map of strings, a missing key satisfies no comparison that the empty string
+    /// would fail. The result never accepts a row that `self` rejects.
     #[must_use]
     pub fn requiring_matched_keys(mut self) -> Self {
         self.test = self.test.map(|test| restrict(test, true));
@@ -19,8 +22,8 @@ impl Filter {
     }
 }
 
-/// `positive`: the test is below an even number of `not`s. Restricting any other test would make
-/// the whole expression accept more.
+/// `positive`: the test is below an even number of `not`s. There a false result makes the whole
+/// expression accept less; elsewhere a true one does.
 fn restrict(test: Test, positive: bool) -> Test {
     let each = |tests: Vec<Test>| -> Vec<Test> {
         tests.into_iter().map(|test| restrict(test, positive)).collect()
@@ -29,26 +32,31 @@ fn restrict(test: Test, positive: bool) -> Test {
         Test::Not(operand) => Test::Not(Box::new(restrict(*operand, !positive))),
         Test::All(operands) => Test::All(each(operands)),
         Test::Any(operands) => Test::Any(each(operands)),
-        Test::Ask(question) => match key_is_present(&question).filter(|_| positive) {
-            Some(guard) => Test::All(vec![Test::Ask(guard), Test::Ask(question)]),
+        Test::Ask(question) => match guard(&question, positive).map(Test::Ask) {
+            Some(is_present) if positive => Test::All(vec![is_present, Test::Ask(question)]),
+            Some(is_missing) => Test::Any(vec![is_missing, Test::Ask(question)]),
             None => Test::Ask(question),
         },
     }
 }
 
-/// The test `"key" in field` that a `matches` needs, if it needs one.
-fn key_is_present(question: &Question) -> Option<Question> {
-    let (Operand::Pattern(pattern), [map, key]) = (&question.operand, &question.selector[..])
-    else {
-        return None;
-    };
+/// The test `"key" in field`, or `"key" not in field` unless `positive`, if a missing key would
+/// accept more than the empty string.
+fn guard(question: &Question, positive: bool) -> Option<Question> {
+    let [map, key] = &question.selector[..] else { return None };
     let field = question.row.iter().find(|field| field.name == map)?;
-    if question.operator.negated || !matches!(field.kind, Kind::Map(_)) || pattern.is_match("") {
+    if !matches!(field.kind, Kind::Map(Kind::String)) {
         return None;
     }
-    let mut guard = question.clone();
-    guard.selector = vec![map.clone()];
-    guard.operator = Operator { verb: Verb::In, negated: false };
-    guard.operand = Operand::Text(key.clone());
-    Some(guard)
+    let test = Test::Ask(question.clone());
+    let accepts = |entries: Value| {
+        let result = test.is_true_of(&json!({ map: entries }), &mut Budget::new(u64::MAX));
+        result.is_ok_and(|result| result == positive)
+    };
+    (accepts(json!({})) && !accepts(json!({ key: "" }))).then(|| Question {
+        row: question.row,
+        selector: vec![map.clone()],
+        operator: Operator { verb: Verb::In, negated: !positive },
+        operand: Operand::Text(key.clone()),
+    })
 }

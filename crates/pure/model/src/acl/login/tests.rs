@@ -121,6 +121,20 @@ fn a_missing_claim_does_not_match_a_pattern() {
 }
 
 #[test]
+fn a_selector_that_excludes_the_empty_string_requires_the_claim() {
+    let callers = [json!({}), json!({"svc": ""}), json!({"svc": "web"})].map(|one| caller(&one));
+    for selector in [
+        r#"value.svc != """#,
+        r#"not (value.svc == "")"#,
+        r#"not (value.svc == "" or value.svc == "guest")"#,
+        "value.svc not matches `^$`",
+    ] {
+        let matches = callers.each_ref().map(|caller| caller.match_selector(selector));
+        assert_eq!(matches, [false, false, true], "{selector}");
+    }
+}
+
+#[test]
 fn a_claim_cannot_reach_a_name_by_a_slash_or_a_look_alike() {
     let bound = |kind: &str, claim: &str| {
         let rule = BindingRule {
