@@ -21,7 +21,7 @@ pub enum DefaultPolicy {
 pub struct Authorizer {
     /// The narrowest first: each speaks only where those before it are silent.
     blocks: Vec<(Place, Block)>,
-    /// Consulted where `blocks` are silent, and only for their denials.
+    /// `blocks` merged with the rules that only restrict, if there are any. Only denials count.
     limits: Vec<(Place, Block)>,
     default: DefaultPolicy,
 }
@@ -56,8 +56,8 @@ impl Authorizer {
 
     /// What the rules say about a right; `None` if they are silent.
     pub fn decide(&self, right: &Right) -> Option<bool> {
-        let limited = || decide(&self.limits, right).filter(|is_allowed| !is_allowed);
-        decide(&self.blocks, right).or_else(limited)
+        let denial = decide(&self.limits, right).filter(|is_allowed| !is_allowed);
+        denial.or_else(|| decide(&self.blocks, right))
     }
 
     /// Whether there is any rule for just this namespace, or for one of just this partition:

@@ -24,7 +24,7 @@ use crate::{Tenancy, tenancy::ALL_NAMESPACES};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
     blocks: BTreeMap<Place, Block>,
-    /// Rules that grant nothing. Where `blocks` are silent, they deny what they would not allow.
+    /// Rules that grant nothing, but deny whatever they would deny if they were in `blocks`.
     limits: BTreeMap<Place, Block>,
 }
 
@@ -142,7 +142,14 @@ impl Rules {
     }
 
     /// The completed blocks and limits, each with the narrowest first.
-    pub(super) fn into_blocks(self) -> [Vec<(Place, Block)>; 2] {
+    pub(super) fn into_blocks(mut self) -> [Vec<(Place, Block)>; 2] {
+        // Whether a limit applies depends on the other rules: `mesh = "READ"` overrides
+        // `operator = "write"`, but yields to `mesh = "write"`.
+        if !self.limits.is_empty() {
+            for (place, block) in &self.blocks {
+                self.limits.entry(place.clone()).or_default().add_all(block);
+            }
+        }
         [self.blocks, self.limits].map(|blocks| {
             let completed = blocks.into_iter().map(|(place, block)| (place, block.completed()));
             let mut blocks: Vec<_> = completed.collect();

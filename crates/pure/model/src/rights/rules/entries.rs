@@ -7,6 +7,10 @@ use syntax::hcl::{
     items::{Item, Node},
 };
 
+/// More characters than any known word has. JSON repeats a key for each object below it, so reading
+/// all of a long key each time would take quadratic time.
+const MAX_WORD: usize = 32;
+
 /// An item without the keys that have been consumed.
 #[derive(Clone, Copy)]
 pub(super) struct Entry<'d> {
@@ -61,9 +65,9 @@ impl<'d> Entry<'d> {
         self.key().chars().map(fold_case).eq(word.chars())
     }
 
-    /// The first key as a word.
+    /// The first key as a word, cut off at [`MAX_WORD`].
     pub(super) fn word(&self) -> String {
-        self.key().chars().map(fold_case).collect()
+        self.key().chars().take(MAX_WORD).map(fold_case).collect()
     }
 
     /// The bodies below a word that has been consumed; `None` if the value is not a block.

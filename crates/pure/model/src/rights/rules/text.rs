@@ -54,6 +54,9 @@ const SHARED: [Resource; 7] = [
 const PREFIX: &str = "_prefix";
 /// Words that begin a block of rules; each also with `_prefix`.
 const BLOCKS: [&str; 2] = ["namespace", "partition"];
+/// Maximum length of a namespace or partition label, in bytes; names have at most 64. JSON repeats
+/// the label for each rule below it, so an unbounded one would take quadratic memory.
+const MAX_PLACE_LABEL: usize = 1_024;
 /// Maximum number of defects, and of warnings, that are kept for one text.
 const MAX_FINDINGS: usize = 10;
 
@@ -131,6 +134,10 @@ impl Reading<'_> {
             let (word, position) = (&*entry.word(), entry.position);
             let noun = word.strip_suffix(PREFIX).unwrap_or(word);
             let is_prefix = noun != word;
+            if word.is_ascii() && !entry.key().chars().take(word.len()).all(|c| c.is_ascii()) {
+                let key = shown(entry.key());
+                self.warn(position, format!("\"{key}\" is read as \"{word}\"; write it in ASCII"));
+            }
             if let Some((_, resource)) = NAMED.into_iter().find(|(known, _)| *known == noun) {
                 let kind = Kind { word, resource, is_prefix, place, position };
                 for body in bodies(word, *entry)? {
@@ -276,6 +283,10 @@ impl Reading<'_> {
                 self.reject(entry.position, missing_label(word, noun != word));
             }
             let label = body.label.cloned().unwrap_or_default();
+            if label.len() > MAX_PLACE_LABEL {
+                let problem = format!("its label is longer than {MAX_PLACE_LABEL} bytes");
+                return Err(RulesError::Elsewhere { rule: word.to_owned(), problem });
+            }
             let inside = self.inside(word, noun, noun != word, &label, around)?;
             let first = self.parsed.statements.len();
             self.block(&body.entries, &inside)?;
@@ -319,6 +330,7 @@ impl Reading<'_> {
         let others =
             values.iter().filter(|(other, ..)| *other != key && self.dialect == Dialect::Own);
         let cap = others.filter_map(|(_, text, _)| Level::parse(text)).reduce(Level::narrower);
+        let text = if text.is_empty() && cap == Some(Level::Deny) { "deny" } else { text };
         Ok(Some(Field { text, cap, position }))
     }
 

@@ -49,6 +49,40 @@ fn a_stored_rule_without_a_label_keeps_restricting() {
 }
 
 #[test]
+fn a_rule_that_no_longer_grants_still_overrides_broader_rules() {
+    let (operator, mesh) = (r#"operator = "write""#, r#"mesh = "READ""#);
+    assert!(allows(&[operator, mesh], "mesh:read") && !allows(&[operator, mesh], "mesh:write"));
+    assert!(allows(&[mesh, r#"mesh = "write""#], "mesh:write"));
+    assert!(allows(&[r#"operator = "READ" mesh = "write""#], "mesh:write"));
+    // As for a policy whose datacenter is in upper case.
+    let narrow = Rules::parse(r#"key_prefix "secret/" { policy = "read" }"#).unwrap();
+    let broad = Rules::parse(r#"key_prefix "" { policy = "write" }"#).unwrap();
+    let rules = Rules::merged([&narrow.without_grants(), &broad]);
+    let authorizer = Authorizer::new(rules, DefaultPolicy::Deny);
+    let asked = ["key:write a", "key:read secret/a", "key:write secret/a"];
+    assert_eq!(asked.map(|asked| authorizer.allows(&right(asked))), [true, true, false]);
+}
+
+#[test]
+fn another_spelling_does_not_erase_a_denial_or_grant_without_a_warning() {
+    assert!(!allows(&[r#"acl = "deny" ACL = """#, r#"acl = "write""#], "acl:read"));
+    let service = r#"service "a" { policy = "read" intentions = "deny" Intentions = "" }"#;
+    assert!(!allows(&[service], "intention:read a"));
+    assert_eq!(
+        warnings("\u{212a}ey \"a\" { policy = \"write\" }"),
+        ["At 1:1: \"\\u{212a}ey\" is read as \"key\"; write it in ASCII"]
+    );
+}
+
+#[test]
+fn a_namespace_label_has_a_maximum_length() {
+    let text = |length| format!(r#"namespace "{}" {{ acl = "read" }}"#, "a".repeat(length));
+    assert!(Rules::parse(&text(1_024)).is_ok());
+    let error = Rules::parse(&text(1_025)).unwrap_err().to_string();
+    assert!(error.contains("longer than 1024 bytes"), "{error}");
+}
+
+#[test]
 fn json_is_as_lenient_as_in_consul() {
     for (text, is_warned) in [
         (r#"{"key_prefix": {"": {"policy": "write",},},}"#, false),
