@@ -1,12 +1,22 @@
 //! Finds stored ACL objects that do not grant what they seem to.
 
-use model::{Tenancy, acl::Policy, shown};
+use model::{
+    Tenancy,
+    acl::{
+        AuthMethod, BindingRule, Policy,
+        login::{Method, check_binding_rule},
+    },
+    shown,
+};
 
-use crate::Store;
+use crate::{Store, keys::acl_key};
+
+/// Maximum length of the reason in a warning, in characters before escaping.
+const MAX_REASON: usize = 400;
 
 impl Store {
-    /// One line of ASCII for each policy, role and token with a warning, in all namespaces. It
-    /// parses every policy, so it is meant for a start or a restore.
+    /// One line of ASCII for each policy, role, token, auth method, binding rule and namespace with
+    /// a warning. It parses every policy and selector, so it is meant for a start or a restore.
     pub fn acl_warnings(&self) -> Vec<String> {
         let policies = self.acl_policies.rows.values().filter_map(|row| policy_warning(&row.value));
         let roles = self.acl_roles.rows.values().filter_map(|row| {
@@ -17,8 +27,49 @@ impl Store {
             let (token, warning) = (&row.value, row.value.grants.warning()?);
             Some(format!("{}: {warning}", title("token", &token.accessor_id, &token.tenancy())))
         });
-        policies.chain(roles).chain(tokens).collect()
+        let methods =
+            self.acl_auth_methods.rows.values().filter_map(|row| method_warning(&row.value));
+        let rules = self.acl_binding_rules.rows.values();
+        let rules = rules.filter_map(|row| self.binding_rule_warning(&row.value));
+        let namespaces = self.namespaces.rows.values().filter_map(|row| {
+            let (namespace, problem) = (&row.value, ascii(&row.value.acl_problem()?));
+            let partition = Tenancy::of_partition(&namespace.partition);
+            let title = title("namespace", &namespace.name, &partition);
+            Some(format!("{title}: part of its defaults has no effect: {problem}"))
+        });
+        policies.chain(roles).chain(tokens).chain(methods).chain(rules).chain(namespaces).collect()
     }
+
+    /// Names a rule that would be rejected now. One of an unusable method is not checked.
+    pub(crate) fn binding_rule_warning(&self, rule: &BindingRule) -> Option<String> {
+        let method = acl_key(&rule.tenancy(), &rule.auth_method.to_lowercase());
+        let method = Method::of(self.acl_auth_methods.get(&method)?).ok()?;
+        let error = check_binding_rule(rule, method.blank()).err()?;
+        Some(format!(
+            "the binding rule {} of {}: it grants nothing, and may fail logins, until it is updated: {}",
+            ascii(&rule.id),
+            title("auth method", &rule.auth_method, &rule.tenancy()),
+            ascii(&error.0),
+        ))
+    }
+}
+
+/// Names a method that would be rejected now.
+pub(crate) fn method_warning(method: &AuthMethod) -> Option<String> {
+    let warning = ascii(&Method::warning(method)?);
+    Some(format!("{}: {warning}", title("auth method", &method.name, &method.tenancy())))
+}
+
+/// A header can carry only printable ASCII.
+fn ascii(reason: &str) -> String {
+    let mut ascii = String::new();
+    for c in reason.chars().take(MAX_REASON) {
+        match c {
+            ' '..='~' => ascii.push(c),
+            other => ascii.extend(other.escape_default()),
+        }
+    }
+    ascii
 }
 
 /// A policy's name with its first warning, which is the most serious.
@@ -36,3 +87,6 @@ fn title(noun: &str, name: &str, tenancy: &Tenancy) -> String {
     let title = format!("the {noun} \"{}\"", shown(name).escape_default());
     if *tenancy == Tenancy::default() { title } else { format!("{title} of {tenancy}") }
 }
+
+#[cfg(test)]
+mod tests;

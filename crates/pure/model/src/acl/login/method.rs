@@ -4,7 +4,7 @@ use serde_json::Value;
 use syntax::duration::GoDuration;
 
 use super::{
-    Attributes, AwsIamSettings, JwtSettings, KubernetesSettings, OidcSettings,
+    Attributes, AwsIamSettings, JwtSettings, KeySource, KubernetesSettings, OidcSettings,
     check_token_name_format,
 };
 use crate::{
@@ -100,6 +100,30 @@ impl Method {
             .and_then(|()| check_token_name_format(method, &read.blank()))
             .map_err(|reason| InvalidObject(format!("Invalid Auth Method: {reason}")))?;
         Ok(read)
+    }
+
+    /// Why a stored method would be rejected if it were written now, as far as its text shows.
+    pub fn warning(method: &AuthMethod) -> Option<String> {
+        let read = match Self::of(method) {
+            Ok(read) => read,
+            Err(error) => return Some(format!("its logins fail until it is updated: {error}")),
+        };
+        if let Err(error) = Self::validated(method) {
+            return Some(format!("no longer accepted, and some of its logins may fail: {error}"));
+        }
+        let ca = match &read {
+            Self::Jwt(JwtSettings {
+                source: KeySource::KeySet { ca, .. } | KeySource::Discovery { ca, .. },
+                ..
+            })
+            | Self::Oidc(OidcSettings { ca, .. })
+            | Self::Kubernetes(KubernetesSettings { ca, .. }) => &**ca,
+            Self::Jwt(_) | Self::AwsIam(_) => "",
+        };
+        (!ca.is_empty() && !ca.contains("CERTIFICATE-----")).then(|| {
+            "its logins over HTTPS fail until it is updated: its CA setting holds no certificate in PEM"
+                .to_owned()
+        })
     }
 
     /// Which facts there can be about a caller, all of them empty.

@@ -7,10 +7,7 @@ mod tests;
 
 use model::{
     Indexed, Secret, Tenancy,
-    acl::{
-        AuthMethod, BindingRule, Grants, Link, Policy, Role, Token,
-        login::{Method, check_binding_rule},
-    },
+    acl::{AuthMethod, BindingRule, Grants, Link, Policy, Role, Token},
     rights::Rules,
     tenancy::DEFAULT,
 };
@@ -19,7 +16,10 @@ use syntax::duration::GoDuration;
 
 use super::{Adoption, fields, keep_creation, row};
 use crate::{
-    AclCommand, Key, Refusal, Reply, acl_warnings::policy_warning, keys::acl_key, official::Value,
+    AclCommand, Key, Refusal, Reply,
+    acl_warnings::{method_warning, policy_warning},
+    keys::acl_key,
+    official::Value,
     table::Table,
 };
 
@@ -95,10 +95,8 @@ impl Adoption<'_> {
         let (create, modify) = method.indexes();
         let key = acl_key(&method.tenancy(), &method.name.to_lowercase());
         let name = method.name.clone();
-        if let Err(error) = Method::of(&method) {
-            self.remark(&format!(
-                "logins with the auth method \"{name}\" fail until it is updated: {error}"
-            ));
+        if let Some(warning) = method_warning(&method) {
+            self.remark(&warning);
         }
         let put = self.at(modify, |to| to.acl(&AclCommand::AuthMethodPut(method)));
         if self.has_taken(put, "auth method", &name) {
@@ -111,13 +109,8 @@ impl Adoption<'_> {
         let rule: BindingRule = row(content(record)?)?;
         let ((create, modify), key) = (rule.indexes(), acl_key(&rule.tenancy(), &rule.id));
         let id = rule.id.clone();
-        let method = acl_key(&rule.tenancy(), &rule.auth_method.to_lowercase());
-        if let Some(Ok(method)) =
-            self.store.acl_auth_methods.get(&method).map(|row| Method::of(row))
-            && let Err(error) = check_binding_rule(&rule, method.blank())
-        {
-            let method = &rule.auth_method;
-            self.remark(&format!("the binding rule {id} of the auth method \"{method}\" is invalid here until it is updated: {error}"));
+        if let Some(warning) = self.store.binding_rule_warning(&rule) {
+            self.remark(&warning);
         }
         let put = self.at(modify, |to| to.acl(&AclCommand::BindingRulePut { rule, create: true }));
         if self.has_taken(put, "binding rule", &id) {

@@ -86,13 +86,13 @@ fn whatever_fails_here_is_named() {
         &restored,
         &[
             "the policy \"bytes\": tokens with this policy are refused",
-            "the auth method \"other\" fail",
+            "the auth method \"other\": its logins fail",
             "the binding rule r of the auth method \"aws\"",
             "the token accessor: no such ACL templated policy",
             "the prepared query \"geo-\"",
         ],
     );
-    assert_eq!(restored.store.acl_warnings(), restored.remarks[..1]);
+    assert_eq!(restored.store.acl_warnings(), restored.remarks[..3]);
 }
 
 #[test]

@@ -1,0 +1,59 @@
+//! Objects that an earlier release accepted are still applied from its log, and are named.
+
+use model::Namespace;
+use serde_json::{Value, from_value, json};
+
+use crate::{AclCommand, Command, Envelope, FORMAT, RequestId, Store};
+
+fn method(name: &str, kind: &str, config: &Value) -> Command {
+    let method = from_value(json!({"Name": name, "Type": kind, "Config": config})).unwrap();
+    Command::Acl(AclCommand::AuthMethodPut(method))
+}
+
+fn rule(id: &str, selector: &str, name: &str) -> Command {
+    let rule = json!({
+        "ID": id, "AuthMethod": "Good", "Selector": selector, "BindType": "policy", "BindName": name,
+    });
+    let rule = from_value(rule).unwrap();
+    Command::Acl(AclCommand::BindingRulePut { rule, create: true })
+}
+
+#[test]
+fn methods_rules_and_namespaces_that_are_now_rejected_are_named() {
+    let jwt = json!({"JWTValidationPubKeys": ["k"], "ClaimMappings": {"a": "a"}});
+    let aws = json!({
+        "BoundIAMPrincipalARNs": ["arn:aws:iam::123456789012:role/*/web"],
+        "EnableIAMEntityDetails": true,
+    });
+    let k8s = json!({"Host": "https://k8s", "CACert": "ca.pem", "ServiceAccountJWT": "eyJhbGciOiJSUzI1NiJ9.e30.c2ln"});
+    let acls = from_value(json!({"PolicyDefault": [{"Name": "denies"}]})).unwrap();
+    let namespace = Namespace { name: "team".into(), acls, ..Namespace::builtin("default") };
+    let commands = [
+        method("Good", "jwt", &jwt),
+        method("aws", "aws-iam", &aws),
+        method("k8s", "kubernetes", &k8s),
+        rule("r1", "value.a matches `^a+$`", "web"),
+        rule("r2", "value.a matches `(?x) \u{e4}`", "web"),
+        rule("r3", "", "team/admin"),
+        Command::NamespacePut { namespace, create: true },
+    ];
+    let mut store = Store::default();
+    for (index, command) in (2..).zip(commands) {
+        let envelope =
+            Envelope { format: FORMAT, now: 1, request_id: RequestId(index, 1), command };
+        store.apply(index, &envelope);
+    }
+    let expected = [
+        ("the auth method \"aws\": no longer accepted", "Only one wildcard"),
+        ("the auth method \"k8s\": ", "no certificate"),
+        ("the binding rule r2 of the auth method \"Good\": ", "Selector is invalid"),
+        ("the binding rule r3 of the auth method \"Good\": ", "invalid bind name"),
+        ("the namespace \"team\": ", "ACLs.PolicyDefault"),
+    ];
+    let warnings = store.acl_warnings();
+    assert_eq!(warnings.len(), expected.len(), "{warnings:#?}");
+    for (warning, (title, reason)) in warnings.iter().zip(expected) {
+        assert!(warning.starts_with(title) && warning.contains(reason), "{warning}");
+        assert!(warning.is_ascii(), "{warning}");
+    }
+}
