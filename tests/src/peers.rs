@@ -98,7 +98,7 @@ impl Cluster {
 
     /// Registers one instance with a TTL check that passes.
     pub fn register(&self, service: &str, port: u16) {
-        let check = json!({ "TTL": "10m", "Status": "passing" });
+        let check = json!({ "TTL": "10h", "Status": "passing" });
         let body =
             json!({ "Name": service, "ID": format!("{service}-1"), "Port": port, "Check": check });
         self.ask("PUT", "/v1/agent/service/register", &body.to_string());

@@ -11,6 +11,8 @@ use crate::token;
 /// Patterns and what stands in their place. The order matters: a certificate holds other patterns.
 static MASKS: LazyLock<Vec<(Regex, &'static str)>> = LazyLock::new(|| {
     let masks = [
+        // The recorded build had no revision.
+        (r"(?m)^Revision [0-9a-f]+\n", ""),
         (r"-----BEGIN [A-Z ]+-----[\s\S]*?-----END [A-Z ]+-----", "PEM"),
         (r"\b[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}\b", "UUID"),
         (

@@ -1,6 +1,6 @@
 //! An intention as a plan carries it: one caller of one destination.
 
-use std::fmt;
+use std::{cmp::Reverse, fmt};
 
 use model::{
     ConfigEntry, Str,
@@ -26,7 +26,12 @@ pub fn rules<'e>(
     entries: impl IntoIterator<Item = &'e ConfigEntry>,
     destination: &Service,
 ) -> Vec<Rule> {
-    let about = sorted(unsorted(entries).filter(|one| one.is_to(destination)));
+    let mut about = sorted(unsorted(entries).filter(|one| one.is_to(destination)));
+    // Names match in any case, so of two spellings of one caller the stricter must come first.
+    about.sort_by_cached_key(|one| {
+        let Source { precedence, peer, name, .. } = one.source;
+        (Reverse(*precedence), peer.to_lowercase(), name.to_lowercase(), one.allows())
+    });
     about
         .into_iter()
         .map(|one| Rule {

@@ -114,7 +114,11 @@ pub fn deciding<'e>(
     destination: &Service,
 ) -> Option<Intention<'e>> {
     let decides = |one: &&Intention<'e>| one.is_from(source) && one.is_to(destination);
-    intentions.iter().find(decides).copied()
+    let mut matching = intentions.iter().filter(decides);
+    let first = matching.next()?;
+    // A tie means two spellings of one name, of which the stricter decides.
+    let mut tied = matching.take_while(|other| other.source.precedence == first.source.precedence);
+    Some(*tied.find(|other| first.allows() && !other.allows()).unwrap_or(first))
 }
 
 impl Intention<'_> {

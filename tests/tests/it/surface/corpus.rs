@@ -47,7 +47,7 @@ pub(super) fn run(binary: &Path, routes: &[String], expected: &Surface, surface:
 
     // The first release has no ACLs and refuses to start with them.
     let acl = format!(r#"acl {{ enabled = true tokens {{ initial_management = "{TOKEN}" }} }}"#);
-    if let Ok(mut agent) = start("guarded", &acl) {
+    if let Ok(mut agent) = start("guarded", &format!("{acl}\n{telemetry}")) {
         agent.token = Some(TOKEN.to_owned());
         Script::new(&agent, expected).run("corpus-acl.txt", surface);
     }
@@ -112,10 +112,13 @@ impl<'a> Script<'a> {
         };
         let Some(output) = output else { return BTreeSet::new() };
         let value = serde_json::from_str::<Value>(&output).unwrap_or_default();
-        if path.starts_with("/v1/agent/metrics") {
-            found.extend(metric_names(&output, &value));
-        }
         facts::fields("", &value, &mut found);
+        if path.starts_with("/v1/agent/metrics") {
+            // These cover the last ten seconds only. Their names are checked in Prometheus' format.
+            found
+                .retain(|fact| !fact.starts_with(".Counters[]") && !fact.starts_with(".Samples[]"));
+            found.extend(metric_names(&output, &value["Gauges"]));
+        }
         for (name, member) in value.as_object().into_iter().flatten() {
             self.variables.extend(member.as_str().map(|text| (name.clone(), text.to_owned())));
         }
@@ -124,10 +127,9 @@ impl<'a> Script<'a> {
 }
 
 /// Names in either format of metrics, with `HOST` for the name of this machine or node.
-fn metric_names(text: &str, json: &Value) -> Vec<String> {
-    let groups = json.as_object().into_iter().flat_map(|groups| groups.values());
-    let metrics = groups.filter_map(Value::as_array).flatten();
-    let in_json = metrics.filter_map(|metric| metric["Name"].as_str());
+fn metric_names(text: &str, gauges: &Value) -> Vec<String> {
+    let in_json =
+        gauges.as_array().into_iter().flatten().filter_map(|gauge| gauge["Name"].as_str());
     let in_text = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let sanitized = host.replace(|c: char| !c.is_ascii_alphanumeric(), "_");

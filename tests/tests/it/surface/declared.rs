@@ -31,11 +31,12 @@ pub(super) fn settings(sources: &Path, surface: &mut Surface) {
     for row in page.lines().filter(|line| line.starts_with("| `")) {
         let cells: Vec<_> = row.split('|').map(|cell| cell.trim().trim_matches('`')).collect();
         let ["", key, _, _, flag, reload, support, ..] = cells[..] else { continue };
+        // An idle setting has nothing to do, which is all that it promises.
+        let is_effective = support == "yes" || support.starts_with("idle");
         let facts = [
             ("accepted", !support.starts_with("refused")),
-            // An idle setting has nothing to do, which is all that it promises.
-            ("effective", support == "yes" || support.starts_with("idle")),
-            ("reloadable", !reload.is_empty() && support == "yes"),
+            ("effective", is_effective),
+            ("reloadable", is_effective && !reload.is_empty()),
             (flag, !flag.is_empty()),
         ];
         let facts = facts.into_iter().filter(|(_, holds)| *holds);

@@ -17,6 +17,7 @@ fn another(path: &str, kind: Kind, now: Option<&Value>) -> Value {
         "acl.default_policy" => json!("deny"),
         "limits.txn_max_req_len" => json!(16 << 20),
         "dns_config.recursor_strategy" => json!("random"),
+        "limits.request_limits.mode" => json!("enforcing"),
         "bootstrap_expect" => json!(3),
         "ports.sidecar_max_port" => json!(22_000),
         "connect.ca_config.leaf_cert_ttl" => json!("2h"),

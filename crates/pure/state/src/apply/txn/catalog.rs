@@ -11,7 +11,8 @@ use super::Done;
 use crate::{
     Refusal, Store,
     apply::{Transaction, cas_holds},
-    keys::{check_key, node_id_prefix, node_key, node_of_id_index, service_key},
+    apply_version::NODE_RENAMES,
+    keys::{check_key, node_id_prefix, node_key, node_of_id_index, scope_prefix, service_key},
 };
 
 impl Transaction<'_> {
@@ -163,6 +164,12 @@ impl Store {
     /// The node with the id of `wanted`, or without one that of its name.
     pub(crate) fn find_node(&self, scope: &Scope, wanted: &Node) -> Option<&Arc<Node>> {
         let of_name = self.nodes.get(&node_key(scope, &wanted.node));
+        if self.apply_version < NODE_RENAMES && !wanted.id.is_empty() {
+            // Older log entries compared IDs exactly, and must replay as they were applied.
+            let all = scope_prefix(scope);
+            let rows = self.nodes.range(&all).map(|(_, row)| &row.value);
+            return of_name.into_iter().chain(rows).find(|node| node.id == wanted.id);
+        }
         let has_id = |node: &Arc<Node>| node.id.eq_ignore_ascii_case(&wanted.id);
         if wanted.id.is_empty() || of_name.is_some_and(has_id) {
             return of_name;
