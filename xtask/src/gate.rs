@@ -3,6 +3,7 @@
 mod build;
 mod inventory;
 mod jobs;
+mod passed;
 mod pool;
 
 use std::collections::BTreeSet;
@@ -43,8 +44,13 @@ pub(crate) fn test(args: &[String]) -> Result<(), String> {
         println!("{tests} tests in {} binaries", artifacts.suites.len());
         Ok(())
     })?;
-    let (jobs, left_out) = jobs::plan(&root, &artifacts, selection)?;
+    let (mut jobs, mut left_out) = jobs::plan(&root, &artifacts, selection)?;
     let logs = root.join("target/test-logs");
+    if quick {
+        let unchanged = jobs.extract_if(.., |job| job.stamp(&logs).is_current()).count();
+        left_out.extend(["clippy".to_owned(), "linters".to_owned()]);
+        left_out.push(format!("{unchanged} binaries that passed before and have not changed"));
+    }
     step::timed("tests", || report(&pool::run(jobs, jobs::concurrency(), &logs)))?;
     println!("\nAll steps passed in {}.", step::duration(start.elapsed()));
     if !left_out.is_empty() {

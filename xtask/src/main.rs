@@ -28,7 +28,8 @@ Usage: cargo xtask <verb>
                start two clusters and walk through docs/walkthrough.md
   test [--quick]
                what CI runs: fmt --check, tidy, linters, clippy, all tests, the web UI in a browser,
-               published clients; --quick leaves out clippy and the slow suites
+               published clients; --quick leaves out the linters, the slow suites, and
+               test binaries that passed before and have not changed
   lint         linters for JavaScript, Python, Go and shell, a part of test
   browser      the web UI of two clusters in a real browser, a part of test
   clients      published clients in Go, Python and JavaScript, Prometheus and HAProxy, a part of test

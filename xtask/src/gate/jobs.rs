@@ -20,7 +20,15 @@ pub(super) enum Selection {
 
 /// Binaries that `--quick` leaves out, slowest first: they start first, so that the last jobs of a
 /// run are short.
-const SLOW: &[&str] = &["tests hostile", "tests it", "bench smoke", "tests golden"];
+const SLOW: &[&str] = &[
+    "tests hostile",
+    "tests it",
+    "bench smoke",
+    "fuzz replay",
+    "peering pair",
+    "tests golden",
+    "fuzz growth",
+];
 
 /// Test threads per core. Many tests wait for a timer or another process most of the time.
 const THREADS_PER_CORE: usize = 2;

@@ -1,11 +1,12 @@
 //! Runs test jobs concurrently, each with its output in a log file of its own.
 
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
+use super::passed::Stamp;
 use crate::step;
 
 /// A test binary, or another program that passes by exiting with 0.
@@ -13,6 +14,16 @@ use crate::step;
 pub(super) struct Job {
     pub(super) name: String,
     pub(super) command: Command,
+}
+
+impl Job {
+    fn file(&self, logs: &Path, extension: &str) -> PathBuf {
+        logs.join(format!("{}.{extension}", self.name.replace([' ', '/'], "-")))
+    }
+
+    pub(super) fn stamp(&self, logs: &Path) -> Stamp {
+        Stamp::of(self.file(logs, "passed"), &self.command)
+    }
 }
 
 /// A job that has ended.
@@ -37,13 +48,15 @@ pub(super) fn run(jobs: Vec<Job>, concurrency: usize, logs: &Path) -> Vec<Outcom
     })
 }
 
-fn run_one(Job { name, mut command }: Job, logs: &Path) -> Outcome {
+fn run_one(job: Job, logs: &Path) -> Outcome {
     let start = Instant::now();
-    let path = logs.join(format!("{}.log", name.replace([' ', '/'], "-")));
+    let (path, stamp) = (job.file(logs, "log"), job.stamp(logs));
+    let Job { name, mut command } = job;
     let ended = std::fs::create_dir_all(logs).and_then(|()| {
         let file = File::create(&path)?;
         let status =
             command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).status()?;
+        stamp.record(status.success())?;
         let log = String::from_utf8_lossy(&std::fs::read(&path)?).into_owned();
         Ok((status.success(), format!("{log}\n{name}: {status}")))
     });

@@ -1,0 +1,54 @@
+//! Remembers which build of each test binary has passed, so that `--quick` can skip it.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The record of one job.
+#[derive(Debug)]
+pub(super) struct Stamp {
+    file: PathBuf,
+    /// The program and its modification time; `None` if that is unknown.
+    build: Option<String>,
+}
+
+impl Stamp {
+    pub(super) fn of(file: PathBuf, command: &Command) -> Self {
+        let program = Path::new(command.get_program());
+        let modified = program.metadata().and_then(|metadata| metadata.modified());
+        Self { file, build: modified.ok().map(|time| format!("{} {time:?}", program.display())) }
+    }
+
+    /// Whether the latest run was of this build, and passed.
+    pub(super) fn is_current(&self) -> bool {
+        self.build.is_some() && std::fs::read_to_string(&self.file).ok() == self.build
+    }
+
+    pub(super) fn record(&self, passed: bool) -> std::io::Result<()> {
+        std::fs::write(&self.file, self.build.as_deref().filter(|_| passed).unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use product_tests::scratch::Scratch;
+
+    use super::*;
+
+    #[test]
+    fn a_pass_counts_until_the_binary_changes_or_fails() {
+        let scratch = Scratch::new("stamp").unwrap();
+        let program = scratch.write("program", "").unwrap();
+        let stamp = || Stamp::of(scratch.path("stamp"), &Command::new(&program));
+        assert!(!stamp().is_current());
+        stamp().record(true).unwrap();
+        assert!(stamp().is_current());
+        stamp().record(false).unwrap();
+        assert!(!stamp().is_current());
+
+        stamp().record(true).unwrap();
+        std::fs::File::open(&program).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        assert!(!stamp().is_current());
+    }
+}
