@@ -67,7 +67,7 @@ pub fn behind_gateway(entry: &ConfigEntry) -> Vec<ServiceId> {
     match entry {
         ConfigEntry::IngressGateway(entry) => {
             let own = ServiceId::beside(&entry.tenancy, &entry.name);
-            let all = entry.listeners.iter().flat_map(|listener| &listener.services);
+            let all = entry.listeners.iter().flat_map(|listener| listener.services.iter());
             all.map(|to| own.or(&to.partition, &to.namespace, &to.name)).collect()
         }
         ConfigEntry::TerminatingGateway(entry) => {
@@ -105,7 +105,7 @@ impl GatewayService {
             gateway_kind: INGRESS_GATEWAY.into(),
             port: listener.port,
             protocol: listener.protocol.clone(),
-            hosts: to.hosts.clone(),
+            hosts: to.hosts.to_vec(),
             ..Self::default()
         };
         all.map(row).collect()

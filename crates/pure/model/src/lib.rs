@@ -7,6 +7,7 @@
 
 mod indexed;
 mod label;
+mod nullable;
 mod shape;
 mod shown;
 mod stored_times;
@@ -58,6 +59,7 @@ pub use gateway_service::GatewayService;
 pub use indexed::Indexed;
 pub use keyring::{GossipKey, Keyring};
 pub use kv::KvEntry;
+pub use nullable::Nullable;
 pub use partitions::{Namespace, Partition};
 pub use peering::{Peering, PeeringState, PeeringToken};
 pub use prepared_query::PreparedQuery;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use syntax::duration::{DurationError, GoDuration};
 
-use crate::{Str, Tenancy, shape, tenancy::default_name};
+use crate::{Nullable, Str, Tenancy, shape, tenancy::default_name};
 
 /// Time for which keys stay locked after their session has ended, unless it says another.
 pub const LOCK_DELAY: Duration = Duration::from_secs(15);
@@ -62,8 +62,8 @@ pub struct Session {
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub node_checks: Vec<Str>,
     /// Checks of instances on the node.
-    #[serde(default, with = "shape::null_when_empty_list")]
-    pub service_checks: Vec<ServiceCheck>,
+    #[serde(default)]
+    pub service_checks: Nullable<Vec<ServiceCheck>>,
     /// Checks of the node, as clients name them that were made for releases before 1.7.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<Str>,

@@ -38,7 +38,7 @@ impl Server {
             is_healthy: server.is_leader,
             server,
             version: self.options().version.into(),
-            meta: meta.clone(),
+            meta: BTreeMap::clone(&meta),
             stable_since,
             last_contact: Duration::ZERO,
             last_term,

@@ -115,7 +115,7 @@ impl AgentService {
             id: row.id.clone(),
             service: row.service.clone(),
             tags: row.tags.clone(),
-            meta: row.meta.clone(),
+            meta: BTreeMap::clone(&row.meta),
             port: row.port,
             ports: row.ports.clone(),
             address: row.address.clone(),

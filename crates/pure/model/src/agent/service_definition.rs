@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::CheckDefinition;
 use crate::{
-    Secret, Str,
+    Nullable, Secret, Str,
     catalog::{ConnectProxy, Locality, ServiceAddress, ServicePort},
     tolerant::{Fields, Problem, decode},
 };
@@ -22,12 +22,14 @@ pub struct ServiceDefinition {
     pub name: Str,
     /// Free labels.
     pub tags: Vec<Str>,
+    /// Whether `Tags` was written as `[]`.
+    pub has_empty_tags: bool,
     /// IP address or host name; empty means the node's.
     pub address: Str,
     /// Addresses by tag.
     pub tagged_addresses: BTreeMap<Str, ServiceAddress>,
     /// Free pairs.
-    pub meta: BTreeMap<Str, Str>,
+    pub meta: Nullable<BTreeMap<Str, Str>>,
     /// TCP port, 0 for none; the default one of `ports` if there are any.
     pub port: u16,
     /// Named ports.
@@ -94,10 +96,11 @@ impl ServiceDefinition {
             kind: fields.text("Kind"),
             id: fields.text("ID"),
             name: fields.text("Name"),
+            has_empty_tags: fields.is_empty_collection("Tags"),
             tags: fields.texts("Tags"),
             address: fields.text("Address"),
             tagged_addresses: fields.members("TaggedAddresses", ServiceAddress::read),
-            meta: fields.text_map("Meta"),
+            meta: Nullable::read(fields, "Meta", Fields::text_map),
             port,
             ports,
             socket_path: fields.text("SocketPath"),

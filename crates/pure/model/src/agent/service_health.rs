@@ -7,7 +7,6 @@ use super::AgentService;
 use crate::{
     CheckStatus, HealthCheck, Str,
     catalog::{NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX},
-    shape::null_when_empty_list,
 };
 
 /// One instance with its checks and the worst status among them.
@@ -36,6 +35,15 @@ impl AgentServiceHealth {
             service,
             checks: checks.into_iter().map(AgentCheck::from).collect(),
         }
+    }
+
+    /// For an instance whose `Tags` were written as `[]`: its checks print that instead of `null`.
+    #[must_use]
+    pub fn with_empty_tags(mut self) -> Self {
+        for check in self.checks.iter_mut().filter(|check| !check.service_id.is_empty()) {
+            check.service_tags.get_or_insert_default();
+        }
+        self
     }
 }
 
@@ -68,8 +76,7 @@ pub struct AgentCheck {
     #[serde(rename = "ServiceID")]
     pub service_id: Str,
     pub service_name: Str,
-    #[serde(serialize_with = "null_when_empty_list::serialize")]
-    pub service_tags: Vec<Str>,
+    pub service_tags: Option<Vec<Str>>,
     #[serde(rename = "Type")]
     pub kind: Str,
     pub exposed_port: u16,
@@ -89,7 +96,7 @@ impl From<&HealthCheck> for AgentCheck {
             output: check.output.clone(),
             service_id: check.service_id.clone(),
             service_name: check.service_name.clone(),
-            service_tags: check.service_tags.clone(),
+            service_tags: Some(check.service_tags.clone()).filter(|tags| !tags.is_empty()),
             kind: "".into(),
             exposed_port: 0,
             definition: empty_definition(),

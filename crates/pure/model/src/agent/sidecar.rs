@@ -32,7 +32,7 @@ impl ServiceDefinition {
         if sidecar.address.is_empty() {
             sidecar.address = self.address.clone();
         }
-        if sidecar.meta.is_empty() {
+        if sidecar.meta.is_empty() && !self.meta.is_empty() {
             sidecar.meta = self.meta.clone();
         }
         if sidecar.tags.is_empty() {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Locality;
-use crate::{Str, shape};
+use crate::{Nullable, Str, shape};
 
 /// A node of the catalog, ours or imported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,11 +29,11 @@ pub struct Node {
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub peer_name: Str,
     /// `lan`, `lan_ipv4`, `wan`, `wan_ipv4`, …
-    #[serde(default, with = "shape::null_when_empty")]
-    pub tagged_addresses: BTreeMap<Str, Str>,
+    #[serde(default)]
+    pub tagged_addresses: Nullable<BTreeMap<Str, Str>>,
     /// Free pairs; limits in [`super::validate_meta`].
-    #[serde(default, with = "shape::null_when_empty")]
-    pub meta: BTreeMap<Str, Str>,
+    #[serde(default)]
+    pub meta: Nullable<BTreeMap<Str, Str>>,
     /// Where it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub locality: Option<Locality>,

@@ -9,7 +9,7 @@ use super::{
     ports::{ServicePort, port_or_default},
     proxy::{Connect, ConnectProxy},
 };
-use crate::{Str, shape, tolerant::Fields};
+use crate::{Nullable, Str, shape, tolerant::Fields};
 
 /// The name of the service that every server is an instance of.
 pub const CONSUL: &str = "consul";
@@ -97,8 +97,8 @@ pub struct NodeService {
     )]
     pub tagged_addresses: BTreeMap<Str, ServiceAddress>,
     /// Free pairs; limits in [`super::validate_meta`].
-    #[serde(default, with = "shape::null_when_empty")]
-    pub meta: BTreeMap<Str, Str>,
+    #[serde(default)]
+    pub meta: Nullable<BTreeMap<Str, Str>>,
     /// TCP port, 0 for none; the default one of `ports` if there are any.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub port: u16,
@@ -175,7 +175,7 @@ impl NodeService {
             tags: Vec::new(),
             address: "".into(),
             tagged_addresses: BTreeMap::new(),
-            meta: BTreeMap::new(),
+            meta: Nullable::default(),
             port: 0,
             ports: Vec::new(),
             socket_path: "".into(),

@@ -8,7 +8,7 @@ use super::{
     CheckStatus, Connect, ConnectProxy, HealthCheck, Locality, Node, NodeService, ServiceAddress,
     ServicePort, Weights,
 };
-use crate::{Str, shape};
+use crate::{Nullable, Str, shape};
 
 /// One row of `/v1/health/service/…`: an instance, its node, and the checks of both.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,10 +45,10 @@ pub struct ServiceNode {
     pub node: Str,
     pub address: Str,
     pub datacenter: Str,
-    #[serde(default, with = "shape::null_when_empty")]
-    pub tagged_addresses: BTreeMap<Str, Str>,
-    #[serde(default, with = "shape::null_when_empty")]
-    pub node_meta: BTreeMap<Str, Str>,
+    #[serde(default)]
+    pub tagged_addresses: Nullable<BTreeMap<Str, Str>>,
+    #[serde(default)]
+    pub node_meta: Nullable<BTreeMap<Str, Str>>,
     pub service_kind: Str,
     #[serde(rename = "ServiceID")]
     pub service_id: Str,
@@ -95,7 +95,7 @@ impl ServiceNode {
             service_address: service.address.clone(),
             service_tagged_addresses: service.tagged_addresses.clone(),
             service_weights: service.weights,
-            service_meta: service.meta.clone(),
+            service_meta: BTreeMap::clone(&service.meta),
             service_port: service.port,
             service_ports: service.ports.clone(),
             service_socket_path: service.socket_path.clone(),

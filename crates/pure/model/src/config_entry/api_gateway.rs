@@ -8,10 +8,7 @@ use super::{
     refusal::{check_meta, refuse},
     settings::{entry, settings},
 };
-use crate::{
-    Str,
-    shape::{is_zero, null_when_empty_list},
-};
+use crate::{Nullable, Str, shape::is_zero};
 
 /// The kinds of entries that hold a certificate.
 const CERTIFICATES: [&str; 2] = ["inline-certificate", "file-system-certificate"];
@@ -20,8 +17,7 @@ entry! {
     /// One gateway; the name is that of its service.
     pub struct ApiGateway {
         /// The ports, each with a name.
-        #[serde(with = "null_when_empty_list")]
-        listeners: Vec<ApiGatewayListener> as "Listeners",
+        listeners: Nullable<Vec<ApiGatewayListener>> as "Listeners",
         /// What became of it.
         status: Status as "Status",
     }
@@ -49,15 +45,13 @@ settings! {
     /// TLS of a listener.
     pub struct ApiGatewayTls {
         /// Entries that hold its certificates; without one it speaks no TLS.
-        #[serde(with = "null_when_empty_list")]
-        certificates: Vec<ResourceReference> as "Certificates",
+        certificates: Nullable<Vec<ResourceReference>> as "Certificates",
         /// The newest version; empty, `TLS_AUTO`, or `TLSv1_0` to `TLSv1_3`.
         max_version: Str as "MaxVersion",
         /// The oldest version, likewise.
         min_version: Str as "MinVersion",
         /// IANA names; of TLS 1.2 and older only.
-        #[serde(with = "null_when_empty_list")]
-        cipher_suites: Vec<Str> as "CipherSuites",
+        cipher_suites: Nullable<Vec<Str>> as "CipherSuites",
     }
 
     /// What is asked of requests to a listener.
@@ -72,9 +66,9 @@ settings! {
 
 impl ApiGateway {
     pub(super) fn normalise(&mut self) -> Result<(), InvalidEntry> {
-        for listener in &mut self.listeners {
+        for listener in &mut *self.listeners {
             listener.protocol = listener.protocol.to_lowercase().into();
-            for certificate in &mut listener.tls.certificates {
+            for certificate in &mut *listener.tls.certificates {
                 certificate.default_to(CERTIFICATES[0]);
             }
         }
@@ -135,7 +129,7 @@ impl ApiGatewayListener {
                 "host {host:?} is not valid, a wildcard specifier is only allowed as the left-most label"
             ));
         }
-        for certificate in &self.tls.certificates {
+        for certificate in &*self.tls.certificates {
             let kind = &*certificate.kind;
             if !CERTIFICATES.contains(&kind) {
                 return Some(format!(

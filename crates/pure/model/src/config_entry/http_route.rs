@@ -15,23 +15,17 @@ use super::{
     resource_reference::parents_problem,
     settings::{entry, settings},
 };
-use crate::{
-    Str,
-    shape::{is_zero, null_when_empty_list},
-};
+use crate::{Nullable, Str, shape::is_zero};
 
 entry! {
     /// One route.
     pub struct HttpRoute {
         /// The gateways, or listeners of them, to which it is bound.
-        #[serde(with = "null_when_empty_list")]
-        parents: Vec<ResourceReference> as "Parents",
+        parents: Nullable<Vec<ResourceReference>> as "Parents",
         /// What happens to requests.
-        #[serde(with = "null_when_empty_list")]
-        rules: Vec<HttpRouteRule> as "Rules",
+        rules: Nullable<Vec<HttpRouteRule>> as "Rules",
         /// The hosts that callers name; without one, any.
-        #[serde(with = "null_when_empty_list")]
-        hostnames: Vec<Str> as "Hostnames",
+        hostnames: Nullable<Vec<Str>> as "Hostnames",
         /// What became of it.
         status: Status as "Status",
     }
@@ -45,11 +39,9 @@ settings! {
         /// Changes of the response.
         response_filters: HttpResponseFilters as "ResponseFilters",
         /// Which requests: those that match one of these.
-        #[serde(with = "null_when_empty_list")]
-        matches: Vec<HttpMatch> as "Matches",
+        matches: Nullable<Vec<HttpMatch>> as "Matches",
         /// Who answers.
-        #[serde(with = "null_when_empty_list")]
-        services: Vec<HttpService> as "Services",
+        services: Nullable<Vec<HttpService>> as "Services",
     }
 
     /// A service that answers requests.
@@ -72,9 +64,9 @@ settings! {
 impl HttpRoute {
     pub(super) fn normalise(&mut self) -> Result<(), InvalidEntry> {
         self.parents.iter_mut().for_each(|parent| parent.default_to("api-gateway"));
-        for rule in &mut self.rules {
+        for rule in &mut *self.rules {
             rule.matches.iter_mut().for_each(HttpMatch::normalise);
-            for service in &mut rule.services {
+            for service in &mut *rule.services {
                 service.weight = service.weight.max(1);
             }
         }

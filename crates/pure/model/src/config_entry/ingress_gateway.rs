@@ -13,10 +13,7 @@ use super::{
     service_defaults::is_http_like,
     settings::{entry, settings},
 };
-use crate::{
-    Str,
-    shape::{is_zero, null_when_empty_list},
-};
+use crate::{Nullable, Str, shape::is_zero};
 
 /// Stands for every service.
 const ANY: &str = "*";
@@ -27,8 +24,7 @@ entry! {
         /// TLS of all listeners.
         tls: GatewayTls as "TLS",
         /// The ports.
-        #[serde(with = "null_when_empty_list")]
-        listeners: Vec<IngressListener> as "Listeners",
+        listeners: Nullable<Vec<IngressListener>> as "Listeners",
         /// What holds for the connections to every service.
         defaults: Option<IngressDefaults> as "Defaults" unless "is_zero",
     }
@@ -56,8 +52,7 @@ settings! {
         /// TLS of this port.
         tls: Option<GatewayTls> as "TLS" unless "is_zero",
         /// Who is called; with `tcp` it is one service.
-        #[serde(with = "null_when_empty_list")]
-        services: Vec<IngressService> as "Services",
+        services: Nullable<Vec<IngressService>> as "Services",
     }
 
     /// A service behind a port.
@@ -65,8 +60,7 @@ settings! {
         /// Its name; `*` for all.
         name: Str as "Name",
         /// The hosts by which callers mean it.
-        #[serde(with = "null_when_empty_list")]
-        hosts: Vec<Str> as "Hosts",
+        hosts: Nullable<Vec<Str>> as "Hosts",
         /// The certificate for these hosts.
         tls: Option<IngressServiceTls> as "TLS" unless "is_zero",
         /// Changes of a request's headers.
@@ -92,7 +86,7 @@ settings! {
 
 impl IngressGateway {
     pub(super) fn normalise(&mut self) -> Result<(), InvalidEntry> {
-        for listener in &mut self.listeners {
+        for listener in &mut *self.listeners {
             listener.protocol = match &*listener.protocol {
                 "" => "tcp".into(),
                 given => given.to_lowercase().into(),
@@ -115,7 +109,7 @@ impl IngressGateway {
     fn problem_behind(&self, listener: &IngressListener) -> Option<String> {
         let (mut names, mut hosts) = (BTreeSet::new(), BTreeSet::new());
         let port = listener.port;
-        for service in &listener.services {
+        for service in &*listener.services {
             if let Some(which) = service.headers_out_of_place(listener) {
                 let name = &*service.name;
                 return Some(format!(
@@ -135,7 +129,7 @@ impl IngressGateway {
             if let Some(problem) = tls::certificate_problem(&self.tls, listener, service) {
                 return Some(problem);
             }
-            for host in &service.hosts {
+            for host in &*service.hosts {
                 if !hosts.insert(host) {
                     return Some(format!(
                         "Hosts must be unique within a specific listener (listener on port {port})"

@@ -11,11 +11,7 @@ use super::{
     service_intentions::METHODS,
     settings::{entry, settings},
 };
-use crate::{
-    Str,
-    shape::{is_zero, null_when_empty_list},
-    stored_times::duration_text,
-};
+use crate::{Nullable, Str, shape::is_zero, stored_times::duration_text};
 
 /// When a request may be tried again, in Envoy's words.
 const RETRY_CONDITIONS: [&str; 12] = [
@@ -37,8 +33,7 @@ entry! {
     /// The routes of one service.
     pub struct ServiceRouter {
         /// The first that matches decides; without one, a request goes to the service itself.
-        #[serde(with = "null_when_empty_list")]
-        routes: Vec<ServiceRoute> as "Routes",
+        routes: Nullable<Vec<ServiceRoute>> as "Routes",
     }
 }
 

@@ -1,13 +1,13 @@
 //! Settings of an entry, declared once: the struct, its JSON and how it is read follow from one row
 //! for each. `unless "is_zero"` leaves a setting out of the JSON while it has no value; others are
-//! always there, empty lists and maps as `null`.
+//! always there, a `Nullable` list or map as it was written.
 
 use std::collections::BTreeMap;
 
 use syntax::duration::GoDuration;
 
 use super::PassiveHealthCheck;
-use crate::{Str, tolerant::Fields};
+use crate::{Nullable, Str, tolerant::Fields};
 
 /// What a setting can be, and how it is read from under its official name.
 pub(super) trait Setting {
@@ -49,6 +49,12 @@ impl<T: Part> Setting for Option<T> {
 impl<T: Part> Setting for Vec<T> {
     fn read(fields: &mut Fields<'_, '_>, name: &'static str) -> Self {
         fields.objects(name, T::parts)
+    }
+}
+
+impl<C: Setting + Default + PartialEq> Setting for Nullable<C> {
+    fn read(fields: &mut Fields<'_, '_>, name: &'static str) -> Self {
+        Self::read(fields, name, C::read)
     }
 }
 

@@ -6,20 +6,15 @@ use super::{
     resource_reference::parents_problem,
     settings::{entry, settings},
 };
-use crate::{
-    Str,
-    shape::{is_zero, null_when_empty_list},
-};
+use crate::{Nullable, Str, shape::is_zero};
 
 entry! {
     /// One route.
     pub struct TcpRoute {
         /// The gateways, or listeners of them, to which it is bound.
-        #[serde(with = "null_when_empty_list")]
-        parents: Vec<ResourceReference> as "Parents",
+        parents: Nullable<Vec<ResourceReference>> as "Parents",
         /// Who answers; at most one.
-        #[serde(with = "null_when_empty_list")]
-        services: Vec<TcpService> as "Services",
+        services: Nullable<Vec<TcpService>> as "Services",
         /// What became of it.
         status: Status as "Status",
     }

@@ -7,17 +7,13 @@ use super::{
     refusal::{check_meta, refuse},
     settings::{entry, settings},
 };
-use crate::{
-    Str,
-    shape::{is_zero, null_when_empty_list},
-};
+use crate::{Nullable, Str, shape::is_zero};
 
 entry! {
     /// The services behind one gateway; the name is that of its service.
     pub struct TerminatingGateway {
         /// Each once.
-        #[serde(with = "null_when_empty_list")]
-        services: Vec<LinkedService> as "Services",
+        services: Nullable<Vec<LinkedService>> as "Services",
     }
 }
 
@@ -47,7 +43,7 @@ impl TerminatingGateway {
     pub(super) fn normalise(&self) -> Result<(), InvalidEntry> {
         check_meta(&self.meta)?;
         let mut seen = BTreeSet::new();
-        for service in &self.services {
+        for service in &*self.services {
             let name = &*service.name;
             if name.is_empty() {
                 return refuse("Service name cannot be blank.");

@@ -174,9 +174,9 @@ impl<'e> Route<'e> {
         match entry {
             ConfigEntry::HttpRoute(route) => {
                 let id = ServiceId::beside(&route.tenancy, &route.name);
-                let services = route.rules.iter().flat_map(|rule| &rule.services);
+                let services = route.rules.iter().flat_map(|rule| rule.services.iter());
                 let services = services.map(|to| id.or(&to.partition, &to.namespace, &to.name));
-                let (services, hosts) = (services.collect(), &*route.hostnames);
+                let (services, hosts) = (services.collect(), route.hostnames.as_slice());
                 Some(Self { id, protocol: "http", parents: &route.parents, hosts, services })
             }
             ConfigEntry::TcpRoute(route) => {

@@ -87,8 +87,8 @@ impl InstanceReader<'_> {
             datacenter: node.datacenter.into(),
             partition: self.local.partition.clone(),
             peer_name: self.local.peer_name.clone(),
-            tagged_addresses: pairs(node.tagged_addresses),
-            meta: pairs(node.meta),
+            tagged_addresses: pairs(node.tagged_addresses).into(),
+            meta: pairs(node.meta).into(),
             // Registrations of imported nodes carry none in the official build.
             locality: None,
             create_index: 0,
@@ -117,7 +117,7 @@ impl InstanceReader<'_> {
         validate_ports(row.port, &row.ports)
             .map_err(|cause| ImportError::Ports { entry: self.entry, cause })?;
         row.socket_path = service.socket_path.into();
-        row.meta = pairs(service.meta);
+        row.meta = pairs(service.meta).into();
         row.weights = weights(service.weights);
         row.enable_tag_override = service.enable_tag_override;
         for (tag, at) in service.tagged_addresses {

@@ -178,7 +178,7 @@ fn exported_rows(side: &Side) -> Rows {
         service.id = format!("{name}-sidecar-proxy-instance-{index}").into();
         service.namespace = namespace;
         service.tags = Vec::new();
-        service.meta = BTreeMap::new();
+        service.meta = BTreeMap::new().into();
         service.proxy.destination_service_name = name.clone();
         service.proxy.destination_service_id = format!("{name}-instance-{index}").into();
         let check = flat(&gateway, &service.id);
@@ -231,6 +231,8 @@ fn nodes(side: &Side, scope: &Scope) -> Rows {
 
 fn node_row(node: &Arc<Node>) -> (String, String) {
     let Node { node, address, datacenter, tagged_addresses, meta, .. } = &**node;
+    // Protobuf does not tell an empty map from an absent one.
+    let (tagged_addresses, meta) = (&**tagged_addresses, &**meta);
     (node.to_lowercase(), format!("{node} {address} {datacenter} {tagged_addresses:?} {meta:?}"))
 }
 
@@ -250,7 +252,7 @@ fn checks(store: &Store, scope: &Scope) -> Rows {
 
 fn text(service: &NodeService) -> String {
     let NodeService { kind, id, tags, address, port, meta, weights, .. } = service;
-    let proxy = &service.proxy;
+    let (meta, proxy) = (&**meta, &service.proxy);
     let destination = (&proxy.destination_service_name, &proxy.destination_service_id);
     format!(
         "kind={kind:?} id={id} tags={tags:?} at={address}:{port} meta={meta:?} weights={weights:?} \

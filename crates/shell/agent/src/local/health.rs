@@ -48,6 +48,7 @@ impl Local {
         let concerns =
             |row: &&HealthCheck| row.service_id.is_empty() || RowId::of_service_of(row) == id;
         let rows = state.checks.values().map(|check| &*check.row).filter(concerns);
-        AgentServiceHealth::new(service, rows)
+        let health = AgentServiceHealth::new(service, rows);
+        if entry.has_empty_tags { health.with_empty_tags() } else { health }
     }
 }

@@ -55,11 +55,14 @@ impl Shared {
         let tag_overrides = self.settings.data_dir.as_deref().map(TagOverrides::load);
         let started = self.with(|state| {
             state.tag_overrides = tag_overrides.unwrap_or_default();
-            for StoredService { mut row, source, sidecar } in services {
+            for StoredService { mut row, source, sidecar, has_empty_tags } in services {
                 // The agent may have been moved to another partition since.
                 row.partition = self.node.partition.clone();
                 let row = Arc::new(row);
-                state.put_service(ServiceEntry { row: Arc::clone(&row), source, sidecar }, moment);
+                state.put_service(
+                    ServiceEntry { row: Arc::clone(&row), source, sidecar, has_empty_tags },
+                    moment,
+                );
                 let version = state.version();
                 state.tag_overrides.register(&row, version, false);
             }

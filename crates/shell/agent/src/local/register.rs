@@ -30,6 +30,7 @@ pub(super) struct Planned {
     pub(super) row: NodeService,
     pub(super) checks: Vec<PlannedCheck>,
     sidecar: bool,
+    has_empty_tags: bool,
     /// Checks to remove.
     replaced: Vec<RowId>,
 }
@@ -138,7 +139,7 @@ impl Shared {
         } else {
             Vec::new()
         };
-        Planned { row, checks, sidecar, replaced }
+        Planned { row, checks, sidecar, has_empty_tags: definition.has_empty_tags, replaced }
     }
 
     /// The port that the sidecar has already, or the lowest of the range that no instance here
@@ -163,9 +164,9 @@ impl Shared {
     }
 
     fn put(self: &Arc<Self>, disk: &mut Disk, planned: Planned, source: Source) {
-        let Planned { row, checks, sidecar, replaced } = planned;
+        let Planned { row, checks, sidecar, has_empty_tags, replaced } = planned;
         let moment = self.moment();
-        let entry = ServiceEntry { row: Arc::new(row), source, sidecar };
+        let entry = ServiceEntry { row: Arc::new(row), source, sidecar, has_empty_tags };
         let new = |check: PlannedCheck| NewCheck {
             row: check.row,
             definition: Some(check.definition),
@@ -238,6 +239,7 @@ impl Planned {
                     row: self.row.clone(),
                     source,
                     sidecar: self.sidecar,
+                    has_empty_tags: self.has_empty_tags,
                 })));
                 changes.extend(self.checks.iter().map(|check| {
                     Change::PutCheck(Box::new(StoredCheck {

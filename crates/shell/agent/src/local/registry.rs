@@ -25,6 +25,8 @@ pub(super) struct ServiceEntry {
     pub(super) source: Source,
     /// Whether it was registered as the sidecar of another instance, with which it is removed.
     pub(super) sidecar: bool,
+    /// Whether its `Tags` were written as `[]`, which the row does not tell from absent.
+    pub(super) has_empty_tags: bool,
 }
 
 /// A check of this node.

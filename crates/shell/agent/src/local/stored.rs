@@ -20,6 +20,8 @@ pub(super) struct StoredService {
     pub(super) source: Source,
     /// Whether it was registered as the sidecar of another instance, with which it is removed.
     pub(super) sidecar: bool,
+    /// Whether its `Tags` were written as `[]`, which the row does not tell from absent.
+    pub(super) has_empty_tags: bool,
 }
 
 /// A check, with its definition unless it is a maintenance check.
@@ -77,6 +79,8 @@ struct ServiceFile<S> {
     source: String,
     #[serde(default)]
     locally_registered_as_sidecar: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_empty_tags: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -95,6 +99,7 @@ impl StoredService {
             service: &self.row,
             source: self.source.as_str().to_owned(),
             locally_registered_as_sidecar: self.sidecar,
+            has_empty_tags: self.has_empty_tags,
         })
     }
 
@@ -112,6 +117,7 @@ impl StoredService {
             row,
             source: Source::parse(&file.source).ok_or(Damage::Source(file.source))?,
             sidecar: file.locally_registered_as_sidecar,
+            has_empty_tags: file.has_empty_tags,
         })
     }
 }
@@ -161,7 +167,8 @@ mod tests {
         let definition = definition.unwrap();
         let row = definition.instance();
         let check = definition.planned_checks("n", &row).remove(0);
-        let service = StoredService { row, source: Source::Api, sidecar: true };
+        let service =
+            StoredService { row, source: Source::Api, sidecar: true, has_empty_tags: true };
         let bytes = service.encode().unwrap();
         assert_eq!(StoredService::decode(&bytes).unwrap(), service);
         let definition = Some(check.definition);
@@ -217,7 +224,7 @@ mod tests {
         #[test]
         fn no_truncated_file_is_taken(cut in 0..120usize) {
             let row = NodeService::new("web".into(), "web".into());
-            let bytes = StoredService { row, source: Source::Api, sidecar: false }.encode().unwrap();
+            let bytes = StoredService { row, source: Source::Api, sidecar: false, has_empty_tags: false }.encode().unwrap();
             prop_assert!(StoredService::decode(&bytes[..cut]).is_err());
         }
     }

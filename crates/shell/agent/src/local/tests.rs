@@ -1,5 +1,6 @@
 //! The registry as the HTTP API and the start of the agent use it.
 
+mod empty_values;
 mod reserved;
 mod tag_override;
 mod tenancy;

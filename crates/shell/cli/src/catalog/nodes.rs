@@ -98,8 +98,10 @@ impl Nodes {
             return answer.json();
         }
         let instances: Vec<Instance> = answer.json()?;
-        let node =
-            |instance: Instance| Node { meta: instance.meta.unwrap_or_default(), ..instance.node };
+        let node = |instance: Instance| Node {
+            meta: instance.meta.unwrap_or_default().into(),
+            ..instance.node
+        };
         Ok(instances.into_iter().map(node).collect())
     }
 }

@@ -1,7 +1,7 @@
 //! `Service` of a catalog registration.
 
 use model::{
-    NodeService,
+    NodeService, Nullable,
     catalog::{Connect, ConnectProxy, Locality, PeerMeta, ServiceAddress, ServicePort, Weights},
     tolerant::Fields,
 };
@@ -14,7 +14,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> NodeService {
     service.tags = fields.texts("Tags");
     service.address = fields.text("Address");
     service.tagged_addresses = fields.members("TaggedAddresses", ServiceAddress::read);
-    service.meta = fields.text_map("Meta");
+    service.meta = Nullable::read(fields, "Meta", Fields::text_map);
     (service.port, service.ports) = ServicePort::read_all(fields);
     service.socket_path = fields.text("SocketPath");
     service.weights = fields

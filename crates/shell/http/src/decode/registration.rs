@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::{
-    HealthCheck, Node, NodeService, Scope, Str, Tenancy,
+    HealthCheck, Node, NodeService, Nullable, Scope, Str, Tenancy,
     agent::validate_instance,
     catalog::{Locality, Registration},
     tenancy::default_name,
@@ -20,8 +20,8 @@ pub(crate) struct Body {
     id: Str,
     node: Str,
     address: Str,
-    tagged_addresses: BTreeMap<Str, Str>,
-    meta: BTreeMap<Str, Str>,
+    tagged_addresses: Nullable<BTreeMap<Str, Str>>,
+    meta: Nullable<BTreeMap<Str, Str>>,
     locality: Option<Locality>,
     service: Option<NodeService>,
     checks: Vec<HealthCheck>,
@@ -35,8 +35,8 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
         id: fields.text("ID"),
         node: fields.text("Node"),
         address: fields.text("Address"),
-        tagged_addresses: fields.text_map("TaggedAddresses"),
-        meta: fields.text_map("NodeMeta"),
+        tagged_addresses: Nullable::read(fields, "TaggedAddresses", Fields::text_map),
+        meta: Nullable::read(fields, "NodeMeta", Fields::text_map),
         locality: fields.nested("Locality", Locality::read),
         service: fields.nested("Service", node_service::read),
         checks: single.into_iter().chain(fields.objects("Checks", health_check::read)).collect(),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::{
-    Session, Str, Tenancy,
+    Nullable, Session, Str, Tenancy,
     catalog::SERF_HEALTH,
     session::{Behavior, LOCK_DELAY, ServiceCheck},
     tolerant::Fields,
@@ -29,7 +29,7 @@ pub(crate) struct Body {
     node_checks: Option<Vec<Str>>,
     /// Whether `Checks` or `NodeChecks` is `null`, which opts out of the default check.
     has_null_checks: bool,
-    service_checks: Vec<ServiceCheck>,
+    service_checks: Nullable<Vec<ServiceCheck>>,
 }
 
 pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
@@ -44,9 +44,11 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
         ttl: fields.text("TTL"),
         checks: fields.texts_if_any("Checks"),
         node_checks: fields.texts_if_any("NodeChecks"),
-        service_checks: fields.objects("ServiceChecks", |check| ServiceCheck {
-            id: check.text("ID"),
-            namespace: check.text("Namespace"),
+        service_checks: Nullable::read(fields, "ServiceChecks", |fields, name| {
+            fields.objects(name, |check| ServiceCheck {
+                id: check.text("ID"),
+                namespace: check.text("Namespace"),
+            })
         }),
     };
     fields.ignore_others();

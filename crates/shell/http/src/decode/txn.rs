@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 use model::{
-    KvEntry, Node, Str, Tenancy, TxnOperation,
+    KvEntry, Node, Nullable, Str, Tenancy, TxnOperation,
     agent::{validate_instance, validate_instance_meta},
     catalog::Locality,
     tenancy::default_name,
@@ -125,8 +125,8 @@ fn node(fields: &mut Fields<'_, '_>) -> Operation {
             datacenter: row.text("Datacenter"),
             partition: row.text("Partition"),
             peer_name: "".into(),
-            tagged_addresses: row.text_map("TaggedAddresses"),
-            meta: row.text_map("Meta"),
+            tagged_addresses: Nullable::read(row, "TaggedAddresses", Fields::text_map),
+            meta: Nullable::read(row, "Meta", Fields::text_map),
             locality: row.nested("Locality", Locality::read),
             create_index: 0,
             modify_index: 0,

@@ -70,7 +70,7 @@ impl AgentSelf {
             coord: Coordinate::default(),
             member: Member::own(agent),
             stats: stats(agent, services, checks),
-            meta: node.meta.clone(),
+            meta: BTreeMap::clone(&node.meta),
             xds: xds(ports.grpc, ports.grpc_tls),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use model::{CheckServiceNode, HealthCheck, Node, NodeService, Str};
+use model::{CheckServiceNode, HealthCheck, Node, NodeService, Nullable, Str};
 use serde::{Serialize, Serializer};
 use syntax::filter::{
     Field,
@@ -83,8 +83,8 @@ struct Printed<'r> {
     #[serde(skip_serializing_if = "str::is_empty")]
     peer_name: &'r str,
     address: &'r str,
-    tagged_addresses: Option<&'r BTreeMap<Str, Str>>,
-    meta: Option<&'r BTreeMap<Str, Str>>,
+    tagged_addresses: &'r Nullable<BTreeMap<Str, Str>>,
+    meta: &'r Nullable<BTreeMap<Str, Str>>,
     services: Vec<NullWhenEmpty<'r, NodeService>>,
     checks: Vec<NullWhenEmpty<'r, HealthCheck>>,
 }
@@ -106,8 +106,8 @@ impl Serialize for NodeRow {
             partition: &node.partition,
             peer_name: &node.peer_name,
             address: &node.address,
-            tagged_addresses: Some(&node.tagged_addresses).filter(|all| !all.is_empty()),
-            meta: Some(&node.meta).filter(|all| !all.is_empty()),
+            tagged_addresses: &node.tagged_addresses,
+            meta: &node.meta,
             services: services.collect(),
             checks: checks.collect(),
         };

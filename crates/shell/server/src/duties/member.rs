@@ -135,8 +135,8 @@ impl Server {
             datacenter: options.datacenter.clone(),
             partition: model::tenancy::default_name(),
             peer_name: "".into(),
-            tagged_addresses: options.tagged_addresses.clone(),
-            meta,
+            tagged_addresses: options.tagged_addresses.clone().into(),
+            meta: meta.into(),
             locality: None,
             create_index: 0,
             modify_index: 0,
@@ -166,7 +166,7 @@ impl Server {
         }
         NodeService {
             port: options.server_port,
-            meta,
+            meta: meta.into(),
             ..NodeService::new(CONSUL.into(), CONSUL.into())
         }
     }

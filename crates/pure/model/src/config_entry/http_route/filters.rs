@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use syntax::duration::GoDuration;
 
 use crate::{
-    Str,
+    Nullable, Str,
     config_entry::{api_gateway::GatewayJwt, settings::settings},
-    shape::{null_when_empty, null_when_empty_list},
     stored_times::nanoseconds,
 };
 
@@ -15,8 +14,7 @@ settings! {
     /// What happens to a request.
     pub struct HttpFilters {
         /// Changes of its headers.
-        #[serde(with = "null_when_empty_list")]
-        headers: Vec<HttpHeaderFilter> as "Headers",
+        headers: Nullable<Vec<HttpHeaderFilter>> as "Headers",
         /// Another path.
         url_rewrite: Option<UrlRewrite> as "URLRewrite",
         /// When it is tried again.
@@ -30,21 +28,17 @@ settings! {
     /// What happens to a response.
     pub struct HttpResponseFilters {
         /// Changes of its headers.
-        #[serde(with = "null_when_empty_list")]
-        headers: Vec<HttpHeaderFilter> as "Headers",
+        headers: Nullable<Vec<HttpHeaderFilter>> as "Headers",
     }
 
     /// Changes of headers.
     pub struct HttpHeaderFilter {
         /// Headers that are added, beside those of the same name.
-        #[serde(with = "null_when_empty")]
-        add: BTreeMap<Str, Str> as "Add",
+        add: Nullable<BTreeMap<Str, Str>> as "Add",
         /// Names of headers that are taken away.
-        #[serde(with = "null_when_empty_list")]
-        remove: Vec<Str> as "Remove",
+        remove: Nullable<Vec<Str>> as "Remove",
         /// Headers that replace those of the same name.
-        #[serde(with = "null_when_empty")]
-        set: BTreeMap<Str, Str> as "Set",
+        set: Nullable<BTreeMap<Str, Str>> as "Set",
     }
 
     /// Another path.
@@ -58,11 +52,9 @@ settings! {
         /// How often.
         num_retries: u32 as "NumRetries",
         /// After which failures, in Envoy's words.
-        #[serde(with = "null_when_empty_list")]
-        retry_on: Vec<Str> as "RetryOn",
+        retry_on: Nullable<Vec<Str>> as "RetryOn",
         /// After which statuses.
-        #[serde(with = "null_when_empty_list")]
-        retry_on_status_codes: Vec<u32> as "RetryOnStatusCodes",
+        retry_on_status_codes: Nullable<Vec<u32>> as "RetryOnStatusCodes",
         /// Whether it is when no connection was made.
         retry_on_connect_failure: bool as "RetryOnConnectFailure",
     }

@@ -1,24 +1,21 @@
 //! Which HTTP requests a rule is about.
 
 use crate::{
-    Str,
+    Nullable, Str,
     config_entry::{service_intentions::METHODS, settings::settings},
-    shape::null_when_empty_list,
 };
 
 settings! {
     /// Requests that match all that is given.
     pub struct HttpMatch {
         /// Headers, all of which must match.
-        #[serde(with = "null_when_empty_list")]
-        headers: Vec<HttpHeaderMatch> as "Headers",
+        headers: Nullable<Vec<HttpHeaderMatch>> as "Headers",
         /// The method, in upper case; empty for any.
         method: Str as "Method",
         /// The path.
         path: HttpPathMatch as "Path",
         /// Parameters, all of which must match.
-        #[serde(with = "null_when_empty_list")]
-        query: Vec<HttpQueryMatch> as "Query",
+        query: Nullable<Vec<HttpQueryMatch>> as "Query",
     }
 
     /// What is asked of a header.

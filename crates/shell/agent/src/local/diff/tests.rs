@@ -104,7 +104,7 @@ fn only_what_differs_is_written() {
     let cases: [(&str, Edit, &[&str]); 9] = [
         (
             "node meta",
-            |r| r.node = Some(Arc::new(Node { meta: BTreeMap::new(), ..node() })),
+            |r| r.node = Some(Arc::new(Node { meta: BTreeMap::new().into(), ..node() })),
             &["+-[]!"],
         ),
         ("no node", |r| r.node = None, &["+-[]!"]),

@@ -27,7 +27,12 @@ impl Bench {
         let moment = at(self.start, 0);
         let checks = definition.planned_checks("n", &row);
         let sidecar = row.id.ends_with("-sidecar-proxy");
-        let entry = ServiceEntry { row: Arc::new(row), source: Source::Api, sidecar };
+        let entry = ServiceEntry {
+            row: Arc::new(row),
+            source: Source::Api,
+            sidecar,
+            has_empty_tags: false,
+        };
         self.state.put_service(entry, moment);
         checks.into_iter().map(|check| self.put(check.row, check.definition)).collect()
     }

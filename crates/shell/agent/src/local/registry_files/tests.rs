@@ -12,6 +12,7 @@ fn service(id: &str) -> Box<StoredService> {
         row: NodeService::new(id.into(), "web".into()),
         source: Source::Api,
         sidecar: false,
+        has_empty_tags: false,
     })
 }
 

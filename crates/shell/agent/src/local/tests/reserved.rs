@@ -26,7 +26,12 @@ async fn stored_rows_with_reserved_ids_load_but_neither_reach_the_catalog_nor_bl
             let stored = StoredCheck { row: check.row, definition: Some(check.definition), source };
             changes.push(Change::PutCheck(Box::new(stored)));
         }
-        changes.push(Change::PutService(Box::new(StoredService { row, source, sidecar: false })));
+        changes.push(Change::PutService(Box::new(StoredService {
+            row,
+            source,
+            sidecar: false,
+            has_empty_tags: false,
+        })));
     }
     RegistryFiles::open(dir.path()).unwrap().commit(&changes).unwrap();
 

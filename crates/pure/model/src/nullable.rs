@@ -1,0 +1,111 @@
+//! A list or map that is printed as it was written: `null` if absent, `[]` or `{}` if empty.
+
+use std::ops::{Deref, DerefMut};
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::tolerant::Fields;
+
+/// A list or map that, like Go's, tells `null` from empty when it is printed or stored. For every
+/// other purpose it is the collection itself.
+///
+/// Two values are equal if they print alike, so a row's index rises when its JSON changes. The
+/// stored form is the printed one; earlier releases stored every empty value as `null`.
+#[derive(Clone, Debug, Default)]
+pub struct Nullable<C> {
+    items: C,
+    /// Whether a client wrote `[]` or `{}`. It has no effect while there are items.
+    is_written_empty: bool,
+}
+
+impl<C: Default + PartialEq> Nullable<C> {
+    /// Reads the field `name` with `read`, such as [`Fields::text_map`].
+    pub fn read<'a, 'p>(
+        fields: &mut Fields<'a, 'p>,
+        name: &'static str,
+        read: impl FnOnce(&mut Fields<'a, 'p>, &'static str) -> C,
+    ) -> Self {
+        let is_written_empty = fields.is_empty_collection(name);
+        Self { items: read(fields, name), is_written_empty }
+    }
+
+    /// The collection, or `None` where `null` is printed.
+    fn printed(&self) -> Option<&C> {
+        (self.is_written_empty || self.items != C::default()).then_some(&self.items)
+    }
+}
+
+/// An empty collection becomes `null`.
+impl<C> From<C> for Nullable<C> {
+    fn from(items: C) -> Self {
+        Self { items, is_written_empty: false }
+    }
+}
+
+impl<C> Deref for Nullable<C> {
+    type Target = C;
+
+    fn deref(&self) -> &C {
+        &self.items
+    }
+}
+
+impl<C> DerefMut for Nullable<C> {
+    fn deref_mut(&mut self) -> &mut C {
+        &mut self.items
+    }
+}
+
+impl<C: Default + PartialEq> PartialEq for Nullable<C> {
+    fn eq(&self, other: &Self) -> bool {
+        self.printed() == other.printed()
+    }
+}
+
+impl<C: Default + Eq> Eq for Nullable<C> {}
+
+impl<C: Default + PartialEq + Serialize> Serialize for Nullable<C> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.printed().serialize(serializer)
+    }
+}
+
+impl<'de, C: Default + PartialEq + Deserialize<'de>> Deserialize<'de> for Nullable<C> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let items = Option::<C>::deserialize(deserializer)?;
+        let is_written_empty = items.as_ref().is_some_and(|items| *items == C::default());
+        Ok(Self { items: items.unwrap_or_default(), is_written_empty })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::{Str, tolerant::decode};
+
+    fn tags(body: &Value) -> Nullable<Vec<Str>> {
+        decode(body, |fields| Nullable::read(fields, "Tags", Fields::texts)).unwrap()
+    }
+
+    #[test]
+    fn a_value_is_printed_and_stored_as_it_was_written() {
+        for written in [Value::Null, json!([]), json!(["a"])] {
+            let read = tags(&json!({ "tags": written }));
+            assert_eq!(json!(read), written);
+            let stored = rmp_serde::to_vec_named(&read).unwrap();
+            assert_eq!(stored, rmp_serde::to_vec_named(&written).unwrap());
+            assert_eq!(rmp_serde::from_slice::<Nullable<Vec<Str>>>(&stored).unwrap(), read);
+        }
+    }
+
+    #[test]
+    fn values_are_equal_if_they_print_alike() {
+        let (absent, mut empty) = (tags(&json!({})), tags(&json!({"Tags": []})));
+        assert_eq!(absent, Nullable::from(Vec::new()));
+        assert_ne!(absent, empty);
+        empty.push("a".into());
+        assert_eq!(empty, tags(&json!({"Tags": ["a"]})));
+    }
+}
