@@ -104,11 +104,11 @@ mod tests {
     #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
     enum Shape {
         Unit,
-        Newtype(Option<Box<Shape>>),
+        Newtype(Option<Box<Self>>),
         Tuple(i64, u64, f32, f64),
         Struct { text: String, bytes: ByteBuf, flag: bool, unit: () },
-        List(Vec<Shape>),
-        Map(BTreeMap<String, Shape>),
+        List(Vec<Self>),
+        Map(BTreeMap<String, Self>),
     }
 
     fn shapes() -> impl Strategy<Value = Shape> {
