@@ -27,8 +27,13 @@ impl Transaction<'_> {
             self.require_namespace(&scope.partition, namespace)?;
         }
         let name = node.node.clone();
-        let known = self.store.nodes.get(&node_key(&scope, &name)).is_some();
-        let is_node_written = !(skip_node_update && known);
+        let stored = self.store.nodes.get(&node_key(&scope, &name));
+        let is_node_written = !(skip_node_update && stored.is_some());
+        // Such a registration needs no permission on the node, so it must not alter the row.
+        let node = match stored {
+            Some(stored) if stored.is_unchanged_by(&node) => Node::clone(stored),
+            _ => node,
+        };
         if is_node_written {
             self.refuse_taken_name(&scope, &node)?;
         }

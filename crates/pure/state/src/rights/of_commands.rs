@@ -1,8 +1,8 @@
 //! What a caller needs to have a command carried out.
 
 use model::{
-    HealthCheck, Indexed, Namespace, NodeCoordinate, NodeService, PreparedQuery, Scope,
-    ServiceExport, Str, Tenancy,
+    HealthCheck, Namespace, NodeCoordinate, NodeService, PreparedQuery, Scope, ServiceExport, Str,
+    Tenancy,
     catalog::{Deregistration, Registration, ReservedCheckId},
     config_entry::rights::{to_delete, to_write},
     rights::{Access::Write, Required, Resource, Right},
@@ -172,7 +172,7 @@ fn to_register(registration: &Registration, store: &Store) -> Required {
     let Registration { scope, node, skip_node_update, service, checks } = registration;
     let mut needed = Vec::new();
     let stored = store.nodes.get(&node_key(scope, &node.node));
-    if stored.is_none_or(|stored| !skip_node_update && !stored.same_content(node)) {
+    if stored.is_none_or(|stored| !skip_node_update && !stored.is_unchanged_by(node)) {
         needed.push(to_write_node(scope, &node.node));
         let replaced = store.replaced_by(scope, node);
         needed.extend(replaced.iter().map(|former| to_write_node(scope, &former.node)));

@@ -35,6 +35,8 @@ async fn the_catalog_prints_maps_as_written_and_only_a_change_raises_an_index() 
     let cluster = Cluster::with("").await;
     let mut last_index = 0;
     for map in [Value::Null, json!({}), Value::Null] {
+        // An existing node keeps the form in which it was first written.
+        put(&cluster, "/v1/catalog/deregister", &json!({"Node": "n"})).await;
         put(&cluster, "/v1/catalog/register", &registration(&map)).await;
         let health = cluster.get("/v1/health/service/web").await;
         let maps = ["/0/Node/Meta", "/0/Node/TaggedAddresses", "/0/Service/Meta"];
