@@ -26,6 +26,17 @@ pub trait Indexed: Clone + PartialEq {
     }
 }
 
+impl Node {
+    /// Whether registering `other` leaves this node as it is. As in Consul, replacing an absent map
+    /// by an empty one, or the reverse, is no change.
+    pub fn is_unchanged_by(&self, other: &Self) -> bool {
+        let (tagged_addresses, meta) = (self.tagged_addresses.clone(), self.meta.clone());
+        *tagged_addresses == *other.tagged_addresses
+            && *meta == *other.meta
+            && self.same_content(&Self { tagged_addresses, meta, ..other.clone() })
+    }
+}
+
 macro_rules! indexed {
     ($($row:ty $(, in $field:ident)?;)*) => {
         $(impl Indexed for $row {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Locality;
-use crate::{Indexed, Nullable, Str, shape};
+use crate::{Nullable, Str, shape};
 
 /// A node of the catalog, ours or imported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,15 +43,4 @@ pub struct Node {
     /// Index of its last change.
     #[serde(default)]
     pub modify_index: u64,
-}
-
-impl Node {
-    /// Whether registering `other` leaves this node as it is. As in Consul, replacing an absent map
-    /// by an empty one, or the reverse, is no change.
-    pub fn is_unchanged_by(&self, other: &Self) -> bool {
-        let (tagged_addresses, meta) = (self.tagged_addresses.clone(), self.meta.clone());
-        *tagged_addresses == *other.tagged_addresses
-            && *meta == *other.meta
-            && self.same_content(&Self { tagged_addresses, meta, ..other.clone() })
-    }
 }
