@@ -31,7 +31,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let binary = match given(args)? {
         Some(path) => path,
         None => {
-            println!("Building consul for servers; that takes some minutes …");
+            println!("Building consul for servers; that takes about 28 CPU-minutes …");
             binary::distributed()?
         }
     };
