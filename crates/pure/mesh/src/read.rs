@@ -73,7 +73,7 @@ pub enum NoPlan {
     Denied(Box<Sidecar>),
 }
 
-/// What a proxy does, as the store is now. Instances that the reader's ACLs hide are left out.
+/// Builds the plan of a proxy. Instances that the reader's ACLs hide are left out.
 /// Intentions and roots are not filtered: they come with `service:write` on the proxy's service.
 ///
 /// # Errors

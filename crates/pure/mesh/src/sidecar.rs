@@ -43,7 +43,7 @@ pub struct Listen {
     pub port: u16,
 }
 
-/// Where a proxy listens for the calls of its own service.
+/// The listen address of an upstream.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Bind {
@@ -97,8 +97,8 @@ const APPLICATION_TIMEOUT: Duration = Duration::from_secs(1);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The rights to the plan of a proxy of this service. The plan says where the called services are.
-/// Those of peers are shown to whoever may speak for any service. What a prepared query finds is
+/// Permissions required to read the plan of a proxy, which contains its upstream endpoints.
+/// Imported endpoints require `service:write` on any service. The result of a prepared query is
 /// filtered instead, because its service is not known beforehand.
 pub(crate) fn to_follow<'w>(
     tenancy: &Tenancy,

@@ -18,7 +18,7 @@ pub struct Build {
 static BUILD: OnceLock<Build> = OnceLock::new();
 
 impl Build {
-    /// What Consul reports when it is built without this information.
+    /// Consul's defaults for a build without version control information.
     pub const UNKNOWN: Self = Self { revision: "", date: "1970-01-01T00:00:01Z" };
 
     /// Called by `main`. The commit is compiled into the binary crate alone, so that a new commit

@@ -3,7 +3,7 @@
 use crate::error::ConfigError;
 use crate::settings::Settings;
 
-/// What happens to a request over the limit. The numbers are those of Consul's `DebugConfig`.
+/// The rate limit mode. The numbers are those of Consul's `DebugConfig`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RequestLimitMode {
     /// Nothing is counted.

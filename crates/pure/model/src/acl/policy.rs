@@ -66,7 +66,7 @@ impl Policy {
         ContentHash::of(texts).to_hex().into()
     }
 
-    /// What in it has no effect, or not the effect that it seems to have; a line of ASCII each.
+    /// Warnings about ineffective or misleading parts of the policy, one ASCII line each.
     pub fn warnings(&self) -> Vec<String> {
         if self.is_builtin() {
             return Vec::new();

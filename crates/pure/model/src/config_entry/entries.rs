@@ -20,7 +20,7 @@ pub trait Entries {
         10_000
     }
 
-    /// What the discovery chains that are compiled from these entries may cost together.
+    /// The work budget shared by all discovery chains compiled from these entries.
     fn chain_budget(&self) -> Option<&ChainBudget> {
         None
     }

@@ -1,4 +1,4 @@
-//! Which config entries lead to a service, so that a write checks only what it can affect.
+//! References from config entries to services, so that a write validates only affected chains.
 
 use std::collections::BTreeSet;
 

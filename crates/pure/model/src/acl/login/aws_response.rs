@@ -13,7 +13,7 @@ use crate::{Secret, acl::InvalidObject};
 /// the parser's recursion.
 const MAX_ELEMENTS: usize = 256;
 
-/// What AWS reports about a client.
+/// The caller identity that AWS returns.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AwsIdentity {
     /// `arn:aws:iam::ACCOUNT:role/NAME` or `…:user/NAME`; with the path if IAM was asked.

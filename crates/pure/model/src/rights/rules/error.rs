@@ -13,7 +13,7 @@ pub enum RulesError {
     Plain {
         /// The rule's name.
         rule: &'static str,
-        /// What stands there.
+        /// The invalid access level.
         level: String,
     },
     /// A level that there is not, or none.
@@ -21,11 +21,11 @@ pub enum RulesError {
     Level {
         /// `key`, `service_prefix`, `service intentions`.
         rule: String,
-        /// What the rule is about.
+        /// The resource name or prefix.
         label: String,
-        /// What stands there.
+        /// The invalid access level.
         level: String,
-        /// What may stand there.
+        /// The valid access levels.
         expected: &'static str,
     },
     /// A rule about something that does not exist in the namespace, or about another place.

@@ -18,7 +18,7 @@ pub struct Rewritten {
 }
 
 impl Rules {
-    /// What is wrong with a text that is stored or was just accepted. Each warning is one line of
+    /// Warnings for a stored or newly accepted policy text. Each warning is one line of
     /// ASCII, so that a header can carry it; there are at most 21.
     pub fn warnings(text: &str, tenancy: &Tenancy) -> Vec<String> {
         let parsed = match text::read(text, tenancy, Dialect::Own) {

@@ -60,7 +60,7 @@ const MAX_PLACE_LABEL: usize = 1_024;
 /// Maximum number of defects, and of warnings, that are kept for one text.
 const MAX_FINDINGS: usize = 10;
 
-/// Whose interpretation of a text is wanted.
+/// The semantics with which a policy is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dialect {
     /// Ours: Consul's, plus namespace and partition blocks, and stricter where a text is ambiguous.
@@ -69,7 +69,7 @@ pub(super) enum Dialect {
     Consul,
 }
 
-/// What a text says, and what is wrong with it.
+/// The statements and diagnostics of a policy.
 #[derive(Debug, Default)]
 pub(super) struct Parsed {
     pub(super) statements: Vec<Statement>,
