@@ -1,5 +1,5 @@
 # Configuration of the agent. All files of this folder are read, in the order of their names.
-# Every setting: /usr/share/doc/proconsul/configuration.md
+# Every setting: /usr/share/doc/proconsul/docs/reference/configuration.md
 # After a change:   consul validate /etc/consul.d && systemctl restart consul
 
 data_dir = "/opt/consul"

@@ -7,7 +7,7 @@ import { first, guarded } from "./cluster.js";
 import { fill, fillAccess, IMPORTED, PAGES, WITHOUT_TOKEN } from "./pages.js";
 import { logIn } from "./steps.js";
 
-const README = "docs/ui.png";
+const README = "docs/guides/ui.png";
 
 await fill();
 // Without a sidecar, intentions would not apply to the export.

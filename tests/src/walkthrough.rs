@@ -1,5 +1,5 @@
-//! docs/walkthrough.md as a program: its commands are run as they stand there, and print what it
-//! shows.
+//! docs/start/walkthrough.md as a program: its commands are run as they stand there, and print what
+//! it shows.
 //!
 //! Read in this order: `page` takes the document apart, `names` draws this run's names and ports,
 //! `shell` runs one command, `expectation` and `shown` judge its output, `run` does it all.

@@ -1,4 +1,4 @@
-//! `cargo xtask demo`: two clusters, started and walked through as docs/walkthrough.md says.
+//! `cargo xtask demo`: two clusters, started and walked through as docs/start/walkthrough.md says.
 
 use std::path::PathBuf;
 
@@ -34,7 +34,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
 }
 
 fn walk(settings: &Settings) -> Result<(), String> {
-    println!("docs/walkthrough.md with seed {}", settings.seed);
+    println!("docs/start/walkthrough.md with seed {}", settings.seed);
     let outcome = walkthrough::run(settings, &mut std::io::stdout().lock());
     let outcome = outcome.map_err(|stop| format!("\nThe walkthrough {stop}"))?;
     println!("\nThe walkthrough's {} commands did what the page says.", outcome.commands);
@@ -43,7 +43,7 @@ fn walk(settings: &Settings) -> Result<(), String> {
 
 fn prepare(build: Build, seed: Option<u64>) -> Result<Settings, String> {
     curl::require()?;
-    let page = root().join("docs/walkthrough.md");
+    let page = root().join("docs/start/walkthrough.md");
     let page = std::fs::read_to_string(&page).map_err(|e| format!("{}: {e}", page.display()))?;
     println!("Building consul …");
     let consul = binary::path(build)?;

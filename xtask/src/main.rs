@@ -25,7 +25,7 @@ const USAGE: &str = "\
 Usage: cargo xtask <verb>
 
   demo [--keep] [--seed N] [--fail-at=export]
-               start two clusters and walk through docs/walkthrough.md
+               start two clusters and walk through docs/start/walkthrough.md
   test [--quick]
                what CI runs: fmt --check, tidy, linters, clippy, all tests, the web UI in a browser,
                published clients; --quick leaves out the linters, the slow suites, and
@@ -41,11 +41,11 @@ Usage: cargo xtask <verb>
   soak [--minutes=60] [--seed=N] [--binary=PATH | --debug]
                two peered clusters under churn: nothing may grow or be left over
   bench NAME=PATH [NAME=PATH …] [--cases=kv,dns] [--rounds=5] [--seconds=3]
-               measure consul binaries side by side and print a table (docs/performance.md)
+               measure consul binaries side by side and print a table (docs/reference/benchmarks.md)
   profile CASE NAME=PATH [--seconds=3]
                where a server spends its CPU time under a case of bench
   package [--binary=PATH]
-               a .deb and a .tar.gz below target/package/ (docs/install.md)
+               a .deb and a .tar.gz below target/package/ (docs/start/install.md)
   verify       everything that only looks: fmt --check, tidy, clippy, docs
   fix          what can be mended by a tool: fmt, clippy --fix
   tidy         the project's own rules about its files

@@ -1,5 +1,5 @@
-//! Bad input and faults, against the running binary. Every test stands in a row of docs/hostile.md,
-//! with the defence that it is a test of.
+//! Bad input and faults, against the running binary. Every test stands in a row of
+//! docs/internals/fault-tests.md, with the defence that it is a test of.
 
 mod memory;
 mod sockets;

@@ -1,4 +1,5 @@
-//! Where we differ from official builds on purpose: rows of docs/differences.md, seen from outside.
+//! Where we differ from official builds on purpose: rows of docs/reference/differences.md, seen
+//! from outside.
 
 use product_tests::agent::{self, Agent, Plan};
 use product_tests::poll::PATIENCE;

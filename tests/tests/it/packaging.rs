@@ -12,7 +12,8 @@ use product_tests::scratch::Scratch;
 use crate::consul;
 
 /// Files with whole configurations: pages, and the one that packages bring.
-const SOURCES: [&str; 3] = ["README.md", "docs/two-machines.md", "packaging/linux/consul.hcl"];
+const SOURCES: [&str; 3] =
+    ["README.md", "docs/start/two-machines.md", "packaging/linux/consul.hcl"];
 
 /// The configurations in one of them: blocks of a page that name a data directory, or all of it.
 fn configurations(name: &str) -> Vec<String> {
@@ -42,7 +43,7 @@ fn the_configurations_that_users_begin_with_are_valid_and_have_effect() {
 
 #[test]
 fn a_configuration_that_replaces_the_packaged_one_keeps_the_ui() {
-    for text in configurations("docs/two-machines.md") {
+    for text in configurations("docs/start/two-machines.md") {
         assert!(text.contains("ui_config {\n  enabled = true\n}"), "{text}");
     }
 }

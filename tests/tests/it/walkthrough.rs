@@ -1,5 +1,5 @@
-//! docs/walkthrough.md holds: its commands run, and do what it says, also where the first cluster
-//! has moved in from official servers.
+//! docs/start/walkthrough.md holds: its commands run, and do what it says, also where the first
+//! cluster has moved in from official servers.
 
 mod moved_in;
 
@@ -9,7 +9,8 @@ use product_tests::random::Random;
 use product_tests::walkthrough::{self, Outcome, Settings, Stop};
 
 fn page() -> String {
-    std::fs::read_to_string(project::root().join("docs/walkthrough.md")).expect("the walkthrough")
+    std::fs::read_to_string(project::root().join("docs/start/walkthrough.md"))
+        .expect("the walkthrough")
 }
 
 fn walk(page: String, build: Build, env: &[(&str, &str)]) -> (Result<Outcome, Stop>, String) {

@@ -40,31 +40,6 @@ const FILES: &[(&str, &str, &str)] = &[
     ("CHANGELOG.md", "usr/share/doc/proconsul/CHANGELOG.md", "CHANGELOG.md"),
 ];
 
-/// Pages for users; what they link to besides is in the project only.
-const PAGES: &[&str] = &[
-    "acl.md",
-    "audit.md",
-    "auth-methods.md",
-    "compatibility.md",
-    "configuration.md",
-    "data-directory.md",
-    "differences.md",
-    "install.md",
-    "limits.md",
-    "locks.md",
-    "mesh.md",
-    "metrics.md",
-    "peering.md",
-    "profiles.md",
-    "queries.md",
-    "services.md",
-    "snapshots.md",
-    "two-machines.md",
-    "ui.md",
-    "walkthrough.md",
-    "watches.md",
-];
-
 /// The files of both archives.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Contents {
@@ -90,10 +65,10 @@ impl Contents {
             .map_err(|e| format!("cannot compress the changelog: {e}"))?;
         let path = "usr/share/doc/proconsul/changelog.gz";
         contents.installed.push(Member::new(path, 0o644, changelog));
-        for page in PAGES {
-            let text = read(root, &format!("docs/{page}"))?;
+        // The manual keeps its layout, so that relative links work in both archives.
+        for page in files_below(root, "docs")? {
             let installed = format!("usr/share/doc/proconsul/{page}");
-            contents.add(&installed, &format!("docs/{page}"), 0o644, &text);
+            contents.add(&installed, &page, 0o644, &read(root, &page)?);
         }
         Ok(contents)
     }
@@ -107,4 +82,21 @@ impl Contents {
 /// A file of the project.
 pub(super) fn read(root: &Path, name: &str) -> Result<Vec<u8>, String> {
     std::fs::read(root.join(name)).map_err(|e| format!("{name}: {e}"))
+}
+
+/// Lists `directory` recursively. Paths are relative to `root`, and sorted for reproducibility.
+fn files_below(root: &Path, directory: &str) -> Result<Vec<String>, String> {
+    let failed = |e: std::io::Error| format!("{directory}: {e}");
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(root.join(directory)).map_err(failed)? {
+        let entry = entry.map_err(failed)?;
+        let path = format!("{directory}/{}", entry.file_name().to_string_lossy());
+        if entry.file_type().map_err(failed)?.is_dir() {
+            files.extend(files_below(root, &path)?);
+        } else if path.ends_with(".md") || path.ends_with(".png") {
+            files.push(path);
+        }
+    }
+    files.sort();
+    Ok(files)
 }

@@ -118,16 +118,30 @@ fn the_deb_takes_the_place_of_the_official_package_and_names_what_it_needs() {
 fn a_page_links_to_pages_that_are_there_too() {
     let [(_, deb), _] = packed();
     let (_, files) = open_deb(&deb);
-    // These are for people who work on the project.
-    let of_the_project = ["acl-traps.md", "peering-traps.md", "hostile.md", "performance.md"];
     for (path, file) in files.iter().filter(|(path, _)| path.ends_with(".md")) {
         let text = String::from_utf8(file.3.clone().unwrap()).unwrap();
         for link in text.split("](").skip(1).filter_map(|rest| rest.split(['#', ')']).next()) {
-            let is_page = link.ends_with(".md") && !link.contains('/');
-            let there = files.contains_key(&format!("usr/share/doc/proconsul/{link}"));
-            assert!(there || !is_page || of_the_project.contains(&link), "{path}: {link}");
+            let is_page = (link.ends_with(".md") || link.ends_with(".png")) && !link.contains(':');
+            // Pages for contributors may link to files of the repository outside the manual.
+            let leaves_manual = path.contains("/internals/") && link.starts_with("../../");
+            let there = files.contains_key(&resolve_link(path, link));
+            assert!(there || !is_page || leaves_manual, "{path}: {link}");
         }
     }
+}
+
+/// Resolves a relative `link` against the directory of `page`.
+fn resolve_link(page: &str, link: &str) -> String {
+    let mut segments: Vec<&str> = page.split('/').collect();
+    segments.pop();
+    for segment in link.split('/') {
+        if segment == ".." {
+            segments.pop();
+        } else {
+            segments.push(segment);
+        }
+    }
+    segments.join("/")
 }
 
 #[test]

@@ -1,9 +1,9 @@
-//! Every row of docs/differences.md has a class and names a test that exists.
+//! Every row of docs/reference/differences.md has a class and names a test that exists.
 
 use super::Finding;
 use super::files::SourceFile;
 
-const DOCUMENT: &str = "docs/differences.md";
+const DOCUMENT: &str = "docs/reference/differences.md";
 const CLASSES: [&str; 3] = ["better", "later:", "cannot matter:"];
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
@@ -46,11 +46,11 @@ fn row(line: &str) -> Option<(&str, &str)> {
 /// A test is named by its function, with the crate and modules before it, or by a section of the
 /// walkthrough.
 fn test_exists(files: &[SourceFile], name: &str) -> bool {
-    if let Some(section) = name.strip_prefix("docs/walkthrough.md#") {
+    if let Some(section) = name.strip_prefix("docs/start/walkthrough.md#") {
         let heading = |line: &str| line.starts_with("## ") && slug(line) == section;
         return files
             .iter()
-            .any(|f| f.path == "docs/walkthrough.md" && f.text.lines().any(heading));
+            .any(|f| f.path == "docs/start/walkthrough.md" && f.text.lines().any(heading));
     }
     super::traps::item(files, name).is_some()
 }
@@ -69,7 +69,7 @@ mod tests {
         check(&[
             SourceFile::new(DOCUMENT, &table),
             SourceFile::new("crates/pure/model/src/a.rs", "#[test]\nfn both_names_are_read() {}"),
-            SourceFile::new("docs/walkthrough.md", "## Export a service\n"),
+            SourceFile::new("docs/start/walkthrough.md", "## Export a service\n"),
         ])
         .len()
     }
@@ -78,7 +78,7 @@ mod tests {
     fn rows_with_a_class_and_a_test_pass() {
         assert_eq!(findings("| x | y | better | `model::a::both_names_are_read` |\n"), 0);
         assert_eq!(
-            findings("| x | y | later: acl | `docs/walkthrough.md#export-a-service` |\n"),
+            findings("| x | y | later: acl | `docs/start/walkthrough.md#export-a-service` |\n"),
             0
         );
     }
@@ -89,6 +89,6 @@ mod tests {
         assert_eq!(findings("| x | y | better | by hand |\n"), 1);
         assert_eq!(findings("| x | y | better | `model::a::lost` |\n"), 1);
         assert_eq!(findings("| x | y | better | `state::a::both_names_are_read` |\n"), 1);
-        assert_eq!(findings("| x | y | better | `docs/walkthrough.md#lost` |\n"), 1);
+        assert_eq!(findings("| x | y | better | `docs/start/walkthrough.md#lost` |\n"), 1);
     }
 }

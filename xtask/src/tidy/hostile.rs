@@ -1,5 +1,6 @@
-//! Every test of the hostile suite stands in a row of docs/hostile.md, and every row names tests
-//! that exist, the defence that they watch by file and function, and what they say without it.
+//! Every test of the hostile suite stands in a row of docs/internals/fault-tests.md, and every row
+//! names tests that exist, the defence that they watch by file and function, and what they say
+//! without it.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +8,7 @@ use super::Finding;
 use super::files::SourceFile;
 use super::traps;
 
-const DOCUMENT: &str = "docs/hostile.md";
+const DOCUMENT: &str = "docs/internals/fault-tests.md";
 const SUITE: &str = "tests/tests/hostile/";
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {

@@ -14,8 +14,12 @@ pub(super) struct Page {
 }
 
 const PAGES: [Page; 2] = [
-    Page { path: "docs/peering-traps.md", name: "peering", lists: &[('T', 45), ('I', 40)] },
-    Page { path: "docs/acl-traps.md", name: "acl", lists: &[('A', 60)] },
+    Page {
+        path: "docs/internals/peering-tests.md",
+        name: "peering",
+        lists: &[('T', 45), ('I', 40)],
+    },
+    Page { path: "docs/internals/acl-tests.md", name: "acl", lists: &[('A', 60)] },
 ];
 const CLASSES: [&str; 4] = ["test", "later:", "by hand:", "out of scope:"];
 

@@ -1,10 +1,10 @@
-//! `docs/configuration.md` is what the key table says.
+//! `docs/reference/configuration.md` is what the key table says.
 #![allow(clippy::disallowed_methods, reason = "the page is a file")]
 
 use std::{fs, path::Path, path::PathBuf};
 
 fn page() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/configuration.md")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/configuration.md")
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! How long a dialer waits after a failure (docs/peering-protocol.md, "Connections").
+//! How long a dialer waits after a failure (docs/internals/peering-protocol.md, "Connections").
 
 /// gRPC code 9: the server that was dialed is not the leader.
 const FAILED_PRECONDITION: i32 = 9;

@@ -1,5 +1,5 @@
 //! Rows of our catalog to payloads of the stream
-//! (docs/peering-protocol.md, "What an exporter sends").
+//! (docs/internals/peering-protocol.md, "What an exporter sends").
 //!
 //! What is written here never breaks an official importer: rows without a node name are left out,
 //! ids default to names, metadata that its store refuses is dropped. That one node name has one set

@@ -1,5 +1,5 @@
 //! Names by which the other cluster reaches our services: service names on the wire, SNI, SPIFFE
-//! (docs/peering-protocol.md, "Resources" and "What an exporter sends").
+//! (docs/internals/peering-protocol.md, "Resources" and "What an exporter sends").
 
 use std::fmt;
 

@@ -7,7 +7,8 @@
 //! do with it is beside it: [`StoreExports`] reads it, [`ImportWriter`] decides what is written to
 //! it.
 //!
-//! What crosses the wire is described in docs/peering-protocol.md, "Messages" and after it.
+//! What crosses the wire is described in docs/internals/peering-protocol.md, "Messages" and after
+//! it.
 #![warn(missing_docs)]
 
 mod clip;

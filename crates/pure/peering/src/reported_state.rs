@@ -1,4 +1,4 @@
-//! The state of a peering as a reader sees it (docs/peering-protocol.md, "States").
+//! The state of a peering as a reader sees it (docs/internals/peering-protocol.md, "States").
 
 use model::PeeringState;
 

@@ -1,4 +1,4 @@
-//! The four types of resource on the stream (docs/peering-protocol.md, "Resources").
+//! The four types of resource on the stream (docs/internals/peering-protocol.md, "Resources").
 
 use wire::type_url;
 

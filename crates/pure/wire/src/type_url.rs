@@ -1,4 +1,4 @@
-//! Type URLs of the four resources of the stream (docs/peering-protocol.md, "Resources").
+//! Type URLs of the four resources of the stream (docs/internals/peering-protocol.md, "Resources").
 //!
 //! A type URL is at once the `ResourceURL` of requests and responses and the type of the `Any`.
 

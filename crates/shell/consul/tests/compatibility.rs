@@ -1,5 +1,5 @@
-//! `docs/compatibility.md` is what the tables of endpoints, commands and settings say, beside the
-//! lists of the official build.
+//! `docs/reference/compatibility.md` is what the tables of endpoints, commands and settings say,
+//! beside the lists of the official build.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -39,7 +39,7 @@ Version 1.34.5 of `github.com/hashicorp/consul/api` has fields that Consul 1.22 
 ";
 
 fn docs(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference").join(name)
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn absent() -> BTreeMap<&'static str, &'static str> {
     lines(ABSENT).map(|line| line.split_once(": ").unwrap()).collect()
 }
 
-/// The first cells of the first table of `docs/differences.md`.
+/// The first cells of the first table of `docs/reference/differences.md`.
 fn subjects(differences: &str) -> impl Iterator<Item = &str> {
     let first = differences.split("\n## Steps").next().unwrap_or_default();
     first.lines().filter_map(|line| line.strip_prefix("| ")?.split(" | ").next())

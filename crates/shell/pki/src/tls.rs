@@ -1,5 +1,5 @@
 //! TLS between peered clusters: what our servers present and what our dialers demand
-//! (docs/peering-protocol.md, "Connections").
+//! (docs/internals/peering-protocol.md, "Connections").
 
 use std::{fmt, sync::Arc};
 

@@ -1,5 +1,5 @@
-//! Calls under default-deny ACLs with the minimal tokens of docs/mesh.md, and what happens when a
-//! sidecar's token stops being accepted.
+//! Calls under default-deny ACLs with the minimal tokens of docs/guides/mesh.md, and what happens
+//! when a sidecar's token stops being accepted.
 
 use std::net::{Ipv4Addr, TcpStream};
 

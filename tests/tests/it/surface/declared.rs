@@ -25,9 +25,10 @@ pub(super) fn commands(binary: &Path, path: &[&str], surface: &mut Surface) {
     }
 }
 
-/// The rows of `docs/configuration.md`, which a test of `config` keeps equal to the table of keys.
+/// The rows of `docs/reference/configuration.md`, which a test of `config` keeps equal to the table
+/// of keys.
 pub(super) fn settings(sources: &Path, surface: &mut Surface) {
-    let page = std::fs::read_to_string(sources.join("docs/configuration.md")).unwrap();
+    let page = std::fs::read_to_string(sources.join("docs/reference/configuration.md")).unwrap();
     for row in page.lines().filter(|line| line.starts_with("| `")) {
         let cells: Vec<_> = row.split('|').map(|cell| cell.trim().trim_matches('`')).collect();
         let ["", key, _, _, flag, reload, support, ..] = cells[..] else { continue };

@@ -103,7 +103,7 @@ pub(super) const KEYS: &[Key] = &[
     key("auto_reload_config", Bool, "Reload when a configuration file or a TLS file changes.")
         .default("false")
         .flags(&["auto-reload-config"]),
-    key("enable_debug", Bool, "Serve profiles under `/debug/pprof`: see profiles.md.")
+    key("enable_debug", Bool, "Serve profiles under `/debug/pprof`: see docs/operations/profiling.md.")
         .default("false")
         .dev("true")
         .reloadable(),
@@ -157,7 +157,7 @@ pub(super) const KEYS: &[Key] = &[
         .enterprise("segment"),
     key("segments", crate::key::Kind::Blocks, "Network segments; `null` is the same as none.")
         .enterprise("segments"),
-    key("audit.enabled", Bool, "Write down who asks for what: see audit.md.").default("false"),
+    key("audit.enabled", Bool, "Write down who asks for what: see docs/operations/audit.md.").default("false"),
     key("audit.rpc_enabled", Bool, "Write down requests between agents too.")
         .later("several servers"),
     key("audit.sink", Any, "Where the audit log goes: a block for each file."),

@@ -41,6 +41,10 @@ pub(super) const KEYS: &[Key] = &[
         "Merge proxy-defaults and service-defaults into services.",
     )
     .default("true"),
-    key("watches", Blocks, "Programs or addresses to call when something changes: see watches.md.")
-        .reloadable(),
+    key(
+        "watches",
+        Blocks,
+        "Programs or addresses to call when something changes: see docs/guides/watches.md.",
+    )
+    .reloadable(),
 ];

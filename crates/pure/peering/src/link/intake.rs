@@ -1,5 +1,5 @@
 //! The peer's resources: each is imported in order and answered when its import is done
-//! (docs/peering-protocol.md, "Acknowledgements").
+//! (docs/internals/peering-protocol.md, "Acknowledgements").
 
 use std::collections::{BTreeSet, VecDeque};
 

@@ -1,5 +1,5 @@
 //! Our resources: which are due, and the newest payload of the one whose turn it is
-//! (docs/peering-protocol.md, "What an exporter sends").
+//! (docs/internals/peering-protocol.md, "What an exporter sends").
 //!
 //! No payload waits here. What waits are names; the payload of a name is made when it can be sent,
 //! so that a service that changes a hundred times in a round trip costs one frame. Beside the names

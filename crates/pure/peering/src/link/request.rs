@@ -1,4 +1,4 @@
-//! What a Request of the peer means (docs/peering-protocol.md, "Subscriptions" and
+//! What a Request of the peer means (docs/internals/peering-protocol.md, "Subscriptions" and
 //! "Acknowledgements").
 
 use std::collections::BTreeSet;

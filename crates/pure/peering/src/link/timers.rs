@@ -1,5 +1,5 @@
 //! When a heartbeat is due, and when the peer has been silent for too long
-//! (docs/peering-protocol.md, "Heartbeats and timers").
+//! (docs/internals/peering-protocol.md, "Heartbeats and timers").
 
 /// Time between our heartbeats; the first comes as long after the start.
 pub(super) const HEARTBEAT_MS: u64 = 15_000;

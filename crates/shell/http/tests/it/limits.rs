@@ -1,4 +1,5 @@
-//! The limits on requests (docs/limits.md), and bodies that Go's decoder reads differently.
+//! The limits on requests (docs/reference/limits.md), and bodies that Go's decoder reads
+//! differently.
 
 use std::fs;
 

@@ -215,7 +215,7 @@ fn about_absent_agents(nodes: usize, grace: u64, until: u64) -> Option<String> {
     }
     let until = Timestamp::from_millis(until / 1_000 * 1_000);
     Some(format!(
-        "{nodes}: kept with all services until {until}, then removed; consul members shows which, and docs/snapshots.md how to keep them"
+        "{nodes}: kept with all services until {until}, then removed; consul members shows which, and docs/operations/backup.md how to keep them"
     ))
 }
 

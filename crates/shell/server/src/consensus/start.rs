@@ -176,7 +176,7 @@ fn refuse_foreign(directory: &Path) -> Result<(), OpenError> {
     let failed = |source| OpenError::Io { action: "list", path: directory.into(), source };
     // Official servers have it whatever they keep their log in, which may be called raft.db too.
     if directory.join("peers.info").try_exists().map_err(failed)? {
-        let reason = "it has the data of an official server; move them away or give the agent another data directory, and bring back what that server knew from a snapshot: see docs/install.md, \"Replace an official agent\"";
+        let reason = "it has the data of an official server; move them away or give the agent another data directory, and bring back what that server knew from a snapshot: see docs/start/migrating.md";
         return Err(OpenError::Damaged { path: directory.into(), reason: reason.to_owned() });
     }
     if directory.join("raft.db").try_exists().map_err(failed)? {

@@ -1,5 +1,5 @@
 //! The dialer's end: opens the stream of one peering and opens it again when it breaks
-//! (docs/peering-protocol.md, "Connections").
+//! (docs/internals/peering-protocol.md, "Connections").
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -1,5 +1,5 @@
 //! The acceptor's end: the exchange of secrets and the opening of a stream
-//! (docs/peering-protocol.md, "Secrets" and "Opening a stream").
+//! (docs/internals/peering-protocol.md, "Secrets" and "Opening a stream").
 
 use std::{pin::Pin, time::Duration};
 

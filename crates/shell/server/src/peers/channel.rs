@@ -1,4 +1,4 @@
-//! A gRPC connection to one address of a peer (docs/peering-protocol.md, "Connections").
+//! A gRPC connection to one address of a peer (docs/internals/peering-protocol.md, "Connections").
 
 use std::{
     io::{self, ErrorKind},

@@ -1,5 +1,5 @@
 //! Lays the live streams over the stored rows when peerings are read
-//! (docs/peering-protocol.md, "States").
+//! (docs/internals/peering-protocol.md, "States").
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Where access control answers otherwise than officially: rows of docs/differences.md.
+//! Where access control answers otherwise than officially: rows of docs/reference/differences.md.
 
 use serde_json::json;
 
