@@ -76,11 +76,7 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Outcome, Stop> {
             walk.say(&format!("\n### {section}"));
         }
         if let Err(reason) = walk.take(step) {
-            let reason = format!(
-                "docs/start/walkthrough.md line {}: {reason}{}",
-                step.line,
-                walk.last_words()
-            );
+            let reason = format!("line {}: {reason}{}", step.line, walk.last_words());
             let logs = Some(walk.scratch.folder().to_path_buf());
             return Err(Stop { section: section.to_owned(), reason, logs });
         }

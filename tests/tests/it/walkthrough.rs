@@ -2,6 +2,7 @@
 //! cluster has moved in from official servers.
 
 mod moved_in;
+mod with_acls;
 
 use product_tests::binary::{self, Build};
 use product_tests::project;

@@ -1,0 +1,73 @@
+//! Runs docs/guides/peering-with-acls.md, and checks that the guide's policies are minimal.
+
+use product_tests::binary::Build;
+use product_tests::project;
+
+use super::walk;
+
+/// A step of the guide that must be denied once one of its rules is lowered to `read`.
+struct RequiredRule {
+    cluster: &'static str,
+    /// Names the guide's file `NAME-policy.hcl`.
+    policy: &'static str,
+    /// Selects the rule's line in that file.
+    line: &'static str,
+    command: &'static str,
+    arguments: &'static str,
+}
+
+const fn rule(
+    cluster: &'static str,
+    policy: &'static str,
+    line: &'static str,
+    command: &'static str,
+    arguments: &'static str,
+) -> RequiredRule {
+    RequiredRule { cluster, policy, line, command, arguments }
+}
+
+const REQUIRED_RULES: [RequiredRule; 8] = [
+    rule("east", "peering", "peering", "peering generate-token", "-name other"),
+    rule(
+        "west",
+        "peering",
+        "peering",
+        "peering establish",
+        "-name b -peering-token @peering-token",
+    ),
+    rule("east", "export", "mesh", "services export", "-name db -consumer-peers other"),
+    rule("east", "db", "\"db\"", "services register", "db.hcl"),
+    rule("east", "db", "sidecar", "services register", "db.hcl"),
+    rule("west", "web", "\"web\"", "services register", "web.hcl"),
+    rule("west", "web", "sidecar", "services register", "web.hcl"),
+    rule("east", "intentions", "intentions", "config write", "intentions.hcl"),
+];
+
+impl RequiredRule {
+    /// Returns a section in the guide's format that creates the weaker token and expects a denial.
+    fn section(&self, number: usize) -> String {
+        let Self { cluster, policy, line, command, arguments } = self;
+        let terminal = if *cluster == "east" { "**Terminal 1**" } else { "**Terminal 2**" };
+        let admin = format!("-token-file {cluster}-admin.token");
+        format!(
+            "## The {policy} policy in {cluster} needs its {line} rule\n\
+             {terminal}\n```sh\nset -e\n\
+             sed '/{line}/s/write/read/' {policy}-policy.hcl > weak.hcl\n\
+             consul acl policy create {admin} -name weak-{number} -rules @weak.hcl\n\
+             consul acl token create {admin} -policy-name weak-{number} > weak.txt\n\
+             awk '/^SecretID/ {{print $2}}' weak.txt > weak.token\n```\n\
+             {terminal}\n```sh\nconsul {command} -token-file weak.token {arguments}\n```\n\
+             <!-- expect\nexit 1\nstderr lacks permission\nstderr :write'\n-->\n"
+        )
+    }
+}
+
+#[test]
+fn the_guide_runs_and_each_of_its_write_permissions_is_required() {
+    let path = project::root().join("docs/guides/peering-with-acls.md");
+    let mut page = std::fs::read_to_string(path).unwrap();
+    page.extend(REQUIRED_RULES.iter().enumerate().map(|(number, rule)| rule.section(number)));
+    let (outcome, transcript) = walk(page, Build::Plain, &[]);
+    let outcome = outcome.unwrap_or_else(|stop| panic!("{transcript}\nThe guide {stop}"));
+    assert!(outcome.commands > 40, "only {} commands were run", outcome.commands);
+}
