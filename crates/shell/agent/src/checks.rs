@@ -23,12 +23,12 @@ mod route;
 mod url;
 
 mod docker;
-mod errand;
 mod grpc;
 mod h2ping;
 mod http;
 mod os_service;
 mod script;
+mod single_request;
 mod tcp;
 mod udp;
 
@@ -36,7 +36,6 @@ mod plan;
 mod runners;
 
 pub use alias::alias_outcome;
-pub use errand::Errand;
 pub(crate) use http::HttpProbe;
 pub use launcher::{LAUNCHER, launch};
 pub use outcome::Outcome;
@@ -49,6 +48,7 @@ pub(crate) use reap::is_overdue;
 pub use reap::{MIN_REAP_AFTER, reap_after};
 pub use redirect::resolve as redirect_target;
 pub use runners::{Generation, Runners, Sink};
+pub use single_request::Errand;
 pub use thresholds::{Streak, Thresholds};
 pub use ttl::TtlClock;
 

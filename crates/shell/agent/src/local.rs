@@ -5,6 +5,7 @@
 //! (`registry_files`); a change is on disk before it is acknowledged, and in the catalog soon after
 //! (`diff` finds the difference, `sync` sends it).
 
+pub(crate) mod cluster_catalog;
 mod error;
 mod settings;
 
@@ -13,13 +14,13 @@ mod stored;
 
 pub mod records;
 
-mod turned;
+mod status_log;
 
 mod aliases;
+mod desired;
 mod registry;
 mod reserved;
 mod tag_override;
-mod wanted;
 
 mod diff;
 
@@ -41,6 +42,7 @@ mod run;
 mod sync;
 
 pub use catalog::{Catalog, Written};
+pub use desired::{Wanted, WantedCheck};
 pub use diff::{CatalogRows, Plan, departure, diff};
 pub use error::LocalError;
 pub use files::FileProblem;
@@ -51,7 +53,6 @@ pub use registry_files::StoreError;
 pub(crate) use reserved::has_server_id;
 pub use settings::{Settings, Source};
 pub use shared::Local;
-pub use wanted::{Wanted, WantedCheck};
 
 #[cfg(test)]
 mod test_catalog;

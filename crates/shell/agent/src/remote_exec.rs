@@ -3,7 +3,7 @@
 //! its keys are locked by the command's session, so that nothing is left when that ends.
 
 mod job;
-mod pieces;
+mod output;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -14,7 +14,7 @@ use state::{Answer, Command, Query};
 
 use crate::{Agent, checks::Program};
 use job::{Asked, Job, Work};
-use pieces::Pieces;
+use output::Pieces;
 
 /// The shortest time between two signs of life of a silent program.
 const SHORTEST_WAIT: Duration = Duration::from_millis(100);

@@ -2,16 +2,17 @@
 //! the words of the official client.
 
 mod address;
-mod asking_first;
 mod dial;
 mod encode;
 mod error;
+pub(crate) mod flags;
 mod options;
 mod request;
 mod response;
 mod tls;
 mod tunnel;
 mod upload;
+mod write_first;
 
 pub(crate) use encode::query as encode_query;
 pub(crate) use error::ClientError;

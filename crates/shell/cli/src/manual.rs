@@ -3,11 +3,11 @@
 
 use std::fmt::Write;
 
-use crate::client_flags::{ClientFlags, Groups};
+use crate::client::flags::{ClientFlags, Groups};
+use crate::commands::version::PROCONSUL_VERSION;
 use crate::goflag::{FlagDoc, FlagSet};
 use crate::registry::ENTRIES;
 use crate::verb::{Entry, Kind};
-use crate::version::PROCONSUL_VERSION;
 
 const BEGINNING: &str = "\
 .SH NAME

@@ -4,9 +4,9 @@ use std::io::{self, Write};
 
 use serde_json::Value;
 
-use crate::go_json::{self, Layout};
-use crate::progress::Terminal;
-use crate::terminal;
+use crate::output::go_json::{self, Layout};
+use crate::output::progress::Terminal;
+use crate::output::terminal;
 
 /// The outcome of a command: data for stdout, remarks for stderr, an exit code.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 use std::future::Future;
 use std::pin::Pin;
 
+use crate::client::flags::ClientFlags;
 use crate::client::{Client, ClientError, ClientOptions};
-use crate::client_flags::ClientFlags;
 use crate::environment::Environment;
 use crate::goflag::{FlagDoc, FlagSet};
 use crate::help::{self, Page};

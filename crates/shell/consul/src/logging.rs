@@ -4,8 +4,8 @@
 use std::io;
 
 use crate::{
-    log_followers::{Followers, Wanted},
-    talkative::{QUIET, RAFT},
+    log_monitor::{Followers, Wanted},
+    noisy_crates::{QUIET, RAFT},
 };
 use agent::{LogFeed, LogFile};
 use config::{LogConfig, LogLevel};

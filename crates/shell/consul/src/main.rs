@@ -2,12 +2,12 @@
 
 mod agent_command;
 mod banner;
-mod log_followers;
+mod log_monitor;
 mod logging;
+mod noisy_crates;
 mod pid_file;
 mod service_manager;
 mod signals;
-mod talkative;
 
 use std::process::ExitCode;
 

@@ -8,8 +8,9 @@ use http::{HeaderName, HeaderValue, Request, Response, header::VARY};
 use hyper::body::Body;
 
 use crate::{
-    body_budget::BodyBudgets, cached::Questions, gzip, read_options::WaitLimits, reply::ReplyBody,
-    views::Views,
+    live_views::Views,
+    request::{body_budget::BodyBudgets, read_options::WaitLimits},
+    response::{cached::Questions, gzip, reply::ReplyBody},
 };
 
 /// The HTTP API of one agent. Clones share it.

@@ -1,5 +1,12 @@
 //! One request as its handler sees it.
 
+pub(crate) mod local;
+pub(crate) mod near;
+pub(crate) mod peer_meta;
+pub(crate) mod peer_status;
+pub(crate) mod read;
+pub(crate) mod scope;
+
 use std::{borrow::Cow, net::IpAddr, sync::Arc};
 
 use agent::Act;
@@ -13,14 +20,18 @@ use syntax::strconv::parse_bool;
 
 use crate::{
     api::HttpApi,
-    body::{self, BodyError, Received},
     error::Failure,
-    json::Layout,
-    query::Params,
-    read_options::require_datacenter,
-    reply::{self, Reply},
-    tenancy::Asked,
-    upload::Upload,
+    request::{
+        body::{self, BodyError, Received},
+        read_options::require_datacenter,
+        tenancy::Asked,
+        upload::Upload,
+    },
+    response::{
+        json::Layout,
+        reply::{self, Reply},
+    },
+    uri::query::Params,
 };
 
 /// A request that found its endpoint, with its body.

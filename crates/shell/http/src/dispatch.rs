@@ -1,5 +1,11 @@
 //! From a request to its handler: redirects, methods, what is checked for every endpoint alike.
 
+pub(crate) mod audit;
+pub(crate) mod csrf;
+pub(crate) mod large_body;
+pub(crate) mod logged_path;
+pub(crate) mod rate_limit;
+
 use std::{pin::Pin, time::Instant};
 
 use bytes::Bytes;
@@ -10,19 +16,19 @@ use server::Series;
 
 use crate::{
     api::HttpApi,
-    audited::ClientAddress,
-    body::{MAX_JSON, Received, receive},
     call::Call,
+    dispatch::{audit::ClientAddress, csrf},
     endpoint::{Answering, Endpoint, Found, Takes, UNKNOWN},
     error::Failure,
-    escape::unescaped_names,
-    other_sites, path,
-    query::Params,
-    reply::Reply,
+    request::{
+        body::{MAX_JSON, Received, receive},
+        tenancy::Asked,
+        token,
+        upload::Upload,
+    },
+    response::reply::Reply,
     routes::{TABLE, debug, root::UI_OFF},
-    tenancy::Asked,
-    token,
-    upload::Upload,
+    uri::{path, percent::unescaped_names, query::Params},
     web,
 };
 
@@ -110,7 +116,7 @@ impl HttpApi {
             return Dispatched::Done(with_policy(self, refusal.with_header("allow", &allow())));
         }
         if !self.welcomes_other_sites()
-            && let Err(refusal) = other_sites::refuse_writes(&parts)
+            && let Err(refusal) = csrf::refuse_writes(&parts)
         {
             return Dispatched::Done(with_policy(self, refusal.into()));
         }

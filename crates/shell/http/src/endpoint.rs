@@ -4,7 +4,7 @@ use std::{collections::HashMap, future::Future, pin::Pin};
 
 use http::Method;
 
-use crate::{call::Call, error::Failure, reply::Reply};
+use crate::{call::Call, error::Failure, response::reply::Reply};
 
 /// The text about a path below `/v1/` that leads to nothing.
 pub(crate) const UNKNOWN: &str = "Invalid URL path: not a recognized HTTP API endpoint\n";

@@ -6,7 +6,7 @@ use server::DoorError;
 use state::{AclRefusal, Refusal};
 use syntax::filter::FilterError;
 
-use crate::{escape::EscapeError, path::PathError, query::QueryError};
+use crate::uri::{path::PathError, percent::EscapeError, query::QueryError};
 
 /// An answer that is an error: a status and one text, which the official clients show as it is.
 #[derive(Clone, Debug, PartialEq, Eq)]

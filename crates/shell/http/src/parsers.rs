@@ -7,13 +7,14 @@ use http::HeaderMap;
 use model::Tenancy;
 
 use crate::{
-    body, decode,
     error::Failure,
-    escape, path,
-    query::Params,
-    read_options::{ReadRequest, WaitLimits},
-    tenancy::{Asked, InBody},
-    token,
+    request::{
+        body, decode,
+        read_options::{ReadRequest, WaitLimits},
+        tenancy::{Asked, InBody},
+        token,
+    },
+    uri::{path, percent, query::Params},
 };
 
 /// The body of an endpoint.
@@ -70,7 +71,7 @@ pub fn query(raw: &str) -> Result<Vec<(String, String)>, String> {
 
 /// Text as [`query`] reads it in a name or a value.
 pub fn encoded(text: &str) -> String {
-    escape::encode_query(text)
+    percent::encode_query(text)
 }
 
 /// Reads what query string and headers say of tenancy, of waiting and of consistency, as a server
@@ -85,7 +86,8 @@ pub fn options(raw: &str, headers: &HeaderMap, waits: Waits) -> Result<Options, 
     let Waits { default, longest } = waits;
     let limits = WaitLimits { default, longest, use_cache: true };
     let request = ReadRequest::parse(&params, headers, limits, "dc1").map_err(text)?;
-    let name = |named: Option<crate::tenancy::Named>| named.map(|named| named.name.to_string());
+    let name =
+        |named: Option<crate::request::tenancy::Named>| named.map(|named| named.name.to_string());
     Ok(Options {
         partition: name(asked.partition),
         namespace: name(asked.namespace),

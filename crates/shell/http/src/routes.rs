@@ -31,7 +31,7 @@ mod membership;
 mod metrics_proxy;
 mod operator;
 mod peering;
-mod peering_care;
+mod peering_diagnostics;
 mod plan;
 mod prepared_query;
 mod query_counters;
@@ -203,8 +203,8 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/peering/token", [POST], peering::token),
     endpoint!("/v1/peering/establish", [POST], peering::establish),
     endpoint!("/v1/peering/", [GET, DELETE], peering::one),
-    endpoint!("/v1/peering/doctor/", [GET], peering_care::examine),
-    endpoint!("/v1/peering/retry/", [PUT], peering_care::retry),
+    endpoint!("/v1/peering/doctor/", [GET], peering_diagnostics::examine),
+    endpoint!("/v1/peering/retry/", [PUT], peering_diagnostics::retry),
     endpoint!("/v1/peerings", [GET], peering::list),
     endpoint!("/v1/peerings/", [GET], peering::list),
     Endpoint { takes: Takes::Value, ..endpoint!("/v1/kv/", [GET, PUT, DELETE], kv::key) },

@@ -10,7 +10,10 @@ use std::{borrow::Cow, net::IpAddr};
 
 use http::{HeaderMap, Method, StatusCode, request::Parts};
 
-use crate::{api::HttpApi, client_address::ClientAddress, query::Params, reply::Reply};
+use crate::{
+    api::HttpApi, request::client_address::ClientAddress, response::reply::Reply,
+    uri::query::Params,
+};
 
 /// A request for something of the UI.
 pub(crate) struct Visit {

@@ -3,9 +3,9 @@
 
 /// Beginnings of module paths with their names; the first that fits counts.
 const NAMES: &[(&str, &str)] = &[
-    ("agent::dns_listener", "agent.dns"),
-    ("agent::grpc", "agent.grpc-api"),
-    ("agent::tls_", "agent.tlsutil"),
+    ("agent::net::dns", "agent.dns"),
+    ("agent::net::grpc", "agent.grpc-api"),
+    ("agent::tls", "agent.tlsutil"),
     ("agent", "agent"),
     ("consul", "agent"),
     ("http_api", "agent.http"),
@@ -22,12 +22,12 @@ const NAMES: &[(&str, &str)] = &[
     ("cli", "proxy"),
 ];
 
-/// The name of a module, given by its path, such as `agent::dns_listener::udp`. What is not ours
+/// The name of a module, given by its path, such as `agent::net::dns::udp`. What is not ours
 /// keeps its own.
 pub(crate) fn name(path: &str) -> String {
     let fits = |start: &str| {
         let rest = path.strip_prefix(start)?;
-        (rest.is_empty() || rest.starts_with("::") || start.ends_with('_')).then_some(())
+        (rest.is_empty() || rest.starts_with("::")).then_some(())
     };
     let known = NAMES.iter().find(|(start, _)| fits(start).is_some());
     known.map_or_else(|| path.replace("::", "."), |(_, name)| (*name).to_owned())
@@ -42,8 +42,8 @@ mod tests {
         for (path, expected) in [
             ("agent", "agent"),
             ("agent::local::sync", "agent"),
-            ("agent::dns_listener::udp", "agent.dns"),
-            ("agent::tls_dates", "agent.tlsutil"),
+            ("agent::net::dns::udp", "agent.dns"),
+            ("agent::tls::expiry", "agent.tlsutil"),
             ("http_api::dispatch", "agent.http"),
             ("server::duties::tenancy", "agent.leader"),
             ("server::handle", "agent.server"),

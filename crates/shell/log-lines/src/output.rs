@@ -79,7 +79,7 @@ mod tests {
         let page = Page::default();
         let output = Output::new(true, vec![Box::new(Broken), Box::new(page.clone())]);
         tracing::subscriber::with_default(tracing_subscriber::registry().with(output), || {
-            tracing::warn!(target: "agent::dns_listener", count = 3, name = %"x", "said {}", 1);
+            tracing::warn!(target: "agent::net::dns", count = 3, name = %"x", "said {}", 1);
         });
         let text = String::from_utf8(page.0.lock().unwrap().clone()).unwrap();
         let line: serde_json::Value = serde_json::from_str(&text).unwrap();

@@ -3,7 +3,7 @@
 use rustls::RootCertStore;
 
 use crate::{
-    facts::{self, CertificateError},
+    cert_info::{self, CertificateError},
     pem,
 };
 
@@ -61,8 +61,8 @@ fn check_first(entry: usize, text: &str) -> Result<(), CaError> {
         CertificateError::NoPem => CaError::NoPem { entry },
         cause => CaError::Certificate { entry, cause },
     };
-    let der = facts::first_certificate(text).map_err(because)?;
-    facts::parse(&der).map(drop).map_err(because)
+    let der = cert_info::first_certificate(text).map_err(because)?;
+    cert_info::parse(&der).map(drop).map_err(because)
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use x509_parser::{
 };
 
 use crate::{
-    facts, fingerprint,
+    cert_info, fingerprint,
     leaf::{self, SignError},
     name_constraints, validity,
 };
@@ -38,7 +38,7 @@ pub fn vouch(
     now: u64,
 ) -> Result<(), SignError> {
     let copy = cross_sign(new, old, old_key, now)?;
-    let earlier = old.intermediate_certs.iter().filter(|pem| !facts::has_ended(pem, now));
+    let earlier = old.intermediate_certs.iter().filter(|pem| !cert_info::has_ended(pem, now));
     new.intermediate_certs =
         std::iter::once(copy).chain(earlier.cloned()).take(MAX_CHAIN).collect();
     Ok(())
@@ -53,8 +53,8 @@ pub(crate) fn cross_sign(
     now: u64,
 ) -> Result<String, SignError> {
     let issuer = leaf::issuer(&old.root_cert, old_key)?;
-    let der = facts::first_certificate(&new.root_cert)?;
-    let root = facts::parse(&der)?;
+    let der = cert_info::first_certificate(&new.root_cert)?;
+    let root = cert_info::parse(&der)?;
     let mut params = CertificateParams::default();
     params.distinguished_name = subject(root.subject()).ok_or(SignError::Subject)?;
     params.custom_extensions = root.extensions().iter().filter_map(copied).collect();
@@ -66,7 +66,7 @@ pub(crate) fn cross_sign(
     let key = SubjectPublicKeyInfo::from_der(root.public_key().raw)?;
     let signed = params.signed_by(&key, &issuer)?;
     // A name that came out differently would break the chain for everyone who is shown it.
-    match facts::parse(signed.der())?.subject().as_raw() == root.subject().as_raw() {
+    match cert_info::parse(signed.der())?.subject().as_raw() == root.subject().as_raw() {
         true => Ok(signed.pem()),
         false => Err(SignError::Subject),
     }

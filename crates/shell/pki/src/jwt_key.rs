@@ -9,7 +9,7 @@ use x509_parser::{
     oid_registry::asn1_rs::FromDer, public_key::PublicKey, x509::SubjectPublicKeyInfo,
 };
 
-use crate::{facts, pem};
+use crate::{cert_info, pem};
 
 /// The object identifier of Ed25519 keys.
 const ED25519: &str = "1.3.101.112";
@@ -19,7 +19,7 @@ const ED25519: &str = "1.3.101.112";
 pub fn read_signing_key(text: &str) -> Option<SigningKey> {
     let block = pem::blocks(text).next()?;
     if block.label == pem::CERTIFICATE {
-        return key_of(facts::parse(&block.contents).ok()?.public_key());
+        return key_of(cert_info::parse(&block.contents).ok()?.public_key());
     }
     let (_, key) = SubjectPublicKeyInfo::from_der(&block.contents).ok()?;
     key_of(&key)

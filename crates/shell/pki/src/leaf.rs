@@ -10,7 +10,7 @@ use rcgen::{
 use rustls_pki_types::CertificateDer;
 
 use crate::{
-    facts::{self, CertificateError, describe},
+    cert_info::{self, CertificateError, describe},
     fingerprint,
     name::{ServerNameError, peering_server_name, server_name, server_uri},
     pem,
@@ -106,7 +106,7 @@ pub fn issue_server(
         .ok_or(SignError::Validity { now, seconds: ttl.as_secs() })?;
 
     let certificate = params.signed_by(&key, &issuer)?;
-    let vouching = root.intermediate_certs.iter().filter(|pem| !facts::has_ended(pem, now));
+    let vouching = root.intermediate_certs.iter().filter(|pem| !cert_info::has_ended(pem, now));
     let chain_pem = certificate.pem() + &vouching.map(String::as_str).collect::<String>();
     let facts = describe(&chain_pem)?;
     let chain = pem::blocks(&chain_pem).map(|block| block.contents.into()).collect();
@@ -128,9 +128,9 @@ pub(crate) fn issuer(
     root_pem: &str,
     root_key: &Secret<String>,
 ) -> Result<Issuer<'static, KeyPair>, SignError> {
-    let der = facts::first_certificate(root_pem)?;
+    let der = cert_info::first_certificate(root_pem)?;
     let key = RootKey::read(root_key).map_err(|_| SignError::RootKey)?;
-    if !key.is_key_of(&facts::parse(&der)?) {
+    if !key.is_key_of(&cert_info::parse(&der)?) {
         return Err(SignError::KeyMismatch);
     }
     Ok(Issuer::from_ca_cert_der(&CertificateDer::from(der.as_slice()), key.pair)?)

@@ -13,7 +13,7 @@ mod pem;
 mod validity;
 
 // What a certificate says.
-mod facts;
+mod cert_info;
 mod name_constraints;
 
 // Issuing.
@@ -24,8 +24,8 @@ mod root_key;
 
 // Verifying and talking.
 mod check;
+pub mod insecure;
 mod tls;
-pub mod unverified;
 
 // Services of the mesh.
 mod service_leaf;
@@ -33,10 +33,10 @@ mod service_tls;
 
 // The operator's.
 mod agent_tls;
+mod client_verifier;
 mod listener;
 mod operator;
-mod trusted;
-mod trusted_clients;
+mod server_verifier;
 
 // Others who vouch for callers.
 mod https_client;
@@ -45,9 +45,9 @@ mod jwt_key;
 pub use agent_tls::{
     AgentAuthority, AgentCertificate, AgentPair, issue_agent_certificate, new_agent_authority,
 };
+pub use cert_info::{CertificateError, CertificateFacts, describe};
 pub use check::{CaError, check_ca_pems};
 pub use cross_sign::vouch;
-pub use facts::{CertificateError, CertificateFacts, describe};
 pub use https_client::https_client;
 pub use jwt_key::{is_signed_by, read_signing_key, sign_rs256};
 pub use leaf::{ServerLeaf, SignError, is_key_of, issue_server};
@@ -56,10 +56,10 @@ pub use name::{ServerNameError, peering_server_name, server_name, trust_domain};
 pub use operator::{ClientAuthority, OperatorChain, OperatorError, OperatorIdentity};
 pub use root::{NewRoot, RootError, new_root};
 pub use root_key::RootKeyError;
+pub use server_verifier::{refusal, trust_certificates};
 pub use service_leaf::{
     IssueError, NewServiceKey, RequestError, ServiceLeaf, ServiceRequest, issue_service,
     request_service,
 };
 pub use service_tls::{Refused, ServiceIdentity, service_uri_of, sni, why_refused};
 pub use tls::{PeeringCertificate, TlsError, peering_client_config};
-pub use trusted::{refusal, trust_certificates};

@@ -11,9 +11,9 @@ use rustls::{
 };
 
 use crate::{
+    client_verifier::TrustedClients,
     operator::{ClientAuthority, OperatorIdentity},
     tls::{self, PeeringCertificate, TlsError},
-    trusted_clients::TrustedClients,
 };
 
 /// What the operator says of one listener.

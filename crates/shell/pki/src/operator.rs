@@ -10,7 +10,7 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
-use crate::facts;
+use crate::cert_info;
 
 /// Why the text of an operator's file cannot be used. Whoever has read the file says which.
 #[derive(Debug, thiserror::Error)]
@@ -74,14 +74,14 @@ impl OperatorChain {
     pub fn from_pem(pem: &[u8]) -> Result<Self, OperatorError> {
         let (chain, damaged) = certificates(pem);
         let first = chain.first().ok_or(OperatorError::NoCertificate)?;
-        let parsed =
-            facts::parse(first).map_err(|error| OperatorError::Certificate(error.to_string()))?;
+        let parsed = cert_info::parse(first)
+            .map_err(|error| OperatorError::Certificate(error.to_string()))?;
         let validity = parsed.validity();
         let (not_before, not_after) =
             (validity.not_before.timestamp(), validity.not_after.timestamp());
         Ok(Self {
-            not_before: facts::instant(not_before),
-            not_after: facts::instant(not_after),
+            not_before: cert_info::instant(not_before),
+            not_after: cert_info::instant(not_after),
             damaged,
             chain,
         })

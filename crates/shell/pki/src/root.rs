@@ -14,8 +14,8 @@ use rcgen::{
 use rustls::RootCertStore;
 
 use crate::{
+    cert_info::{self, CertificateError, describe},
     cross_sign::cross_sign,
-    facts::{self, CertificateError, describe},
     fingerprint,
     leaf::SignError,
     name::{trust_domain, trust_domain_uri},
@@ -127,8 +127,8 @@ pub fn new_root(cluster_id: &str, settings: &CaSettings, now: u64) -> Result<New
 /// The first certificate of the operator's text, and nothing else of it: it goes out with every
 /// token.
 fn adopt(text: &str, key: &RootKey, trust_domain: &str, now: u64) -> Result<String, RootError> {
-    let der = facts::first_certificate(text)?;
-    let certificate = facts::parse(&der)?;
+    let der = cert_info::first_certificate(text)?;
+    let certificate = cert_info::parse(&der)?;
     let usage = certificate.key_usage().ok().flatten();
     if !certificate.is_ca() || usage.is_some_and(|usage| !usage.value.key_cert_sign()) {
         return Err(RootError::NoCa);

@@ -19,7 +19,7 @@ use x509_parser::{
 };
 
 use crate::{
-    facts::{self, describe},
+    cert_info::{self, describe},
     leaf::{self, SignError},
     pem, validity,
 };
@@ -185,7 +185,7 @@ pub fn issue_service(
         let (asked, ours) = (asked.to_string(), datacenter.to_owned());
         return Err(IssueError::Datacenter { asked, ours });
     }
-    if facts::has_ended(&root.root_cert, now) {
+    if cert_info::has_ended(&root.root_cert, now) {
         return Err(IssueError::RootExpired);
     }
     Ok(sign(root, root_key, request, now, ttl)?)
@@ -205,7 +205,7 @@ fn sign(
     validity::limit(&mut params, now, ttl)
         .ok_or(SignError::Validity { now, seconds: ttl.as_secs() })?;
     let certificate = params.signed_by(&key, &issuer)?;
-    let vouching = root.intermediate_certs.iter().filter(|pem| !facts::has_ended(pem, now));
+    let vouching = root.intermediate_certs.iter().filter(|pem| !cert_info::has_ended(pem, now));
     let chain_pem = certificate.pem() + &vouching.map(String::as_str).collect::<String>();
     let facts = describe(&chain_pem)?;
     Ok(ServiceLeaf {

@@ -31,7 +31,7 @@ use rustls_pki_types::{
 use x509_parser::extensions::GeneralName;
 
 use crate::{
-    facts, name_constraints, pem,
+    cert_info, name_constraints, pem,
     tls::{self, TlsError},
 };
 
@@ -148,7 +148,7 @@ impl fmt::Debug for ServiceIdentity {
 
 /// The only URI in the first certificate of a verified chain.
 pub fn service_uri_of(chain: &[CertificateDer<'_>]) -> Option<String> {
-    let certificate = facts::parse(chain.first()?).ok()?;
+    let certificate = cert_info::parse(chain.first()?).ok()?;
     let names = certificate.subject_alternative_name().ok()??;
     let mut uris = names.value.general_names.iter().filter_map(|name| match name {
         GeneralName::URI(uri) => Some(*uri),

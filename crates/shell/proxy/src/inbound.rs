@@ -13,14 +13,14 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 
 use crate::{
-    authority::Authority,
+    authorizer::Authority,
     clients::{Clients, Newcomer},
     connection::{Connections, Encrypted, End},
     counters::count,
     listener::Listener,
+    log_throttle::Remark,
     read_ahead::ReadAhead,
     relay::Tally,
-    remark::Remark,
     settings::Settings,
     socket::{Abort, Local},
 };

@@ -23,14 +23,14 @@
 #![warn(missing_docs)]
 
 // What it is told.
-mod authority;
+mod authorizer;
 mod limits;
 mod settings;
 mod suspension;
 
 // What it tells.
 mod counters;
-mod remark;
+mod log_throttle;
 
 // Sockets and bytes.
 mod buffer;
@@ -54,7 +54,7 @@ mod outbound;
 // All of it.
 mod run;
 
-pub use authority::{Authority, PlanAlone};
+pub use authorizer::{Authority, PlanAlone};
 pub use counters::{Counters, Figures};
 pub use limits::Limits;
 pub use run::Proxy;

@@ -2,7 +2,7 @@
 //! instance.
 
 mod dial;
-mod keyring;
+mod tls_cache;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,7 +10,7 @@ use mesh::{Bind, Upstream};
 use rustls::ClientConfig;
 use tokio::sync::watch;
 
-use self::{dial::Dialer, keyring::Keyring};
+use self::{dial::Dialer, tls_cache::Keyring};
 use crate::{
     connection::{Connections, End},
     counters::count,

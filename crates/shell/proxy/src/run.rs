@@ -6,7 +6,7 @@ use tokio::{sync::watch, time::timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    authority::Authority, connection::Connections, counters::Counters, inbound::Callers,
+    authorizer::Authority, connection::Connections, counters::Counters, inbound::Callers,
     limits::Limits, outbound::Upstreams, settings::Settings, suspension::Suspension,
 };
 

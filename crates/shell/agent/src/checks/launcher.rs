@@ -12,7 +12,7 @@ use std::{
 use tokio::process::Command;
 
 use super::dial::reason;
-use crate::open_files;
+use crate::system::open_files;
 
 /// The name of this binary when it is to become another program. It is no command that one types.
 pub const LAUNCHER: &str = "consul: check";

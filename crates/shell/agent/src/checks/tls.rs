@@ -30,7 +30,7 @@ pub(super) fn client_config(skip_verify: bool) -> Result<ClientConfig, String> {
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?;
     if skip_verify {
-        return Ok(pki::unverified::accept_any_server(builder).with_no_client_auth());
+        return Ok(pki::insecure::accept_any_server(builder).with_no_client_auth());
     }
     // A server may also show a certificate that is itself among them.
     let known = rustls_native_certs::load_native_certs();

@@ -15,7 +15,7 @@ use model::{
 };
 use tokio::time::Instant;
 
-use super::{Source, tag_override::TagOverrides, turned};
+use super::{Source, status_log, tag_override::TagOverrides};
 use crate::checks::{Generation, Outcome, TtlClock, is_overdue, reap_after};
 
 /// A service instance of this node.
@@ -314,7 +314,7 @@ impl Registry {
         let is_critical = outcome.status == CheckStatus::Critical;
         // Checks begin as critical, so that the first result may say the same, and is news.
         if !same_status || (is_critical && entry.critical_since.is_none()) {
-            turned::report(id, &outcome);
+            status_log::report(id, &outcome);
         }
         if is_critical {
             entry.critical_since.get_or_insert(moment.now);

@@ -7,7 +7,7 @@ use state::{Answer, Query};
 use tokio::runtime::Handle;
 
 use super::process::memory_bytes;
-use crate::{Agent, wall_clock::now};
+use crate::{Agent, system::wall_clock::now};
 
 /// What tells gauges of one name from each other: names and values, in the official order, which
 /// statsd has in its names.

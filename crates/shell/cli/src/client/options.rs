@@ -8,7 +8,7 @@ use syntax::{strconv::parse_bool, text};
 
 use super::address::Address;
 use super::error::ClientError;
-use crate::client_flags::ClientFlags;
+use crate::client::flags::ClientFlags;
 use crate::environment::Environment;
 use crate::input::reason;
 

@@ -13,11 +13,11 @@ use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::asking_first::AskingFirst;
 use super::dial::dial;
 use super::error::{ClientError, broken};
 use super::response::{Lines, Response};
 use super::upload::{Outgoing, Upload};
+use super::write_first::AskingFirst;
 use super::{Client, encode};
 
 const TOKEN: HeaderName = HeaderName::from_static("x-consul-token");

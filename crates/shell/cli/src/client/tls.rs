@@ -49,7 +49,7 @@ fn trust(
     options: &TlsOptions,
 ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, ClientError> {
     if options.skip_verify {
-        return Ok(pki::unverified::accept_any_server(builder));
+        return Ok(pki::insecure::accept_any_server(builder));
     }
     let roots = match (&options.ca_file, &options.ca_path) {
         (Some(file), _) => certificates(file, "CA file")?,

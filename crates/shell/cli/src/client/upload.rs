@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Frame, SizeHint};
 
-use crate::progress::Progress;
+use crate::output::progress::Progress;
 
 /// Number of bytes that are read from a file at a time.
 const CHUNK_BYTES: u64 = 256 << 10;

@@ -27,7 +27,10 @@ pub(super) use templates::{preview, template, templates};
 pub(super) use tokens::{bootstrap, create_token, own_token, replication, token, tokens};
 
 use crate::{
-    call::Call, decode::acl::Placed, error::Failure, meta::Meta, reply::Reply, tenancy::InBody,
+    call::Call,
+    error::Failure,
+    request::{decode::acl::Placed, tenancy::InBody},
+    response::{meta::Meta, reply::Reply},
 };
 
 /// Refuses a request while access control is off.

@@ -7,10 +7,10 @@ use state::{Answer, Query};
 use super::acl::require_acl;
 use crate::{
     call::Call,
-    decode::UNDECODABLE,
     error::Failure,
     filter::fields::MEMBER,
-    reply::Reply,
+    request::decode::UNDECODABLE,
+    response::reply::Reply,
     shape::{agent_self::AgentSelf, host::host, member::Member, version::Version},
 };
 

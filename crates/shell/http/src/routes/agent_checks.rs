@@ -9,8 +9,12 @@ use model::{
 };
 
 use crate::{
-    call::Call, decode::UNDECODABLE, error::Failure, filter::fields::HEALTH_CHECK, reply::Reply,
-    routes::agent_services::shown_id, tenancy::InBody,
+    call::Call,
+    error::Failure,
+    filter::fields::HEALTH_CHECK,
+    request::{decode::UNDECODABLE, tenancy::InBody},
+    response::reply::Reply,
+    routes::agent_services::shown_id,
 };
 
 /// `GET /v1/agent/checks`

@@ -5,7 +5,9 @@ use http::{StatusCode, header::ACCEPT};
 use model::{CheckStatus, Scope, agent::AgentServiceHealth, tenancy::ALL_NAMESPACES};
 use serde::Serialize;
 
-use crate::{call::Call, error::Failure, reply::Reply, shape::unknown_health::UnknownHealth};
+use crate::{
+    call::Call, error::Failure, response::reply::Reply, shape::unknown_health::UnknownHealth,
+};
 
 /// `GET /v1/agent/health/service/id/ID`
 pub(super) async fn by_id(call: Call) -> Result<Reply, Failure> {

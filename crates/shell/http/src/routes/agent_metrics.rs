@@ -13,7 +13,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use crate::{
     call::Call,
     error::Failure,
-    reply::Reply,
+    response::reply::Reply,
     shape::metrics::{Metrics, prometheus},
 };
 

@@ -11,7 +11,7 @@ use model::Caller;
 use tokio_util::sync::CancellationToken;
 use tracing::Level;
 
-use crate::{call::Call, error::Failure, reply::Reply};
+use crate::{call::Call, error::Failure, response::reply::Reply};
 
 /// The state of one client that follows the log.
 struct Following {

@@ -14,8 +14,12 @@ use model::{
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    call::Call, decode::UNDECODABLE, error::Failure, filter::fields::AGENT_SERVICE, reply::Reply,
-    routes::agent::enable, tenancy::InBody,
+    call::Call,
+    error::Failure,
+    filter::fields::AGENT_SERVICE,
+    request::{decode::UNDECODABLE, tenancy::InBody},
+    response::reply::Reply,
+    routes::agent::enable,
 };
 
 /// How long a read with `?hash=` waits when it names no time.

@@ -8,8 +8,11 @@ use model::{Str, Tenancy, connect::SpiffeId, intention::Service};
 
 use super::intentions::{callers, default_policy};
 use crate::{
-    cached::Cached, call::Call, decode::UNDECODABLE, error::Failure, reply::Reply,
-    shape::authorization::Authorization, tenancy::InBody,
+    call::Call,
+    error::Failure,
+    request::{decode::UNDECODABLE, tenancy::InBody},
+    response::{cached::Cached, reply::Reply},
+    shape::authorization::Authorization,
 };
 
 /// Who asks, and for what.

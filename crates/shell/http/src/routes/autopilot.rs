@@ -6,10 +6,9 @@ use state::{Command, Query};
 use syntax::strconv::quote;
 
 use crate::{
-    call::Call,
+    call::{Call, read::rows},
     error::Failure,
-    read::rows,
-    reply::Reply,
+    response::reply::Reply,
     shape::autopilot::{Health, State},
 };
 

@@ -10,12 +10,13 @@ use server::SetCa;
 use state::Query;
 
 use crate::{
-    cached::Cached,
-    call::Call,
-    decode::UNDECODABLE,
+    call::{
+        Call,
+        read::{Read, rows},
+    },
     error::Failure,
-    read::{Read, rows},
-    reply::Reply,
+    request::decode::UNDECODABLE,
+    response::{cached::Cached, reply::Reply},
     shape::ca_configuration::{PROVIDER, ca_configuration},
 };
 

@@ -11,14 +11,15 @@ use server::{Answer as Rows, Question};
 use state::{Answer, Command, Query, ServiceQuery};
 
 use crate::{
-    call::Call,
-    decode::{UNDECODABLE, deregistration, registration},
+    call::{
+        Call,
+        near::Near,
+        read::{Read, rows, telling},
+    },
     error::Failure,
     filter::fields::{NODE, NODE_SERVICE, SERVICE_NODE},
-    meta::Meta,
-    near::Near,
-    read::{Read, rows, telling},
-    reply::Reply,
+    request::decode::{UNDECODABLE, deregistration, registration},
+    response::{meta::Meta, reply::Reply},
     shape::node_services::{NodeServiceList, NodeServiceMap},
 };
 

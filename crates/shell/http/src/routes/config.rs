@@ -12,8 +12,11 @@ use state::{Answer, Command, Query};
 
 use super::exports;
 use crate::{
-    body, call::Call, error::Failure, filter::fields::SERVICE_DEFAULTS, read::rows, reply::Reply,
-    tenancy::InBody,
+    call::{Call, read::rows},
+    error::Failure,
+    filter::fields::SERVICE_DEFAULTS,
+    request::{body, tenancy::InBody},
+    response::reply::Reply,
 };
 
 const UNDECODABLE: &str = "Request decoding failed: ";

@@ -8,11 +8,10 @@ use serde_json::json;
 use state::{Command, Query};
 
 use crate::{
-    call::Call,
-    decode::{UNDECODABLE, coordinate},
+    call::{Call, read::rows},
     error::Failure,
-    read::rows,
-    reply::Reply,
+    request::decode::{UNDECODABLE, coordinate},
+    response::reply::Reply,
 };
 
 /// `/v1/coordinate/datacenters`: the servers of each datacenter. There is one of either.

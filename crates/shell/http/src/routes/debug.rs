@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use crate::{
     call::Call,
     error::Failure,
-    reply::{PROFILE, Reply},
+    response::reply::{PROFILE, Reply},
     shape::debug_config::without_secrets,
 };
 

@@ -8,7 +8,11 @@ use model::discovery_chain::{ChainRequest, NoChain, Overrides, ServiceId};
 use state::Query;
 
 use super::ca::require_connect;
-use crate::{call::Call, error::Failure, read::rows, reply::Reply};
+use crate::{
+    call::{Call, read::rows},
+    error::Failure,
+    response::reply::Reply,
+};
 
 const UNDECODABLE: &str = "Request decoding failed: ";
 

@@ -9,7 +9,7 @@ use model::{
 use server::Identity;
 use tokio::time::{Instant, timeout_at};
 
-use crate::{call::Call, error::Failure, reply::Reply};
+use crate::{call::Call, error::Failure, response::reply::Reply};
 
 /// How long a request waits that does not say it.
 const LONGEST: Duration = Duration::from_secs(600);

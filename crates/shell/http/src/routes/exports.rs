@@ -12,11 +12,9 @@ use server::{Clusters, Question, RowSet};
 use state::{Answer, Query, exports::Exported};
 
 use crate::{
-    call::Call,
+    call::{Call, read::rows},
     error::Failure,
-    meta::Meta,
-    read::rows,
-    reply::Reply,
+    response::{meta::Meta, reply::Reply},
     shape::{imported_service::ImportedService, ui_service::ServiceRow},
 };
 

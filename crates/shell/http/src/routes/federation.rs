@@ -14,7 +14,11 @@ use serde::Serialize;
 use serde_json::json;
 use state::Query;
 
-use crate::{call::Call, error::Failure, meta::Meta, read::rows, reply::Reply};
+use crate::{
+    call::{Call, read::rows},
+    error::Failure,
+    response::{meta::Meta, reply::Reply},
+};
 
 /// What a datacenter tells the others.
 #[derive(Serialize)]

@@ -12,10 +12,9 @@ use state::{Answer, Query};
 
 use super::ui_rows::{Rows, finish};
 use crate::{
-    call::Call,
+    call::{Call, read::rows},
     error::Failure,
-    read::rows,
-    reply::Reply,
+    response::reply::Reply,
     shape::{intention::Intention, ui_service::behind_gateway},
 };
 

@@ -7,12 +7,14 @@ use server::Answer;
 use state::{Answer as Rows, Query, ServiceQuery};
 
 use crate::{
-    call::Call,
+    call::{
+        Call,
+        near::Near,
+        read::{Read, rows},
+    },
     error::Failure,
     filter::fields::{CHECK_SERVICE_NODE, HEALTH_CHECK},
-    near::Near,
-    read::{Read, rows},
-    reply::Reply,
+    response::reply::Reply,
 };
 
 const MISSING_SERVICE: &str = "Missing service name";

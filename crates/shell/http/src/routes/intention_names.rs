@@ -7,7 +7,11 @@ use model::{
     tenancy::DEFAULT,
 };
 
-use crate::{call::Call, decode::intention::Body, error::Failure, tenancy::Place};
+use crate::{
+    call::Call,
+    error::Failure,
+    request::{decode::intention::Body, tenancy::Place},
+};
 
 /// The kind of the entries that hold intentions.
 pub(super) const KIND: &str = "service-intentions";

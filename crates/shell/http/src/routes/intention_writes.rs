@@ -17,12 +17,10 @@ use super::{
     intention_names::{Ends, KIND},
 };
 use crate::{
-    call::Call,
-    decode::{UNDECODABLE, intention},
+    call::{Call, read::rows},
     error::Failure,
-    meta::Meta,
-    read::rows,
-    reply::Reply,
+    request::decode::{UNDECODABLE, intention},
+    response::{meta::Meta, reply::Reply},
     shape::intention::Intention,
 };
 

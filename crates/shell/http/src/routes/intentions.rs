@@ -19,15 +19,16 @@ use super::{
     intention_writes::create,
 };
 use crate::{
-    call::Call,
+    call::{
+        Call,
+        read::{Read, rows},
+    },
     error::Failure,
     filter::fields::INTENTION,
     intention_policy,
-    meta::Meta,
-    read::{Read, rows},
-    read_options::ReadRequest,
-    reply::Reply,
-    shape::{check_answer::CheckAnswer, intention::Intention},
+    request::read_options::ReadRequest,
+    response::{meta::Meta, reply::Reply},
+    shape::{intention::Intention, intention_check::CheckAnswer},
 };
 
 /// `GET`, `POST /v1/connect/intentions`

@@ -7,7 +7,7 @@ use syntax::strconv::quote;
 use crate::{
     call::Call,
     error::Failure,
-    reply::Reply,
+    response::reply::Reply,
     shape::keyring::{PoolKeys, failure},
 };
 

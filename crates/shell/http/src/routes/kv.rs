@@ -5,7 +5,11 @@ use model::{KvEntry, Str, Tenancy};
 use state::{Command, Query};
 
 use crate::{
-    body::Received, call::Call, error::Failure, escape::encode_query, read::rows, reply::Reply,
+    call::{Call, read::rows},
+    error::Failure,
+    request::body::Received,
+    response::reply::Reply,
+    uri::percent::encode_query,
 };
 
 const LIMIT: &str = "kv_max_value_size";

@@ -3,7 +3,7 @@
 use model::{Tenancy, intention::Service};
 
 use super::ca::require_connect;
-use crate::{call::Call, error::Failure, reply::Reply, shape::leaf::ServiceLeaf};
+use crate::{call::Call, error::Failure, response::reply::Reply, shape::leaf::ServiceLeaf};
 
 /// With `?index=`, waits until the service has another certificate.
 pub(super) async fn leaf(call: Call) -> Result<Reply, Failure> {

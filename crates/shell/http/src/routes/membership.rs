@@ -7,7 +7,7 @@ use agent::Act;
 use state::Command;
 use tokio::net::lookup_host;
 
-use crate::{call::Call, error::Failure, reply::Reply};
+use crate::{call::Call, error::Failure, response::reply::Reply};
 
 /// `PUT /v1/agent/join/ADDRESS`, `?wan=1`. Only this agent's own address can be joined: it is a
 /// member already.

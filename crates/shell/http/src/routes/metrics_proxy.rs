@@ -12,7 +12,7 @@ use model::{
     rights::{Access, Names, Required, Resource, Right},
 };
 
-use crate::{call::Call, error::Failure, reply::Reply};
+use crate::{call::Call, error::Failure, response::reply::Reply};
 
 /// `GET /v1/internal/ui/metrics-proxy/PATH`. Whoever sees metrics sees all nodes and services.
 pub(super) async fn fetch(call: Call) -> Result<Reply, Failure> {

@@ -5,10 +5,9 @@ use server::{Question, RemoveServer, TransferLeadership};
 
 use super::ui_rows::Rows;
 use crate::{
-    call::Call,
+    call::{Call, read::telling},
     error::Failure,
-    read::telling,
-    reply::Reply,
+    response::reply::Reply,
     shape::{raft::RaftConfiguration, usage::Usage},
 };
 

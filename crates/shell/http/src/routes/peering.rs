@@ -10,13 +10,15 @@ use server::{AskForProof, DeletePeering, Establish, GenerateToken, GeneratedToke
 use state::Query;
 
 use crate::{
-    call::Call,
+    call::{
+        Call,
+        peer_meta::described_in_full,
+        read::{Read, rows},
+    },
     endpoint::UNKNOWN,
     error::Failure,
-    peer_meta::described_in_full,
-    read::{Read, rows},
-    reply::Reply,
-    shape::{known_peering::KnownPeering, peering_token::TokenAnswer},
+    response::reply::Reply,
+    shape::{peering_details::KnownPeering, peering_token::TokenAnswer},
 };
 
 /// The parameter with which a row also says what is known of its stream.

@@ -6,7 +6,12 @@ use model::Tenancy;
 use server::{Answer, Question};
 
 use super::{ca::require_connect, intentions::default_policy};
-use crate::{call::Call, decode::UNDECODABLE, error::Failure, read::Read, reply::Reply};
+use crate::{
+    call::{Call, read::Read},
+    error::Failure,
+    request::decode::UNDECODABLE,
+    response::reply::Reply,
+};
 
 /// `GET /v1/agent/connect/plan/ID`: of the proxy that is registered here under this id.
 pub(super) async fn registered(call: Call) -> Result<Reply, Failure> {

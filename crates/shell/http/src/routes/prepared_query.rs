@@ -8,11 +8,13 @@ use server::{Answer, SetPreparedQuery};
 use state::{Command, Execution, NoQuery, Query};
 
 use crate::{
-    call::Call,
-    decode::{UNDECODABLE, prepared_query},
+    call::{
+        Call,
+        read::{Read, rows, telling},
+    },
     error::Failure,
-    read::{Read, rows, telling},
-    reply::Reply,
+    request::decode::{UNDECODABLE, prepared_query},
+    response::reply::Reply,
     shape::prepared_query::{Explained, Found, ShownQuery},
 };
 

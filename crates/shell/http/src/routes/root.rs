@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use crate::{call::Call, error::Failure, reply::Reply};
+use crate::{call::Call, error::Failure, response::reply::Reply};
 
 /// What a person is told where the UI is off.
 pub(crate) const UI_OFF: &str = "Consul Agent: UI disabled. To enable, set ui_config.enabled=true in the agent configuration and restart.";

@@ -6,7 +6,11 @@ use serde_json::{Map, Value, json};
 use state::{Command, Query};
 use uuid::Uuid;
 
-use crate::{call::Call, error::Failure, read::rows, reply::Reply};
+use crate::{
+    call::{Call, read::rows},
+    error::Failure,
+    response::reply::Reply,
+};
 
 /// What somebody is told who may not see all services of an export.
 const UNREADABLE: &str =

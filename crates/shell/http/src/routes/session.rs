@@ -6,12 +6,11 @@ use server::{CreateSession, RenewSession};
 use state::{Command, Query};
 
 use crate::{
-    call::Call,
-    decode::{UNDECODABLE, session},
+    call::{Call, read::rows},
     error::Failure,
     filter::fields::SESSION,
-    read::rows,
-    reply::Reply,
+    request::decode::{UNDECODABLE, session},
+    response::reply::Reply,
 };
 
 const MISSING_SESSION: &str = "Missing session";

@@ -13,8 +13,8 @@ use syntax::duration::GoDuration;
 use crate::{
     call::Call,
     error::Failure,
-    reply::{ARCHIVE, Reply},
-    upload::Upload,
+    request::upload::Upload,
+    response::reply::{ARCHIVE, Reply},
 };
 
 /// Maximum number of a restore's warnings in headers, and their maximum total size in bytes.

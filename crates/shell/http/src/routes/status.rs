@@ -1,6 +1,6 @@
 //! `/v1/status/…`: who leads, who votes.
 
-use crate::{call::Call, error::Failure, reply::Reply};
+use crate::{call::Call, error::Failure, response::reply::Reply};
 
 pub(super) async fn leader(call: Call) -> Result<Reply, Failure> {
     call.require_datacenter()?;

@@ -8,12 +8,10 @@ use serde::Serialize;
 use state::{Command, Query, Refusal};
 
 use crate::{
-    call::Call,
-    decode::{UNDECODABLE, tenancy},
+    call::{Call, read::rows},
     error::Failure,
-    meta::Meta,
-    read::rows,
-    reply::Reply,
+    request::decode::{UNDECODABLE, tenancy},
+    response::{meta::Meta, reply::Reply},
 };
 
 /// `GET /v1/partitions`
@@ -96,7 +94,7 @@ async fn put_namespace(call: &Call, namespace: Namespace, create: bool) -> Resul
 }
 
 /// The row as it is stored after a write.
-async fn stored(call: &Call, query: &Query) -> Result<crate::read::Read, Failure> {
+async fn stored(call: &Call, query: &Query) -> Result<crate::call::read::Read, Failure> {
     call.ask(&query.clone().into(), call.read_request()?.by_leader().at_once()).await
 }
 

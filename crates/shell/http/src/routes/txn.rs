@@ -5,7 +5,11 @@ use http::StatusCode;
 use model::{TxnError, TxnOperation, TxnResult};
 
 use crate::{
-    body::Received, call::Call, decode::txn, error::Failure, reply::Reply, shape::txn::Outcome,
+    call::Call,
+    error::Failure,
+    request::{body::Received, decode::txn},
+    response::reply::Reply,
+    shape::txn::Outcome,
 };
 
 const LIMIT: &str = "txn_max_req_len";

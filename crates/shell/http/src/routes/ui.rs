@@ -11,7 +11,7 @@ use crate::{
     call::Call,
     error::Failure,
     filter::fields::CHECK_SERVICE_NODE,
-    reply::Reply,
+    response::reply::Reply,
     shape::{
         ui_node::{NODE_ROW, NodeRow, join},
         ui_overview::CatalogOverview,

@@ -7,7 +7,11 @@ use model::{CheckServiceNode, GatewayService, HealthCheck, Node, Scope, Tenancy}
 use server::{Answer as Several, Clusters, Question, RowSet};
 use state::Answer;
 
-use crate::{call::Call, error::Failure, meta::Meta, read::Read, reply::Reply};
+use crate::{
+    call::{Call, read::Read},
+    error::Failure,
+    response::{meta::Meta, reply::Reply},
+};
 
 /// Rows of several catalogs, local ones first.
 #[derive(Debug, Default)]

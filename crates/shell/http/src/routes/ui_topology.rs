@@ -13,7 +13,7 @@ use super::{
     intentions::default_policy,
     ui_rows::{self, Rows, finish},
 };
-use crate::{call::Call, error::Failure, reply::Reply, shape::ui_topology::World};
+use crate::{call::Call, error::Failure, response::reply::Reply, shape::ui_topology::World};
 
 /// Number of queries for config entries; they come before all others.
 const ENTRY_QUERIES: usize = 3;

@@ -6,8 +6,10 @@ use serde::Serialize;
 use state::{Accepted, Command};
 
 use crate::{
-    call::Call, decode::UNDECODABLE, error::Failure, read_options::require_own, reply::Reply,
-    tenancy::InBody,
+    call::Call,
+    error::Failure,
+    request::{decode::UNDECODABLE, read_options::require_own, tenancy::InBody},
+    response::reply::Reply,
 };
 
 struct Body {

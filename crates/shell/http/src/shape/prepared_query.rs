@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use state::Executed;
 
 use super::is_default;
-use crate::meta::Meta;
+use crate::response::meta::Meta;
 
 /// A query with its token, which whoever answered the question has hidden from those who may not
 /// see it.

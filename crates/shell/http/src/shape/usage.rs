@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::{CheckServiceNode, Str};
 use serde::Serialize;
 
-use crate::meta::Meta;
+use crate::response::meta::Meta;
 
 /// The kinds of mesh instances that are counted one by one, beside `connect-native`.
 const KINDS: [&str; 5] =

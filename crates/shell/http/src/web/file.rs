@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::Visit;
-use crate::{gzip, reply::Reply};
+use crate::response::{gzip, reply::Reply};
 
 /// An address with the hash of its content never gets another content.
 const FOR_EVER: &str = "public, max-age=31536000, immutable";

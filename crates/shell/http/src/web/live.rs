@@ -18,10 +18,12 @@ use super::{Visit, page, visitor::Guest};
 use crate::{
     api::HttpApi,
     error::Failure,
-    query::Params,
-    reply::Reply,
-    stream_quota::{Share, StreamPermit},
-    views::View,
+    live_views::{
+        View,
+        stream_quota::{Share, StreamPermit},
+    },
+    response::reply::Reply,
+    uri::query::Params,
 };
 
 /// How often a silent stream says that the server is there.
@@ -34,7 +36,7 @@ struct Following {
     api: HttpApi,
     caller: Caller,
     question: Question,
-    /// Tells this page from others in [`crate::views::Views::view`].
+    /// Tells this page from others in [`crate::live_views::Views::view`].
     name: String,
     shell: Shell,
     /// What the client showed when it came.

@@ -7,7 +7,7 @@ use server::{Answer, Question, ReadAnswer, ReadOptions};
 use ui::{CONTENT_SECURITY_POLICY, Facts, Page, Shell};
 
 use super::{Visit, visitor::Guest};
-use crate::{api::HttpApi, error::Failure, reply::Reply};
+use crate::{api::HttpApi, error::Failure, response::reply::Reply};
 
 /// Where OpenID providers send browsers back to, as in the official UI.
 const CALLBACK: &str = "oidc/callback";

@@ -5,7 +5,7 @@ use server::DoorError;
 use ui::Visitor;
 
 use super::Visit;
-use crate::{query::Params, token};
+use crate::{request::token, uri::query::Params};
 
 /// Whose rights count, and what the page says of them.
 #[derive(Clone, Debug)]

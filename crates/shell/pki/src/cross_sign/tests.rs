@@ -19,7 +19,7 @@ fn the_copy_differs_in_signer_serial_and_span_only() {
     let ders: Vec<Vec<u8>> = [&copy, &new.root.root_cert, &old.root.root_cert]
         .map(|text| pem::blocks(text).next().unwrap().contents)
         .into();
-    let [copy, new, old] = [0, 1, 2].map(|i| facts::parse(&ders[i]).unwrap());
+    let [copy, new, old] = [0, 1, 2].map(|i| cert_info::parse(&ders[i]).unwrap());
     copy.verify_signature(Some(old.public_key())).unwrap();
     assert_eq!(copy.issuer().as_raw(), old.subject().as_raw());
     assert_eq!(copy.subject().as_raw(), new.subject().as_raw());

@@ -34,7 +34,7 @@ fn uri(uri: &str) -> SanType {
 #[test]
 fn contents_are_those_of_the_official_leaf() {
     let leaf = issue(&root(), URI, NOW).unwrap();
-    let der = facts::first_certificate(&leaf.chain_pem).unwrap();
+    let der = cert_info::first_certificate(&leaf.chain_pem).unwrap();
     let (_, certificate) = parse_x509_certificate(&der).unwrap();
     assert_eq!(certificate.subject().iter().count(), 0);
     assert!(!certificate.is_ca());
@@ -80,8 +80,8 @@ fn a_service_gets_no_name_but_its_own() {
     let asked = request(vec![dns, uri(URI)]).unwrap();
     let root = root();
     let leaf = issue_service(&root.root, &root.private_key, &asked, "dc1", NOW, TTL).unwrap();
-    let der = facts::first_certificate(&leaf.chain_pem).unwrap();
-    let certificate = facts::parse(&der).unwrap();
+    let der = cert_info::first_certificate(&leaf.chain_pem).unwrap();
+    let certificate = cert_info::parse(&der).unwrap();
     let names = certificate.subject_alternative_name().unwrap().unwrap();
     assert_eq!(names.value.general_names, [GeneralName::URI(URI)]);
 }

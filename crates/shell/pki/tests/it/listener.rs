@@ -189,7 +189,7 @@ fn without_verification_a_server_may_show_a_certificate_of_the_first_version() {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let client = pki::unverified::accept_any_server(builder.unwrap()).with_no_client_auth();
+    let client = pki::insecure::accept_any_server(builder.unwrap()).with_no_client_auth();
     call(&tls, &Arc::new(client)).unwrap();
 }
 

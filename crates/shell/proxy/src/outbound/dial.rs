@@ -16,8 +16,8 @@ use super::Route;
 use crate::{
     connection::{Connections, Encrypted},
     counters::count,
+    log_throttle::Remark,
     read_ahead::ReadAhead,
-    remark::Remark,
     socket::prepare,
 };
 

@@ -4,7 +4,7 @@ use std::io::empty;
 use std::path::PathBuf;
 
 use super::{ClientError, ClientOptions};
-use crate::client_flags::ClientFlags;
+use crate::client::flags::ClientFlags;
 use crate::environment::Environment;
 use crate::report::Console;
 

@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::require_acl;
-use crate::{body, call::Call, error::Failure, reply::Reply};
+use crate::{call::Call, error::Failure, request::body, response::reply::Reply};
 
 /// Number of rights that one request may ask about.
 const MOST: usize = 64;

@@ -9,7 +9,10 @@ use server::{BeginOidc, LogIn, Proof};
 use state::{AclCommand, Command};
 
 use super::{require_acl, tokens::secret};
-use crate::{call::Call, error::Failure, reply::Reply, shape::acl::ShownToken, tenancy::InBody};
+use crate::{
+    call::Call, error::Failure, request::tenancy::InBody, response::reply::Reply,
+    shape::acl::ShownToken,
+};
 
 /// `POST /v1/acl/login`: what proves who somebody is, against a token.
 pub(crate) async fn log_in(call: Call) -> Result<Reply, Failure> {

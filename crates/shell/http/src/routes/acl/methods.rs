@@ -10,7 +10,11 @@ use state::{AclCommand, AclQuery, Query};
 
 use super::{delete, one, placed, require_acl, same_id, write};
 use crate::{
-    call::Call, decode, error::Failure, read::rows, reply::Reply, shape::acl::listed_method,
+    call::{Call, read::rows},
+    error::Failure,
+    request::decode,
+    response::reply::Reply,
+    shape::acl::listed_method,
 };
 
 const METHOD: &str = "auth method";

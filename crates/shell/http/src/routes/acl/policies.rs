@@ -9,7 +9,11 @@ use state::{AclCommand, AclQuery, Query};
 
 use super::{delete, one, placed, require_acl, same_id, write};
 use crate::{
-    call::Call, decode, error::Failure, read::rows, reply::Reply, shape::acl::ListedPolicy,
+    call::{Call, read::rows},
+    error::Failure,
+    request::decode,
+    response::reply::Reply,
+    shape::acl::ListedPolicy,
 };
 
 const NOUN: &str = "policy";

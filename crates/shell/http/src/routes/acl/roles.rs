@@ -8,7 +8,12 @@ use server::AclObject;
 use state::{AclCommand, AclQuery, Query};
 
 use super::{delete, one, placed, require_acl, same_id, write};
-use crate::{call::Call, decode, error::Failure, read::rows, reply::Reply};
+use crate::{
+    call::{Call, read::rows},
+    error::Failure,
+    request::decode,
+    response::reply::Reply,
+};
 
 const NOUN: &str = "role";
 const UNDECODABLE: &str = "Role decoding failed: ";

@@ -4,7 +4,13 @@ use model::acl::{Template, TemplatedPolicy};
 use state::{AclQuery, Query};
 
 use super::{invalid, require_acl};
-use crate::{body, call::Call, decode::acl::variables_of, error::Failure, reply::Reply, shape};
+use crate::{
+    call::Call,
+    error::Failure,
+    request::{body, decode::acl::variables_of},
+    response::reply::Reply,
+    shape,
+};
 
 /// `GET /v1/acl/templated-policies`
 pub(crate) async fn templates(call: Call) -> Result<Reply, Failure> {

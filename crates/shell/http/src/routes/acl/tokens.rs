@@ -12,11 +12,10 @@ use syntax::duration::GoDuration;
 
 use super::{delete, placed, require_acl};
 use crate::{
-    call::Call,
-    decode,
+    call::{Call, read::rows},
     error::Failure,
-    read::rows,
-    reply::Reply,
+    request::decode,
+    response::reply::Reply,
     shape::acl::{FirstToken, ShownExpandedToken, ShownToken},
 };
 

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 use tracing::Level;
 
-use crate::{call::Call, reply::Reply};
+use crate::{call::Call, response::reply::Reply};
 
 /// Time between two looks at the threads.
 const PACE: Duration = Duration::from_millis(10);

@@ -1,0 +1,187 @@
+//! The tokens that this agent has: configured, or set through the API. With
+//! `acl.enable_token_persistence`, the latter are kept in the data directory and win over the
+//! configuration.
+
+mod file;
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::{Arc, PoisonError, RwLock, RwLockReadGuard},
+};
+
+use config::{OwnToken, OwnTokens as Configured};
+use model::{Caller, Secret};
+
+use crate::{StartError, storage::small_file};
+
+const FILE: &str = "acl-tokens.json";
+
+/// The agent's tokens. Clones share them.
+#[derive(Clone, Debug)]
+pub struct OwnTokens {
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    /// Where those of the API are kept; `None` if they end with the agent.
+    file: Option<PathBuf>,
+    tokens: RwLock<Tokens>,
+}
+
+#[derive(Debug, Default)]
+struct Tokens {
+    configured: BTreeMap<OwnToken, Secret<String>>,
+    /// Set through the API. An empty one hides the configured one.
+    set: BTreeMap<OwnToken, Secret<String>>,
+}
+
+impl Tokens {
+    fn get(&self, token: OwnToken) -> Option<&Secret<String>> {
+        let found = self.set.get(&token).or_else(|| self.configured.get(&token));
+        found.filter(|secret| !secret.expose().is_empty())
+    }
+}
+
+impl OwnTokens {
+    /// The configured tokens, and those that were kept.
+    pub(crate) fn open(
+        configured: &Configured,
+        data_dir: Option<&Path>,
+    ) -> Result<Self, StartError> {
+        let file = data_dir.filter(|_| configured.are_kept).map(|directory| directory.join(FILE));
+        let kept = match &file {
+            Some(path) => file::load(path)?,
+            None => BTreeMap::new(),
+        };
+        let tokens = Tokens { configured: configured.secrets.clone(), set: kept };
+        tokens.warn();
+        Ok(Self { shared: Arc::new(Shared { file, tokens: RwLock::new(tokens) }) })
+    }
+
+    /// Takes over the tokens of another configuration. Those that the API has set stay only if they
+    /// are kept: the file says what is to hold.
+    pub(crate) fn reload(&self, configured: &Configured) {
+        let mut tokens = self.shared.tokens.write().unwrap_or_else(PoisonError::into_inner);
+        tokens.configured.clone_from(&configured.secrets);
+        if self.shared.file.is_none() {
+            tokens.set.clear();
+        }
+        tokens.warn();
+    }
+
+    /// Sets a token through the API; an empty one takes it away.
+    ///
+    /// # Errors
+    /// When it cannot be written to disk. Then nothing has changed.
+    pub fn set(&self, token: OwnToken, secret: Secret<String>) -> Result<(), StartError> {
+        let mut tokens = self.shared.tokens.write().unwrap_or_else(PoisonError::into_inner);
+        let mut set = tokens.set.clone();
+        set.insert(token, secret);
+        if let Some(path) = &self.shared.file {
+            small_file::replace_secret(path, &file::encode(&set))?;
+        }
+        tokens.set = set;
+        Ok(())
+    }
+
+    fn tokens(&self) -> RwLockReadGuard<'_, Tokens> {
+        self.shared.tokens.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Who sends a request with this token, or without one: then the agent's own default token
+    /// stands in for it.
+    pub fn caller(&self, sent: Option<Secret<String>>) -> Caller {
+        let tokens = self.tokens();
+        let is_recovery = |secret: &Secret<String>| {
+            tokens.get(OwnToken::AgentRecovery).is_some_and(|own| own.matches(secret))
+        };
+        match sent {
+            Some(secret) if is_recovery(&secret) => Caller::Recovery,
+            Some(secret) => Caller::Client(Some(secret)),
+            None => Caller::Client(tokens.get(OwnToken::Default).cloned()),
+        }
+    }
+
+    /// Who the agent is where it acts for others, so that it can do no more than its token says.
+    pub(crate) fn agent_caller(&self) -> Caller {
+        let tokens = self.tokens();
+        let own = tokens.get(OwnToken::Agent).or_else(|| tokens.get(OwnToken::Default));
+        Caller::Client(own.cloned())
+    }
+
+    /// Who asks by DNS.
+    pub fn dns_caller(&self) -> Caller {
+        let tokens = self.tokens();
+        let own = tokens.get(OwnToken::Dns).or_else(|| tokens.get(OwnToken::Default));
+        Caller::Client(own.cloned())
+    }
+}
+
+impl Tokens {
+    fn warn(&self) {
+        for token in self.set.keys().filter(|token| self.configured.contains_key(token)) {
+            let name = token.as_str();
+            tracing::warn!(
+                "\"{name}\" token present in both the configuration and persisted token store, using the persisted token"
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn configured(are_kept: bool, tokens: &[(OwnToken, &str)]) -> Configured {
+        let secret = |text: &str| Secret::new(text.to_owned());
+        let secrets = tokens.iter().map(|(token, text)| (*token, secret(text))).collect();
+        Configured { secrets, are_kept }
+    }
+
+    fn secret(caller: &Caller) -> Option<&str> {
+        match caller {
+            Caller::Client(secret) => secret.as_ref().map(|secret| secret.expose().as_str()),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// acl/A-30, acl/A-31, acl/A-49
+    #[test]
+    fn the_default_token_stands_in_for_callers_without_one() {
+        let tokens = [(OwnToken::Default, "d"), (OwnToken::AgentRecovery, "r")];
+        let own = OwnTokens::open(&configured(false, &tokens), None).unwrap();
+        assert_eq!(secret(&own.caller(None)), Some("d"));
+        assert_eq!(secret(&own.caller(Some(Secret::new("x".to_owned())))), Some("x"));
+        assert_eq!(own.caller(Some(Secret::new("r".to_owned()))), Caller::Recovery);
+        assert_eq!(secret(&own.dns_caller()), Some("d"));
+        own.set(OwnToken::Dns, Secret::new("n".to_owned())).unwrap();
+        assert_eq!(secret(&own.dns_caller()), Some("n"));
+        own.set(OwnToken::Default, Secret::default()).unwrap();
+        assert_eq!(secret(&own.caller(None)), None);
+        own.reload(&configured(false, &tokens));
+        assert_eq!(secret(&own.caller(None)), Some("d"));
+    }
+
+    #[test]
+    fn tokens_of_the_api_are_kept_where_that_is_wanted() {
+        let directory = tempfile::tempdir().unwrap();
+        let open = |are_kept| {
+            let configured = configured(are_kept, &[(OwnToken::Default, "d")]);
+            OwnTokens::open(&configured, Some(directory.path())).unwrap()
+        };
+        open(true).set(OwnToken::Default, Secret::new("set".to_owned())).unwrap();
+        assert_eq!(secret(&open(true).caller(None)), Some("set"));
+        assert_eq!(secret(&open(false).caller(None)), Some("d"));
+        let path = directory.path().join(FILE);
+        assert!(std::fs::read_to_string(&path).unwrap().contains(r#""default":"set""#));
+        #[cfg(unix)]
+        {
+            use std::os::unix::fs::PermissionsExt;
+            assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        }
+        std::fs::write(&path, r#"{"agent_master":"r"}"#).unwrap();
+        assert_eq!(open(true).caller(Some(Secret::new("r".to_owned()))), Caller::Recovery);
+    }
+}

@@ -1,0 +1,185 @@
+//! The certificates of services that stand beside this agent. Each is asked for when somebody first
+//! wants it, and renewed by [`renewal`] before anybody has to ask again. Keys never leave the agent
+//! but to those who may speak for the service.
+
+mod leaf;
+mod renewal;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+use mesh::identity::{ServiceId, service_uri};
+use model::{
+    Caller, Str,
+    connect::CaRoots,
+    intention::Service,
+    rights::{Access::Write, Resource, Right},
+};
+use server::{Answer, Door, DoorError, ReadOptions, SignLeaf};
+use state::{Answer as Rows, Query};
+use tokio::{
+    sync::{Mutex as AsyncMutex, watch},
+    time::timeout,
+};
+
+pub use leaf::Leaf;
+pub(crate) use renewal::keep;
+
+use crate::system::wall_clock::now;
+
+/// The certificates. Clones share them.
+#[derive(Clone, Debug)]
+pub struct Leaves {
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    door: Door,
+    datacenter: Str,
+    slots: Mutex<BTreeMap<Service, Arc<Slot>>>,
+}
+
+/// The certificate of one service.
+#[derive(Debug)]
+struct Slot {
+    service: Service,
+    newest: watch::Sender<Option<Arc<Leaf>>>,
+    /// Held while one is asked for, so that all who want it wait for the same.
+    asking: AsyncMutex<()>,
+    used: Mutex<Instant>,
+}
+
+impl Leaves {
+    pub(crate) fn new(door: Door, datacenter: Str) -> Self {
+        Self { shared: Arc::new(Shared { door, datacenter, slots: Mutex::default() }) }
+    }
+
+    /// The certificate of a service, signed by the active root.
+    ///
+    /// # Errors
+    /// [`DoorError::Forbidden`] when the caller may not speak for the service, and those of
+    /// [`SignLeaf`].
+    pub async fn get(&self, caller: &Caller, service: &Service) -> Result<Arc<Leaf>, DoorError> {
+        self.require(caller, service)?;
+        let slot = self.slot(service);
+        let roots = self.roots().await?;
+        let is_good = |leaf: &Leaf| leaf.root_id == roots.active_root_id && leaf.not_after > now();
+        if let Some(leaf) = slot.newest().filter(|leaf| is_good(leaf)) {
+            return Ok(leaf);
+        }
+        let _turn = slot.asking.lock().await;
+        // Another caller may have got it meanwhile.
+        match slot.newest() {
+            Some(leaf) if is_good(&leaf) => Ok(leaf),
+            _ => self.renew(&slot, &roots).await,
+        }
+    }
+
+    /// The certificate, as soon as it is another than the one with this index, or when the time is
+    /// up.
+    ///
+    /// # Errors
+    /// Those of [`Self::get`].
+    pub async fn get_after(
+        &self,
+        caller: &Caller,
+        service: &Service,
+        index: u64,
+        wait: Duration,
+    ) -> Result<Arc<Leaf>, DoorError> {
+        self.require(caller, service)?;
+        let slot = self.slot(service);
+        let mut newest = slot.newest.subscribe();
+        let is_other = |leaf: &Option<Arc<Leaf>>| leaf.as_ref().is_none_or(|l| l.index != index);
+        let identity = self.shared.door.identify(caller)?;
+        tokio::select! {
+            // An error means that the time is up.
+            _ = timeout(wait, newest.wait_for(is_other)) => {}
+            () = identity.changed() => {}
+        }
+        self.require(caller, service)?;
+        let found = newest.borrow().clone();
+        match found {
+            Some(leaf) => Ok(leaf),
+            // The index is that of an earlier run of this agent.
+            None => self.get(caller, service).await,
+        }
+    }
+
+    fn require(
+        &self,
+        caller: &Caller,
+        Service { name, tenancy }: &Service,
+    ) -> Result<(), DoorError> {
+        let right = Right::to(Resource::Service, Write, tenancy, name);
+        self.shared.door.require(caller, &right)
+    }
+
+    /// Makes a key, and has the leader sign it.
+    async fn renew(&self, slot: &Slot, roots: &CaRoots) -> Result<Arc<Leaf>, DoorError> {
+        let Service { name, tenancy } = slot.service.clone();
+        let uri = service_uri(&ServiceId {
+            host: roots.trust_domain.as_str().into(),
+            partition: tenancy.partition,
+            namespace: tenancy.namespace,
+            datacenter: self.shared.datacenter.clone(),
+            name,
+        });
+        let key =
+            pki::request_service(&uri).map_err(|error| DoorError::Failed(error.to_string()))?;
+        let request = SignLeaf { csr_pem: key.csr_pem };
+        let signed = self.shared.door.operate(&Caller::Agent, request).await?;
+        let earlier = slot.newest().map_or(0, |leaf| leaf.index);
+        let leaf = Leaf::new(signed, key.private_key, earlier, rand::random());
+        let leaf = Arc::new(leaf);
+        slot.newest.send_replace(Some(Arc::clone(&leaf)));
+        Ok(leaf)
+    }
+
+    async fn roots(&self) -> Result<CaRoots, DoorError> {
+        let question = Query::Roots.into();
+        let read = self.shared.door.ask(&Caller::Agent, &question, ReadOptions::AT_HAND).await?;
+        match read.answer.answer() {
+            Answer::One(Rows::Roots(Some(roots))) => Ok(roots.clone()),
+            _ => Err(DoorError::Failed("CA has not finished initializing".into())),
+        }
+    }
+
+    fn slot(&self, service: &Service) -> Arc<Slot> {
+        let mut slots = self.slots();
+        let slot = slots.entry(service.clone()).or_insert_with(|| Arc::new(Slot::new(service)));
+        *slot.used.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        Arc::clone(slot)
+    }
+
+    fn slots(&self) -> MutexGuard<'_, BTreeMap<Service, Arc<Slot>>> {
+        self.shared.slots.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Slot {
+    fn new(service: &Service) -> Self {
+        Self {
+            service: service.clone(),
+            newest: watch::Sender::new(None),
+            asking: AsyncMutex::default(),
+            used: Mutex::new(Instant::now()),
+        }
+    }
+
+    fn newest(&self) -> Option<Arc<Leaf>> {
+        self.newest.borrow().clone()
+    }
+
+    /// Time since somebody last wanted it. Whoever waits for a change wants it now.
+    fn idle(&self) -> Duration {
+        match self.newest.receiver_count() {
+            0 => self.used.lock().unwrap_or_else(PoisonError::into_inner).elapsed(),
+            _ => Duration::ZERO,
+        }
+    }
+}

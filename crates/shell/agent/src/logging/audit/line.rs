@@ -1,0 +1,101 @@
+//! What stands in a line, in the form of the official audit log. It never has a secret: no token,
+//! no query string, no body.
+
+use std::net::SocketAddr;
+
+use model::{Str, Timestamp};
+use serde_json::{Value, json};
+use server::Identity;
+use uuid::Uuid;
+
+use super::AuditLog;
+use crate::system::wall_clock::now;
+
+/// Who sends a request, as far as that is known.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Auditor {
+    accessor: Str,
+    description: Str,
+    create_time: Option<Timestamp>,
+}
+
+/// A request that is being answered. When it is dropped, what became of the request is written
+/// down.
+#[derive(Debug)]
+pub struct Audited {
+    log: AuditLog,
+    auth: Value,
+    request: Value,
+    /// The answer's status; `None` if the client has left before there was one.
+    status: Option<u16>,
+}
+
+impl From<&Identity> for Auditor {
+    fn from(identity: &Identity) -> Self {
+        let token = identity.token();
+        Self {
+            accessor: identity.accessor().clone(),
+            description: token.map(|token| token.description.clone()).unwrap_or_default(),
+            create_time: token.map(|token| token.create_time),
+        }
+    }
+}
+
+impl AuditLog {
+    /// Writes down that a request has begun. `program` and `host` are what the client says.
+    pub fn begin(
+        &self,
+        who: &Auditor,
+        [method, path]: [&str; 2],
+        [program, host]: [&str; 2],
+        from: Option<SocketAddr>,
+    ) -> Audited {
+        let auth = json!({
+            "accessor_id": who.accessor,
+            "description": who.description,
+            "create_time": who.create_time,
+        });
+        let request = json!({
+            "operation": method,
+            "endpoint": path,
+            "remote_addr": from.map(|address| address.to_string()).unwrap_or_default(),
+            "user_agent": program,
+            "host": host,
+            "request_id": Uuid::new_v4().to_string(),
+        });
+        let audited = Audited { log: self.clone(), auth, request, status: None };
+        audited.write("OperationStart");
+        audited
+    }
+}
+
+impl Audited {
+    /// The request is answered with this status.
+    pub const fn end(&mut self, status: u16) {
+        self.status = Some(status);
+    }
+
+    fn write(&self, stage: &str) {
+        let time = now().to_string();
+        let mut payload = json!({
+            "id": Uuid::new_v4().to_string(),
+            "version": "1",
+            "type": "HTTPEvent",
+            "timestamp": time,
+            "auth": self.auth,
+            "request": self.request,
+        });
+        if let Some(status) = self.status {
+            payload["response"] = json!({"status": status.to_string()});
+        }
+        payload["stage"] = stage.into();
+        let line = json!({"created_at": time, "event_type": "audit", "payload": payload});
+        self.log.write(format!("{line}\n"));
+    }
+}
+
+impl Drop for Audited {
+    fn drop(&mut self) {
+        self.write("OperationComplete");
+    }
+}

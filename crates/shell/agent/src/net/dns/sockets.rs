@@ -1,0 +1,71 @@
+//! Binding: for each address one TCP listener, and as many UDP sockets as there are cores. The
+//! system distributes clients between them (SO_REUSEPORT).
+
+use std::{
+    io,
+    net::{SocketAddr, TcpListener},
+    thread::available_parallelism,
+    time::Duration,
+};
+
+use socket2::{Protocol, Type};
+
+use super::datagrams::Datagrams;
+use crate::net::bind;
+
+/// How long a thread waits for a packet before it looks whether it should end, in case nothing woke
+/// it.
+const LOOK_UP: Duration = Duration::from_secs(1);
+/// Number of attempts to find a port that is free for both UDP and TCP, when any port will do.
+const ATTEMPTS: u32 = 16;
+
+/// The bound sockets of the DNS listener.
+#[derive(Debug)]
+pub(crate) struct DnsSockets {
+    /// Blocking sockets, several for each address.
+    pub(super) udp: Vec<Datagrams>,
+    /// Non-blocking listeners, one for each address.
+    pub(super) tcp: Vec<TcpListener>,
+}
+
+impl DnsSockets {
+    /// Binds UDP and TCP on each address.
+    ///
+    /// # Errors
+    /// The first address that cannot be bound; its text names transport and address.
+    pub(crate) fn bind(addresses: &[SocketAddr]) -> io::Result<Self> {
+        let mut sockets = Self { udp: Vec::new(), tcp: Vec::new() };
+        for address in addresses {
+            let attempts = if address.port() == 0 { ATTEMPTS } else { 1 };
+            let (udp, tcp) = (1..attempts)
+                .find_map(|_| bind(*address).ok())
+                .map_or_else(|| bind(*address), Ok)?;
+            sockets.udp.extend(udp);
+            sockets.tcp.push(tcp);
+        }
+        Ok(sockets)
+    }
+}
+
+/// Binds TCP first: UDP sockets with SO_REUSEPORT would share another agent's port without an
+/// error.
+fn bind(address: SocketAddr) -> io::Result<(Vec<Datagrams>, TcpListener)> {
+    let named = |transport: &'static str| {
+        move |error: io::Error| {
+            io::Error::new(error.kind(), format!("{transport} {address}: {error}"))
+        }
+    };
+    let tcp = bind::listen(address).map_err(named("TCP"))?;
+    let address = tcp.local_addr()?;
+    let count = available_parallelism().map_or(1, usize::from);
+    let udp: io::Result<Vec<Datagrams>> = (0..count).map(|_| bind_udp(address)).collect();
+    Ok((udp.map_err(named("UDP"))?, tcp))
+}
+
+fn bind_udp(address: SocketAddr) -> io::Result<Datagrams> {
+    let socket = bind::bind(address, Type::DGRAM, Protocol::UDP, |socket| {
+        socket.set_reuse_port(true)?;
+        socket.set_read_timeout(Some(LOOK_UP))
+    })?;
+    Datagrams::new(socket.into())
+}

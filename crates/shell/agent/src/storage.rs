@@ -1,0 +1,7 @@
+//! The data directory and the small files that the agent persists in it.
+
+pub(crate) mod data_dir;
+pub(crate) mod keyrings;
+pub(crate) mod node_id;
+pub(crate) mod partitions;
+pub(crate) mod small_file;

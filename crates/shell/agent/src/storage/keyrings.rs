@@ -1,0 +1,226 @@
+//! The keys of gossip that this agent keeps: one pool for its datacenter, and one for all of them.
+//! They are in the official files, which only the agent's own user can read.
+
+use std::{
+    fs::DirBuilder,
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use config::GossipKeys;
+use model::{GossipKey, Keyring, keyring::KeyError};
+
+use crate::{StartError, storage::small_file};
+
+/// Agents that share their keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pool {
+    /// The servers of all datacenters.
+    Wan,
+    /// The agents of this datacenter.
+    Lan,
+}
+
+/// What is to be done with a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyChange {
+    /// Accept it.
+    Install,
+    /// Use it from now on.
+    Use,
+    /// Accept it no longer.
+    Remove,
+}
+
+/// Why a pool did not do it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PoolError {
+    /// The key cannot be read, so that nobody was asked.
+    #[error("{0}")]
+    Unreadable(KeyError),
+    /// Its agents refuse.
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// The keys of both pools. Clones share them.
+#[derive(Clone, Debug)]
+pub struct Keyrings {
+    pools: Arc<[Kept; 2]>,
+}
+
+#[derive(Debug)]
+struct Kept {
+    pool: Pool,
+    /// `None` if the keys end with the agent.
+    file: Option<PathBuf>,
+    keyring: Mutex<Keyring>,
+}
+
+impl Keyrings {
+    /// The keys of the files, or where there are none the configured one.
+    pub(crate) fn open(
+        configured: &GossipKeys,
+        data_dir: Option<&Path>,
+    ) -> Result<Self, StartError> {
+        let directory =
+            data_dir.filter(|_| !configured.in_memory).map(|directory| directory.join("serf"));
+        let kept = |pool, name| Kept::open(pool, directory.as_deref(), name, configured);
+        let pools = [kept(Pool::Wan, "remote.keyring")?, kept(Pool::Lan, "local.keyring")?];
+        Ok(Self { pools: Arc::new(pools) })
+    }
+
+    /// The keys of each pool.
+    pub fn list(&self) -> [(Pool, Result<Vec<GossipKey>, PoolError>); 2] {
+        self.pools.each_ref().map(|kept| {
+            let keys = kept.keyring.lock().unwrap_or_else(PoisonError::into_inner).keys().to_vec();
+            let empty = "Keyring is empty (encryption not enabled)".to_owned();
+            let found = if keys.is_empty() { Err(PoolError::Refused(empty)) } else { Ok(keys) };
+            (kept.pool, found)
+        })
+    }
+
+    /// Changes the keys of each pool. A pool that refuses stays as it was.
+    pub fn change(&self, change: KeyChange, key: &str) -> [(Pool, Result<(), PoolError>); 2] {
+        self.pools.each_ref().map(|kept| (kept.pool, kept.change(change, key)))
+    }
+
+    /// Whether there are keys.
+    pub fn is_on(&self) -> bool {
+        self.list().iter().any(|(_, keys)| keys.is_ok())
+    }
+}
+
+impl Kept {
+    fn open(
+        pool: Pool,
+        directory: Option<&Path>,
+        name: &str,
+        configured: &GossipKeys,
+    ) -> Result<Self, StartError> {
+        let file = directory.map(|directory| directory.join(name));
+        let text = file.as_deref().map_or(Ok(String::new()), small_file::read)?;
+        let first = configured.first.clone();
+        let keyring = if text.is_empty() {
+            if let Some(file) = file.as_deref().filter(|file| file.exists()) {
+                tracing::warn!(file = %file.display(), "the keyring file is empty; only the key of encrypt is installed");
+            }
+            let keyring = Keyring::new(first);
+            if let (Some(directory), Some(file)) = (directory, &file)
+                && !keyring.keys().is_empty()
+            {
+                let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+                let failed = |cause| StartError::Data { path: directory.to_owned(), cause };
+                made.map_err(failed)?;
+                write(file, &keyring)?;
+            }
+            keyring
+        } else {
+            let path = file.clone().unwrap_or_default();
+            let keyring = read(&text).map_err(|cause| StartError::Keyring { path, cause })?;
+            if first.is_some_and(|first| !keyring.keys().contains(&first)) {
+                tracing::warn!(
+                    ?pool,
+                    "keyring doesn't include key provided with -encrypt, using keyring"
+                );
+            }
+            keyring
+        };
+        Ok(Self { pool, file, keyring: Mutex::new(keyring) })
+    }
+
+    fn change(&self, change: KeyChange, key: &str) -> Result<(), PoolError> {
+        let key = GossipKey::parse(key).map_err(|error| match error {
+            KeyError::Encoding(_) => PoolError::Unreadable(error),
+            _ => PoolError::Refused(error.to_string()),
+        })?;
+        let mut keyring = self.keyring.lock().unwrap_or_else(PoisonError::into_inner);
+        if keyring.keys().is_empty() {
+            let off = "No keyring to modify (encryption not enabled)";
+            return Err(PoolError::Refused(off.to_owned()));
+        }
+        let mut next = keyring.clone();
+        let changed = match change {
+            KeyChange::Install => {
+                next.install(key);
+                Ok(())
+            }
+            KeyChange::Use => next.put_to_use(&key),
+            KeyChange::Remove => next.remove(&key),
+        };
+        changed.map_err(|error| PoolError::Refused(error.to_string()))?;
+        if let Some(file) = &self.file {
+            write(file, &next).map_err(|error| {
+                PoolError::Refused(format!("Failed to write keyring file: {error}"))
+            })?;
+        }
+        *keyring = next;
+        Ok(())
+    }
+}
+
+/// The keys of a file: a JSON list of texts, the one in use first.
+fn read(text: &str) -> Result<Keyring, String> {
+    // What serde says would repeat a key.
+    let keys: Vec<String> = serde_json::from_str(text).map_err(|_| "it is no list of keys")?;
+    let keys: Result<Vec<GossipKey>, KeyError> =
+        keys.iter().map(|key| GossipKey::parse(key)).collect();
+    let keyring = Keyring::new(keys.map_err(|error| error.to_string())?);
+    if keyring.keys().is_empty() { Err("it has no keys".to_owned()) } else { Ok(keyring) }
+}
+
+fn write(file: &Path, keyring: &Keyring) -> Result<(), StartError> {
+    let keys: Vec<String> = keyring.keys().iter().map(GossipKey::expose).collect();
+    small_file::replace_secret(file, &serde_json::Value::from(keys).to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    const OLD: &str = "d8wu8CSUrqgtjVsvcBPmhQ==";
+    const NEW: &str = "qxycTi/SsePj/TZzCBmNXw==";
+
+    fn configured(key: &str) -> GossipKeys {
+        GossipKeys { first: GossipKey::parse(key).ok(), in_memory: false }
+    }
+
+    fn keys(keyrings: &Keyrings) -> Vec<Vec<String>> {
+        let pools = keyrings.list().into_iter();
+        pools.map(|(_, keys)| keys.unwrap().iter().map(GossipKey::expose).collect()).collect()
+    }
+
+    #[test]
+    fn keys_outlive_the_agent_in_files_of_its_own() {
+        let folder = tempfile::tempdir().unwrap();
+        let open = |key| Keyrings::open(&configured(key), Some(folder.path())).unwrap();
+        let keyrings = open(OLD);
+        for change in [KeyChange::Install, KeyChange::Use] {
+            assert!(keyrings.change(change, NEW).iter().all(|(_, done)| done.is_ok()));
+        }
+        let both = vec![NEW.to_owned(), OLD.to_owned()];
+        assert_eq!(keys(&open(OLD)), [both.clone(), both], "the files win");
+        for name in ["local.keyring", "remote.keyring"] {
+            let path = folder.path().join("serf").join(name);
+            let mode = std::fs::metadata(&path).unwrap().permissions().mode();
+            assert_eq!(mode & 0o777, 0o600, "{name}");
+            std::fs::write(&path, "[\"nonsense\"]").unwrap();
+            let refused = Keyrings::open(&configured(OLD), Some(folder.path())).unwrap_err();
+            assert!(!refused.to_string().contains("nonsense"), "{refused}");
+        }
+    }
+
+    #[test]
+    fn without_a_key_there_is_nothing_to_change() {
+        let none = GossipKeys { first: None, in_memory: true };
+        let keyrings = Keyrings::open(&none, None).unwrap();
+        assert!(!keyrings.is_on());
+        let said = keyrings.change(KeyChange::Install, NEW)[0].1.clone().unwrap_err();
+        assert_eq!(said.to_string(), "No keyring to modify (encryption not enabled)");
+        let unreadable = PoolError::Unreadable(KeyError::Encoding(4));
+        assert_eq!(keyrings.change(KeyChange::Use, "short")[1].1, Err(unreadable));
+    }
+}

@@ -1,0 +1,101 @@
+//! The node's UUID outlives restarts: `<data_dir>/node-id`.
+
+use std::{fs, io::ErrorKind, path::Path};
+
+use config::NodeId;
+
+use crate::{StartError, storage::small_file};
+
+/// The node's ID.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Settled {
+    pub(crate) id: String,
+    origin: Origin,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    /// The file had this ID.
+    Stored,
+    Configured,
+    Generated,
+}
+
+/// The node's id: the configured one, or else the stored one, or else `proposal`. The result is
+/// stored.
+///
+/// # Errors
+/// When the file is damaged and no ID is configured. The catalog reserves the node's name for the
+/// old ID, so with a new one no registration would reach it.
+pub(crate) fn settle(id: &NodeId, data_dir: Option<&Path>) -> Result<Settled, StartError> {
+    let is_configured = matches!(id, NodeId::Configured(_));
+    let origin = if is_configured { Origin::Configured } else { Origin::Generated };
+    let new = Settled { id: id.as_str().to_owned(), origin };
+    let Some(directory) = data_dir else { return Ok(new) };
+    let path = directory.join("node-id");
+    let stored = match fs::read(&path) {
+        Ok(bytes) => Some(String::from_utf8_lossy(&bytes).trim().to_ascii_lowercase()),
+        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        Err(cause) => return Err(StartError::Data { path, cause }),
+    };
+    match stored {
+        Some(id) if id == new.id || (!is_configured && uuid::Uuid::parse_str(&id).is_ok()) => {
+            return Ok(Settled { id, origin: Origin::Stored });
+        }
+        // Provisioning tools create empty files; before the first start no ID can have been lost.
+        Some(text) if text.is_empty() && !directory.join("raft/raft.db").exists() => {}
+        Some(_) if !is_configured => return Err(StartError::NodeId { path }),
+        _ => {}
+    }
+    small_file::replace(&path, &new.id)?;
+    Ok(new)
+}
+
+impl Settled {
+    /// Warns if only one of `node-id` and the Raft log was there. Operators remove either on
+    /// purpose, and a crash during the first start leaves only `node-id`, so neither is an error.
+    pub(crate) fn warn_of_missing_files(&self, has_new_log: bool, data_dir: Option<&Path>) {
+        let Some(directory) = data_dir else { return };
+        match (self.origin, has_new_log) {
+            (Origin::Stored, true) => tracing::warn!(
+                file = %directory.join("raft/raft.db").display(),
+                "the data directory has a node-id but no Raft log: starting a new, empty cluster; if that is not intended, stop the agent and restore the directory or a snapshot"
+            ),
+            (Origin::Generated, false) => tracing::warn!(
+                file = %directory.join("node-id").display(),
+                "the data directory has a Raft log but no node-id: generated a new ID; registrations cannot reach the catalog until the old ID is restored or the old node is removed with /v1/catalog/deregister"
+            ),
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OLD: &str = "11111111-1111-1111-1111-111111111111";
+    const NEW: &str = "22222222-2222-2222-2222-222222222222";
+
+    #[test]
+    fn a_damaged_file_is_refused_and_left_as_it_is() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("node-id");
+        let settle = |id: NodeId| settle(&id, Some(directory.path()));
+        fs::write(&path, "").unwrap();
+        assert_eq!(settle(NodeId::Proposed(OLD.into())).unwrap().origin, Origin::Generated);
+        let stored = Settled { id: OLD.into(), origin: Origin::Stored };
+        assert_eq!(settle(NodeId::Proposed(NEW.into())).unwrap(), stored);
+
+        fs::create_dir(directory.path().join("raft")).unwrap();
+        fs::write(directory.path().join("raft/raft.db"), "").unwrap();
+        for damaged in [&b""[..], b"11111111-1111", b"\xff\xfe", &[0; 36]] {
+            fs::write(&path, damaged).unwrap();
+            let error = settle(NodeId::Proposed(NEW.into())).unwrap_err().to_string();
+            assert!(error.starts_with(&format!("{path:?} does not contain a UUID; ")), "{error}");
+            assert_eq!(fs::read(&path).unwrap(), damaged);
+        }
+        assert_eq!(settle(NodeId::Configured(NEW.into())).unwrap().id, NEW);
+        assert_eq!(fs::read_to_string(&path).unwrap(), NEW);
+    }
+}

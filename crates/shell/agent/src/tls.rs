@@ -1,0 +1,4 @@
+//! Loading the configured TLS certificates and monitoring their expiry.
+
+pub(crate) mod expiry;
+pub(crate) mod files;

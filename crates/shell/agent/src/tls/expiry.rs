@@ -1,0 +1,114 @@
+//! How long the operator's certificates last: said when they are read, and again every hour.
+
+use std::{
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+
+use config::TlsFile;
+use model::Timestamp;
+use pki::OperatorChain;
+use syntax::gotime;
+
+use crate::system::wall_clock::now;
+
+/// Time between two warnings, as in official builds.
+pub(crate) const EVERY: Duration = Duration::from_secs(3_600);
+/// A certificate that ends within this time (28 days, in nanoseconds) deserves a warning. For a
+/// short-lived one, the limit is 40 % of its lifetime.
+const SOON: i64 = 28 * 86_400 * 1_000_000_000;
+
+/// A certificate file, and the period in which it is valid.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Dated {
+    file: TlsFile,
+    not_before: Timestamp,
+    not_after: Timestamp,
+}
+
+/// The certificates in force.
+#[derive(Debug, Default)]
+pub(crate) struct Certificates(Mutex<Vec<Dated>>);
+
+impl Dated {
+    pub(crate) fn new(file: &TlsFile, chain: &OperatorChain) -> Self {
+        Self { file: file.clone(), not_before: chain.not_before, not_after: chain.not_after }
+    }
+
+    /// A warning for the operator, if there is a reason. A certificate out of date is presented all
+    /// the same, because clients judge it by their own clocks.
+    fn trouble(&self, now: Timestamp) -> Option<String> {
+        let (since, until) = (self.not_before.0, self.not_after.0);
+        let left = until.saturating_sub(now.0);
+        let trouble = if left < 0 {
+            let date = gotime::format_rfc3339(until);
+            format!(
+                "the certificate expired on {date}: clients will refuse it; renew it, then reload"
+            )
+        } else if now.0 < since {
+            let date = gotime::format_rfc3339(since);
+            format!("the certificate is not valid before {date}: clients will refuse it")
+        } else if left < SOON.min(until.saturating_sub(since) / 10 * 4) {
+            let date = gotime::format_rfc3339(until);
+            format!("the certificate will expire on {date}: renew it, then reload")
+        } else {
+            return None;
+        };
+        Some(format!("{}: {}: {trouble}", self.file.key, self.file.path.display()))
+    }
+}
+
+impl Certificates {
+    /// Replaces the certificates.
+    pub(crate) fn replace(&self, certificates: Vec<Dated>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = certificates;
+    }
+
+    /// When the first of them ends.
+    pub(crate) fn first_end(&self) -> Option<Timestamp> {
+        let certificates = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        certificates.iter().map(|certificate| certificate.not_after).min()
+    }
+
+    /// Logs a warning for each certificate that is out of date or will be soon.
+    pub(crate) fn warn(&self) {
+        let now = now();
+        for certificate in self.0.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+            if let Some(trouble) = certificate.trouble(now) {
+                tracing::warn!("{trouble}");
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY: i64 = 86_400 * 1_000_000_000;
+
+    /// The warning for a certificate that is valid for `good_for` days, `after` days into them.
+    fn trouble(good_for: i64, after: i64) -> Option<String> {
+        let file = TlsFile { key: "tls.https.cert_file", path: "/c.pem".into() };
+        let (not_before, not_after) = (Timestamp(0), Timestamp(good_for * DAY));
+        Dated { file, not_before, not_after }.trouble(Timestamp(after * DAY))
+    }
+
+    #[test]
+    fn the_end_is_announced_four_weeks_ahead() {
+        assert_eq!(trouble(365, 365 - 28), None);
+        assert_eq!(
+            trouble(365, 365 - 27).unwrap(),
+            "tls.https.cert_file: /c.pem: the certificate will expire on 1971-01-01T00:00:00Z: renew it, then reload"
+        );
+        let words = "expired on 1971-01-01T00:00:00Z: clients will refuse it";
+        assert!(trouble(365, 366).unwrap().contains(words));
+        assert!(trouble(365, -1).unwrap().contains("not valid before 1970-01-01T00:00:00Z"));
+    }
+
+    #[test]
+    fn the_end_of_a_short_lived_one_is_announced_at_40_percent() {
+        assert_eq!(trouble(10, 6), None);
+        assert!(trouble(10, 7).is_some());
+    }
+}

@@ -1,0 +1,256 @@
+//! The operator's certificates: reads the files that the `tls` sections name, and says what is
+//! wrong with them.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use config::{TlsAuthority, TlsConfig, TlsFile, TlsIdentity, TlsSection, TlsVersion};
+use pki::{
+    ClientAuthority, ListenerConfigs, ListenerRules, OperatorChain, OperatorError,
+    OperatorIdentity, PeeringCertificate, TlsError,
+};
+
+use crate::tls::expiry::Dated;
+
+/// How deep the directories in a `ca_path` may nest.
+const MAX_DEPTH: usize = 16;
+
+/// A file that a `tls` section names and that cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("{key}: {}: {cause}", path.display())]
+pub struct TlsFileError {
+    key: &'static str,
+    path: PathBuf,
+    cause: Cause,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Cause {
+    #[error("cannot be read: {0}")]
+    Unreadable(io::Error),
+    #[error(transparent)]
+    Unusable(#[from] OperatorError),
+    /// The key does not belong to the certificate, which is in this file.
+    #[error("the private key does not belong to the certificate in {}", _0.display())]
+    Mismatch(PathBuf),
+    #[error("there is no file in this directory")]
+    Empty,
+    #[error("the directories in it lie too deep")]
+    TooDeep,
+}
+
+/// The contents of the files.
+#[derive(Debug)]
+pub(crate) struct TlsFiles {
+    https: ListenerRules,
+    grpc: ListenerRules,
+    /// Every certificate file, once each.
+    pub(crate) certificates: Vec<Dated>,
+    /// Warnings, one line each, about what works but is likely a mistake.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Collected while the files are read.
+#[derive(Debug, Default)]
+struct Findings {
+    certificates: Vec<Dated>,
+    warnings: Vec<String>,
+}
+
+impl TlsFiles {
+    /// Reads all files, also those of `tls.internal_rpc`, which is not used yet: so a mistake shows
+    /// when it is made.
+    ///
+    /// # Errors
+    /// The first file that is missing or unreadable, or a certificate and a key that do not belong
+    /// together.
+    pub(crate) fn read(config: &TlsConfig) -> Result<Self, TlsFileError> {
+        let mut findings = Findings::default();
+        let grpc = rules(&config.grpc, &mut findings)?;
+        let https = rules(&config.https, &mut findings)?;
+        rules(&config.internal_rpc, &mut findings)?;
+        let Findings { certificates, warnings } = findings;
+        Ok(Self { https, grpc, certificates, warnings })
+    }
+
+    /// The TLS rules of the listeners. `certificate` is the one that the cluster makes for itself.
+    pub(crate) fn configs(
+        &self,
+        certificate: &Arc<PeeringCertificate>,
+    ) -> Result<ListenerConfigs, TlsError> {
+        ListenerConfigs::new(&self.https, &self.grpc, certificate)
+    }
+}
+
+fn rules(section: &TlsSection, findings: &mut Findings) -> Result<ListenerRules, TlsFileError> {
+    let identity =
+        section.identity.as_ref().map(|files| read_identity(files, findings)).transpose()?;
+    let authority =
+        section.authority.as_ref().map(|from| read_authority(from, findings)).transpose()?;
+    Ok(ListenerRules {
+        identity,
+        clients: authority.filter(|_| section.verify_incoming),
+        only_tls13: section.min_version == TlsVersion::V1_3,
+        cipher_suites: section.cipher_suites.clone(),
+    })
+}
+
+fn read_identity(
+    files: &TlsIdentity,
+    findings: &mut Findings,
+) -> Result<OperatorIdentity, TlsFileError> {
+    let TlsIdentity { certificate, key } = files;
+    let chain = OperatorChain::from_pem(&read(certificate)?)
+        .map_err(|cause| failed(certificate, cause.into()))?;
+    if chain.damaged > 0 {
+        let trouble = format!("{} of its blocks are damaged and left out", chain.damaged);
+        findings.warn(certificate, &trouble);
+    }
+    let dated = Dated::new(certificate, &chain);
+    if !findings.certificates.contains(&dated) {
+        findings.certificates.push(dated);
+    }
+    chain.with_key(&read(key)?).map_err(|cause| match cause {
+        OperatorError::Mismatch => failed(key, Cause::Mismatch(certificate.path.clone())),
+        OperatorError::Certificate(_) => failed(certificate, cause.into()),
+        cause => failed(key, cause.into()),
+    })
+}
+
+fn read_authority(
+    from: &TlsAuthority,
+    findings: &mut Findings,
+) -> Result<ClientAuthority, TlsFileError> {
+    let (named, paths) = match from {
+        TlsAuthority::File(file) => (file, vec![file.path.clone()]),
+        TlsAuthority::Directory(directory) => {
+            let mut paths = Vec::new();
+            walk(directory, &directory.path, 0, &mut paths)?;
+            if paths.is_empty() {
+                return Err(failed(directory, Cause::Empty));
+            }
+            (directory, paths)
+        }
+    };
+    let mut authority = ClientAuthority::new();
+    for path in paths {
+        let file = TlsFile { key: named.key, path };
+        let left_out =
+            authority.add_pem(&read(&file)?).map_err(|cause| failed(&file, cause.into()))?;
+        if left_out > 0 {
+            findings.warn(
+                &file,
+                &format!("{left_out} of its blocks are damaged or cannot serve as an authority"),
+            );
+        }
+    }
+    Ok(authority)
+}
+
+/// The files in a directory and below it, in alphabetical order. Symbolic links to directories are
+/// not followed, so that there are no loops.
+fn walk(
+    named: &TlsFile,
+    directory: &Path,
+    depth: usize,
+    paths: &mut Vec<PathBuf>,
+) -> Result<(), TlsFileError> {
+    let unreadable = |path: &Path| {
+        let (key, path) = (named.key, path.to_path_buf());
+        move |cause| TlsFileError { key, path, cause: Cause::Unreadable(cause) }
+    };
+    if depth > MAX_DEPTH {
+        return Err(failed(named, Cause::TooDeep));
+    }
+    let mut entries = fs::read_dir(directory)
+        .and_then(Iterator::collect::<io::Result<Vec<_>>>)
+        .map_err(unreadable(directory))?;
+    entries.sort_by_key(fs::DirEntry::file_name);
+    for entry in entries {
+        let path = entry.path();
+        let kind = entry.file_type().map_err(unreadable(&path))?;
+        if kind.is_dir() {
+            walk(named, &path, depth + 1, paths)?;
+        } else if !kind.is_symlink() || !path.is_dir() {
+            paths.push(path);
+        }
+    }
+    Ok(())
+}
+
+fn read(file: &TlsFile) -> Result<Vec<u8>, TlsFileError> {
+    fs::read(&file.path).map_err(|cause| failed(file, Cause::Unreadable(cause)))
+}
+
+fn failed(file: &TlsFile, cause: Cause) -> TlsFileError {
+    TlsFileError { key: file.key, path: file.path.clone(), cause }
+}
+
+impl Findings {
+    /// Warns about a file, once even if several sections name it.
+    fn warn(&mut self, file: &TlsFile, trouble: &str) {
+        let warning = format!("{}: {}: {trouble}", file.key, file.path.display());
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn file(key: &'static str, path: &Path) -> TlsFile {
+        TlsFile { key, path: path.to_path_buf() }
+    }
+
+    #[test]
+    fn a_file_that_is_missing_or_no_pem_is_named_with_its_key() {
+        let folder = tempfile::tempdir().unwrap();
+        let (missing, junk) = (folder.path().join("missing.pem"), folder.path().join("junk.pem"));
+        fs::write(&junk, "junk").unwrap();
+        let refusal = |path: &Path| {
+            let from = TlsAuthority::File(file("tls.https.ca_file", path));
+            read_authority(&from, &mut Findings::default()).unwrap_err().to_string()
+        };
+        let named = |path: &Path| format!("tls.https.ca_file: {}: ", path.display());
+        assert_eq!(
+            refusal(&missing),
+            named(&missing) + "cannot be read: No such file or directory (os error 2)"
+        );
+        assert_eq!(
+            refusal(&junk),
+            named(&junk) + "there is no certificate in it: it must be PEM with a CERTIFICATE block"
+        );
+    }
+
+    #[test]
+    fn a_directory_is_walked_through_and_must_hold_something() {
+        let folder = tempfile::tempdir().unwrap();
+        let named = file("tls.https.ca_path", folder.path());
+        let authority = TlsAuthority::Directory(named.clone());
+        let refusal = read_authority(&authority, &mut Findings::default()).unwrap_err().to_string();
+        assert!(refusal.ends_with("there is no file in this directory"), "{refusal}");
+        let root = |at| {
+            let root = pki::new_root(
+                "11111111-1111-1111-1111-111111111111",
+                &model::connect::CaSettings::default(),
+                at,
+            )
+            .unwrap();
+            root.root.root_cert
+        };
+        fs::create_dir(folder.path().join("below")).unwrap();
+        std::os::unix::fs::symlink(folder.path(), folder.path().join("below/circle")).unwrap();
+        fs::write(folder.path().join("below/one.pem"), root(1)).unwrap();
+        fs::write(folder.path().join("two.pem"), root(2)).unwrap();
+        let mut paths = Vec::new();
+        walk(&named, folder.path(), 0, &mut paths).unwrap();
+        let names: Vec<_> = paths.iter().filter_map(|path| path.file_name()).collect();
+        assert_eq!(names, ["one.pem", "two.pem"]);
+        assert!(!read_authority(&authority, &mut Findings::default()).unwrap().is_empty());
+    }
+}

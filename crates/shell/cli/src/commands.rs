@@ -1,0 +1,33 @@
+//! The commands, one module for each top-level command. `registry` lists them.
+
+pub(crate) mod acl;
+pub(crate) mod catalog;
+pub(crate) mod config_entry;
+pub(crate) mod connect;
+pub(crate) mod debug;
+pub(crate) mod event;
+pub(crate) mod exec;
+pub(crate) mod info;
+pub(crate) mod intention;
+pub(crate) mod keygen;
+pub(crate) mod keyring;
+pub(crate) mod kv;
+pub(crate) mod leave;
+pub(crate) mod lock;
+pub(crate) mod login;
+pub(crate) mod logout;
+pub(crate) mod maint;
+pub(crate) mod members;
+pub(crate) mod membership;
+pub(crate) mod monitor;
+pub(crate) mod operator;
+pub(crate) mod peering;
+pub(crate) mod reload;
+pub(crate) mod rtt;
+pub(crate) mod services;
+pub(crate) mod snapshot;
+pub(crate) mod tenancy;
+pub(crate) mod tls;
+pub(crate) mod validate;
+pub(crate) mod version;
+pub(crate) mod watch;

@@ -1,0 +1,229 @@
+//! `consul acl auth-method create` and `update`, and how an auth method is printed.
+
+use serde_json::{Value, json};
+use syntax::duration::GoDuration;
+
+use super::fields::{Lines, text};
+use super::json::AUTH_METHOD as KIND;
+use super::read::headed;
+use super::style::Style;
+use crate::client::flags::{ClientFlags, Groups};
+use crate::client::{Client, ClientError};
+use crate::environment::Environment;
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::input;
+use crate::output::go_json::{self, Layout};
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Call, Verb};
+
+/// An auth method as text.
+pub(super) fn method(method: &Value, meta: bool) -> String {
+    let mut lines = Lines::new("", 15);
+    lines.field("Name", text(method, "Name"));
+    lines.field("Type", text(method, "Type"));
+    lines.place(method);
+    lines.field_if_any("DisplayName", text(method, "DisplayName"));
+    lines.field("Description", text(method, "Description"));
+    lines.field_if_any("MaxTokenTTL", text(method, "MaxTokenTTL"));
+    lines.field_if_any("TokenLocality", text(method, "TokenLocality"));
+    // The label is wider than the column.
+    match text(method, "TokenNameFormat") {
+        "" => {}
+        format => lines.line(&format!("TokenNameFormat: {format}")),
+    }
+    if meta {
+        lines.meta(method);
+    }
+    lines.line("Config:");
+    lines.finish() + &go_json::to_text(&method["Config"], Layout::Indented("  "))
+}
+
+/// An auth method in a list.
+pub(super) fn entry(method: &Value, meta: bool) -> String {
+    headed(text(method, "Name"), |lines| {
+        lines.field("Type", text(method, "Type"));
+        lines.place(method);
+        lines.field_if_any("DisplayName", text(method, "DisplayName"));
+        lines.field("Description", text(method, "Description"));
+        if meta {
+            lines.meta(method);
+        }
+    })
+}
+
+/// The auth method of this name.
+pub(super) async fn find(client: &Client, name: &str) -> Result<Option<Value>, ClientError> {
+    let found = client.get(&format!("/v1/acl/auth-method/{name}")).find().await?;
+    found.map(|found| found.value()).transpose()
+}
+
+/// What the flags of both commands say.
+#[derive(Default)]
+struct Details {
+    name: String,
+    display_name: String,
+    description: String,
+    ttl: GoDuration,
+    locality: String,
+    token_name_format: String,
+    config: String,
+    host: String,
+    ca: String,
+    jwt: String,
+}
+
+impl Details {
+    fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        set.string(&mut self.name, "name", "(Required) Its name.");
+        set.string(&mut self.display_name, "display-name", "Its name for people.");
+        set.string(&mut self.description, "description", "What it is for.");
+        let doc =
+            "For how long the tokens of its logins are good, such as 10m; for ever if not set.";
+        set.duration(&mut self.ttl, "max-token-ttl", doc);
+        let doc = "Where its tokens hold: local (default) or global.";
+        set.string(&mut self.locality, "token-locality", doc);
+        let doc =
+            "A template for the names of its tokens, such as ${auth_method_name}-${value.user}.";
+        set.string(&mut self.token_name_format, "token-name-format", doc);
+        let doc = "Its settings as JSON; @FILE reads them from a file, and - from standard input.";
+        set.string(&mut self.config, "config", doc);
+        let doc = "For kubernetes: the URL of the API server.";
+        set.string(&mut self.host, "kubernetes-host", doc);
+        let doc = "For kubernetes: the PEM certificate that it is trusted by, or @FILE.";
+        set.string(&mut self.ca, "kubernetes-ca-cert", doc);
+        let doc = "For kubernetes: the JWT of the service account with which it is asked.";
+        set.string(&mut self.jwt, "kubernetes-service-account-jwt", doc);
+    }
+
+    /// Puts what was typed into `body`.
+    fn fill(&self, body: &mut Value, environment: &mut Environment) -> Result<(), Failure> {
+        for (field, value) in [
+            ("DisplayName", &self.display_name),
+            ("Description", &self.description),
+            ("TokenLocality", &self.locality),
+            ("TokenNameFormat", &self.token_name_format),
+        ] {
+            if !value.is_empty() {
+                body[field] = json!(value);
+            }
+        }
+        if self.ttl > GoDuration::ZERO {
+            body["MaxTokenTTL"] = json!(self.ttl.to_string());
+        }
+        let has_flags = [&self.host, &self.ca, &self.jwt].iter().any(|value| !value.is_empty());
+        if !self.config.is_empty() {
+            if has_flags {
+                let text = "Cannot use command line arguments with '-config' flags";
+                return Err(Failure::new(text));
+            }
+            let read = input::text(input::word(environment, &self.config));
+            let read = read.doing("Error loading configuration file")?;
+            body["Config"] =
+                serde_json::from_str(&read).doing("Error parsing JSON configuration file")?;
+        }
+        let ca = input::text(input::word(environment, &self.ca));
+        let ca = ca.doing("Invalid '-kubernetes-ca-cert' value")?;
+        for (field, value) in
+            [("Host", &self.host), ("CACert", &ca), ("ServiceAccountJWT", &self.jwt)]
+        {
+            if !value.is_empty() {
+                body["Config"][field] = json!(value);
+            }
+        }
+        Ok(())
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct AuthMethodCreate {
+    http: ClientFlags,
+    style: Style,
+    kind: String,
+    details: Details,
+}
+
+impl Verb for AuthMethodCreate {
+    const PAGE: Page = Page {
+        path: "acl auth-method create",
+        synopsis: "Creates a way to log in",
+        usage: &["-name <name> -type <type> [options]"],
+        about: &[
+            "Creates an auth method of the type jwt, oidc, kubernetes or aws-iam. Its settings are \
+             checked at once, and its provider is asked if it has a URL:",
+            "$ consul acl auth-method create -name ci -type jwt -max-token-ttl 10m -config @ci.json",
+        ],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CSM);
+        self.style.bind(set);
+        set.string(&mut self.kind, "type", "(Required) jwt, oidc, kubernetes or aws-iam.");
+        self.details.bind(set);
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        for (value, flag) in [(&self.kind, "type"), (&self.details.name, "name")] {
+            if value.is_empty() {
+                return Err(Failure::new(format!("Missing required '-{flag}' flag")));
+            }
+        }
+        let client = call.client(&self.http)?;
+        let mut body = json!({"Name": self.details.name, "Type": self.kind});
+        self.details.fill(&mut body, call.environment)?;
+        let creating = "Failed to create new auth method";
+        let answer = client.put("/v1/acl/auth-method").json(&body).send_ok().await;
+        let answer = answer.doing(creating)?;
+        let report = self.style.print(&answer.value().doing(creating)?, KIND, method)?;
+        Ok(report.warnings(answer.warnings()))
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct AuthMethodUpdate {
+    http: ClientFlags,
+    style: Style,
+    details: Details,
+    no_merge: bool,
+}
+
+impl Verb for AuthMethodUpdate {
+    const PAGE: Page = Page {
+        path: "acl auth-method update",
+        synopsis: "Changes a way to log in",
+        usage: &["-name <name> [options]"],
+        about: &[
+            "Changes what the flags name, and leaves the rest as it is. With -no-merge, what is not \
+             named is emptied. New settings replace all old ones.",
+        ],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CSM);
+        self.style.bind(set);
+        self.details.bind(set);
+        set.switch(&mut self.no_merge, "no-merge", "Empty what no flag names.");
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let name = &self.details.name;
+        if name.is_empty() {
+            let text = "Cannot update an auth method without specifying the -name parameter";
+            return Err(Failure::new(text));
+        }
+        let client = call.client(&self.http)?;
+        let stored = find(&client, name).await;
+        let stored = stored.doing("Error when retrieving current auth method")?;
+        let absent = || Failure::new(format!("Auth method not found with name {name:?}"));
+        let mut body = stored.ok_or_else(absent)?;
+        if self.no_merge {
+            body = json!({"Name": body["Name"], "Type": body["Type"]});
+        }
+        self.details.fill(&mut body, call.environment)?;
+        let path = format!("/v1/acl/auth-method/{name}");
+        let updating = format!("Error updating auth method {name:?}");
+        let answer = client.put(&path).json(&body).send_ok().await.doing(&updating)?;
+        let report = self.style.print(&answer.value().doing(&updating)?, KIND, method)?;
+        Ok(report.warnings(answer.warnings()))
+    }
+}

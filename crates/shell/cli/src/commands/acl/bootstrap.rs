@@ -1,0 +1,57 @@
+//! `consul acl bootstrap`
+
+use serde_json::{Value, json};
+
+use super::json::TOKEN as KIND;
+use super::style::Style;
+use super::token_text::token;
+use crate::client::flags::{ClientFlags, Groups};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::input;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Arguments, Call, Verb};
+
+#[derive(Default)]
+pub(crate) struct Bootstrap {
+    http: ClientFlags,
+    style: Style,
+}
+
+impl Verb for Bootstrap {
+    const PAGE: Page = Page {
+        path: "acl bootstrap",
+        synopsis: "Makes the first token, which has all rights",
+        usage: &["[options] [<file with a secret>]"],
+        about: &[
+            "Makes the first token of a cluster, which has all rights. This works once. The secret \
+             may be chosen: a UUID in a file, or - for standard input.",
+            "Who has lost all tokens writes the index that the refusal names into the file \
+             acl-bootstrap-reset in the data directory of the leader, and tries again.",
+        ],
+    };
+    const ARGUMENTS: Arguments = Arguments::Taken;
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CS);
+        self.style.bind_format(set);
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let secret = match &call.args[..] {
+            [] => String::new(),
+            [path] => {
+                let read = input::text(input::path(call.environment, path));
+                read.doing("Error reading provided token")?.trim().to_owned()
+            }
+            _ => return Err(Failure::new("This command takes up to one argument")),
+        };
+        let client = call.client(&self.http)?;
+        let mut request = client.put("/v1/acl/bootstrap");
+        if !secret.is_empty() {
+            request = request.json(&json!({"BootstrapSecret": secret}));
+        }
+        let first = request.fetch::<Value>().await.doing("Failed ACL bootstrapping")?;
+        self.style.print(&first, KIND, token)
+    }
+}

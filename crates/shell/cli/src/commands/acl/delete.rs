@@ -1,0 +1,152 @@
+//! Deleting policies, roles, tokens, auth methods and binding rules.
+
+use super::lookup::{POLICY, ROLE, RULE, TOKEN};
+use crate::client::flags::{ClientFlags, Groups};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Call, Verb};
+
+const NEEDS: &str = "Must specify either the -id or -name parameters";
+
+/// A command that deletes what `-id` or `-name` means.
+macro_rules! delete_named {
+    ($verb:ident, $noun:expr, $word:literal, $label:literal) => {
+        #[derive(Default)]
+        pub(crate) struct $verb {
+            http: ClientFlags,
+            id: String,
+            name: String,
+        }
+
+        impl Verb for $verb {
+            const PAGE: Page = Page {
+                path: concat!("acl ", $word, " delete"),
+                synopsis: concat!("Deletes a ", $word),
+                usage: &["-name <name>", "-id <id>"],
+                about: &[concat!(
+                    "Deletes a ",
+                    $word,
+                    ". Tokens that link to it lose what it gave. The beginning of its ID is enough."
+                )],
+            };
+
+            fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+                self.http.bind(set, Groups::CSM);
+                set.string(&mut self.id, "id", "Its ID, or the beginning of it.");
+                set.string(&mut self.name, "name", "Its name.");
+            }
+
+            async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+                if self.id.is_empty() && self.name.is_empty() {
+                    return Err(Failure::new(NEEDS));
+                }
+                let client = call.client(&self.http)?;
+                let id = $noun.meant(&client, &self.id, &self.name).await;
+                let id = id.doing(concat!("Error determining ", $word, " ID"))?;
+                let deleted = client.delete(&format!("{}/{id}", $noun.one)).send_ok().await;
+                deleted.doing(&format!("Error deleting {} {id:?}", $word))?;
+                Ok(Report::text(format!("{} {id:?} deleted successfully", $label)))
+            }
+        }
+    };
+}
+
+delete_named!(PolicyDelete, POLICY, "policy", "Policy");
+delete_named!(RoleDelete, ROLE, "role", "Role");
+
+#[derive(Default)]
+pub(crate) struct TokenDelete {
+    http: ClientFlags,
+    accessor: String,
+    old_id: String,
+}
+
+impl Verb for TokenDelete {
+    const PAGE: Page = Page {
+        path: "acl token delete",
+        synopsis: "Deletes a token",
+        usage: &["-accessor-id <accessor>"],
+        about: &["Deletes a token: from now on its secret is worth nothing."],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CSM);
+        set.string(&mut self.accessor, "accessor-id", "Its accessor, or the beginning of it.");
+        set.string(&mut self.old_id, "id", "The old name of -accessor-id.");
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let accessor = if self.accessor.is_empty() { &self.old_id } else { &self.accessor };
+        if accessor.is_empty() {
+            return Err(Failure::new("Must specify the -accessor-id parameter"));
+        }
+        let client = call.client(&self.http)?;
+        let id = TOKEN.id(&client, accessor).await.doing("Error determining token ID")?;
+        let deleted = client.delete(&format!("{}/{id}", TOKEN.one)).send_ok().await;
+        deleted.doing(&format!("Error deleting token {id:?}"))?;
+        Ok(Report::text(format!("Token {id:?} deleted successfully")))
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct AuthMethodDelete {
+    http: ClientFlags,
+    name: String,
+}
+
+impl Verb for AuthMethodDelete {
+    const PAGE: Page = Page {
+        path: "acl auth-method delete",
+        synopsis: "Deletes an auth method with the tokens that it made",
+        usage: &["-name <name>"],
+        about: &["Deletes an auth method, its binding rules, and all tokens of its logins."],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CSM);
+        set.string(&mut self.name, "name", "(Required) Its name.");
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let name = &self.name;
+        if name.is_empty() {
+            return Err(Failure::new("Must specify the -name parameter"));
+        }
+        let client = call.client(&self.http)?;
+        let deleted = client.delete(&format!("/v1/acl/auth-method/{name}")).send_ok().await;
+        deleted.doing(&format!("Error deleting auth method {name:?}"))?;
+        Ok(Report::text(format!("Auth method {name:?} deleted successfully")))
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct BindingRuleDelete {
+    http: ClientFlags,
+    id: String,
+}
+
+impl Verb for BindingRuleDelete {
+    const PAGE: Page = Page {
+        path: "acl binding-rule delete",
+        synopsis: "Deletes a binding rule",
+        usage: &["-id <id>"],
+        about: &["Deletes a binding rule. Tokens of earlier logins keep what it gave them."],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CSM);
+        set.string(&mut self.id, "id", "(Required) Its ID, or the beginning of it.");
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        if self.id.is_empty() {
+            return Err(Failure::new("Must specify the -id parameter"));
+        }
+        let client = call.client(&self.http)?;
+        let id = RULE.id(&client, &self.id).await.doing("Error determining binding rule ID")?;
+        let deleted = client.delete(&format!("{}/{id}", RULE.one)).send_ok().await;
+        deleted.doing(&format!("Error deleting binding rule {id:?}"))?;
+        Ok(Report::text(format!("Binding rule {id:?} deleted successfully")))
+    }
+}

@@ -1,0 +1,131 @@
+//! Objects as lines of text: a label, and the value in a column of its own.
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use serde_json::Value;
+use syntax::gotime::GoTime;
+
+use crate::output::terminal;
+
+/// The lines of one object.
+pub(super) struct Lines {
+    text: String,
+    indent: &'static str,
+    /// Number of characters before the values.
+    column: usize,
+}
+
+impl Lines {
+    pub(super) const fn new(indent: &'static str, column: usize) -> Self {
+        Self { text: String::new(), indent, column }
+    }
+
+    /// A line without a label.
+    pub(super) fn line(&mut self, text: &str) {
+        for part in [self.indent, &terminal::line(text), "\n"] {
+            self.text.push_str(part);
+        }
+    }
+
+    /// `Label:  value`
+    pub(super) fn field(&mut self, label: &str, value: &str) {
+        let label = format!("{label}:");
+        self.line(&format!("{label:<width$}{value}", width = self.column));
+    }
+
+    /// The same, if there is a value.
+    pub(super) fn field_if_any(&mut self, label: &str, value: &str) {
+        if !value.is_empty() {
+            self.field(label, value);
+        }
+    }
+
+    /// Where the object is, unless that is the default.
+    pub(super) fn place(&mut self, value: &Value) {
+        self.field_if_any("Partition", text(value, "Partition"));
+        self.field_if_any("Namespace", text(value, "Namespace"));
+    }
+
+    /// The hash, if the object has one, and the indexes.
+    pub(super) fn meta(&mut self, value: &Value) {
+        if let Ok(hash) = STANDARD.decode(text(value, "Hash"))
+            && !hash.is_empty()
+        {
+            let hex: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
+            self.field("Hash", &hex);
+        }
+        self.field("Create Index", &value["CreateIndex"].to_string());
+        self.field("Modify Index", &value["ModifyIndex"].to_string());
+    }
+
+    /// Policies, roles, identities and templates.
+    pub(super) fn grants(&mut self, value: &Value) {
+        for (field, label) in [("Policies", "Policies:"), ("Roles", "Roles:")] {
+            self.block(label, &value[field], |link| {
+                vec![format!("{} - {}", text(link, "ID"), text(link, "Name"))]
+            });
+        }
+        self.block("Service Identities:", &value["ServiceIdentities"], |identity| {
+            vec![format!(
+                "{} (Datacenters: {})",
+                text(identity, "ServiceName"),
+                everywhere(identity)
+            )]
+        });
+        self.block("Node Identities:", &value["NodeIdentities"], |identity| {
+            vec![format!(
+                "{} (Datacenter: {})",
+                text(identity, "NodeName"),
+                text(identity, "Datacenter")
+            )]
+        });
+        self.block("Templated Policies:", &value["TemplatedPolicies"], |policy| {
+            let mut lines = vec![text(policy, "TemplateName").to_owned()];
+            let name = variable(policy);
+            if !name.is_empty() {
+                lines.push(format!("   Name: {name}"));
+            }
+            lines.push(format!("   Datacenters: {}", everywhere(policy)));
+            lines
+        });
+    }
+
+    fn block(&mut self, label: &str, items: &Value, show: impl Fn(&Value) -> Vec<String>) {
+        let items = items.as_array().map_or(&[][..], Vec::as_slice);
+        if !items.is_empty() {
+            self.line(label);
+        }
+        for line in items.iter().flat_map(show) {
+            self.line(&format!("   {line}"));
+        }
+    }
+
+    pub(super) fn finish(self) -> String {
+        self.text
+    }
+}
+
+/// A text field; empty if it is absent.
+pub(super) fn text<'v>(value: &'v Value, field: &str) -> &'v str {
+    value[field].as_str().unwrap_or_default()
+}
+
+/// The name in the gap of a templated policy.
+pub(super) fn variable(policy: &Value) -> &str {
+    text(&policy["TemplateVariables"], "name")
+}
+
+/// The datacenters of an object, joined.
+pub(super) fn datacenters(value: &Value) -> String {
+    let names = value["Datacenters"].as_array().into_iter().flatten();
+    names.filter_map(Value::as_str).collect::<Vec<_>>().join(", ")
+}
+
+/// The same, with `all` for none.
+pub(super) fn everywhere(value: &Value) -> String {
+    Some(datacenters(value)).filter(|names| !names.is_empty()).unwrap_or_else(|| "all".to_owned())
+}
+
+/// An instant as Go prints it.
+pub(super) fn time(text: &str) -> String {
+    text.parse::<GoTime>().map_or_else(|_| text.to_owned(), |time| time.to_string())
+}

@@ -1,0 +1,166 @@
+//! `consul acl policy create` and `update`, and how a policy is printed.
+
+use serde_json::{Value, json};
+
+use super::fields::{Lines, datacenters, text};
+use super::json::POLICY as KIND;
+use super::lookup::POLICY;
+use super::read::headed;
+use super::style::Style;
+use crate::client::flags::{ClientFlags, Groups};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::input;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Call, Verb};
+
+const NAME: &str = "Its name.";
+const DESCRIPTION: &str = "What it is for.";
+const DATACENTER: &str = "A datacenter in which it holds; without any, it holds everywhere.";
+const RULES: &str = "The rules; @FILE reads them from a file, and - from standard input.";
+
+/// A policy as text.
+pub(super) fn policy(policy: &Value, meta: bool) -> String {
+    let mut lines = Lines::new("", 14);
+    lines.field("ID", text(policy, "ID"));
+    lines.field("Name", text(policy, "Name"));
+    lines.place(policy);
+    lines.field("Description", text(policy, "Description"));
+    lines.field("Datacenters", &datacenters(policy));
+    if meta {
+        lines.meta(policy);
+    }
+    lines.line("Rules:");
+    lines.finish() + text(policy, "Rules")
+}
+
+/// A policy in a list.
+pub(super) fn entry(policy: &Value, meta: bool) -> String {
+    headed(text(policy, "Name"), |lines| {
+        lines.field("ID", text(policy, "ID"));
+        lines.place(policy);
+        lines.field("Description", text(policy, "Description"));
+        lines.field("Datacenters", &datacenters(policy));
+        if meta {
+            lines.meta(policy);
+        }
+    })
+}
+
+#[derive(Default)]
+pub(crate) struct PolicyCreate {
+    http: ClientFlags,
+    style: Style,
+    name: String,
+    description: String,
+    datacenters: Vec<String>,
+    rules: String,
+}
+
+impl Verb for PolicyCreate {
+    const PAGE: Page = Page {
+        path: "acl policy create",
+        synopsis: "Creates a policy",
+        usage: &["-name <name> [options]"],
+        about: &[
+            "Creates a policy from its rules:",
+            "$ consul acl policy create -name readers -rules @readers.hcl",
+        ],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CSM);
+        self.style.bind(set);
+        set.string(&mut self.name, "name", "(Required) Its name.");
+        set.string(&mut self.description, "description", DESCRIPTION);
+        set.list(&mut self.datacenters, "valid-datacenter", DATACENTER);
+        set.string(&mut self.rules, "rules", RULES);
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        if self.name.is_empty() {
+            return Err(Failure::new("Missing required '-name' flag"));
+        }
+        let client = call.client(&self.http)?;
+        let rules = input::text(input::word(call.environment, &self.rules));
+        let body = json!({
+            "Name": self.name,
+            "Description": self.description,
+            "Datacenters": self.datacenters,
+            "Rules": rules.doing("Error loading rules")?,
+        });
+        let creating = "Failed to create new policy";
+        let created = client.put(POLICY.one).json(&body).send_ok().await.doing(creating)?;
+        let report = self.style.print(&created.value().doing(creating)?, KIND, policy)?;
+        Ok(report.warnings(created.warnings()))
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct PolicyUpdate {
+    http: ClientFlags,
+    style: Style,
+    id: String,
+    name: Option<String>,
+    description: Option<String>,
+    datacenters: Vec<String>,
+    rules: Option<String>,
+    no_merge: bool,
+}
+
+impl Verb for PolicyUpdate {
+    const PAGE: Page = Page {
+        path: "acl policy update",
+        synopsis: "Changes a policy",
+        usage: &["-name <name> [options]", "-id <id> [options]"],
+        about: &[
+            "Changes what the flags name, and leaves the rest as it is. With -no-merge, what is not \
+             named is emptied. With -id, -name is the new name.",
+        ],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CSM);
+        self.style.bind(set);
+        set.string(&mut self.id, "id", "Its ID, or the beginning of it.");
+        set.optional(&mut self.name, "name", "string", NAME);
+        set.optional(&mut self.description, "description", "string", DESCRIPTION);
+        set.list(&mut self.datacenters, "valid-datacenter", DATACENTER);
+        set.optional(&mut self.rules, "rules", "string", RULES);
+        set.switch(&mut self.no_merge, "no-merge", "Empty what no flag names.");
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let name = self.name.as_deref().unwrap_or_default();
+        if self.id.is_empty() && name.is_empty() {
+            return Err(Failure::new("Must specify either the -id or -name parameters"));
+        }
+        let client = call.client(&self.http)?;
+        let id =
+            POLICY.meant(&client, &self.id, name).await.doing("Error determining policy ID")?;
+        let path = format!("{}/{id}", POLICY.one);
+        let mut body = match self.no_merge {
+            true => json!({"ID": id}),
+            false => {
+                let stored = client.get(&path).fetch::<Value>().await;
+                stored.doing(&format!("Error reading policy {id:?}"))?
+            }
+        };
+        if let Some(rules) = &self.rules {
+            let rules = input::text(input::word(call.environment, rules));
+            body["Rules"] = json!(rules.doing("Error loading data source")?);
+        }
+        for (field, value) in [("Name", &self.name), ("Description", &self.description)] {
+            if let Some(value) = value {
+                body[field] = json!(value);
+            }
+        }
+        if !self.datacenters.is_empty() {
+            body["Datacenters"] = json!(self.datacenters);
+        }
+        let updating = format!("Error updating policy {id:?}");
+        let updated = client.put(&path).json(&body).send_ok().await.doing(&updating)?;
+        let report = self.style.print(&updated.value().doing(&updating)?, KIND, policy)?;
+        Ok(report.warnings(updated.warnings()))
+    }
+}

@@ -1,0 +1,225 @@
+//! Listing and showing policies, roles, tokens, auth methods and binding rules.
+
+use serde_json::Value;
+
+use super::fields::Lines;
+use super::lookup::{POLICY, ROLE, RULE};
+use super::style::Style;
+use super::{auth_method, binding_rule, json, policy, role, token_text};
+use crate::client::flags::{ClientFlags, Groups};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::output::terminal;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Call, Verb};
+
+/// A command that lists all objects of a kind.
+macro_rules! list {
+    ($verb:ident, $word:literal, $words:literal, $path:literal, $kind:expr, $entry:path) => {
+        #[derive(Default)]
+        pub(crate) struct $verb {
+            http: ClientFlags,
+            style: Style,
+        }
+
+        impl Verb for $verb {
+            const PAGE: Page = Page {
+                path: concat!("acl ", $word, " list"),
+                synopsis: concat!("Lists all ", $words),
+                usage: &[""],
+                about: &[concat!("Lists all ", $words, ".")],
+            };
+
+            fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+                self.http.bind(set, Groups::CSM);
+                self.style.bind(set);
+            }
+
+            async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+                let client = call.client(&self.http)?;
+                let rows = client.get($path).fetch::<Value>().await;
+                let rows = rows.doing(concat!("Failed to retrieve the ", $word, " list"))?;
+                self.style.print(&rows, $kind, |rows, meta| entries(rows, meta, $entry))
+            }
+        }
+    };
+}
+
+list!(PolicyList, "policy", "policies", "/v1/acl/policies", json::POLICY, policy::entry);
+list!(RoleList, "role", "roles", "/v1/acl/roles", json::ROLE, role::entry);
+list!(TokenList, "token", "tokens", "/v1/acl/tokens", json::TOKEN, token_text::token);
+list!(
+    AuthMethodList,
+    "auth-method",
+    "auth methods",
+    "/v1/acl/auth-methods",
+    json::AUTH_METHOD,
+    auth_method::entry
+);
+
+fn entries(rows: &Value, meta: bool, entry: fn(&Value, bool) -> String) -> String {
+    let rows = rows.as_array().into_iter().flatten();
+    let entries: Vec<String> = rows.map(|row| entry(row, meta)).collect();
+    // Tokens have no heading, so that an empty line stands between them.
+    let is_headed = entries.iter().all(|entry| !entry.starts_with("AccessorID"));
+    entries.join(if is_headed { "" } else { "\n" })
+}
+
+#[derive(Default)]
+pub(crate) struct BindingRuleList {
+    http: ClientFlags,
+    style: Style,
+    method: String,
+}
+
+impl Verb for BindingRuleList {
+    const PAGE: Page = Page {
+        path: "acl binding-rule list",
+        synopsis: "Lists binding rules",
+        usage: &["[-method <auth method>]"],
+        about: &["Lists all binding rules, or those of one auth method."],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CSM);
+        self.style.bind(set);
+        set.string(&mut self.method, "method", "Only the rules of this auth method.");
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let client = call.client(&self.http)?;
+        let rows = client.get(RULE.all).query_opt("authmethod", &self.method);
+        let rows = rows.fetch::<Value>().await;
+        let rows = rows.doing("Failed to retrieve the binding rule list")?;
+        self.style
+            .print(&rows, json::BINDING_RULE, |rows, meta| entries(rows, meta, binding_rule::entry))
+    }
+}
+
+/// A command that shows what `-id` or `-name` means.
+macro_rules! read_named {
+    ($verb:ident, $noun:expr, $word:literal, $kind:expr, $text:path) => {
+        #[derive(Default)]
+        pub(crate) struct $verb {
+            http: ClientFlags,
+            style: Style,
+            id: String,
+            name: String,
+        }
+
+        impl Verb for $verb {
+            const PAGE: Page = Page {
+                path: concat!("acl ", $word, " read"),
+                synopsis: concat!("Shows a ", $word),
+                usage: &["-name <name>", "-id <id>"],
+                about: &[concat!("Shows a ", $word, ". The beginning of its ID is enough.")],
+            };
+
+            fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+                self.http.bind(set, Groups::CSM);
+                self.style.bind(set);
+                set.string(&mut self.id, "id", "Its ID, or the beginning of it.");
+                set.string(&mut self.name, "name", "Its name.");
+            }
+
+            async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+                let Self { id, name, .. } = &self;
+                if id.is_empty() && name.is_empty() {
+                    let text = "Must specify either the -id or -name parameters";
+                    return Err(Failure::new(text));
+                }
+                let client = call.client(&self.http)?;
+                let (path, shown) = if id.is_empty() {
+                    (format!("{}/name/{name}", $noun.one), format!("name:{name}"))
+                } else {
+                    let id = $noun.id(&client, id).await;
+                    let id = id.doing(concat!("Error determining ", $word, " ID"))?;
+                    (format!("{}/{id}", $noun.one), format!("id:{id}"))
+                };
+                let reading = format!("Error reading {} {shown:?}", $word);
+                let found = client.get(&path).find().await.doing(&reading)?;
+                let Some(found) = found else {
+                    let meant = if id.is_empty() { name } else { id };
+                    return Err(Failure::new(format!("Error {} not found: {meant}", $word)));
+                };
+                let report = self.style.print(&found.value().doing(&reading)?, $kind, $text)?;
+                Ok(report.warnings(found.warnings()))
+            }
+        }
+    };
+}
+
+read_named!(PolicyRead, POLICY, "policy", json::POLICY, policy::policy);
+read_named!(RoleRead, ROLE, "role", json::ROLE, role::role);
+
+#[derive(Default)]
+pub(crate) struct AuthMethodRead {
+    http: ClientFlags,
+    style: Style,
+    name: String,
+}
+
+impl Verb for AuthMethodRead {
+    const PAGE: Page = Page {
+        path: "acl auth-method read",
+        synopsis: "Shows an auth method",
+        usage: &["-name <name>"],
+        about: &["Shows an auth method with its settings."],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CSM);
+        self.style.bind(set);
+        set.string(&mut self.name, "name", "(Required) Its name.");
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let name = &self.name;
+        if name.is_empty() {
+            return Err(Failure::new("Must specify the -name parameter"));
+        }
+        let client = call.client(&self.http)?;
+        let found = auth_method::find(&client, name).await;
+        let found = found.doing(&format!("Error reading auth method {name:?}"))?;
+        let absent = || Failure::new(format!("Auth method not found with name {name:?}"));
+        self.style.print(&found.ok_or_else(absent)?, json::AUTH_METHOD, auth_method::method)
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct BindingRuleRead {
+    http: ClientFlags,
+    style: Style,
+    id: String,
+}
+
+impl Verb for BindingRuleRead {
+    const PAGE: Page = Page {
+        path: "acl binding-rule read",
+        synopsis: "Shows a binding rule",
+        usage: &["-id <id>"],
+        about: &["Shows a binding rule. The beginning of its ID is enough."],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CSM);
+        self.style.bind(set);
+        set.string(&mut self.id, "id", "(Required) Its ID, or the beginning of it.");
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        if self.id.is_empty() {
+            return Err(Failure::new("Must specify the -id parameter."));
+        }
+        let client = call.client(&self.http)?;
+        let found = binding_rule::find(&client, &self.id).await?;
+        self.style.print(&found, json::BINDING_RULE, binding_rule::rule)
+    }
+}
+
+/// An entry of a list: its heading, and below it the fields.
+pub(super) fn headed(heading: &str, fields: impl FnOnce(&mut Lines)) -> String {
+    let mut lines = Lines::new("   ", 14);
+    fields(&mut lines);
+    format!("{}:\n{}", terminal::cell(heading), lines.finish())
+}

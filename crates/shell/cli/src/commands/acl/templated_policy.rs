@@ -1,0 +1,160 @@
+//! `consul acl templated-policy list`, `read` and `preview`.
+
+use serde_json::Value;
+
+use super::fields::text;
+use super::json::POLICY;
+use super::policy::policy;
+use super::style::Style;
+use super::templates;
+use crate::client::flags::{ClientFlags, Groups};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Call, Verb};
+
+/// Examples for the variable of a template.
+const EXAMPLES: [(&str, &str, &str); 3] = [
+    ("builtin/service", "The name of the service", "api"),
+    ("builtin/node", "The node name", "node-1"),
+    ("builtin/api-gateway", "The api gateway service name", "api-gateway"),
+];
+
+#[derive(Default)]
+pub(crate) struct TemplatedPolicyList {
+    http: ClientFlags,
+    style: Style,
+}
+
+impl Verb for TemplatedPolicyList {
+    const PAGE: Page = Page {
+        path: "acl templated-policy list",
+        synopsis: "Lists the built-in templates",
+        usage: &[""],
+        about: &["Lists the built-in templates of policies."],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CSM);
+        self.style.bind_format(set);
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let client = call.client(&self.http)?;
+        let all = client.get("/v1/acl/templated-policies").fetch::<Value>().await;
+        let all = all.doing("Failed to retrieve the templated policies list")?;
+        self.style.print(&all, &[], |all, _| {
+            let names = all.as_object().into_iter().flatten().map(|(name, _)| format!("{name}\n"));
+            names.collect()
+        })
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct TemplatedPolicyRead {
+    http: ClientFlags,
+    style: Style,
+    name: String,
+}
+
+impl Verb for TemplatedPolicyRead {
+    const PAGE: Page = Page {
+        path: "acl templated-policy read",
+        synopsis: "Shows a built-in template",
+        usage: &["-name <name>"],
+        about: &["Shows what a template is for and how to use it; with -meta also its rules."],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CSM);
+        self.style.bind(set);
+        set.string(&mut self.name, "name", "(Required) Its name.");
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let name = &self.name;
+        if name.is_empty() {
+            return Err(Failure::new("Must specify the -name parameter"));
+        }
+        let client = call.client(&self.http)?;
+        let path = format!("/v1/acl/templated-policy/name/{name}");
+        let found = client.get(&path).fetch::<Value>().await;
+        let found = found.doing(&format!("Error reading templated policy {name:?}"))?;
+        self.style.print(&found, &[], template)
+    }
+}
+
+fn template(template: &Value, meta: bool) -> String {
+    let name = text(template, "TemplateName");
+    let mut page = format!(
+        "Name:            {name}\nDescription:     {}\nInput variables:",
+        text(template, "Description")
+    );
+    let example = EXAMPLES.iter().find(|(known, ..)| *known == name);
+    let (variable, value) = match example {
+        Some((_, about, value)) => {
+            (format!("\n\tName: String - Required - {about}."), format!(" -var name:{value}"))
+        }
+        None => (" None".to_owned(), String::new()),
+    };
+    page.push_str(&format!(
+        "{variable}\nExample usage:\n\tconsul acl token create -templated-policy {name}{value}\n"
+    ));
+    if meta {
+        let schema = text(template, "Schema");
+        if !schema.is_empty() {
+            page.push_str(&format!("Schema:\n{schema}\n\n"));
+        }
+        page.push_str(&format!("Raw Template:\n{}\n", text(template, "Template")));
+    }
+    page
+}
+
+#[derive(Default)]
+pub(crate) struct TemplatedPolicyPreview {
+    http: ClientFlags,
+    style: Style,
+    name: String,
+    file: String,
+    variables: Vec<String>,
+}
+
+impl Verb for TemplatedPolicyPreview {
+    const PAGE: Page = Page {
+        path: "acl templated-policy preview",
+        synopsis: "Shows the policy that a template becomes",
+        usage: &["-name <name> [-var <name:value>]", "-file <file>"],
+        about: &[
+            "Shows the policy that a template becomes with its variables:",
+            "$ consul acl templated-policy preview -name builtin/service -var name:api",
+        ],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CSM);
+        self.style.bind_format(set);
+        set.string(&mut self.name, "name", "Its name.");
+        set.string(&mut self.file, "file", "A file with a template and its variables.");
+        set.list(&mut self.variables, "var", "A variable, as NAME:VALUE.");
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        if self.name.is_empty() && self.file.is_empty() {
+            let text = "Cannot preview a templated policy without specifying -name or -file";
+            return Err(Failure::new(text));
+        }
+        let client = call.client(&self.http)?;
+        let typed = templates::read(call.environment, &self.name, &self.file, &self.variables)?;
+        let [only] = &typed[..] else {
+            return Err(Failure::new("Can only preview a single templated policy at a time."));
+        };
+        let path = format!("/v1/acl/templated-policy/preview/{}", text(only, "TemplateName"));
+        let mut request = client.post(&path);
+        if let Some(variables) = only.get("TemplateVariables") {
+            request = request.json(variables);
+        }
+        let preview = request.fetch::<Value>().await;
+        let preview = preview.doing("Failed to generate the templated policy preview")?;
+        self.style.print(&preview, POLICY, policy)
+    }
+}

@@ -1,0 +1,226 @@
+//! `consul acl token update`: what the flags add to a token, or put in place of what it has.
+
+use serde_json::{Value, json};
+
+use super::grants::{links, nodes, services};
+use super::json::TOKEN as KIND;
+use super::lookup::{Noun, POLICY, ROLE, TOKEN};
+use super::style::Style;
+use super::templates;
+use super::token::{ACCESSOR, OLD_ID, meant};
+use super::token_text::token;
+use crate::client::Client;
+use crate::client::flags::{ClientFlags, Groups};
+use crate::environment::Environment;
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Call, Verb};
+
+/// Templated policies to be added, or to be put in place of the old ones.
+#[derive(Default)]
+pub(super) struct TemplateChange {
+    added: String,
+    added_file: String,
+    new: String,
+    new_file: String,
+}
+
+impl TemplateChange {
+    pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        let doc = "The name of a templated policy to add; -var fills its gap.";
+        set.string(&mut self.added, "append-templated-policy", doc);
+        let doc = "A file with templated policies to add.";
+        set.string(&mut self.added_file, "append-templated-policy-file", doc);
+        let doc = "The name of a templated policy in place of all others.";
+        set.string(&mut self.new, "replace-templated-policy", doc);
+        let doc = "A file with templated policies in place of all others.";
+        set.string(&mut self.new_file, "replace-templated-policy-file", doc);
+    }
+
+    /// Whether the old ones go.
+    pub(super) const fn replaces(&self) -> bool {
+        !self.new.is_empty() || !self.new_file.is_empty()
+    }
+
+    pub(super) fn read(
+        &self,
+        environment: &Environment,
+        variables: &[String],
+    ) -> Result<Vec<Value>, Failure> {
+        let adds = !self.added.is_empty() || !self.added_file.is_empty();
+        match (adds, self.replaces()) {
+            (true, true) => Err(both("templated-policy", "replace-templated-policy")),
+            (_, true) => templates::read(environment, &self.new, &self.new_file, variables),
+            _ => templates::read(environment, &self.added, &self.added_file, variables),
+        }
+    }
+}
+
+fn both(added: &str, replaced: &str) -> Failure {
+    Failure::new(format!(
+        "Cannot combine the use of -append-{added} with -{replaced}: the first adds to what is there, the other replaces it"
+    ))
+}
+
+/// Puts `new` in place of a list, or adds it. What is the same by one of the fields `same_by`, or
+/// without any altogether, is there once.
+pub(super) fn replace_or_add(list: &mut Value, new: Vec<Value>, replaces: bool, same_by: &[&str]) {
+    if replaces || !list.is_array() {
+        *list = json!([]);
+    }
+    let Some(items) = list.as_array_mut() else { return };
+    for item in new {
+        let is_same = |other: &Value| match same_by {
+            [] => *other == item,
+            fields => fields.iter().any(|field| {
+                item.get(*field).is_some_and(|value| other.get(*field) == Some(value))
+            }),
+        };
+        match items.iter_mut().find(|other| is_same(other)) {
+            // A link stays as it is; an identity may have other datacenters now.
+            Some(other) if same_by == ["ServiceName"] => *other = item,
+            Some(_) => {}
+            None => items.push(item),
+        }
+    }
+}
+
+/// Values to be added, or to be put in place of the old ones, by names and by IDs.
+#[derive(Default)]
+struct LinkChange {
+    ids: Vec<String>,
+    names: Vec<String>,
+    added_ids: Vec<String>,
+    added_names: Vec<String>,
+    /// The old way to say that `ids` and `names` are added.
+    merge: bool,
+}
+
+impl LinkChange {
+    async fn apply(&self, client: &Client, noun: Noun, list: &mut Value) -> Result<(), Failure> {
+        let replaces = !self.ids.is_empty() || !self.names.is_empty();
+        let adds = !self.added_ids.is_empty() || !self.added_names.is_empty();
+        if replaces && adds {
+            return Err(both(&format!("{}-…", noun.word), &format!("{}-…", noun.word)));
+        }
+        let (names, ids) = match replaces {
+            true => (&self.names, &self.ids),
+            false => (&self.added_names, &self.added_ids),
+        };
+        let new = links(client, noun, names, ids).await?;
+        replace_or_add(list, new, replaces && !self.merge, &["ID", "Name"]);
+        Ok(())
+    }
+}
+
+/// The same for identities.
+#[derive(Default)]
+struct IdentityChange {
+    names: Vec<String>,
+    added: Vec<String>,
+    merge: bool,
+}
+
+impl IdentityChange {
+    fn apply(
+        &self,
+        list: &mut Value,
+        kind: &str,
+        read: fn(&[String]) -> Result<Vec<Value>, Failure>,
+        same_by: &[&str],
+    ) -> Result<(), Failure> {
+        let replaces = !self.names.is_empty();
+        if replaces && !self.added.is_empty() {
+            return Err(both(kind, kind));
+        }
+        let new = read(if replaces { &self.names } else { &self.added })?;
+        replace_or_add(list, new, replaces && !self.merge, same_by);
+        Ok(())
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct TokenUpdate {
+    http: ClientFlags,
+    style: Style,
+    accessor: String,
+    old_id: String,
+    description: String,
+    policies: LinkChange,
+    roles: LinkChange,
+    services: IdentityChange,
+    nodes: IdentityChange,
+    templates: TemplateChange,
+    variables: Vec<String>,
+}
+
+impl Verb for TokenUpdate {
+    const PAGE: Page = Page {
+        path: "acl token update",
+        synopsis: "Changes what a token allows",
+        usage: &["-accessor-id <accessor> [options]"],
+        about: &[
+            "Changes a token. Each -append-… flag adds to what the token has; the same flag without \
+             append replaces it. What no flag names stays as it is:",
+            "$ consul acl token update -accessor-id 4be56c77 -append-policy-name readers",
+        ],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        const NEW: &str = "In place of those it has. May be given several times.";
+        const ADDED: &str = "Beside those it has. May be given several times.";
+        const MERGE: &str = "The old way to add instead of replacing; use the -append-… flags.";
+        self.http.bind(set, Groups::CSM);
+        self.style.bind(set);
+        set.string(&mut self.accessor, "accessor-id", ACCESSOR);
+        set.string(&mut self.old_id, "id", OLD_ID);
+        set.string(&mut self.description, "description", "What it is for.");
+        set.list(&mut self.policies.ids, "policy-id", NEW);
+        set.list(&mut self.policies.names, "policy-name", NEW);
+        set.list(&mut self.policies.added_ids, "append-policy-id", ADDED);
+        set.list(&mut self.policies.added_names, "append-policy-name", ADDED);
+        set.switch(&mut self.policies.merge, "merge-policies", MERGE);
+        set.list(&mut self.roles.ids, "role-id", NEW);
+        set.list(&mut self.roles.names, "role-name", NEW);
+        set.list(&mut self.roles.added_ids, "append-role-id", ADDED);
+        set.list(&mut self.roles.added_names, "append-role-name", ADDED);
+        set.switch(&mut self.roles.merge, "merge-roles", MERGE);
+        set.list(&mut self.services.names, "service-identity", NEW);
+        set.list(&mut self.services.added, "append-service-identity", ADDED);
+        set.switch(&mut self.services.merge, "merge-service-identities", MERGE);
+        set.list(&mut self.nodes.names, "node-identity", NEW);
+        set.list(&mut self.nodes.added, "append-node-identity", ADDED);
+        set.switch(&mut self.nodes.merge, "merge-node-identities", MERGE);
+        self.templates.bind(set);
+        set.list(&mut self.variables, "var", "A variable of the templated policy, as NAME:VALUE.");
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let missing = "Cannot update a token without specifying the -accessor-id parameter";
+        let accessor = meant(&self.accessor, &self.old_id, missing)?;
+        let client = call.client(&self.http)?;
+        let id = TOKEN.id(&client, accessor).await.doing("Error determining token ID")?;
+        let path = format!("{}/{id}", TOKEN.one);
+        let stored = client.get(&path).fetch::<Value>().await;
+        let mut body = stored.doing("Error when retrieving current token")?;
+        // Who may not see the secret may still change the rest.
+        if body["SecretID"] == model::acl::REDACTED {
+            body["SecretID"] = json!("");
+        }
+        if !self.description.is_empty() {
+            body["Description"] = json!(self.description);
+        }
+        self.policies.apply(&client, POLICY, &mut body["Policies"]).await?;
+        self.roles.apply(&client, ROLE, &mut body["Roles"]).await?;
+        let names = &mut body["ServiceIdentities"];
+        self.services.apply(names, "service-identity", services, &["ServiceName"])?;
+        self.nodes.apply(&mut body["NodeIdentities"], "node-identity", nodes, &[])?;
+        let templates = self.templates.read(call.environment, &self.variables)?;
+        let replaces = self.templates.replaces();
+        replace_or_add(&mut body["TemplatedPolicies"], templates, replaces, &[]);
+        let updated = client.put(&path).json(&body).fetch::<Value>().await;
+        let updated = updated.doing(&format!("Failed to update token {id}"))?;
+        self.style.print(&updated, KIND, token)
+    }
+}

@@ -1,0 +1,186 @@
+//! What the agents write of a job: that they have begun, what it prints, and how it ended.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::client::{Client, ClientError};
+use crate::output::terminal;
+
+/// Pause where there are no keys at all.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// One piece of news.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Found {
+    /// A node has begun.
+    Acknowledged(String),
+    /// It still works, and has nothing to say.
+    Heartbeat(String),
+    /// What it prints: whole lines.
+    Output(String, Vec<String>),
+    /// It has ended, with this code.
+    Exit(String, i32),
+}
+
+/// All in all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Summary {
+    /// Nodes that have begun.
+    pub(super) acknowledged: usize,
+    /// Nodes that have ended.
+    pub(super) completed: usize,
+    /// Whether one of them has failed, or has not ended.
+    pub(super) has_failed: bool,
+}
+
+/// The news of a job, as long as there are any.
+pub(super) struct Results<'a> {
+    client: &'a Client,
+    place: &'a str,
+    /// How long to wait for news.
+    wait: Duration,
+    index: u64,
+    seen: BTreeSet<String>,
+    waiting: VecDeque<Found>,
+    /// The beginning of a line that each node has not ended yet.
+    begun: BTreeMap<String, Vec<u8>>,
+    acknowledged: usize,
+    completed: usize,
+    has_failed: bool,
+}
+
+impl Found {
+    /// How it is printed. The job's output is data, and is not escaped.
+    pub(super) fn lines(&self, verbose: bool) -> Vec<String> {
+        let (Self::Acknowledged(node)
+        | Self::Heartbeat(node)
+        | Self::Output(node, _)
+        | Self::Exit(node, _)) = self;
+        let node = terminal::cell(node);
+        match self {
+            Self::Acknowledged(_) if verbose => vec![format!("==> {node}: acknowledged")],
+            Self::Heartbeat(_) if verbose => vec![format!("==> {node}: heartbeat received")],
+            Self::Acknowledged(_) | Self::Heartbeat(_) => Vec::new(),
+            Self::Output(_, lines) => {
+                lines.iter().map(|line| format!("    {node}: {line}")).collect()
+            }
+            Self::Exit(_, code) => vec![format!("==> {node}: finished with exit code {code}")],
+        }
+    }
+}
+
+impl<'a> Results<'a> {
+    pub(super) fn new(client: &'a Client, place: &'a str, wait: Duration) -> Self {
+        Self {
+            client,
+            place,
+            wait,
+            index: 0,
+            seen: BTreeSet::new(),
+            waiting: VecDeque::new(),
+            begun: BTreeMap::new(),
+            acknowledged: 0,
+            completed: 0,
+            has_failed: false,
+        }
+    }
+
+    /// The next piece of news; `None` when there was none for long enough.
+    pub(super) async fn next(&mut self) -> Result<Option<Found>, ClientError> {
+        // Nodes that have begun may take longer.
+        let patience = if self.acknowledged > self.completed { 2 * self.wait } else { self.wait };
+        let end = Instant::now() + patience;
+        loop {
+            if let Some(found) = self.waiting.pop_front() {
+                return Ok(Some(found));
+            }
+            // Reading what is there may take longer: it is news by then.
+            match timeout_at(end, self.look()).await {
+                Err(_) => return Ok(None),
+                Ok(names) => self.read_all(names?).await?,
+            }
+        }
+    }
+
+    pub(super) const fn summary(&self) -> Summary {
+        let Self { acknowledged, completed, has_failed, .. } = *self;
+        Summary { acknowledged, completed, has_failed: has_failed || completed < acknowledged }
+    }
+
+    /// Waits for a change, and names the keys that are new with it.
+    async fn look(&mut self) -> Result<Vec<String>, ClientError> {
+        let path = format!("/v1/kv/{}/", self.place);
+        let wait = format!("{}ms", self.wait.as_millis().max(1));
+        let request = self.client.get(&path).query("keys", "").query("wait", wait);
+        let request = request.query_opt("index", &index(self.index));
+        let Some(answer) = request.find().await? else {
+            sleep(PAUSE).await;
+            return Ok(Vec::new());
+        };
+        self.index = answer.index().unwrap_or_default();
+        let keys: Vec<String> = answer.json()?;
+        let start = format!("{}/", self.place);
+        let new = keys.iter().filter_map(|key| key.strip_prefix(&start));
+        let mut new: Vec<String> =
+            new.filter(|name| !self.seen.contains(*name)).map(str::to_owned).collect();
+        // The end of a job is written after its output, though its key stands before.
+        new.sort_by_key(|name| name.ends_with("/exit"));
+        Ok(new)
+    }
+
+    async fn read_all(&mut self, names: Vec<String>) -> Result<(), ClientError> {
+        for name in names {
+            let found = self.read(&name).await?;
+            self.waiting.extend(found);
+            self.seen.insert(name);
+        }
+        Ok(())
+    }
+
+    async fn read(&mut self, name: &str) -> Result<Vec<Found>, ClientError> {
+        if let Some(node) = name.strip_suffix("/ack") {
+            self.acknowledged += 1;
+            return Ok(vec![Found::Acknowledged(node.to_owned())]);
+        }
+        let (node, is_end) = match (name.strip_suffix("/exit"), name.rsplit_once("/out/")) {
+            (Some(node), _) => (node.to_owned(), true),
+            (None, Some((node, _))) => (node.to_owned(), false),
+            // The job itself.
+            (None, None) => return Ok(Vec::new()),
+        };
+        let path = format!("/v1/kv/{}/{name}", self.place);
+        let Some(answer) = self.client.get(&path).query("raw", "").find().await? else {
+            return Ok(Vec::new());
+        };
+        let value = &*answer.body;
+        if !is_end {
+            return Ok(vec![self.printed(node, value)]);
+        }
+        let code = String::from_utf8_lossy(value).trim().parse().unwrap_or(-1);
+        self.completed += 1;
+        self.has_failed |= code != 0;
+        let rest = self.begun.remove(&node).filter(|rest| !rest.is_empty());
+        let rest = rest.map(|rest| vec![String::from_utf8_lossy(&rest).into_owned()]);
+        let rest = rest.map(|lines| Found::Output(node.clone(), lines));
+        Ok(rest.into_iter().chain([Found::Exit(node, code)]).collect())
+    }
+
+    /// The lines that are whole with this piece of output.
+    fn printed(&mut self, node: String, piece: &[u8]) -> Found {
+        if piece.is_empty() {
+            return Found::Heartbeat(node);
+        }
+        let begun = self.begun.entry(node.clone()).or_default();
+        begun.extend_from_slice(piece);
+        let whole = begun.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+        let whole: Vec<u8> = begun.drain(..whole).collect();
+        let lines = String::from_utf8_lossy(&whole).lines().map(str::to_owned).collect();
+        Found::Output(node, lines)
+    }
+}
+
+fn index(index: u64) -> String {
+    if index == 0 { String::new() } else { index.to_string() }
+}

@@ -1,0 +1,251 @@
+//! `consul intention create`.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::row::Row;
+use crate::client::flags::{ClientFlags, Groups};
+use crate::client::{Client, ClientError};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::input;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Arguments, Call, Verb};
+
+#[derive(Default)]
+pub(crate) struct Create {
+    http: ClientFlags,
+    allow: bool,
+    deny: bool,
+    file: bool,
+    replace: bool,
+    meta: BTreeMap<String, String>,
+}
+
+impl Verb for Create {
+    const PAGE: Page = Page {
+        path: "intention create",
+        synopsis: "Allows or denies calls between two services",
+        usage: &["[options] SRC DST", "[options] -file FILE..."],
+        about: &[
+            "Allows (or with -deny denies) calls from SRC to DST. With -file the words are files \
+             with one intention each, in JSON; - is standard input.",
+            "$ consul intention create web db",
+            "SRC may be a service of a peer. DST is always local: each cluster decides who may \
+             call its own services.",
+            "$ consul intention create peer:east/web db",
+            "An intention for the same two services is an error, unless -replace is given: then \
+             the new one takes its place, and nothing of the old one is kept.",
+        ],
+    };
+    const ARGUMENTS: Arguments = Arguments::Taken;
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CSM);
+        set.switch(&mut self.allow, "allow", "Allow the calls (default).");
+        set.switch(&mut self.deny, "deny", "Deny the calls.");
+        set.switch(&mut self.file, "file", "Read the intentions from files.");
+        set.switch(&mut self.replace, "replace", "Replace an intention for the same services.");
+        set.pairs(
+            &mut self.meta,
+            "meta",
+            "Something to remember about the intention, as key=value. May be given several times.",
+        );
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        if self.allow && self.deny {
+            return Err(Failure::new("Only one of -allow or -deny may be specified."));
+        }
+        let bodies = self.bodies(call).doing("Error")?;
+        let client = call.client(&self.http)?;
+        for (body, row) in bodies {
+            let ends = ["Source", "Destination"].map(|side| full_name(&body, side));
+            if self.replace && exists(&client, &row, &ends).await? {
+                let text = format!(
+                    "Error replacing intention with source \"{}\" and destination \"{}\"",
+                    row.source(),
+                    row.destination()
+                );
+                put(&client, ends, &body).await.doing(&text)?;
+                continue;
+            }
+            let creating = format!("Error creating intention \"{}\"", row.summary());
+            match client.post("/v1/connect/intentions").json(&body).send_ok().await {
+                // Intentions for peers are usually written as config entries, which the legacy
+                // endpoint does not edit. It reports a duplicate first, so nothing is replaced.
+                Err(ClientError::Status { body: reason, .. })
+                    if !row.source_peer.is_empty() && reason.contains(NOT_LEGACY) =>
+                {
+                    put(&client, ends, &body).await
+                }
+                created => created.map(drop),
+            }
+            .doing(&creating)?;
+            call.print(&Report::line(format!("Created: {}", row.summary())));
+        }
+        Ok(Report::silent())
+    }
+}
+
+/// Part of the error of the legacy endpoint for a destination that a config entry defines.
+const NOT_LEGACY: &str = "cannot use legacy intention API";
+
+async fn put(client: &Client, ends: [String; 2], body: &Value) -> Result<(), ClientError> {
+    let [source, destination] = ends;
+    let request = client.put("/v1/connect/intentions/exact").query("source", source);
+    request.query("destination", destination).json(body).send_ok().await.map(drop)
+}
+
+async fn exists(client: &Client, row: &Row, ends: &[String; 2]) -> Result<bool, Failure> {
+    let text = format!(
+        "Error looking up intention for replacement with source \"{}\" and destination \"{}\"",
+        row.source(),
+        row.destination()
+    );
+    let [source, destination] = ends.clone();
+    let request = client.get("/v1/connect/intentions/exact");
+    let answer = request.query("source", source).query("destination", destination).send().await;
+    Ok(answer.and_then(|answer| answer.found()).doing(&text)?.is_some())
+}
+
+/// Why the words after the flags make no intention.
+#[derive(Debug, thiserror::Error)]
+enum CreateError {
+    #[error("Must specify two arguments: source and destination")]
+    NotTwo,
+    #[error("Invalid intention {0}: input can contain at most two '/'")]
+    Slashes(&'static str),
+    #[error(
+        "Invalid intention source {0:?}: a service of a peer is written peer:NAME/[NAMESPACE/]SERVICE"
+    )]
+    PeerSource(String),
+    #[error(
+        "destination {0:?} is a service of a peer, and that cluster decides who may call it; create the intention there"
+    )]
+    PeerDestination(String),
+    #[error("{0}")]
+    Input(#[from] input::InputError),
+    #[error("{path}: {reason}")]
+    Json { path: String, reason: String },
+    #[error(
+        "cannot create L7 intention from file \"{0}\" using this CLI; use 'consul config write' instead"
+    )]
+    Permissions(String),
+}
+
+impl Create {
+    /// What to send, and the same as a row for messages.
+    fn bodies(&self, call: &mut Call<'_>) -> Result<Vec<(Value, Row)>, CreateError> {
+        let args = std::mem::take(&mut call.args);
+        if self.file {
+            return args.iter().map(|path| from_file(call, path)).collect();
+        }
+        let [source, destination] = args.as_slice() else { return Err(CreateError::NotTwo) };
+        let mut body = json!({
+            "SourceType": "consul",
+            "Action": if self.deny { "deny" } else { "allow" },
+        });
+        if of_peer(destination).is_some() {
+            return Err(CreateError::PeerDestination(destination.clone()));
+        }
+        let service = match of_peer(source) {
+            Some((peer, service)) if peer.is_empty() || service.matches('/').count() > 1 => {
+                return Err(CreateError::PeerSource(source.clone()));
+            }
+            Some((peer, service)) => {
+                body["SourcePeer"] = json!(peer);
+                service
+            }
+            None => source,
+        };
+        name(&mut body, "Source", service).ok_or(CreateError::Slashes("source"))?;
+        name(&mut body, "Destination", destination).ok_or(CreateError::Slashes("destination"))?;
+        if !self.meta.is_empty() {
+            body["Meta"] = json!(self.meta);
+        }
+        let row = Row::deserialize(&body).unwrap_or_default();
+        Ok(vec![(body, row)])
+    }
+}
+
+fn from_file(call: &mut Call<'_>, path: &str) -> Result<(Value, Row), CreateError> {
+    let text = input::text(input::path(call.environment, path))?;
+    let not_json = |error: serde_json::Error| CreateError::Json {
+        path: path.to_owned(),
+        reason: error.to_string(),
+    };
+    let body: Value = serde_json::from_str(&text).map_err(not_json)?;
+    let row = Row::deserialize(&body).map_err(not_json)?;
+    if row.permissions.as_ref().is_some_and(|list| !list.is_empty()) {
+        return Err(CreateError::Permissions(path.to_owned()));
+    }
+    Ok((body, row))
+}
+
+/// Splits `peer:NAME/SERVICE`.
+fn of_peer(word: &str) -> Option<(&str, &str)> {
+    word.strip_prefix("peer:")?.split_once('/')
+}
+
+/// A side of the intention with all that is said of its place.
+fn full_name(body: &Value, side: &str) -> String {
+    let part = |field: &str| body[format!("{side}{field}")].as_str().unwrap_or_default();
+    let name = match (part("Partition"), part("NS"), part("Name")) {
+        ("", "", name) => name.to_owned(),
+        ("", namespace, name) => format!("{namespace}/{name}"),
+        (partition, "", name) => format!("{partition}/default/{name}"),
+        (partition, namespace, name) => format!("{partition}/{namespace}/{name}"),
+    };
+    match part("Peer") {
+        "" => name,
+        peer => format!("peer:{peer}/{name}"),
+    }
+}
+
+/// Sets `name`, `namespace/name` or `partition/namespace/name`.
+fn name(body: &mut Value, side: &str, word: &str) -> Option<()> {
+    let mut parts = word.rsplit('/');
+    let mut set = |field: &str, value: Option<&str>| {
+        if let Some(value) = value {
+            body[format!("{side}{field}")] = json!(value);
+        }
+    };
+    set("Name", parts.next());
+    set("NS", parts.next());
+    set("Partition", parts.next());
+    parts.next().is_none().then_some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{full_name, name};
+    use serde_json::json;
+
+    #[test]
+    fn a_lookup_names_all_that_was_given() {
+        for word in ["a", "default/a", "p/n/a"] {
+            let mut body = json!({});
+            name(&mut body, "Source", word).unwrap();
+            assert_eq!(full_name(&body, "Source"), word);
+        }
+        let body = json!({ "SourceName": "a", "SourcePartition": "p" });
+        assert_eq!(full_name(&body, "Source"), "p/default/a");
+    }
+
+    #[test]
+    fn one_to_three_parts_name_a_service() {
+        for (word, expected) in [
+            ("a", json!({ "SourceName": "a" })),
+            ("n/a", json!({ "SourceName": "a", "SourceNS": "n" })),
+            ("p/n/a", json!({ "SourceName": "a", "SourceNS": "n", "SourcePartition": "p" })),
+        ] {
+            let mut body = json!({});
+            assert_eq!(name(&mut body, "Source", word), Some(()));
+            assert_eq!(body, expected);
+        }
+        assert_eq!(name(&mut json!({}), "Source", "a/b/c/d"), None);
+    }
+}

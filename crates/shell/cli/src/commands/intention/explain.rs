@@ -1,0 +1,98 @@
+//! `consul intention explain`.
+
+use serde::Deserialize;
+
+use crate::client::flags::{ClientFlags, Groups};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Arguments, Call, Verb};
+
+#[derive(Default)]
+pub(crate) struct Explain {
+    http: ClientFlags,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Explanation {
+    allowed: bool,
+    reason: String,
+    intentions: Vec<String>,
+}
+
+impl Verb for Explain {
+    const PAGE: Page = Page {
+        path: "intention explain",
+        synopsis: "Says why one service may call another, or may not",
+        usage: &["[options] SRC DST"],
+        about: &[
+            "Says whether SRC may call DST as things stand, what decides, and what else is said \
+             about SRC but does not count. Exit codes are those of `consul intention check`.",
+            "$ consul intention explain web db",
+            "$ consul intention explain peer:east/web db",
+        ],
+    };
+    const ARGUMENTS: Arguments = Arguments::Taken;
+    const FLAG_ERROR_EXIT: u8 = 2;
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CSM);
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let explanation = self.ask(call).await.map_err(|failure| failure.exit(2))?;
+        let exit = u8::from(!explanation.allowed);
+        Ok(Report::lines(explanation.lines()).exit(exit))
+    }
+}
+
+impl Explain {
+    async fn ask(&self, call: &Call<'_>) -> Result<Explanation, Failure> {
+        let [source, destination] = call.args.as_slice() else {
+            let text = "Error: command requires exactly two arguments: src and dst";
+            return Err(Failure::new(text));
+        };
+        call.client(&self.http)?
+            .get("/v1/connect/intentions/check")
+            .query("source", source)
+            .query("destination", destination)
+            .query("explain", "true")
+            .fetch()
+            .await
+            .doing("Error checking the connection")
+    }
+}
+
+impl Explanation {
+    fn lines(&self) -> Vec<String> {
+        let verdict = if self.allowed { "Allowed" } else { "Denied" };
+        let mut lines = vec![format!("{verdict}: {}", self.reason)];
+        let decides = |intention: &String| self.reason.ends_with(intention.as_str());
+        let others: Vec<&String> = self.intentions.iter().filter(|one| !decides(one)).collect();
+        if !others.is_empty() {
+            lines.push("Without effect on this call:".to_owned());
+            lines.extend(others.into_iter().map(|other| format!("  {other}")));
+        }
+        lines
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Explanation;
+
+    #[test]
+    fn what_decides_comes_first_and_the_rest_is_said_to_have_no_effect() {
+        let lines = |reason: &str, intentions: &[&str]| {
+            let intentions = intentions.iter().map(|one| (*one).to_owned()).collect();
+            Explanation { allowed: false, reason: reason.to_owned(), intentions }.lines().join("|")
+        };
+        let decided = lines("Matched L4 intention: a => b", &["a => b", "* => b"]);
+        assert_eq!(
+            decided,
+            "Denied: Matched L4 intention: a => b|Without effect on this call:|  * => b"
+        );
+        assert_eq!(lines("Default intention policy", &[]), "Denied: Default intention policy");
+    }
+}

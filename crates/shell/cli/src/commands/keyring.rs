@@ -1,0 +1,141 @@
+//! `consul keyring`.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::client::Client;
+use crate::client::flags::{ClientFlags, Groups};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Call, Verb, page_of};
+
+const PATH: &str = "/v1/operator/keyring";
+
+#[derive(Default)]
+pub(crate) struct Keyring {
+    http: ClientFlags,
+    install: String,
+    put_to_use: String,
+    remove: String,
+    list: bool,
+    list_primary: bool,
+    relay_factor: i64,
+    local_only: bool,
+}
+
+/// The keys of the agents that share them.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Pool {
+    #[serde(rename = "WAN", default)]
+    is_wan: bool,
+    #[serde(default)]
+    datacenter: String,
+    #[serde(default)]
+    messages: Option<BTreeMap<String, String>>,
+    #[serde(default)]
+    keys: Option<BTreeMap<String, u64>>,
+    #[serde(default)]
+    primary_keys: Option<BTreeMap<String, u64>>,
+    #[serde(default)]
+    num_nodes: u64,
+}
+
+impl Verb for Keyring {
+    const PAGE: Page = Page {
+        path: "keyring",
+        synopsis: "Looks after the keys that protect gossip",
+        usage: &["-list | -install KEY | -use KEY | -remove KEY"],
+        about: &[
+            "Lists and changes the keys with which agents protect what they tell each other. A new \
+             key is installed first, then used, and then the old one is removed.",
+            "$ consul keyring -install \"$(consul keygen)\"",
+        ],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::C);
+        set.string(&mut self.install, "install", "Have all agents accept this key.");
+        set.string(&mut self.put_to_use, "use", "Use this key, which is installed, from now on.");
+        set.string(&mut self.remove, "remove", "Forget this key, which must not be in use.");
+        set.switch(&mut self.list, "list", "List all keys, and how many agents have each.");
+        let primary = "List the keys that are in use.";
+        set.switch(&mut self.list_primary, "list-primary", primary);
+        let relays = "Have agents answer by way of so many others as well, 5 at most.";
+        set.int(&mut self.relay_factor, "relay-factor", relays);
+        let local = "With -list: leave out the pool of all datacenters.";
+        set.switch(&mut self.local_only, "local-only", local);
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let texts = [&self.install, &self.put_to_use, &self.remove];
+        let actions = texts.iter().filter(|text| !text.is_empty()).count()
+            + usize::from(self.list)
+            + usize::from(self.list_primary);
+        match actions {
+            0 => return Err(Failure::new(page_of::<Self>())),
+            1 => {}
+            _ => return Err(Failure::new("Only a single action is allowed")),
+        }
+        if !(0..=5).contains(&self.relay_factor) {
+            let text = "Error parsing relay factor: Relay factor must be in range: [0, 5]";
+            return Err(Failure::new(text));
+        }
+        if self.local_only && !self.list {
+            let text = "Error validating local-only: local-only can only be set for list requests";
+            return Err(Failure::new(text));
+        }
+        let client = call.client(&self.http)?;
+        if self.list || self.list_primary {
+            return self.show(call, &client).await;
+        }
+        let (doing, method, key) = if !self.install.is_empty() {
+            ("Installing new gossip encryption key...", "POST", &self.install)
+        } else if !self.put_to_use.is_empty() {
+            ("Changing primary gossip encryption key...", "PUT", &self.put_to_use)
+        } else {
+            ("Removing gossip encryption key...", "DELETE", &self.remove)
+        };
+        call.print(&Report::text(format!("==> {doing}")));
+        let request = match method {
+            "POST" => client.post(PATH),
+            "PUT" => client.put(PATH),
+            _ => client.delete(PATH),
+        };
+        let relays = Some(self.relay_factor).filter(|relays| *relays > 0);
+        let relays = relays.map(|relays| relays.to_string()).unwrap_or_default();
+        let request = request.query_opt("relay-factor", &relays).json(&json!({"Key": key}));
+        request.send_ok().await.doing("error")?;
+        Ok(Report::silent())
+    }
+}
+
+impl Keyring {
+    async fn show(&self, call: &mut Call<'_>, client: &Client) -> Result<Report, Failure> {
+        let which = if self.list { "" } else { "primary " };
+        call.print(&Report::text(format!("==> Gathering installed {which}encryption keys...")));
+        let request = client.get(PATH);
+        let request = if self.local_only { request.query("local-only", "true") } else { request };
+        let pools: Vec<Pool> = request.fetch().await.doing("error")?;
+        Ok(Report::blocks(pools.iter().map(|pool| pool.text(self.list))))
+    }
+}
+
+impl Pool {
+    fn text(&self, all: bool) -> String {
+        let mut lines = vec![String::new()];
+        lines.push(match self.is_wan {
+            true => "WAN:".to_owned(),
+            false => format!("{} (LAN):", self.datacenter),
+        });
+        let messages = self.messages.iter().flatten();
+        lines.extend(messages.map(|(node, message)| format!("  ===> {node}: {message}")));
+        let keys = if all { &self.keys } else { &self.primary_keys };
+        let keys = keys.iter().flatten();
+        lines.extend(keys.map(|(key, count)| format!("  {key} [{count}/{}]", self.num_nodes)));
+        lines.join("\n")
+    }
+}

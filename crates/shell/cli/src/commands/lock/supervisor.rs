@@ -1,0 +1,136 @@
+//! The process between `consul lock` and its job. It ends the job when the command is killed or
+//! stopped, which the command cannot do itself.
+//!
+//! The job stays in the command's process group and session, so that the terminal, pipelines and
+//! job control treat it as any child. The supervisor leaves both, so that a signal to the group
+//! does not reach it. The command talks to it by signals: SIGTERM ends the job, and the kernel
+//! sends it when the command dies; SIGURG is a heartbeat.
+
+use std::ffi::OsString;
+use std::process::Command;
+use std::time::Duration;
+
+use rustix::process::{
+    Pid, Signal, WaitOptions, WaitStatus, getppid, set_parent_process_death_signal, setsid, wait,
+};
+use tokio::signal::unix::{self, SignalKind, signal};
+use tokio::time::timeout;
+
+use super::job::{self, Scope};
+use crate::environment::Environment;
+use crate::report::{Console, Doing, Failure};
+use crate::system::interrupt::Interrupt;
+
+/// The name of this binary when it supervises a job. It is not a command that users type.
+pub const SUPERVISOR: &str = "consul: job";
+/// The heartbeat. Its default action is to be ignored, so an early one does no harm.
+pub(super) const HEARTBEAT: Signal = Signal::URG;
+/// Exit code when the job was ended because heartbeats stopped. A failure of the job is 1.
+pub(super) const ABANDONED: u8 = 3;
+/// Exit code when the job was ended because this process got SIGTERM or SIGINT.
+pub(super) const TERMINATED: u8 = 4;
+
+/// Maximum time between heartbeats. A session that is no longer renewed lives for at least 23
+/// seconds, which leaves time for [`job::GRACE`].
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time for background processes to exit or become daemons after the program has exited.
+const SETTLE: Duration = Duration::from_secs(1);
+
+/// Runs a job and returns the exit code: 0 only if the program succeeded and nothing was killed.
+/// `arguments` are the PID of `consul lock`, the program and its arguments. Errors go to stderr.
+pub fn supervise(arguments: impl Iterator<Item = OsString>) -> i32 {
+    let mut console = Environment::of_process().console;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.doing("Error starting handler");
+    match runtime.and_then(|runtime| runtime.block_on(run(arguments, &mut console))) {
+        Ok(code) => code.into(),
+        Err(failure) => console.fail(&failure),
+    }
+}
+
+async fn run(
+    mut arguments: impl Iterator<Item = OsString>,
+    console: &mut Console,
+) -> Result<u8, Failure> {
+    let starting = "Error starting handler";
+    let mut stop = Interrupt::listen().doing(starting)?;
+    let mut exits = signal(SignalKind::child()).doing(starting)?;
+    let mut heartbeats = signal(SignalKind::from_raw(HEARTBEAT.as_raw())).doing(starting)?;
+    set_parent_process_death_signal(Some(Signal::TERM)).doing(starting)?;
+    // Checked after that call, which has no effect if the parent is already gone.
+    let parent: Option<i32> = arguments.next().and_then(|id| id.to_str()?.parse().ok());
+    if parent != Some(Pid::as_raw(getppid())) {
+        return Err(Failure::new(format!("{starting}: consul lock has exited")));
+    }
+    let session = job::adopt_orphans()?;
+    let program = Command::new(arguments.next().unwrap_or_default()).args(arguments).spawn();
+    let program = Pid::from_child(&program.doing(starting)?);
+    // Fails only for the leader of a process group, which a new child is not.
+    let _ = setsid();
+    let status = tokio::select! {
+        biased;
+        () = stop.wait() => return job::terminate(Scope::All).await.map(|()| TERMINATED),
+        status = exit_of(program, &mut exits) => status,
+        () = silence(async || heartbeats.recv().await) => {
+            job::terminate(Scope::All).await?;
+            let text = "consul lock was stopped and could not renew its session: the child was killed";
+            return Err(Failure::new(text).exit(ABANDONED));
+        }
+    };
+    let Some(code) = status.exit_status() else {
+        job::terminate(Scope::All).await?;
+        let signal = status.terminating_signal().unwrap_or_default();
+        return Err(Failure::new(format!("Error running handler: signal: {signal}")));
+    };
+    let background = Scope::Session(session);
+    let on_success = match stop.or(job::wait_for_exit(background, &[], SETTLE)).await {
+        Some(true) => 0,
+        Some(false) => {
+            job::terminate(background).await?;
+            console.say(
+                "Terminated background processes of the child; start them with setsid if they \
+                 should outlive the lock",
+            );
+            // Their work is unfinished, as that of `gzip` in `dump > >(gzip > file)` would be.
+            1
+        }
+        None => job::terminate(Scope::All).await.map(|()| TERMINATED)?,
+    };
+    match code {
+        0 => Ok(on_success),
+        code => Err(Failure::new(format!("Error running handler: exit status {code}"))),
+    }
+}
+
+/// Waits for the program, and reaps adopted orphans meanwhile.
+async fn exit_of(program: Pid, exits: &mut unix::Signal) -> WaitStatus {
+    loop {
+        while let Ok(Some((id, status))) = wait(WaitOptions::NOHANG) {
+            if id == program {
+                return status;
+            }
+        }
+        exits.recv().await;
+    }
+}
+
+/// Returns when no heartbeat has come for [`HEARTBEAT_TIMEOUT`].
+async fn silence(mut heartbeat: impl AsyncFnMut() -> Option<()>) {
+    while timeout(HEARTBEAT_TIMEOUT, heartbeat()).await == Ok(Some(())) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_job_is_abandoned_at_the_first_missing_heartbeat() {
+        let mut gaps = [1, 14, 1, 16, 1].map(Duration::from_secs).into_iter();
+        silence(async || {
+            tokio::time::sleep(gaps.next()?).await;
+            Some(())
+        })
+        .await;
+        assert_eq!(gaps.len(), 1);
+    }
+}

@@ -1,0 +1,118 @@
+//! `consul login`: a proof from elsewhere against a token.
+
+mod aws;
+mod aws_credentials;
+mod aws_profile;
+mod aws_remote;
+mod browser;
+mod signature;
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use crate::client::flags::{ClientFlags, Groups};
+use crate::environment::Environment;
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::input;
+use crate::report::{Doing, Failure, Report};
+use crate::system::private_file;
+use crate::verb::{Arguments, Call, Verb};
+
+#[derive(Default)]
+pub(crate) struct Login {
+    http: ClientFlags,
+    method: String,
+    kind: String,
+    bearer_file: String,
+    sink: String,
+    aws: aws::AwsFlags,
+    browser: browser::BrowserFlags,
+    meta: BTreeMap<String, String>,
+}
+
+impl Verb for Login {
+    const PAGE: Page = Page {
+        path: "login",
+        synopsis: "Gets a token by an auth method",
+        usage: &[
+            "-method <auth method> -bearer-token-file <file> -token-sink-file <file>",
+            "-type=oidc -method <auth method> -token-sink-file <file>",
+        ],
+        about: &[
+            "Shows a proof from elsewhere, such as a JWT, to an auth method, and writes the secret of \
+             the token that it gives into a file that only its owner can read. `consul logout` gives \
+             the token back.",
+        ],
+    };
+    const ARGUMENTS: Arguments = Arguments::Taken;
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CSM);
+        set.string(&mut self.method, "method", "(Required) The auth method's name.");
+        set.string(&mut self.kind, "type", "Its type. With oidc you log in with a browser.");
+        set.string(&mut self.bearer_file, "bearer-token-file", "A file with the proof.");
+        let doc = "(Required) The file that gets the token's secret.";
+        set.string(&mut self.sink, "token-sink-file", doc);
+        let doc = "Something to remember with the token, as key=value.";
+        set.pairs(&mut self.meta, "meta", doc);
+        self.aws.bind(set);
+        self.browser.bind(set);
+    }
+
+    async fn run(mut self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        if !call.args.is_empty() {
+            return Err(Failure::new("Should have no non-flag arguments."));
+        }
+        for (value, flag) in [(&self.method, "method"), (&self.sink, "token-sink-file")] {
+            if value.is_empty() {
+                return Err(Failure::new(format!("Missing required '-{flag}' flag")));
+            }
+        }
+        let is_person = self.kind == "oidc";
+        let bearer = if is_person { String::new() } else { self.bearer(call.environment).await? };
+        // An old token says nothing about who asks for a new one.
+        (self.http.token, self.http.token_file) = (None, None);
+        for variable in ["CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE"] {
+            call.environment.variables.remove(variable);
+        }
+        let client = call.client(&self.http)?;
+        let token = if is_person {
+            self.browser.log_in(call, &client, &self.method, &self.meta).await?
+        } else {
+            let body = json!({"AuthMethod": self.method, "BearerToken": bearer, "Meta": self.meta});
+            let token = client.post("/v1/acl/login").json(&body).fetch::<Value>().await;
+            token.doing("Error logging in")?
+        };
+        let secret = token["SecretID"].as_str().unwrap_or_default();
+        let written = private_file::write(&call.environment.path(&self.sink), secret.as_bytes());
+        written.doing("Error writing token to file sink")?;
+        Ok(Report::silent())
+    }
+}
+
+impl Login {
+    /// What proves who asks.
+    async fn bearer(&self, environment: &Environment) -> Result<String, Failure> {
+        self.aws.check()?;
+        let file = &self.bearer_file;
+        if self.aws.makes_bearer() {
+            if !file.is_empty() {
+                let text = "Cannot use '-bearer-token-file' flag with '-aws-auto-bearer-token'";
+                return Err(Failure::new(text));
+            }
+            let bearer = self.aws.bearer(environment).await;
+            return bearer.doing("Error with aws-iam auth method");
+        }
+        if file.is_empty() {
+            return Err(Failure::new("Missing required '-bearer-token-file' flag"));
+        }
+        let bearer = input::text(input::file(environment, file));
+        let bearer = bearer.map_err(|error| Failure::new(error.to_string()))?;
+        match bearer.trim() {
+            "" => Err(Failure::new(format!("No bearer token found in {file}"))),
+            bearer => Ok(bearer.to_owned()),
+        }
+    }
+}

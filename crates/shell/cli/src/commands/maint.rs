@@ -1,0 +1,118 @@
+//! `consul maint`: takes the node or a service out of all answers, and brings it back.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::client::flags::{ClientFlags, Groups};
+use crate::client::{Client, Request};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::output::terminal;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Call, Verb};
+
+#[derive(Default)]
+pub(crate) struct Maint {
+    http: ClientFlags,
+    enable: bool,
+    disable: bool,
+    reason: String,
+    service: String,
+}
+
+/// A row of `/v1/agent/checks`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+#[derive(Default)]
+struct Check {
+    #[serde(rename = "CheckID")]
+    check_id: String,
+    #[serde(rename = "ServiceID")]
+    service_id: String,
+    notes: String,
+}
+
+impl Verb for Maint {
+    const PAGE: Page = Page {
+        path: "maint",
+        synopsis: "Takes a node or a service out of service for a while",
+        usage: &["[options]"],
+        about: &[
+            "Puts the local agent's node, or one of its services, into maintenance: a critical \
+             check keeps it out of DNS and of answers that ask for healthy instances. That lasts \
+             until it is disabled, also over restarts of the agent.",
+            "$ consul maint -enable -reason \"new disks\"",
+            "$ consul maint -enable -service web-1",
+            "$ consul maint -disable",
+            "Without -enable and -disable it shows what is in maintenance.",
+        ],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::C);
+        set.switch(&mut self.enable, "enable", "Begin maintenance.");
+        set.switch(&mut self.disable, "disable", "End maintenance.");
+        set.string(&mut self.reason, "reason", "Why, for those who look at the check.");
+        set.string(&mut self.service, "service", "The ID of one service instead of the node.");
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let refused = |text: &str| Err(Failure::new(text));
+        let changes = self.enable || self.disable;
+        if self.enable && self.disable {
+            return refused("Only one of -enable or -disable may be provided");
+        }
+        if !self.enable && !self.reason.is_empty() {
+            return refused("Reason may only be provided with -enable");
+        }
+        if !changes && !self.service.is_empty() {
+            return refused("Service requires either -enable or -disable");
+        }
+        let client = call.client(&self.http)?;
+        if !changes {
+            return list(&client).await;
+        }
+        let (doing, done) =
+            if self.enable { ("enabling", "enabled") } else { ("disabling", "disabled") };
+        let (what, whom) = match self.service.as_str() {
+            "" => ("node", String::new()),
+            service => ("service", format!(" for {service:?}")),
+        };
+        let request = self.request(&client).query("enable", self.enable.to_string());
+        let request = if self.enable { request.query("reason", &*self.reason) } else { request };
+        request.send_ok().await.doing(&format!("Error {doing} {what} maintenance"))?;
+        let what = if what == "node" { "Node" } else { "Service" };
+        Ok(Report::text(format!("{what} maintenance is now {done}{whom}")))
+    }
+}
+
+impl Maint {
+    fn request<'a>(&self, client: &'a Client) -> Request<'a> {
+        match self.service.as_str() {
+            "" => client.put("/v1/agent/maintenance"),
+            service => client.put(&format!("/v1/agent/service/maintenance/{service}")),
+        }
+    }
+}
+
+async fn list(client: &Client) -> Result<Report, Failure> {
+    let own: Value =
+        client.get("/v1/agent/self").fetch().await.doing("Error querying Consul agent")?;
+    let checks: BTreeMap<String, Check> =
+        client.get("/v1/agent/checks").fetch().await.doing("Error getting checks")?;
+    let node = own["Config"]["NodeName"].as_str().unwrap_or_default();
+    let blocks = checks.values().filter_map(|check| {
+        let (kind, label, name) = if check.check_id == "_node_maintenance" {
+            ("Node", "Name: ", node)
+        } else if check.check_id.starts_with("_service_maintenance:") {
+            ("Service", "ID:   ", &*check.service_id)
+        } else {
+            return None;
+        };
+        let (name, reason) = (terminal::cell(name), terminal::cell(&check.notes));
+        Some(format!("{kind}:\n  {label}  {name}\n  Reason: {reason}\n"))
+    });
+    Ok(Report::blocks(blocks))
+}

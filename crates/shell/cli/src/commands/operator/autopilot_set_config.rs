@@ -1,0 +1,111 @@
+//! `consul operator autopilot set-config`.
+
+use model::AutopilotConfig;
+use serde_json::to_value;
+use syntax::duration::GoDuration;
+
+use crate::client::flags::{ClientFlags, Groups};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Call, Verb};
+
+use super::autopilot_config::PATH;
+
+/// What is not given stays as it is.
+#[derive(Default)]
+pub(crate) struct AutopilotSetConfig {
+    http: ClientFlags,
+    cleanup_dead_servers: Option<bool>,
+    max_trailing_logs: Option<u64>,
+    min_quorum: Option<u64>,
+    last_contact_threshold: Option<GoDuration>,
+    server_stabilization_time: Option<GoDuration>,
+    redundancy_zone_tag: Option<String>,
+    disable_upgrade_migration: Option<bool>,
+    upgrade_version_tag: Option<String>,
+}
+
+impl Verb for AutopilotSetConfig {
+    const PAGE: Page = Page {
+        path: "operator autopilot set-config",
+        synopsis: "Changes when servers count as healthy",
+        usage: &["[options]"],
+        about: &[
+            "Changes the settings by which servers are judged, and failed ones removed. Those that \
+             are not named stay as they are.",
+            "$ consul operator autopilot set-config -min-quorum=3",
+        ],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CS);
+        let cleanup = "Remove failed servers when a new one has come.";
+        set.optional_switch(&mut self.cleanup_dead_servers, "cleanup-dead-servers", cleanup);
+        let trailing = "How many entries of the log a healthy server may be behind.";
+        set.optional_uint(&mut self.max_trailing_logs, "max-trailing-logs", trailing);
+        let quorum = "The number of servers below which none is removed.";
+        set.optional_uint(&mut self.min_quorum, "min-quorum", quorum);
+        let contact = "For how long a healthy server may not have heard from the leader.";
+        set.optional_duration(&mut self.last_contact_threshold, "last-contact-threshold", contact);
+        let stable = "For how long a new server must be healthy before it votes.";
+        let name = "server-stabilization-time";
+        set.optional_duration(&mut self.server_stabilization_time, name, stable);
+        let zone = "Of the Enterprise edition: metadata with a server's zone.";
+        set.optional(&mut self.redundancy_zone_tag, "redundancy-zone-tag", "string", zone);
+        let migration = "Of the Enterprise edition: newer servers wait for you.";
+        let name = "disable-upgrade-migration";
+        set.optional_switch(&mut self.disable_upgrade_migration, name, migration);
+        let version = "Of the Enterprise edition: metadata with a server's version.";
+        set.optional(&mut self.upgrade_version_tag, "upgrade-version-tag", "string", version);
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let client = call.try_client(&self.http).doing("Error initializing client")?;
+        let config: AutopilotConfig =
+            client.get(PATH).fetch().await.doing("Error querying Autopilot configuration")?;
+        let index = config.modify_index.to_string();
+        let changed = to_value(self.merged(config)).doing("Error setting configuration")?;
+        let written: bool = client
+            .put(PATH)
+            .query("cas", index)
+            .json(&changed)
+            .fetch()
+            .await
+            .doing("Error setting Autopilot configuration")?;
+        Ok(match written {
+            true => Report::text("Configuration updated!"),
+            false => {
+                Report::text("Configuration could not be atomically updated, please try again")
+                    .exit(1)
+            }
+        })
+    }
+}
+
+impl AutopilotSetConfig {
+    fn merged(self, now: AutopilotConfig) -> AutopilotConfig {
+        AutopilotConfig {
+            cleanup_dead_servers: self.cleanup_dead_servers.unwrap_or(now.cleanup_dead_servers),
+            last_contact_threshold: self
+                .last_contact_threshold
+                .unwrap_or(now.last_contact_threshold),
+            max_trailing_logs: self.max_trailing_logs.unwrap_or(now.max_trailing_logs),
+            min_quorum: self.min_quorum.unwrap_or(now.min_quorum),
+            server_stabilization_time: self
+                .server_stabilization_time
+                .unwrap_or(now.server_stabilization_time),
+            redundancy_zone_tag: self
+                .redundancy_zone_tag
+                .map_or(now.redundancy_zone_tag, Into::into),
+            disable_upgrade_migration: self
+                .disable_upgrade_migration
+                .unwrap_or(now.disable_upgrade_migration),
+            upgrade_version_tag: self
+                .upgrade_version_tag
+                .map_or(now.upgrade_version_tag, Into::into),
+            create_index: now.create_index,
+            modify_index: now.modify_index,
+        }
+    }
+}

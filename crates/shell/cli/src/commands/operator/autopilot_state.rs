@@ -1,0 +1,152 @@
+//! `consul operator autopilot state`.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+use serde::Deserialize;
+use serde_json::Value;
+use syntax::strconv::quote;
+
+use crate::client::flags::{ClientFlags, Groups};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::output::go_json::Layout;
+use crate::output::terminal;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Call, Verb};
+
+pub(crate) struct AutopilotState {
+    http: ClientFlags,
+    format: String,
+}
+
+impl Default for AutopilotState {
+    fn default() -> Self {
+        Self { http: ClientFlags::default(), format: "pretty".to_owned() }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+#[derive(Default)]
+struct State {
+    healthy: bool,
+    failure_tolerance: u64,
+    optimistic_failure_tolerance: u64,
+    leader: String,
+    voters: Option<Vec<String>>,
+    read_replicas: Option<Vec<String>>,
+    servers: BTreeMap<String, Server>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+#[derive(Default)]
+struct Server {
+    #[serde(rename = "ID")]
+    id: String,
+    name: String,
+    address: String,
+    version: String,
+    status: String,
+    node_type: String,
+    node_status: String,
+    healthy: bool,
+    last_contact: String,
+    last_term: u64,
+    last_index: u64,
+    read_replica: bool,
+    meta: Option<BTreeMap<String, String>>,
+}
+
+impl Verb for AutopilotState {
+    const PAGE: Page = Page {
+        path: "operator autopilot state",
+        synopsis: "Shows how the servers are",
+        usage: &["[options]"],
+        about: &["Shows how each server is, and how many may fail before the cluster stops."],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CS);
+        set.string(&mut self.format, "format", "pretty or json.");
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let client = call.try_client(&self.http).doing("Error initializing client")?;
+        let state: Value = client
+            .get("/v1/operator/autopilot/state")
+            .fetch()
+            .await
+            .doing("Error querying Autopilot state")?;
+        match self.format.as_str() {
+            "json" => Ok(Report::json(&state, Layout::Indented("    "))),
+            "pretty" => {
+                let state: State =
+                    serde_json::from_value(state).doing("Error querying Autopilot state")?;
+                Ok(Report::text(state.text()))
+            }
+            other => Err(Failure::new(format!("Unknown format: {other}"))),
+        }
+    }
+}
+
+impl State {
+    fn text(&self) -> String {
+        let mut text = String::new();
+        // Writing to a String does not fail.
+        let _ = write!(
+            text,
+            "Healthy:                      {}\n\
+             Failure Tolerance:            {}\n\
+             Optimistic Failure Tolerance: {}\n\
+             Leader:                       {}\n\
+             Voters:\n",
+            self.healthy, self.failure_tolerance, self.optimistic_failure_tolerance, self.leader,
+        );
+        let list = |ids: &Option<Vec<String>>| -> String {
+            ids.iter().flatten().map(|id| format!("   {id}\n")).collect()
+        };
+        text.push_str(&list(&self.voters));
+        if self.read_replicas.as_ref().is_some_and(|replicas| !replicas.is_empty()) {
+            text.push_str("Read Replicas:\n");
+            text.push_str(&list(&self.read_replicas));
+        }
+        text.push_str("Servers:\n");
+        self.servers.values().for_each(|server| server.write(&mut text));
+        text
+    }
+}
+
+impl Server {
+    fn write(&self, text: &mut String) {
+        let (healthy, term, index) =
+            (self.healthy.to_string(), self.last_term.to_string(), self.last_index.to_string());
+        let _ = writeln!(text, "   {}", self.id);
+        for (name, value) in [
+            ("Name", &self.name),
+            ("Address", &self.address),
+            ("Version", &self.version),
+            ("Status", &self.status),
+            ("Node Type", &self.node_type),
+            ("Node Status", &self.node_status),
+            ("Healthy", &healthy),
+            ("Last Contact", &self.last_contact),
+            ("Last Term", &term),
+            ("Last Index", &index),
+        ] {
+            let value = terminal::cell(value);
+            let _ = writeln!(text, "      {:<17}{value}", format!("{name}:"));
+        }
+        if self.read_replica {
+            text.push_str("      Read Replica:    true\n");
+        }
+        let meta = self.meta.iter().flatten();
+        for (place, (name, value)) in meta.enumerate() {
+            if place == 0 {
+                text.push_str("      Meta\n");
+            }
+            let _ = writeln!(text, "         {}: {}", quote(name), quote(value));
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! `consul operator raft remove-peer`.
+
+use syntax::strconv::quote;
+
+use crate::client::flags::{ClientFlags, Groups};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Call, Verb};
+
+#[derive(Default)]
+pub(crate) struct RaftRemovePeer {
+    http: ClientFlags,
+    address: String,
+    id: String,
+}
+
+impl Verb for RaftRemovePeer {
+    const PAGE: Page = Page {
+        path: "operator raft remove-peer",
+        synopsis: "Takes a server out of the cluster",
+        usage: &["-id ID | -address IP:PORT"],
+        about: &[
+            "Takes a server out of the servers' agreement that is gone for good and still counts. \
+             Use `consul force-leave` first, if the members still have it.",
+        ],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CS);
+        set.string(&mut self.address, "address", "The server with this address.");
+        set.string(&mut self.id, "id", "The server with this id.");
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let client = call.try_client(&self.http).doing("Error initializing client")?;
+        let failed = |text: &str| Err(Failure::new(format!("Error removing peer: {text}")));
+        let (name, value) = match (self.address.as_str(), self.id.as_str()) {
+            ("", "") => return failed("an address or id is required for the peer to remove"),
+            (address, "") => ("address", address),
+            ("", id) => ("id", id),
+            _ => return failed("cannot give both an address and id"),
+        };
+        let request = client.delete("/v1/operator/raft/peer").query(name, value);
+        request.send_ok().await.doing("Error removing peer")?;
+        Ok(Report::text(format!("Removed peer with {name} {}", quote(value))))
+    }
+}

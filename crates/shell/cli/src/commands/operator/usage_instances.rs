@@ -1,0 +1,141 @@
+//! `consul operator usage instances`.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+
+use crate::client::flags::{ClientFlags, Groups};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::output::columns::tab_table;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Arguments, Call, Verb};
+
+#[derive(Default)]
+pub(crate) struct UsageInstances {
+    http: ClientFlags,
+    billable: bool,
+    connect: bool,
+    all_datacenters: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Answer {
+    usage: BTreeMap<String, Usage>,
+}
+
+/// What there is in a datacenter.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Usage {
+    #[serde(default)]
+    nodes: u64,
+    #[serde(default)]
+    services: u64,
+    #[serde(default)]
+    connect_service_instances: BTreeMap<String, u64>,
+    #[serde(default)]
+    billable_service_instances: u64,
+}
+
+impl Verb for UsageInstances {
+    const PAGE: Page = Page {
+        path: "operator usage instances",
+        synopsis: "Counts nodes, services and their instances",
+        usage: &["[options]"],
+        about: &["Counts what there is. Instances of the mesh and the servers themselves are not \
+             billable."],
+    };
+    const ARGUMENTS: Arguments = Arguments::Refused;
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CS);
+        set.switch(&mut self.billable, "billable", "Only what is billable.");
+        set.switch(&mut self.connect, "connect", "Only instances of the service mesh.");
+        let all = "In all datacenters, not only that of the agent.";
+        set.switch(&mut self.all_datacenters, "all-datacenters", all);
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        if self.billable && self.connect {
+            return Err(Failure::new("Cannot specify both -billable and -connect flags"));
+        }
+        let client = call.client(&self.http)?;
+        let request = client.get("/v1/operator/usage");
+        let request = if self.all_datacenters { request.query("global", "") } else { request };
+        let Answer { usage } = request.fetch().await.doing("Error fetching usage information")?;
+        let mut parts = Vec::new();
+        if !self.connect {
+            let total: u64 = usage.values().map(|one| one.billable_service_instances).sum();
+            parts.push(format!("Billable Service Instances Total: {total}"));
+            parts.extend(usage.iter().map(|(datacenter, one)| {
+                let count = one.billable_service_instances;
+                format!("{datacenter} Billable Service Instances: {count}")
+            }));
+            parts.push("\nBillable Services".to_owned());
+            parts.push(billable(&usage, self.all_datacenters) + "\n");
+            parts.push("\nNodes".to_owned());
+            parts.push(nodes(&usage) + "\n\n");
+        }
+        if !self.billable {
+            parts.push("Connect Services".to_owned());
+            parts.push(of_mesh(&usage, self.all_datacenters));
+        }
+        Ok(Report::blocks(parts))
+    }
+}
+
+/// The table, without the spaces after the last cell.
+fn table(rows: Vec<Vec<String>>) -> String {
+    let text = tab_table(rows);
+    let lines: Vec<&str> = text.lines().map(str::trim_end).collect();
+    lines.join("\n").trim().to_owned()
+}
+
+fn row<const N: usize>(cells: [&dyn std::fmt::Display; N]) -> Vec<String> {
+    cells.iter().map(ToString::to_string).collect()
+}
+
+fn billable(usage: &BTreeMap<String, Usage>, with_names: bool) -> String {
+    let mut rows = vec![row([&"Datacenter", &"Services", &"Service instances"])];
+    let (mut services, mut instances) = (0, 0);
+    for (datacenter, one) in usage {
+        rows.push(row([datacenter, &one.services, &one.billable_service_instances]));
+        services += one.services;
+        instances += one.billable_service_instances;
+    }
+    if with_names {
+        rows.push(Vec::new());
+        rows.push(row([&"Total", &services, &instances]));
+    } else {
+        rows.iter_mut().for_each(|row| drop(row.remove(0)));
+    }
+    table(rows)
+}
+
+fn of_mesh(usage: &BTreeMap<String, Usage>, with_names: bool) -> String {
+    let mut rows = vec![row([&"Datacenter", &"Type", &"Service instances"])];
+    let mut total = 0;
+    for (datacenter, one) in usage {
+        for (kind, count) in &one.connect_service_instances {
+            rows.push(row([datacenter, kind, count]));
+            total += count;
+        }
+    }
+    if with_names {
+        rows.push(Vec::new());
+        rows.push(row([&"Total", &"", &total]));
+    } else {
+        rows.iter_mut().for_each(|row| drop(row.remove(0)));
+    }
+    table(rows)
+}
+
+fn nodes(usage: &BTreeMap<String, Usage>) -> String {
+    let mut rows = vec![row([&"Datacenter", &"Count"])];
+    rows.extend(usage.iter().map(|(datacenter, one)| row([datacenter, &one.nodes])));
+    rows.push(Vec::new());
+    rows.push(row([&"Total", &usage.values().map(|one| one.nodes).sum::<u64>()]));
+    table(rows)
+}

@@ -1,0 +1,114 @@
+//! `consul peering list`.
+
+use model::{
+    Peering, PeeringState,
+    tenancy::{ALL_PARTITIONS, DEFAULT},
+};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{Format, format};
+use crate::client::flags::{ClientFlags, Groups};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::output::columns;
+use crate::output::go_json::Layout;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Call, Verb};
+
+#[derive(Default)]
+pub(crate) struct List {
+    http: ClientFlags,
+    format: String,
+}
+
+impl Verb for List {
+    const PAGE: Page = Page {
+        path: "peering list",
+        synopsis: "Lists the connections with other clusters",
+        usage: &["[options]"],
+        about: &[
+            "Lists the connections with other clusters: how each stands, and how many services \
+             come in and go out. What the token may not read is left out.",
+            "$ consul peering list",
+            "Those of every partition:",
+            "$ consul peering list -partition '*'",
+        ],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CP);
+        set.string(&mut self.format, "format", super::FORMAT);
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let format = format(&self.format)?;
+        let client = call.client(&self.http)?;
+        let listing = "Error listing peerings";
+        let request = client.get("/v1/peerings").query("details", "");
+        let answer = request.send_ok().await.doing(listing)?;
+        if format == Format::Json {
+            let mut rows: Vec<Value> = answer.json().doing(listing)?;
+            rows.sort_by(|a, b| a["Name"].as_str().cmp(&b["Name"].as_str()));
+            return Ok(Report::json(&rows.into(), Layout::Compact));
+        }
+        let troubles: Vec<Trouble> = answer.json().doing(listing)?;
+        let mut peerings: Vec<Peering> = answer.json().doing(listing)?;
+        if peerings.is_empty() {
+            return Ok(Report::text("There are no peering connections."));
+        }
+        peerings.sort_by(|a, b| (&a.name, &a.partition).cmp(&(&b.name, &b.partition)));
+        let heading = ["Name", "State", "Imported Svcs", "Exported Svcs", "Meta"];
+        let rows = peerings.iter().map(row);
+        let mut table: Vec<Vec<String>> =
+            std::iter::once(heading.map(str::to_owned)).chain(rows).map(Vec::from).collect();
+        // Two partitions may have peerings of the same name.
+        if self.http.partition.as_deref() == Some(ALL_PARTITIONS) {
+            let names = peerings.iter().map(|peering| &*peering.partition);
+            for (row, partition) in table.iter_mut().zip(std::iter::once("Partition").chain(names))
+            {
+                row.insert(1, partition.to_owned());
+            }
+        }
+        let remarks = troubles.iter().filter_map(Trouble::remark);
+        Ok(remarks.fold(Report::text(columns::table(table)), Report::remark))
+    }
+}
+
+/// What an agent of our kind says of a peering beside the official fields.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Trouble {
+    name: String,
+    #[serde(default)]
+    partition: String,
+    #[serde(default)]
+    state: PeeringState,
+    #[serde(default)]
+    trouble: Option<String>,
+}
+
+impl Trouble {
+    /// The reason below the table, which is as wide as official ones.
+    fn remark(&self) -> Option<String> {
+        let Self { name, partition, state, trouble } = self;
+        let trouble = trouble.as_ref()?.split_whitespace().collect::<Vec<_>>().join(" ");
+        let place = match partition.as_str() {
+            "" | DEFAULT => String::new(),
+            partition => format!(" -partition {partition}"),
+        };
+        Some(format!("{name} is {state}: {trouble}; see consul peering doctor{place} -name {name}"))
+    }
+}
+
+fn row(peering: &Peering) -> [String; 5] {
+    let meta: Vec<String> =
+        peering.meta.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    [
+        peering.name.to_string(),
+        peering.state.to_string(),
+        peering.stream_status.imported_services.len().to_string(),
+        peering.stream_status.exported_services.len().to_string(),
+        meta.join(","),
+    ]
+}

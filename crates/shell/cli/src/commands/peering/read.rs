@@ -1,0 +1,223 @@
+//! `consul peering read`.
+
+use std::fmt::{Error, Write};
+use std::time::{Duration, Instant};
+
+use model::peering::headers;
+use model::{Peering, Timestamp};
+use syntax::duration::GoDuration;
+use syntax::gotime::GoTime;
+
+use super::{Format, absent, format, required};
+use crate::client::flags::{ClientFlags, Groups};
+use crate::client::{Client, Response};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::output::go_json::Layout;
+use crate::output::terminal;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Call, Verb};
+
+pub(crate) struct Read {
+    http: ClientFlags,
+    name: String,
+    format: String,
+    wait: String,
+    timeout: GoDuration,
+}
+
+/// How often a peering is read again while it is waited for.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Shortest time that one answer is waited for, however little is left.
+const LEAST: Duration = Duration::from_secs(1);
+
+impl Default for Read {
+    fn default() -> Self {
+        Self {
+            http: ClientFlags::default(),
+            name: String::new(),
+            format: String::new(),
+            wait: String::new(),
+            timeout: GoDuration(30_000_000_000),
+        }
+    }
+}
+
+impl Verb for Read {
+    const PAGE: Page = Page {
+        path: "peering read",
+        synopsis: "Shows one connection in full",
+        usage: &["[options] -name <peer name>"],
+        about: &[
+            "Shows everything about the connection with one cluster. An unknown name is an error.",
+            "$ consul peering read -name cluster-02",
+            "With -wait=synced it waits until everything that either side exports has arrived at the other, \
+             and fails when its patience ends:",
+            "$ consul peering read -name cluster-02 -wait=synced -timeout=30s",
+        ],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CP);
+        set.string(&mut self.name, "name", super::NAME);
+        set.string(&mut self.format, "format", super::FORMAT);
+        set.string(&mut self.wait, "wait", "What to wait for: synced.");
+        set.duration(&mut self.timeout, "timeout", "How long to wait at most. Default: 30s.");
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let name = required(&self.name, "name")?;
+        let format = format(&self.format)?;
+        if !["", "synced"].contains(&self.wait.as_str()) {
+            return Err(Failure::new("Invalid -wait, the only thing to wait for is \"synced\""));
+        }
+        let client = call.client(&self.http)?;
+        let answer = match self.wait.as_str() {
+            "" => super::find(&client, name).await.doing(READING)?.ok_or_else(|| absent(name))?,
+            _ => self.synced(&client, name).await?,
+        };
+        if format == Format::Json {
+            // Asked anew, because the official answer has less.
+            let request = client.get(&super::path(name)).query("details", "");
+            let answer = request.find().await.doing(READING)?.ok_or_else(|| absent(name))?;
+            return Ok(Report::json(&answer.value().doing(READING)?, Layout::Compact));
+        }
+        let peering: Peering = answer.json().doing(READING)?;
+        let text = block(&peering).doing(READING)?;
+        Ok(Report::text(text + &freshness(&answer)))
+    }
+}
+
+impl Read {
+    /// Asks again and again until the answer is that everything has arrived.
+    async fn synced(&self, client: &Client, name: &str) -> Result<Response, Failure> {
+        let patience = Duration::from_nanos(u64::try_from(self.timeout.0).unwrap_or_default());
+        let started = Instant::now();
+        let mut asked = u64::MAX;
+        loop {
+            let request = client.get(&super::path(name)).query("verify", "true").find();
+            // Whatever is left, one answer is waited for.
+            let left = patience.saturating_sub(started.elapsed()).max(LEAST);
+            let answer = tokio::time::timeout(left, request).await;
+            let answer =
+                answer.map_err(|_| Failure::new(format!("{READING}: no answer in time")))?;
+            let answer = answer.doing(READING)?.ok_or_else(|| absent(name))?;
+            // Numbers begin anew when the agent does.
+            asked = asked.min(number(&answer, headers::ASKED).unwrap_or(u64::MAX));
+            if is_synced(&answer, asked) {
+                return Ok(answer);
+            }
+            if started.elapsed() >= patience {
+                return Err(Failure::new(not_synced(name, &answer)));
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}
+
+const READING: &str = "Error reading peering";
+
+/// Whether both sides hold everything. A peer that gives proofs must have given
+/// one that it made after we asked.
+fn is_synced(answer: &Response, asked: u64) -> bool {
+    let is_proved = number(answer, headers::ANSWERED).is_none_or(|answered| answered >= asked);
+    answer.header(headers::SYNCED) == Some("true") && is_proved
+}
+
+fn number(answer: &Response, header: &str) -> Option<u64> {
+    answer.header(header)?.parse().ok()
+}
+
+/// What is known of the peer's data beyond the official fields; nothing from an
+/// agent that says nothing of it.
+fn freshness(answer: &Response) -> String {
+    let mut lines = String::new();
+    let age = answer.header(headers::AGE).and_then(|age| age.parse().ok());
+    if let (Some(freshness), Some(age)) = (answer.header(headers::FRESHNESS), age) {
+        let age = GoDuration(i64::saturating_mul(age, 1_000_000));
+        lines += &format!("Freshness:    {freshness} {age} ago");
+        if let Some(index) = answer.header(headers::INDEX) {
+            lines += &format!(", at index {index}");
+        }
+        lines.push('\n');
+    }
+    if let Some(synced) = answer.header(headers::SYNCED) {
+        lines += &format!("Synced:       {synced}\n");
+    }
+    if let Some(trouble) = answer.header(headers::TROUBLE) {
+        lines += &format!("Trouble:      {trouble}\n");
+    }
+    lines
+}
+
+fn not_synced(name: &str, answer: &Response) -> String {
+    let state = answer.header(headers::STATE).unwrap_or("in an unknown state");
+    let mut text = format!("Peering {name} is {state} and not synced");
+    if let Some(trouble) = answer.header(headers::TROUBLE) {
+        text += &format!(": {trouble}");
+    }
+    text
+}
+
+/// The peering as labelled lines in the official layout, which ends with an empty line.
+fn block(peering: &Peering) -> Result<String, Error> {
+    let mut out = String::new();
+    writeln!(out, "Name:         {}\nID:           {}", peering.name, peering.id)?;
+    if !peering.partition.is_empty() && &*peering.partition != "default" {
+        writeln!(out, "Partition:    {}", peering.partition)?;
+    }
+    if let Some(deleted) = peering.deleted_at {
+        let whole_seconds =
+            GoTime::from_unix_nanos(deleted.0 - deleted.0.rem_euclid(1_000_000_000));
+        writeln!(out, "DeletedAt:    {}", whole_seconds.rfc3339())?;
+    }
+    writeln!(out, "State:        {}", peering.state)?;
+    if !peering.meta.is_empty() {
+        writeln!(out, "Meta:")?;
+    }
+    for (key, value) in &peering.meta {
+        writeln!(out, "    {}={}", terminal::cell(key), terminal::cell(value))?;
+    }
+    writeln!(out, "\nPeer ID:               {}", terminal::cell(&peering.peer_id))?;
+    writeln!(out, "Peer Servers Name:      {}", terminal::cell(&peering.peer_server_name))?;
+    writeln!(out, "Peer CA Pems:          {}", peering.peer_ca_pems.len())?;
+    if !peering.peer_server_addresses.is_empty() {
+        writeln!(out, "Peer Servers Addresses:")?;
+    }
+    for address in &peering.peer_server_addresses {
+        write!(out, "    {}", terminal::cell(address))?;
+    }
+    let status = &peering.stream_status;
+    writeln!(out, "\nImported Services: {}", status.imported_services.len())?;
+    writeln!(out, "Exported Services: {}", status.exported_services.len())?;
+    writeln!(out, "\nLast Heartbeat:    {}", instant(status.last_heartbeat))?;
+    writeln!(out, "Last Send:         {}", instant(status.last_send))?;
+    writeln!(out, "Last Receive:      {}", instant(status.last_receive))?;
+    writeln!(out, "\nCreate Index: {}", peering.create_index)?;
+    writeln!(out, "Modify Index: {}", peering.modify_index)?;
+    Ok(out)
+}
+
+fn instant(at: Option<Timestamp>) -> String {
+    at.map_or_else(|| "<nil>".to_owned(), |at| GoTime::from_unix_nanos(at.0).to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::block;
+
+    #[test]
+    fn a_deleted_peering_shows_when_and_several_addresses_share_a_line() {
+        let peering = serde_json::from_value(serde_json::json!({
+            "ID": "i", "Name": "n", "State": "DELETING", "Partition": "team",
+            "DeletedAt": "2026-11-22T21:06:24.5Z",
+            "PeerServerAddresses": ["a:1", "b:2"],
+        }));
+        let text = block(&peering.unwrap()).unwrap();
+        assert!(text.starts_with(
+            "Name:         n\nID:           i\nPartition:    team\n\
+             DeletedAt:    2026-11-22T21:06:24Z\nState:        DELETING\n\n"
+        ));
+        assert!(text.contains("Peer Servers Addresses:\n    a:1    b:2\nImported Services: 0\n"));
+    }
+}

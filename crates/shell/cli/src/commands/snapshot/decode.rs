@@ -1,0 +1,57 @@
+//! `consul snapshot decode`.
+
+use serde_json::json;
+
+use super::{file, source::archive};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::output::go_json::{self, Layout};
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Arguments, Call, Verb};
+
+/// Size at which the lines collected so far are printed, in bytes.
+const BATCH_BYTES: usize = 64 << 10;
+
+#[derive(Default)]
+pub(crate) struct Decode;
+
+impl Verb for Decode {
+    const PAGE: Page = Page {
+        path: "snapshot decode",
+        synopsis: "Prints what is in a snapshot file as JSON",
+        usage: &["FILE"],
+        about: &[
+            "Prints each row of a snapshot file as a line of JSON. Rows with secrets are named, but \
+             not shown.",
+            "$ consul snapshot decode backup.snap | jq 'select(.Type == \"kv\")'",
+        ],
+    };
+    const ARGUMENTS: Arguments = Arguments::Taken;
+
+    fn flags<'a>(&'a mut self, _: &mut FlagSet<'a>) {}
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let archive = archive(call.environment, &file(call)?)?;
+        let line = |kind: &str, data| {
+            go_json::to_text(&json!({"Data": data, "Type": kind}), Layout::Compact)
+        };
+        // The rows show the progress from here on, and may go to the same terminal.
+        call.environment.console.terminal.close();
+        let mut lines = vec![line("SnapshotHeader", json!(archive.meta()))];
+        let (mut size, mut is_read) = (0, true);
+        let decoded = archive.each_record(|record| {
+            if !is_read {
+                return;
+            }
+            let text = line(record.kind, record.data);
+            size += text.len();
+            lines.push(text);
+            if size >= BATCH_BYTES {
+                is_read = call.print(&Report::lines(lines.drain(..)));
+                size = 0;
+            }
+        });
+        decoded.doing("Error extracting snapshot data")?;
+        Ok(Report::lines(lines))
+    }
+}

@@ -1,0 +1,184 @@
+//! `consul snapshot inspect`.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use state::{Archive, ArchiveMeta, Record};
+
+use super::{file, source::archive};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::output::columns::tab_table;
+use crate::output::go_json::Layout;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Arguments, Call, Verb};
+
+pub(crate) struct Inspect {
+    by_key: bool,
+    depth: i64,
+    filter: String,
+    format: String,
+}
+
+impl Default for Inspect {
+    fn default() -> Self {
+        Self { by_key: false, depth: 2, filter: String::new(), format: "pretty".to_owned() }
+    }
+}
+
+impl Verb for Inspect {
+    const PAGE: Page = Page {
+        path: "snapshot inspect",
+        synopsis: "Shows how much of what is in a snapshot file",
+        usage: &["[options] FILE"],
+        about: &[
+            "Shows when a snapshot file was taken, and how much of what is in it.",
+            "$ consul snapshot inspect backup.snap",
+            "Which keys take the most room:",
+            "$ consul snapshot inspect -kvdetails -kvdepth 3 backup.snap",
+        ],
+    };
+    const ARGUMENTS: Arguments = Arguments::Taken;
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        set.switch(&mut self.by_key, "kvdetails", "Also show how much room keys take, by prefix.");
+        let doc = "With -kvdetails: how many parts of a key make a prefix. Default 2.";
+        set.int(&mut self.depth, "kvdepth", doc);
+        let doc = "With -kvdetails: only keys that begin with this.";
+        set.string(&mut self.filter, "kvfilter", doc);
+        set.string(&mut self.format, "format", "How to print it: pretty or json.");
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        if !["pretty", "json"].contains(&&*self.format) {
+            let text =
+                format!("Error outputting enhanced snapshot data: Unknown format: {}", self.format);
+            return Err(Failure::new(text));
+        }
+        let archive = archive(call.environment, &file(call)?)?;
+        let (kinds, keys) = self.counted(&archive).doing("Error extracting snapshot data")?;
+        match &*self.format {
+            "json" => {
+                Ok(Report::json(&as_json(archive.meta(), &kinds, &keys), Layout::Indented("   ")))
+            }
+            _ => Ok(Report::text(as_text(archive.meta(), &kinds, &keys))),
+        }
+    }
+}
+
+/// How many rows there are of something, and how large they are together.
+#[derive(Clone, Copy, Default)]
+struct Share {
+    count: u64,
+    size: u64,
+}
+
+/// Shares by name, the largest first.
+type Shares = Vec<(String, Share)>;
+
+impl Inspect {
+    /// The shares of kinds of rows and, if they are asked for, of keys.
+    fn counted(&self, archive: &Archive) -> Result<(Shares, Shares), state::ArchiveError> {
+        let (mut kinds, mut keys) = (BTreeMap::new(), BTreeMap::new());
+        archive.each_record(|record| {
+            add(&mut kinds, record.kind, record.size);
+            if let Some(prefix) = self.prefix(&record) {
+                add(&mut keys, &prefix, record.size);
+            }
+        })?;
+        Ok((by_size(kinds), by_size(keys)))
+    }
+
+    /// Under which prefix a row counts, if it is a key that is asked for.
+    fn prefix(&self, record: &Record) -> Option<String> {
+        let key = record.key.as_ref().filter(|key| self.by_key && key.starts_with(&self.filter))?;
+        let depth = usize::try_from(self.depth).unwrap_or_default();
+        Some(key.split('/').take(depth).collect::<Vec<_>>().join("/"))
+    }
+}
+
+fn add(shares: &mut BTreeMap<String, Share>, name: &str, size: u64) {
+    let share = shares.entry(name.to_owned()).or_default();
+    share.count += 1;
+    share.size += size;
+}
+
+fn by_size(shares: BTreeMap<String, Share>) -> Shares {
+    let mut shares: Shares = shares.into_iter().collect();
+    shares.sort_by_key(|(_, share)| std::cmp::Reverse(share.size));
+    shares
+}
+
+fn total(shares: &Shares) -> u64 {
+    shares.iter().map(|(_, share)| share.size).sum()
+}
+
+fn as_text(meta: &ArchiveMeta, kinds: &Shares, keys: &Shares) -> String {
+    let head = [
+        (" ID", meta.id.clone()),
+        (" Size", meta.size.to_string()),
+        (" Index", meta.index.to_string()),
+        (" Term", meta.term.to_string()),
+        (" Version", meta.version.to_string()),
+    ];
+    let mut text = tab_table(head.map(|(name, value)| vec![name.to_owned(), value]));
+    for (title, shares) in [(" Type", kinds), (" Key Name", keys)] {
+        if title == " Key Name" && shares.is_empty() {
+            continue;
+        }
+        let row = |name: &str, count: &str, size: &str| {
+            vec![name.to_owned(), count.to_owned(), size.to_owned()]
+        };
+        let line = row(" ----", "----", "----");
+        let mut rows = vec![row(title, "Count", "Size"), line.clone()];
+        rows.extend(shares.iter().map(|(name, share)| {
+            row(&format!(" {name}"), &share.count.to_string(), &readable(share.size))
+        }));
+        rows.extend([line, row(" Total", "", &readable(total(shares)))]);
+        text.push_str("\n\n");
+        text.push_str(&tab_table(rows));
+    }
+    text
+}
+
+fn as_json(meta: &ArchiveMeta, kinds: &Shares, keys: &Shares) -> Value {
+    let list = |shares: &Shares| -> Vec<Value> {
+        let row = |(name, share): &(String, Share)| json!({"Name": name, "Sum": share.size, "Count": share.count});
+        shares.iter().map(row).collect()
+    };
+    json!({
+        "Meta": {
+            "ID": meta.id, "Size": meta.size, "Index": meta.index, "Term": meta.term,
+            "Version": meta.version,
+        },
+        "Stats": list(kinds),
+        "StatsKV": if keys.is_empty() { Value::Null } else { list(keys).into() },
+        "TotalSize": total(kinds),
+        "TotalSizeKV": total(keys),
+    })
+}
+
+/// A size with one decimal in the largest unit that it fills.
+fn readable(size: u64) -> String {
+    const UNITS: [(&str, u32); 4] = [("TB", 40), ("GB", 30), ("MB", 20), ("KB", 10)];
+    match UNITS.iter().find(|(_, bits)| size >> bits > 0) {
+        #[allow(clippy::cast_precision_loss, reason = "one decimal is shown")]
+        Some((unit, bits)) => {
+            let text = format!("{:.1}", size as f64 / (1_u64 << bits) as f64);
+            format!("{}{unit}", text.trim_end_matches(".0"))
+        }
+        None if size == 0 => "0".to_owned(),
+        None => format!("{size}B"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::readable;
+
+    #[test]
+    fn sizes_have_one_decimal_at_most() {
+        let sizes = [0, 344, 1_024, 1_741, 5_120, 3 << 29].map(readable);
+        assert_eq!(sizes, ["0", "344B", "1KB", "1.7KB", "5KB", "1.5GB"]);
+    }
+}

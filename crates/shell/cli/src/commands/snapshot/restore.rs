@@ -1,0 +1,54 @@
+//! `consul snapshot restore`.
+
+use super::{file, source};
+use crate::client::Upload;
+use crate::client::flags::{ClientFlags, Groups};
+use crate::goflag::FlagSet;
+use crate::help::Page;
+use crate::report::{Doing, Failure, Report};
+use crate::verb::{Arguments, Call, Verb};
+
+#[derive(Default)]
+pub(crate) struct Restore {
+    http: ClientFlags,
+    node_grace: String,
+}
+
+impl Verb for Restore {
+    const PAGE: Page = Page {
+        path: "snapshot restore",
+        synopsis: "Replaces all that the cluster knows by what a file holds",
+        usage: &["[options] FILE"],
+        about: &[
+            "Replaces all that the cluster knows, its tokens and certificates too, by what a file \
+             holds. If the file cannot be used, nothing is changed.",
+            "$ consul snapshot restore backup.snap",
+        ],
+    };
+    const ARGUMENTS: Arguments = Arguments::Taken;
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, Groups::CS);
+        let doc = "How long to keep nodes whose agents do not join this cluster, such as 72h; a day if \
+                   it is not given.";
+        set.string(&mut self.node_grace, "node-grace", doc);
+    }
+
+    async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
+        let (file, size) = source::open(call.environment, &file(call)?)?;
+        let client = call.client(&self.http)?;
+        let progress = call.environment.console.terminal.start("Uploading snapshot", size);
+        let waiting = "The server is verifying and restoring the snapshot";
+        let request = client.put("/v1/snapshot").query_opt("node-grace", &self.node_grace);
+        let request = request.upload(Upload { file, remaining: size, progress, waiting });
+        let restored = request.send_ok().await.doing("Error restoring snapshot")?;
+        let report = Report::text("Restored snapshot");
+        // The headers have only the first warnings; earlier releases send no others.
+        if restored.body.is_empty() {
+            return Ok(report.warnings(restored.warnings()));
+        }
+        let body = String::from_utf8_lossy(&restored.body);
+        let body = body.replace(|letter: char| letter.is_control() && letter != '\n', "\u{fffd}");
+        Ok(report.warnings(body.lines()))
+    }
+}

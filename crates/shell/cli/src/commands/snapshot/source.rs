@@ -1,0 +1,90 @@
+//! A snapshot file as the source of an archive.
+
+use std::{
+    cell::Cell,
+    fs::File,
+    io::{self, Read, Seek},
+    path::Path,
+};
+
+use state::{Archive, ArchiveSource};
+
+use crate::environment::Environment;
+use crate::input::reason;
+use crate::output::progress::Terminal;
+use crate::report::{Doing, Failure};
+use crate::system::private_file;
+
+/// Maximum number of bytes that are read of a `meta.json`.
+const MAX_META_BYTES: u64 = 1 << 20;
+
+/// Opens a file. Also returns its size, unless it is a pipe or a device.
+pub(super) fn open(environment: &Environment, path: &str) -> Result<(File, Option<u64>), Failure> {
+    let opened = File::open(environment.path(path)).and_then(|file| match file.metadata()? {
+        metadata if metadata.is_dir() => Err(io::ErrorKind::IsADirectory.into()),
+        metadata => Ok((file, metadata.is_file().then_some(metadata.len()))),
+    });
+    opened
+        .map_err(|error| format!("open {path}: {}", reason(&error)))
+        .doing("Error opening snapshot file")
+}
+
+/// The verified archive in a file. `state.bin`, as a server has it in its own folder, stands beside
+/// its `meta.json`.
+pub(super) fn archive(environment: &Environment, path: &str) -> Result<Archive, Failure> {
+    let source = SnapshotFile::new(environment, path)?;
+    let opened = match Path::new(path).file_name() {
+        Some(name) if name.eq_ignore_ascii_case("state.bin") => {
+            let beside = Path::new(path).with_file_name("meta.json");
+            let (file, mut meta) = (open(environment, &beside.to_string_lossy())?.0, Vec::new());
+            file.take(MAX_META_BYTES).read_to_end(&mut meta).doing("Error reading meta.json")?;
+            Archive::of(&meta, source)
+        }
+        _ => Archive::open(Box::new(source)),
+    };
+    opened.doing("Error reading snapshot")
+}
+
+struct SnapshotFile {
+    file: File,
+    size: u64,
+    terminal: Terminal,
+    /// What the next pass is called.
+    label: Cell<&'static str>,
+}
+
+impl SnapshotFile {
+    /// A pipe can be read only once, so its content is copied to a temporary file.
+    fn new(environment: &Environment, path: &str) -> Result<Self, Failure> {
+        let terminal = environment.console.terminal.clone();
+        let (file, size) = match open(environment, path)? {
+            (file, Some(size)) => (file, size),
+            (pipe, None) => {
+                let mut pipe = terminal.start("Receiving snapshot", None).reading(pipe);
+                copied(&mut pipe).doing("Error copying snapshot to a temporary file in $TMPDIR")?
+            }
+        };
+        Ok(Self { file, size, terminal, label: Cell::new("Verifying snapshot") })
+    }
+}
+
+/// A temporary copy and its size.
+fn copied(pipe: &mut dyn Read) -> io::Result<(File, u64)> {
+    let mut copy = private_file::unlinked()?;
+    let size = io::copy(&mut pipe.take(state::MAX_ARCHIVE_BYTES + 1), &mut copy)?;
+    if size > state::MAX_ARCHIVE_BYTES {
+        let limit = state::MAX_ARCHIVE_BYTES;
+        return Err(io::Error::other(format!(
+            "it has more than {limit} bytes; use a regular file"
+        )));
+    }
+    Ok((copy, size))
+}
+
+impl ArchiveSource for SnapshotFile {
+    fn open(&self) -> io::Result<Box<dyn Read + '_>> {
+        (&self.file).rewind()?;
+        let progress = self.terminal.start(self.label.replace("Reading snapshot"), Some(self.size));
+        Ok(Box::new(progress.reading(&self.file)))
+    }
+}

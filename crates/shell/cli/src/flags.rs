@@ -1,0 +1,4 @@
+//! Flag groups shared by several commands.
+
+pub(crate) mod cas;
+pub(crate) mod filters;

@@ -1,0 +1,6 @@
+//! Output formatting: tables, JSON, progress lines and terminal escaping.
+
+pub(crate) mod columns;
+pub(crate) mod go_json;
+pub(crate) mod progress;
+pub(crate) mod terminal;

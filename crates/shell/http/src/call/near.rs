@@ -1,0 +1,64 @@
+//! `?near=NODE`: the rows of the nearest nodes first.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use model::{Caller, Str, coordinate::Distances, prepared_query::NEAR_AGENT};
+use server::CachedAnswer;
+use state::{Answer as Rows, Query};
+
+use crate::{call::Call, error::Failure, response::reply::Reply};
+
+/// The node that a request wants to be near.
+pub(crate) struct Near<'c> {
+    call: &'c Call,
+    node: Str,
+    partition: Str,
+}
+
+impl Near<'_> {
+    /// Puts the nearest first. Rows keep their order where nobody knows how far they are. `node`
+    /// says on which node a row is.
+    pub(crate) fn sort<T>(&self, rows: &mut [T], node: impl Fn(&T) -> &str) {
+        let nodes: BTreeSet<&str> = rows.iter().map(&node).chain([&*self.node]).collect();
+        // The order tells no more than that one node is nearer than another.
+        let known = |node: &str| {
+            let (partition, node) = (self.partition.clone(), node.into());
+            let query = Query::CoordinatesOfNode { partition, node };
+            match self.call.door().ask_at_hand(&Caller::Agent, &query) {
+                Ok(Rows::Coordinates(rows)) => rows,
+                _ => Vec::new(),
+            }
+        };
+        let known: Vec<_> = nodes.into_iter().flat_map(known).collect();
+        if let Some(distances) = Distances::new(&self.node, &known) {
+            distances.sort(rows, node);
+        }
+    }
+}
+
+impl Call {
+    /// Whom the rows are to be near to. `None` if the request does not say it, and for imported
+    /// rows: nobody measures the way to a peer.
+    pub(crate) fn near(&self) -> Result<Option<Near<'_>>, Failure> {
+        let node = match self.params.get("near") {
+            "" => return Ok(None),
+            _ if !self.peer().is_empty() => return Ok(None),
+            NEAR_AGENT => self.api.agent().local().node().node.clone(),
+            name => name.into(),
+        };
+        Ok(Some(Near { call: self, node, partition: self.partition()? }))
+    }
+
+    /// Like [`Self::shared_filtered`], for rows that may have an order of the request's own.
+    pub(crate) async fn shared_unless_near(
+        &self,
+        answer: &Arc<CachedAnswer>,
+        shape: &'static str,
+        print: impl Future<Output = Result<Vec<u8>, Failure>>,
+    ) -> Result<Reply, Failure> {
+        match self.near()? {
+            None => self.shared_filtered(answer, shape, print).await,
+            Some(_) => Ok(Reply::encoded(print.await?.into())),
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! What a reader of imported rows is told of their peer: how the peering stands and when the peer
+//! was last heard. Imported rows go on being served when the link is lost, but never silently.
+
+use std::sync::Arc;
+
+use model::{
+    Caller, Scope, Tenancy, Timestamp,
+    peering::{
+        Freshness, Live, StoredPeering,
+        headers::{AGE, ANSWERED, FRESHNESS, INDEX, STATE, SYNCED, TROUBLE},
+    },
+    rights::{Access, Names, Resource, Right},
+    tenancy::default_name,
+};
+use server::{Answer, Question};
+
+use crate::{
+    call::{Call, read::Read},
+    error::Failure,
+    response::{meta::Meta, reply::Reply},
+};
+
+/// Length of the longest error text of a peer that a header carries, in characters.
+const MAX_TROUBLE: usize = 400;
+
+impl Call {
+    /// Adds to the answer of a read with `?peer=` what is known of that peer. `rows` is the
+    /// metadata of the imported rows in the answer.
+    pub(crate) async fn with_peer_meta(&self, reply: Reply, rows: &Meta) -> Result<Reply, Failure> {
+        if self.peer().is_empty() {
+            return Ok(reply);
+        }
+        self.with_meta_of(&self.scope()?, reply, rows).await
+    }
+
+    /// The same for rows that come from the peer of `scope`, whoever was asked for.
+    pub(crate) async fn with_meta_of(
+        &self,
+        scope: &Scope,
+        reply: Reply,
+        rows: &Meta,
+    ) -> Result<Reply, Failure> {
+        if !self.may_know(scope)? {
+            return Ok(reply);
+        }
+        Ok(match self.stored(scope).await? {
+            Some((mut stored, known)) => {
+                if let Some(live) = &mut Arc::make_mut(&mut stored).live {
+                    live.freshness = of_rows(live, rows.at);
+                }
+                described(reply, &stored, known.now)
+            }
+            None => reply.with_warning(&format!("there is no peering \"{}\"", scope.peer)),
+        })
+    }
+
+    /// Whether the client may know of the peering of `?peer=`: by the right to peerings, or since
+    /// it sees what peers export to us.
+    pub(crate) fn may_know_peer(&self) -> Result<bool, Failure> {
+        self.may_know(&self.scope()?)
+    }
+
+    fn may_know(&self, scope: &Scope) -> Result<bool, Failure> {
+        let identity = self.identity()?;
+        let right = Right {
+            resource: Resource::Peering,
+            access: Access::Read,
+            names: Names::Unnamed,
+            tenancy: Tenancy::of_partition(&scope.partition),
+        };
+        Ok(identity.allows(&right) || identity.sees_service(scope, &default_name(), &"".into()))
+    }
+
+    /// The peering of `?peer=` as it stands now.
+    pub(crate) async fn stored_peer(&self) -> Result<Option<(Arc<StoredPeering>, Meta)>, Failure> {
+        self.stored(&self.scope()?).await
+    }
+
+    async fn stored(&self, scope: &Scope) -> Result<Option<(Arc<StoredPeering>, Meta)>, Failure> {
+        let request = self.read_request()?.at_once();
+        let question = Question::PeerState(scope.clone());
+        let Read { answer, meta } =
+            Box::pin(self.ask_as(&Caller::Agent, &question, request)).await?;
+        let Answer::PeerState(stored) = answer.into_answer() else {
+            return Err(Failure::mismatch());
+        };
+        Ok(stored.map(|stored| (stored, meta)))
+    }
+}
+
+/// How fresh rows are that were read at `read_at`. A proof that arrived after that moment may be
+/// about newer rows, so the proof before it counts instead.
+fn of_rows(live: &Live, read_at: Timestamp) -> Option<Freshness> {
+    let is_older = |proof: &Freshness| match proof {
+        Freshness::Verified { at, .. } => at.0 < read_at.0,
+        Freshness::Heard { .. } => true,
+    };
+    let known = [live.freshness, live.proved_before];
+    known.into_iter().flatten().find(is_older).or_else(|| match live.freshness? {
+        Freshness::Verified { at, .. } | Freshness::Heard { at } => Some(Freshness::Heard { at }),
+    })
+}
+
+/// Adds the headers that tell the state of a peering.
+pub(crate) fn described(reply: Reply, stored: &StoredPeering, now: Timestamp) -> Reply {
+    let reply = reply.with_header(STATE, stored.peering.state.as_str());
+    let Some(freshness) = stored.live.as_ref().and_then(|live| live.freshness) else {
+        return reply;
+    };
+    let reply = reply
+        .with_header(FRESHNESS, freshness.as_str())
+        .with_header(AGE, &freshness.age_millis(now).to_string());
+    match freshness.index() {
+        Some(index) => reply.with_header(INDEX, &index.to_string()),
+        None => reply,
+    }
+}
+
+/// Adds the headers for an answer that is about the peering itself: also whether each side holds
+/// all that the other exports, and the last error.
+pub(crate) fn described_in_full(reply: Reply, stored: &StoredPeering, now: Timestamp) -> Reply {
+    let reply = described(reply, stored, now);
+    let Some(live) = &stored.live else { return reply };
+    let reply = reply.with_header(SYNCED, if live.synced { "true" } else { "false" });
+    let reply = match live.answered {
+        Some(number) => reply.with_header(ANSWERED, &number.to_string()),
+        None => reply,
+    };
+    match &live.trouble {
+        Some(trouble) => reply.with_header(TROUBLE, &one_line(trouble)),
+        None => reply,
+    }
+}
+
+/// An error text of the peer in one line, cut to what a header can carry.
+fn one_line(text: &str) -> String {
+    let visible = |c: char| if c.is_ascii_graphic() { c } else { ' ' };
+    text.chars().take(MAX_TROUBLE).map(visible).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use model::PeeringState;
+    use serde_json::json;
+
+    use super::*;
+
+    fn headers(state: PeeringState, freshness: Option<Freshness>) -> Vec<String> {
+        let mut stored: StoredPeering =
+            serde_json::from_value(json!({"peering": {"ID": "1", "Name": "east"}})).unwrap();
+        stored.peering.state = state;
+        stored.live = Some(Live { freshness, ..Live::default() });
+        let reply = described(Reply::done(), &stored, Timestamp::from_millis(10_000));
+        [STATE, FRESHNESS, AGE, INDEX]
+            .iter()
+            .filter_map(|name| Some(reply.headers.get(*name)?.to_str().unwrap().to_owned()))
+            .collect()
+    }
+
+    #[test]
+    fn a_proof_has_an_age_and_an_index() {
+        let proof = Freshness::Verified { at: Timestamp::from_millis(4_000), index: 12 };
+        assert_eq!(
+            headers(PeeringState::Failing, Some(proof)),
+            ["FAILING", "verified", "6000", "12"]
+        );
+    }
+
+    #[test]
+    fn a_proof_that_came_after_the_rows_were_read_proves_nothing_of_them() {
+        let at = Timestamp::from_millis;
+        let proof = Freshness::Verified { at: at(4_000), index: 12 };
+        let mut live = Live { freshness: Some(proof), ..Live::default() };
+        let heard = Some(Freshness::Heard { at: at(4_000) });
+        assert_eq!(of_rows(&live, at(4_001)), Some(proof));
+        assert_eq!(of_rows(&live, at(4_000)), heard);
+        assert_eq!(of_rows(&live, at(3_000)), heard);
+        let before = Freshness::Verified { at: at(2_000), index: 3 };
+        live.proved_before = Some(before);
+        assert_eq!(of_rows(&live, at(4_000)), Some(before));
+        assert_eq!(of_rows(&live, at(1_000)), heard);
+    }
+
+    #[test]
+    fn a_sign_of_life_has_no_index() {
+        let heard = Freshness::Heard { at: Timestamp::from_millis(12_000) };
+        assert_eq!(headers(PeeringState::Active, Some(heard)), ["ACTIVE", "heard", "0"]);
+    }
+
+    #[test]
+    fn a_peer_that_was_never_heard_has_no_age() {
+        assert_eq!(headers(PeeringState::Pending, None), ["PENDING"]);
+    }
+}

@@ -1,0 +1,48 @@
+//! What the audit log is told of a request: who sends it, and what for.
+
+use std::borrow::Cow;
+
+use agent::{Audited, Auditor};
+use http::{
+    Request,
+    header::{HOST, USER_AGENT},
+};
+
+pub(crate) use crate::request::client_address::ClientAddress;
+use crate::{api::HttpApi, request::token, uri::query::Params, web};
+
+impl HttpApi {
+    /// Writes a request down, if that is wanted and it is about the cluster. `path` has no secret
+    /// in it.
+    pub(crate) fn audit<B>(&self, request: &Request<B>, path: &str) -> Option<Box<Audited>> {
+        let agent = self.agent();
+        if !agent.audit().is_on() {
+            return None;
+        }
+        let mut params =
+            Params::parse(request.uri().query().unwrap_or_default()).unwrap_or_default();
+        let endpoint = if ["/v1/", "/api/"].iter().any(|start| path.starts_with(start)) {
+            Cow::Borrowed(path)
+        } else {
+            let page = web::page_read(self, path, &params)?;
+            // Pages take no token from an address.
+            params = Params::default();
+            // A live stream names its page in the query string.
+            Cow::Owned(self.logged_page(&page))
+        };
+        let sent = token::find(&params, request.headers()).map(|token| token.secret);
+        // Somebody with an unknown token is nobody; the answer will say so.
+        let identity = agent.door().identify(&agent.own_tokens().caller(sent));
+        let who = identity.map(|identity| Auditor::from(&*identity)).unwrap_or_default();
+        let header = |name| {
+            let value = request.headers().get(name);
+            String::from_utf8_lossy(value.map(http::HeaderValue::as_bytes).unwrap_or_default())
+        };
+        let authority = || request.uri().authority().map(ToString::to_string);
+        let host = Some(header(HOST).into_owned()).filter(|host| !host.is_empty());
+        let host = host.or_else(authority).unwrap_or_default();
+        let from = request.extensions().get::<ClientAddress>().map(|from| from.0);
+        let request = [request.method().as_str(), &endpoint];
+        Some(Box::new(agent.audit().begin(&who, request, [&header(USER_AGENT), &host], from)))
+    }
+}

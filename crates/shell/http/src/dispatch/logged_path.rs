@@ -1,0 +1,87 @@
+//! The path of a request as logs may have it: without the secret of a token. Old clients have one
+//! there, and people type it where an accessor belongs.
+
+use std::borrow::Cow;
+
+use http::Request;
+use model::{Caller, Tenancy, tenancy::default_name};
+use state::{AclQuery, Answer, Query};
+
+use crate::{
+    api::HttpApi,
+    request::tenancy::Asked,
+    uri::{
+        path,
+        percent::{decode_path, unescaped_names},
+        query::Params,
+    },
+};
+
+impl HttpApi {
+    /// The path, with `…` for what may be a secret.
+    pub(crate) fn logged_path<B>(&self, request: &Request<B>) -> String {
+        let raw = request.uri().path();
+        // Endpoints are found behind needless slashes and escapes, too.
+        let plain = unescaped_names(raw);
+        let plain = path::cleaned(&plain).map_or(plain, Cow::Owned);
+        let Some((noun, rest)) =
+            plain.strip_prefix("/v1/acl/").and_then(|rest| rest.split_once('/'))
+        else {
+            let is_api = plain.starts_with("/v1/");
+            return if is_api { raw.to_owned() } else { self.logged_page(raw) };
+        };
+        let is_public = match noun {
+            "auth-method" | "binding-rule" | "policy" | "role" | "templated-policy" => true,
+            "token" => {
+                let id = rest.split('/').next().unwrap_or_default();
+                id == "self" || self.is_accessor(id, request)
+            }
+            _ => false,
+        };
+        if is_public { plain.into_owned() } else { format!("/v1/acl/{noun}/…") }
+    }
+
+    /// Whether there is a token with this public ID where the request looks for it.
+    fn is_accessor<B>(&self, id: &str, request: &Request<B>) -> bool {
+        let params = Params::parse(request.uri().query().unwrap_or_default()).unwrap_or_default();
+        let Ok(asked) = Asked::of(&params, request.headers()) else { return false };
+        let place = Tenancy {
+            partition: asked.partition.map_or_else(
+                || self.agent().local().node().partition.clone(),
+                |partition| partition.name,
+            ),
+            namespace: asked.namespace.map_or_else(default_name, |namespace| namespace.name),
+        };
+        self.has_token(place, id)
+    }
+
+    /// The path of a page, with `…` for what follows `acls/tokens/` unless that is an accessor. It
+    /// does not have to be a page that exists: the UI may be off, or have another path.
+    pub(crate) fn logged_page(&self, raw: &str) -> String {
+        let segments: Vec<&str> = raw.split('/').filter(|segment| !segment.is_empty()).collect();
+        let is = |segment: &str, name: &str| {
+            decode_path(segment).is_ok_and(|segment| segment.eq_ignore_ascii_case(name))
+        };
+        let is_list = |pair: &[&str]| matches!(pair, [a, b] if is(a, "acls") && is(b, "tokens"));
+        let found = segments.windows(2).position(is_list);
+        let Some((list, [id, rest @ ..])) = found.and_then(|at| segments.split_at_checked(at + 2))
+        else {
+            return raw.to_owned();
+        };
+        let within = raw.strip_prefix(&*self.agent().config().ui.content_path);
+        let is_public = within.and_then(|path| ui::Page::parse(path, "")).is_some_and(|page| {
+            // A key may be called `acls/tokens/x`, and the audit log must name it.
+            let canonical = page.path();
+            let topic = canonical.split('/').filter(|it| !it.starts_with(['_', '~', ':'])).nth(1);
+            topic == Some("kv")
+                || rest.is_empty() && (*id == "create" || self.has_token(page.place.tenancy, id))
+        });
+        if is_public { raw.to_owned() } else { format!("/{}/…", list.join("/")) }
+    }
+
+    fn has_token(&self, place: Tenancy, id: &str) -> bool {
+        let query = Query::Acl(AclQuery::Token(place, id.into()));
+        let found = self.agent().door().ask_at_hand(&Caller::Agent, &query);
+        matches!(found, Ok(Answer::AclTokens(tokens)) if !tokens.is_empty())
+    }
+}

@@ -1,0 +1,120 @@
+//! The body of a write to `/v1/connect/intentions…`.
+
+use std::collections::BTreeMap;
+
+use model::{
+    Str,
+    intention::{Caller, Service},
+    tolerant::Fields,
+};
+use serde_json::{Map, Value};
+
+use crate::{error::Failure, request::tenancy::Place};
+
+/// One intention as a client writes it.
+#[derive(Debug)]
+pub(crate) struct Body {
+    /// The caller.
+    pub(crate) source: Str,
+    /// The peer that the caller lives in; empty for this cluster.
+    pub(crate) peer: Str,
+    /// The called service.
+    pub(crate) destination: Str,
+    /// Free pairs.
+    pub(crate) meta: BTreeMap<Str, Str>,
+    /// Whether it has a JWT requirement, which only a config entry can change.
+    pub(crate) has_jwt: bool,
+    /// The remaining fields, as a config entry writes them.
+    rest: Map<String, Value>,
+    source_place: (Str, Str),
+    destination_place: (Str, Str),
+}
+
+pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
+    // These fields come with an answer, which a client may change and send back.
+    fields.ignore(&["ID", "Precedence", "CreatedAt", "UpdatedAt", "Hash"]);
+    fields.ignore(&["CreateIndex", "ModifyIndex", "DefaultAddr", "DefaultPort"]);
+    let has_jwt = fields
+        .take("JWT")
+        .is_some_and(|(_, jwt)| jwt.as_object().is_none_or(|jwt| !jwt.is_empty()));
+    let mut rest = Map::new();
+    for (name, written) in [
+        ("Action", "Action"),
+        ("Description", "Description"),
+        ("SourceType", "Type"),
+        ("SourceSamenessGroup", "SamenessGroup"),
+    ] {
+        let text = fields.text(name);
+        if !text.is_empty() {
+            rest.insert(written.to_owned(), Value::from(&*text));
+        }
+    }
+    if let Some((_, permissions)) = fields.take("Permissions").filter(|(_, value)| !value.is_null())
+    {
+        rest.insert("Permissions".to_owned(), permissions.clone());
+    }
+    Body {
+        source: fields.text("SourceName"),
+        peer: fields.text("SourcePeer"),
+        destination: fields.text("DestinationName"),
+        meta: fields.text_map("Meta"),
+        has_jwt,
+        rest,
+        source_place: (fields.text("SourcePartition"), fields.text("SourceNS")),
+        destination_place: (fields.text("DestinationPartition"), fields.text("DestinationNS")),
+    }
+}
+
+impl Body {
+    /// Partition and namespace of the caller, with their places.
+    pub(crate) fn source_parts(&self) -> [(Place, &str); 2] {
+        let (partition, namespace) = &self.source_place;
+        [(Place::Body("SourcePartition"), partition), (Place::Body("SourceNS"), namespace)]
+    }
+
+    /// Partition and namespace of the called service, with their places.
+    pub(crate) fn destination_parts(&self) -> [(Place, &str); 2] {
+        let (partition, namespace) = &self.destination_place;
+        [
+            (Place::Body("DestinationPartition"), partition),
+            (Place::Body("DestinationNS"), namespace),
+        ]
+    }
+
+    /// Refuses a body that names another caller or destination than the URL does.
+    pub(crate) fn agree(&self, caller: &Caller, destination: &Service) -> Result<(), Failure> {
+        let (source, destination) = (&caller.service.tenancy, &destination.tenancy);
+        let (source_partition, source_namespace) = &self.source_place;
+        let (destination_partition, destination_namespace) = &self.destination_place;
+        for (key, written, asked) in [
+            ("SourcePeer", &self.peer, &caller.peer),
+            ("SourcePartition", source_partition, &source.partition),
+            ("SourceNS", source_namespace, &source.namespace),
+            ("DestinationPartition", destination_partition, &destination.partition),
+            ("DestinationNS", destination_namespace, &destination.namespace),
+        ] {
+            if !written.is_empty() && !written.eq_ignore_ascii_case(asked) {
+                let text =
+                    format!("{key} of the body is {written:?}, but that of the URL {asked:?}");
+                return Err(Failure::bad_request(text));
+            }
+        }
+        Ok(())
+    }
+
+    /// The intention as the only source of a config entry.
+    pub(crate) fn entry(&self, caller: &Caller) -> Value {
+        let Caller { peer, service: Service { name, tenancy } } = caller;
+        let mut source = self.rest.clone();
+        let mut set = |key: &str, value: &str| source.insert(key.to_owned(), Value::from(value));
+        set("Name", name);
+        set("Peer", peer);
+        set("Namespace", &tenancy.namespace);
+        if peer.is_empty() {
+            set("Partition", &tenancy.partition);
+        }
+        serde_json::json!({
+            "Kind": "service-intentions", "Name": &*self.destination, "Sources": [source],
+        })
+    }
+}

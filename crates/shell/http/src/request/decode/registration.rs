@@ -1,0 +1,187 @@
+//! The body of `PUT /v1/catalog/register`.
+
+use std::collections::BTreeMap;
+
+use model::{
+    HealthCheck, Node, NodeService, Nullable, Scope, Str, Tenancy,
+    agent::validate_instance,
+    catalog::{Locality, Registration},
+    tenancy::default_name,
+    tolerant::Fields,
+};
+
+use super::{Place, health_check, node_service};
+use crate::{error::Failure, request::tenancy::InBody};
+
+/// What is to be written.
+#[derive(Debug)]
+pub(crate) struct Body {
+    place: Place,
+    id: Str,
+    node: Str,
+    address: Str,
+    tagged_addresses: Nullable<BTreeMap<Str, Str>>,
+    meta: Nullable<BTreeMap<Str, Str>>,
+    locality: Option<Locality>,
+    service: Option<NodeService>,
+    checks: Vec<HealthCheck>,
+    skip_node_update: bool,
+}
+
+pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
+    let single = fields.nested("Check", health_check::read);
+    Body {
+        place: Place::read(fields),
+        id: fields.text("ID"),
+        node: fields.text("Node"),
+        address: fields.text("Address"),
+        tagged_addresses: Nullable::read(fields, "TaggedAddresses", Fields::text_map),
+        meta: Nullable::read(fields, "NodeMeta", Fields::text_map),
+        locality: fields.nested("Locality", Locality::read),
+        service: fields.nested("Service", node_service::read),
+        checks: single.into_iter().chain(fields.objects("Checks", health_check::read)).collect(),
+        skip_node_update: fields.flag("SkipNodeUpdate").unwrap_or_default(),
+    }
+}
+
+impl Body {
+    /// The content of the command. Refuses rows that a client may not write, such as imported ones.
+    /// `tenancy` finds partition and namespace from what the parts of the body and the rest of the
+    /// request say.
+    pub(crate) fn accept(
+        mut self,
+        datacenter: &Str,
+        tenancy: impl Fn(&[InBody<'_>]) -> Result<Tenancy, Failure>,
+    ) -> Result<Registration, Failure> {
+        self.place.require_ours("register", datacenter)?;
+        let whole = self.place.names();
+        let Tenancy { partition, namespace } = match &self.service {
+            Some(service) => {
+                tenancy(&[whole, InBody::new(&service.partition, &service.namespace)])?
+            }
+            None => tenancy(&[whole])?,
+        };
+        for check in &mut self.checks {
+            // Checks of nodes belong to no namespace.
+            let of_node = check.service_id.is_empty();
+            let theirs = if of_node { "" } else { &*check.namespace };
+            let settled = InBody::new(&partition, "");
+            let found = tenancy(&[whole, settled, InBody::new(&check.partition, theirs)])?;
+            let unnamed = theirs.is_empty();
+            check.partition = partition.clone();
+            check.namespace = match (of_node, unnamed) {
+                (true, _) => default_name(),
+                (false, true) => namespace.clone(),
+                (false, false) => found.namespace,
+            };
+        }
+        if let Some(service) = &mut self.service {
+            (service.partition, service.namespace) = (partition.clone(), namespace);
+            // Not its metadata: earlier releases took any, and programs rely on that.
+            validate_instance(service).map_err(|broken| Failure::internal(broken.to_string()))?;
+        }
+        let node = Node {
+            id: self.id,
+            node: self.node,
+            address: self.address,
+            datacenter: datacenter.clone(),
+            partition: partition.clone(),
+            peer_name: "".into(),
+            tagged_addresses: self.tagged_addresses,
+            meta: self.meta,
+            locality: self.locality,
+            create_index: 0,
+            modify_index: 0,
+        };
+        Ok(Registration {
+            scope: Scope::local(&partition),
+            node,
+            skip_node_update: self.skip_node_update,
+            service: self.service,
+            checks: self.checks,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::request::{body::decode, tenancy::Asked};
+
+    fn accepted(json: &str) -> Result<Registration, (u16, String)> {
+        let body = decode(json.as_bytes(), read).map_err(|error| (400, error.to_string()))?;
+        let here = |_: &[InBody<'_>]| Ok(Tenancy::default());
+        body.accept(&"dc1".into(), here).map_err(|failure| (failure.status.as_u16(), failure.text))
+    }
+
+    #[test]
+    fn a_registration_of_the_go_client_is_read() {
+        let json = r#"{"ID":"","Node":"foobar","Address":"192.168.10.10","TaggedAddresses":{"lan":"127.0.0.1"},
+            "NodeMeta":{"somekey":"somevalue"},"Datacenter":"dc1","SkipNodeUpdate":false,"Partition":"",
+            "Locality":{"Region":"r1","Zone":"z1"},
+            "Service":{"ID":"redis1","Service":"redis","Tags":["master","v1"],"Meta":null,"Port":8000,
+              "Address":"127.0.0.1","TaggedAddresses":{"lan":{"Address":"10.0.0.1","Port":80}},
+              "Weights":{"Passing":1,"Warning":1},"EnableTagOverride":false,
+              "Locality":{"Region":"r2"},
+              "Proxy":{"TransparentProxy":{"OutboundListenerPort":808},"AccessLogs":null,"Upstreams":[{"DestinationName":"db","Datacenter":"","MeshGateway":{}}],"MeshGateway":{},"Expose":{}},
+              "Connect":{"Native":true},"CreateIndex":0,"ModifyIndex":0},
+            "Check":{"Node":"foobar","CheckID":"service:redis1","Name":"Redis health check","Notes":"Script",
+              "Status":"passing","ServiceID":"redis1","Definition":{"HTTP":"","Interval":"5s","TimeoutDuration":1000000000}},
+            "Checks":null}"#;
+        let registration = accepted(json).unwrap();
+        assert_eq!(&*registration.node.meta["somekey"], "somevalue");
+        assert_eq!(registration.node.locality.map(|locality| locality.zone), Some("z1".into()));
+        let service = registration.service.unwrap();
+        assert_eq!(service.locality.map(|locality| locality.region), Some("r2".into()));
+        assert_eq!(service.proxy.transparent_proxy.outbound_listener_port, 808);
+        assert_eq!((&*service.id, service.port, service.connect.native), ("redis1", 8000, true));
+        assert_eq!(service.tagged_addresses["lan"].port, 80);
+        assert_eq!(&*service.proxy.upstreams[0].destination_type, "");
+        let definition = serde_json::to_string(&registration.checks[0].definition).unwrap();
+        assert_eq!(definition, r#"{"Interval":"5s","Timeout":"1s"}"#);
+    }
+
+    #[test]
+    fn a_check_is_in_the_partition_of_its_node() {
+        let agreed = |names: &[InBody<'_>]| {
+            let asked = names.iter().try_fold(Asked::default(), |asked, name| asked.and(*name))?;
+            let partition = asked.partition.map_or_else(default_name, |named| named.name);
+            Ok(Tenancy::of_partition(&partition))
+        };
+        let accept = |check: &str| {
+            let json = format!(
+                r#"{{"Node":"n","Service":{{"Service":"web","Partition":"a"}},"Check":{check}}}"#
+            );
+            decode(json.as_bytes(), read).unwrap().accept(&"dc1".into(), agreed)
+        };
+        let registration = accept(r#"{"Name":"c","ServiceID":"web"}"#).unwrap();
+        assert_eq!(&*registration.checks[0].partition, "a");
+        let refused = accept(r#"{"Name":"c","ServiceID":"web","Partition":"b"}"#).unwrap_err();
+        assert!(refused.text.contains(r#"partition "b" differs from partition "a""#));
+    }
+
+    #[test]
+    fn a_proxy_without_an_agent_keeps_the_rules_of_those_with_one() {
+        let upstreams = r#"[{"DestinationName":"a","LocalBindPort":1},{"DestinationName":"b","LocalBindPort":1}]"#;
+        let proxy = format!(r#"{{"DestinationServiceName":"web","Upstreams":{upstreams}}}"#);
+        let service =
+            format!(r#"{{"Kind":"connect-proxy","Service":"p","Port":1,"Proxy":{proxy}}}"#);
+        let (status, text) =
+            accepted(&format!(r#"{{"Node":"n","Service":{service}}}"#)).unwrap_err();
+        assert_eq!(status, 500);
+        assert!(text.contains("\"127.0.0.1:1\" is specified twice"), "{text}");
+        let free = service.replacen(r#""LocalBindPort":1"#, r#""LocalBindPort":2"#, 1);
+        assert!(accepted(&format!(r#"{{"Node":"n","Service":{free}}}"#)).is_ok());
+    }
+
+    #[test]
+    fn strangers_rows_are_refused() {
+        let refused = |more: &str| accepted(&format!(r#"{{"Node":"n",{more}}}"#)).unwrap_err();
+        let text = "cannot register requests with PeerName in them";
+        assert_eq!(refused(r#""PeerName":"east""#), (500, text.into()));
+        assert_eq!(refused(r#""Datacenter":"dc9""#), (500, "No path to datacenter".into()));
+        let address = r#""Service":{"Service":"a","TaggedAddresses":{"lan":{"Port":"x"}}}"#;
+        assert!(refused(address).1.contains("Service.TaggedAddresses.lan.Port"));
+        assert_eq!(refused(r#""Bogus":1"#).1, r#"json: unknown field "Bogus""#);
+    }
+}

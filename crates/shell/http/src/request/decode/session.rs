@@ -1,0 +1,172 @@
+//! The body of `PUT /v1/session/create`. Unlike others it may have keys that mean nothing.
+
+use std::time::Duration;
+
+use model::{
+    Nullable, Session, Str, Tenancy,
+    catalog::SERF_HEALTH,
+    session::{Behavior, LOCK_DELAY, ServiceCheck},
+    tolerant::Fields,
+};
+use syntax::duration::GoDuration;
+
+use crate::{error::Failure, request::tenancy::InBody};
+
+/// A number below this is a number of seconds, not of nanoseconds.
+const FIRST_NANOSECONDS: i64 = 1_000;
+
+/// The session that is asked for. What is absent gets its default.
+#[derive(Debug, Default)]
+pub(crate) struct Body {
+    partition: Str,
+    namespace: Str,
+    name: Str,
+    node: Str,
+    lock_delay: Option<GoDuration>,
+    behavior: Str,
+    ttl: Str,
+    checks: Option<Vec<Str>>,
+    node_checks: Option<Vec<Str>>,
+    /// Whether `Checks` or `NodeChecks` is `null`, which opts out of the default check.
+    has_null_checks: bool,
+    service_checks: Nullable<Vec<ServiceCheck>>,
+}
+
+pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
+    let body = Body {
+        has_null_checks: fields.is_null("Checks") || fields.is_null("NodeChecks"),
+        partition: fields.text("Partition"),
+        namespace: fields.text("Namespace"),
+        name: fields.text("Name"),
+        node: fields.text("Node"),
+        lock_delay: fields.duration("LockDelay"),
+        behavior: fields.text("Behavior"),
+        ttl: fields.text("TTL"),
+        checks: fields.texts_if_any("Checks"),
+        node_checks: fields.texts_if_any("NodeChecks"),
+        service_checks: Nullable::read(fields, "ServiceChecks", |fields, name| {
+            fields.objects(name, |check| ServiceCheck {
+                id: check.text("ID"),
+                namespace: check.text("Namespace"),
+            })
+        }),
+    };
+    fields.ignore_others();
+    body
+}
+
+impl Body {
+    /// The session, on the node `here` unless the body names another.
+    pub(crate) fn accept(
+        self,
+        here: &Str,
+        tenancy: impl FnOnce(&[InBody<'_>]) -> Result<Tenancy, Failure>,
+    ) -> Result<Session, Failure> {
+        let Tenancy { partition, namespace } =
+            tenancy(&[InBody::new(&self.partition, &self.namespace)])?;
+        let behavior = Behavior::parse(&self.behavior).ok_or_else(|| {
+            Failure::internal(format!("Invalid Behavior setting '{}'", self.behavior))
+        })?;
+        let (checks, node_checks) = if self.has_null_checks {
+            // Consul drops the other list too. A session that names a check must end with it.
+            (self.checks.unwrap_or_default(), self.node_checks.unwrap_or_default())
+        } else {
+            settled(self.checks, self.node_checks)
+        };
+        let delay = self.lock_delay.map_or(LOCK_DELAY, |delay| {
+            let seconds = || GoDuration::from_secs(delay.0);
+            let delay = if delay.0 < FIRST_NANOSECONDS { seconds() } else { delay };
+            delay.to_std().unwrap_or(Duration::ZERO)
+        });
+        Ok(Session {
+            id: "".into(),
+            name: self.name,
+            node: if self.node.is_empty() { here.clone() } else { self.node },
+            lock_delay: u64::try_from(delay.as_nanos()).unwrap_or(u64::MAX),
+            behavior,
+            ttl: self.ttl,
+            node_checks,
+            service_checks: self.service_checks,
+            checks,
+            partition,
+            namespace,
+            create_index: 0,
+            modify_index: 0,
+        })
+    }
+}
+
+/// `Checks` and `NodeChecks` of the session. Clients that were made before 1.7 know only the first,
+/// others only the second, and an empty list of either means no checks at all.
+fn settled(checks: Option<Vec<Str>>, node_checks: Option<Vec<Str>>) -> (Vec<Str>, Vec<Str>) {
+    let default = || vec![Str::from(SERF_HEALTH)];
+    let node_checks = node_checks.unwrap_or_else(default);
+    match checks {
+        Some(checks) if checks.is_empty() => (Vec::new(), Vec::new()),
+        Some(checks) if checks != default() && !node_checks.is_empty() => (checks, node_checks),
+        _ => (Vec::new(), node_checks),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::request::body::decode;
+
+    fn accepted(json: &str) -> Result<Session, (u16, String)> {
+        let body = decode(json.as_bytes(), read).map_err(|error| (400, error.to_string()))?;
+        body.accept(&"here".into(), |_| Ok(Tenancy::default()))
+            .map_err(|failure| (failure.status.as_u16(), failure.text))
+    }
+
+    fn checks(json: &str) -> [Vec<String>; 2] {
+        let Session { checks, node_checks, .. } = accepted(json).unwrap();
+        [checks, node_checks].map(|ids| ids.iter().map(ToString::to_string).collect())
+    }
+
+    #[test]
+    fn what_is_left_out_gets_its_default() {
+        let session = accepted(r#"{"Colour": "blue"}"#).unwrap();
+        assert_eq!((&*session.node, session.behavior), ("here", Behavior::Release));
+        assert_eq!(session.lock_delay().as_secs(), 15);
+    }
+
+    #[test]
+    fn small_numbers_are_seconds() {
+        let delay = |json: &str| accepted(json).unwrap().lock_delay;
+        assert_eq!(delay(r#"{"LockDelay": 20}"#), 20_000_000_000);
+        assert_eq!(delay(r#"{"LockDelay": 20000000000}"#), 20_000_000_000);
+        assert_eq!(delay(r#"{"LockDelay": "20000ms"}"#), 20_000_000_000);
+        assert_eq!(delay(r#"{"lock_delay": "0s"}"#), 0);
+    }
+
+    #[test]
+    fn old_and_new_names_of_checks_agree() {
+        let (none, serf) = (Vec::<String>::new(), vec![SERF_HEALTH.to_owned()]);
+        assert_eq!(checks("{}"), [none.clone(), serf.clone()]);
+        for empty in [r#"{"Checks": []}"#, r#"{"NodeChecks": []}"#] {
+            assert_eq!(checks(empty), [none.clone(), none.clone()], "{empty}");
+        }
+        let old = r#"{"Checks": ["web"]}"#;
+        assert_eq!(checks(old), [vec!["web".to_owned()], serf]);
+        assert_eq!(checks(r#"{"NodeChecks": ["web"]}"#), [none, vec!["web".to_owned()]]);
+    }
+
+    #[test]
+    fn null_opts_out_of_the_default_check_but_not_of_named_ones() {
+        let (none, web) = (Vec::<String>::new(), vec!["web".to_owned()]);
+        for null in [r#"{"Checks": null}"#, r#"{"node_checks": null}"#] {
+            assert_eq!(checks(null), [none.clone(), none.clone()], "{null}");
+        }
+        let named = r#"{"Checks": null, "NodeChecks": ["web"]}"#;
+        assert_eq!(checks(named), [none.clone(), web.clone()]);
+        assert_eq!(checks(r#"{"Checks": ["web"], "NodeChecks": null}"#), [web, none]);
+        assert_eq!(checks(r#"{"ServiceChecks": null}"#)[1], [SERF_HEALTH]);
+    }
+
+    #[test]
+    fn other_behaviors_are_refused() {
+        let refused = (500, "Invalid Behavior setting 'keep'".to_owned());
+        assert_eq!(accepted(r#"{"Behavior": "keep"}"#), Err(refused));
+    }
+}

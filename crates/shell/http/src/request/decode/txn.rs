@@ -1,0 +1,230 @@
+//! The body of `PUT /v1/txn`: a list of operations, each about one thing.
+
+use http::StatusCode;
+use model::{
+    KvEntry, Node, Nullable, Str, Tenancy, TxnOperation,
+    agent::{validate_instance, validate_instance_meta},
+    catalog::Locality,
+    tenancy::default_name,
+    tolerant::{self, Fields},
+    txn::{CatalogVerb, KvVerb, MAX_OPERATIONS},
+};
+use serde::de::IgnoredAny;
+use serde_json::Value;
+
+use super::{health_check, node_service};
+use crate::{
+    error::Failure,
+    request::{
+        body::{BodyError, parse},
+        tenancy::InBody,
+    },
+};
+
+/// What is wrong with a request that can be read. Its operation is named in the answer.
+pub(crate) type Operation = Result<TxnOperation, String>;
+
+/// Reads all operations; an error if the text is not what it should be.
+pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Operation>, Failure> {
+    // First, and without keeping any: a body has room for millions, each larger in memory.
+    require_few(serde_json::from_slice::<Vec<IgnoredAny>>(bytes).map_or(0, |all| all.len()))?;
+    let undecodable = |error: &dyn std::fmt::Display| {
+        Failure::bad_request(format!("Failed to parse body: {error}"))
+    };
+    let body = parse(bytes).map_err(|error| undecodable(&error))?;
+    let operations = match &body {
+        Value::Null => &[],
+        Value::Array(operations) => operations.as_slice(),
+        _ => return Err(undecodable(&"expected a list of operations")),
+    };
+    // Again, because the first count cannot read other encodings than UTF-8.
+    require_few(operations.len())?;
+    let read = |(index, operation): (usize, &Value)| {
+        let mut malformed = None;
+        let read = tolerant::decode(operation, |fields| operation_of(fields, &mut malformed));
+        let read = read.map_err(|problem| undecodable(&BodyError::from(problem)))?;
+        let Some(cause) = malformed else { return Ok(read) };
+        Err(undecodable(&format_args!("the Value of operation {index} is not base64: {cause}")))
+    };
+    operations.iter().enumerate().map(read).collect()
+}
+
+fn require_few(count: usize) -> Result<(), Failure> {
+    if count <= MAX_OPERATIONS {
+        return Ok(());
+    }
+    let text = format!("Transaction contains too many operations ({count} > {MAX_OPERATIONS})");
+    Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, text))
+}
+
+/// `malformed` is set to why a value is not base64. That makes the whole request a bad one (400),
+/// where the error of an operation is a conflict (409), which clients retry.
+fn operation_of(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>) -> Operation {
+    let mut parts = [
+        fields.nested("KV", |fields| key(fields, malformed)),
+        fields.nested("Node", node),
+        fields.nested("Service", service),
+        fields.nested("Check", check),
+        fields.nested("Session", session),
+    ]
+    .into_iter()
+    .flatten();
+    match (parts.next(), parts.next().is_none()) {
+        (Some(operation), true) => operation,
+        (None, _) => Err("unknown operation type".to_owned()),
+        (Some(_), false) => Err("an operation is about one thing; make two of it".to_owned()),
+    }
+}
+
+fn key(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>) -> Operation {
+    let word = fields.text("Verb");
+    // Go ignores line breaks, which the `base64` command inserts.
+    let value = KvEntry::decode_value(&fields.text("Value").replace(['\r', '\n'], ""));
+    *malformed = value.as_ref().err().map(ToString::to_string);
+    let entry = KvEntry {
+        lock_index: 0,
+        key: fields.text("Key"),
+        flags: fields.number("Flags"),
+        value: value.unwrap_or_default(),
+        session: fields.text("Session"),
+        partition: fields.text("Partition"),
+        namespace: fields.text("Namespace"),
+        create_index: 0,
+        modify_index: fields.number("Index"),
+    };
+    let verb = KvVerb::parse(&word).ok_or_else(|| format!("unknown KV operation: {word}"))?;
+    if entry.key.is_empty() && !matches!(verb, KvVerb::DeleteTree) {
+        return Err("Must provide key".to_owned());
+    }
+    Ok(TxnOperation::Kv(verb, entry))
+}
+
+fn verb(fields: &mut Fields<'_, '_>, noun: &str) -> Result<CatalogVerb, String> {
+    let word = fields.text("Verb");
+    CatalogVerb::parse(&word).ok_or_else(|| format!("unknown {noun} operation: {word}"))
+}
+
+/// Reads the index to compare with, and refuses rows of peers.
+fn index(row: &mut Fields<'_, '_>) -> Result<u64, String> {
+    let index = row.number("ModifyIndex");
+    match row.text("PeerName").is_empty() {
+        true => Ok(index),
+        false => {
+            Err("a transaction can be only about rows of this cluster, not of a peer".to_owned())
+        }
+    }
+}
+
+fn node(fields: &mut Fields<'_, '_>) -> Operation {
+    let verb = verb(fields, "node");
+    let row = fields.nested("Node", |row| {
+        let index = index(row);
+        row.ignore(&["CreateIndex"]);
+        let node = Node {
+            id: row.text("ID"),
+            node: row.text("Node"),
+            address: row.text("Address"),
+            datacenter: row.text("Datacenter"),
+            partition: row.text("Partition"),
+            peer_name: "".into(),
+            tagged_addresses: Nullable::read(row, "TaggedAddresses", Fields::text_map),
+            meta: Nullable::read(row, "Meta", Fields::text_map),
+            locality: row.nested("Locality", Locality::read),
+            create_index: 0,
+            modify_index: 0,
+        };
+        Ok(Box::new(Node { modify_index: index?, ..node }))
+    });
+    Ok(TxnOperation::Node(verb?, row.unwrap_or_else(|| Err("Must provide node".to_owned()))?))
+}
+
+fn service(fields: &mut Fields<'_, '_>) -> Operation {
+    let (verb, node) = (verb(fields, "service"), fields.text("Node"));
+    let row = fields.nested("Service", |row| {
+        let index = index(row);
+        // What an agent says of its own services beside what the catalog knows.
+        row.ignore(&["ContentHash", "Datacenter"]);
+        let mut service = node_service::read(row);
+        service.modify_index = index?;
+        Ok(Box::new(service))
+    });
+    let (verb, row) = (verb?, row.unwrap_or_else(|| Err("Must provide service".to_owned()))?);
+    if matches!(verb, CatalogVerb::Set | CatalogVerb::Cas) {
+        validate_instance(&row).map_err(|broken| broken.to_string())?;
+        validate_instance_meta(&node, &row)?;
+    }
+    Ok(TxnOperation::Service(verb, node, row))
+}
+
+fn check(fields: &mut Fields<'_, '_>) -> Operation {
+    let verb = verb(fields, "check");
+    let row = fields.nested("Check", |row| {
+        let index = index(row);
+        let mut check = health_check::read(row);
+        check.modify_index = index?;
+        Ok(Box::new(check))
+    });
+    Ok(TxnOperation::Check(verb?, row.unwrap_or_else(|| Err("Must provide check".to_owned()))?))
+}
+
+/// Sessions can only be ended.
+fn session(fields: &mut Fields<'_, '_>) -> Operation {
+    let word = fields.text("Verb");
+    let row = fields.nested("Session", |row| {
+        let tenancy =
+            Tenancy { partition: row.text("Partition"), namespace: row.text("Namespace") };
+        let id = row.text("ID");
+        row.ignore_others();
+        (tenancy, id)
+    });
+    match (&*word, row) {
+        ("delete", Some((tenancy, id))) if !id.is_empty() => {
+            Ok(TxnOperation::EndSession(tenancy, id))
+        }
+        ("delete", _) => Err("Must provide ID".to_owned()),
+        _ => Err(format!("unknown session operation: {word}")),
+    }
+}
+
+/// Fills in datacenter, partition and namespace where the operation leaves them out.
+pub(crate) fn settle(
+    operation: &mut TxnOperation,
+    datacenter: &Str,
+    tenancy: impl FnOnce(&[InBody<'_>]) -> Result<Tenancy, Failure>,
+) -> Result<(), Failure> {
+    if let TxnOperation::Node(_, node) = operation
+        && node.datacenter.is_empty()
+    {
+        node.datacenter = datacenter.clone();
+    }
+    let mut none = Str::default();
+    let (partition, namespace) = match operation {
+        TxnOperation::Kv(_, entry) => (&mut entry.partition, &mut entry.namespace),
+        TxnOperation::Node(_, node) => (&mut node.partition, &mut none),
+        TxnOperation::Service(_, _, service) => (&mut service.partition, &mut service.namespace),
+        TxnOperation::Check(_, check) => (&mut check.partition, &mut check.namespace),
+        TxnOperation::EndSession(place, _) => (&mut place.partition, &mut place.namespace),
+    };
+    let found = tenancy(&[InBody::new(partition, namespace)])?;
+    (*partition, *namespace) = (found.partition, found.namespace);
+    if let TxnOperation::Check(_, check) = operation
+        && check.service_id.is_empty()
+    {
+        // Checks of nodes belong to no namespace.
+        check.namespace = default_name();
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn operations_are_counted_before_any_is_read() {
+        let unreadable = |count| format!("[{}]", vec!["{\"No\":0}"; count].join(","));
+        let status = |count| read(unreadable(count).as_bytes()).unwrap_err().status;
+        assert_eq!(status(MAX_OPERATIONS), StatusCode::BAD_REQUEST);
+        assert_eq!(status(MAX_OPERATIONS + 1), StatusCode::PAYLOAD_TOO_LARGE);
+    }
+}

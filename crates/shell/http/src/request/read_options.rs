@@ -1,0 +1,250 @@
+//! How a read wants to be answered: `?index`, `?wait`, `?stale` and the like.
+
+use std::time::Duration;
+
+use http::{HeaderMap, header::CACHE_CONTROL};
+use server::{Consistency, ReadOptions};
+use syntax::duration::GoDuration;
+
+use crate::{error::Failure, uri::query::Params};
+
+/// What the agent's configuration says of blocking reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct WaitLimits {
+    /// `default_query_time`: the wait of requests that name none.
+    pub(crate) default: Duration,
+    /// `max_query_time`: the longest wait.
+    pub(crate) longest: Duration,
+    /// `http_config.use_cache`: whether `?cached` is heeded.
+    pub(crate) use_cache: bool,
+}
+
+/// The options of one read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ReadRequest {
+    /// The answer must have a higher index than this; 0 asks for an answer at once.
+    pub(crate) min_index: u64,
+    /// How long to wait for a higher index, before jitter.
+    pub(crate) wait: Duration,
+    /// Which server may answer.
+    pub(crate) consistency: Consistency,
+    /// With [`Consistency::Stale`]: if this server's data may be older than this, the leader
+    /// answers instead.
+    pub(crate) max_stale: Option<Duration>,
+    /// `?cached` was given.
+    pub(crate) cached: bool,
+    /// `Cache-Control: max-age`: a cached answer that may be older than this does not count as a
+    /// hit.
+    pub(crate) max_age: Option<Duration>,
+}
+
+impl ReadRequest {
+    /// Reads the options of a request to a server of `datacenter`.
+    pub(crate) fn parse(
+        params: &Params,
+        headers: &HeaderMap,
+        limits: WaitLimits,
+        datacenter: &str,
+    ) -> Result<Self, Failure> {
+        require_datacenter(params, datacenter)?;
+        let min_index = match params.get("index") {
+            "" => 0,
+            text => text.parse().map_err(|_| Failure::bad_request("Invalid index"))?,
+        };
+        let wait = match params.get("wait") {
+            "" => Duration::ZERO,
+            text => wait(text).ok_or_else(|| Failure::bad_request("Invalid wait time"))?,
+        };
+        let wait = if wait.is_zero() { limits.default } else { wait };
+        let max_stale = match params.get("max_stale") {
+            "" => None,
+            text => Some(wait_of(text).ok_or_else(|| {
+                Failure::bad_request(format!("Invalid max_stale value {text:?}"))
+            })?)
+            .filter(|age| !age.is_zero()),
+        };
+        let stale = params.has("stale") || max_stale.is_some();
+        let (consistent, cached) =
+            (params.has("consistent"), limits.use_cache && params.has("cached"));
+        let conflict = |first: &str| {
+            let text = format!("Cannot specify ?{first} with ?consistent, conflicting semantics.");
+            Err(Failure::bad_request(text))
+        };
+        if stale && consistent {
+            return conflict("stale");
+        }
+        if cached && consistent {
+            return conflict("cached");
+        }
+        let max_age = max_age(headers)?;
+        Ok(Self {
+            min_index,
+            wait: wait.min(limits.longest),
+            consistency: match (consistent, stale && !params.has("leader")) {
+                (true, _) => Consistency::Consistent,
+                (false, true) => Consistency::Stale,
+                (false, false) => Consistency::Default,
+            },
+            max_stale,
+            cached,
+            max_age,
+        })
+    }
+
+    /// The same options, but only the leader may answer. Reads of peerings need this.
+    pub(crate) const fn by_leader(self) -> Self {
+        Self { consistency: Consistency::Default, max_stale: None, ..self }
+    }
+
+    /// How long to wait at an endpoint with a `default` of its own, which counts if the request
+    /// names no wait (`absent`).
+    pub(crate) const fn wait_or(&self, default: Duration, absent: bool) -> Duration {
+        if absent { default } else { self.wait }
+    }
+
+    /// The same options, but this server answers from what it has.
+    pub(crate) const fn by_store(self) -> Self {
+        Self { consistency: Consistency::Stale, max_stale: None, ..self }
+    }
+
+    /// The same options, but without waiting.
+    pub(crate) const fn at_once(self) -> Self {
+        Self { min_index: 0, ..self }
+    }
+
+    /// The options for the door. `chance` is between 0 and 1 and adds up to a sixteenth to the
+    /// wait, so that clients that were woken together do not all come back together.
+    pub(crate) fn options(&self, chance: f64) -> ReadOptions {
+        ReadOptions {
+            min_index: self.min_index,
+            wait: self.wait + self.wait.mul_f64(chance.clamp(0.0, 1.0) / 16.0),
+            consistency: self.consistency,
+        }
+    }
+}
+
+/// Refuses a request for another datacenter.
+pub(crate) fn require_datacenter(params: &Params, datacenter: &str) -> Result<(), Failure> {
+    require_own(params.value("datacenter").unwrap_or_else(|| params.get("dc")), datacenter)
+}
+
+/// Refuses what names another datacenter than our `own`; nothing means ours.
+pub(crate) fn require_own(named: &str, own: &str) -> Result<(), Failure> {
+    match named.is_empty() || named.eq_ignore_ascii_case(own) {
+        true => Ok(()),
+        false => Err(Failure::internal("No path to datacenter")),
+    }
+}
+
+/// Reads a duration; a negative one counts as not given.
+fn wait(text: &str) -> Option<Duration> {
+    let span: GoDuration = text.parse().ok()?;
+    Some(span.to_std().unwrap_or_default())
+}
+
+/// Reads a duration that is not negative.
+fn wait_of(text: &str) -> Option<Duration> {
+    text.parse::<GoDuration>().ok()?.to_std()
+}
+
+/// How old a cached answer may be. A `max-age` or `stale-if-error` that cannot be read is an error.
+/// Other directives have no effect: a store that follows its leader needs no revalidation.
+fn max_age(headers: &HeaderMap) -> Result<Option<Duration>, Failure> {
+    let Some(value) = headers.get(CACHE_CONTROL) else { return Ok(None) };
+    let text = String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase();
+    let mut max_age = None;
+    for directive in text.split(',').map(str::trim) {
+        let (name, seconds) = directive.split_once('=').unwrap_or((directive, ""));
+        if !matches!(name, "max-age" | "stale-if-error") {
+            continue;
+        }
+        let unreadable = |_| Failure::bad_request("Invalid Cache-Control header.");
+        let seconds = Duration::from_secs(seconds.parse().map_err(unreadable)?);
+        if name == "max-age" {
+            max_age = Some(seconds);
+        }
+    }
+    Ok(max_age)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LIMITS: WaitLimits = WaitLimits {
+        default: Duration::from_secs(300),
+        longest: Duration::from_secs(600),
+        use_cache: true,
+    };
+
+    fn parsed(query: &str) -> Result<ReadRequest, (u16, String)> {
+        with_headers(query, &HeaderMap::new())
+    }
+
+    fn with_headers(query: &str, headers: &HeaderMap) -> Result<ReadRequest, (u16, String)> {
+        ReadRequest::parse(&Params::parse(query).unwrap(), headers, LIMITS, "dc1")
+            .map_err(|failure| (failure.status.as_u16(), failure.text))
+    }
+
+    #[test]
+    fn waits_have_a_default_and_a_cap() {
+        let wait = |query| parsed(query).unwrap().wait.as_secs();
+        assert_eq!((wait(""), wait("wait=10s"), wait("wait=1h")), (300, 10, 600));
+        assert_eq!((wait("wait=0s"), wait("wait=-5s")), (300, 300));
+        assert_eq!(parsed("index=12&wait=1m").unwrap().min_index, 12);
+    }
+
+    #[test]
+    fn jitter_adds_up_to_a_sixteenth() {
+        let request = parsed("wait=16s").unwrap();
+        assert_eq!(request.options(0.0).wait, Duration::from_secs(16));
+        assert_eq!(request.options(1.0).wait, Duration::from_secs(17));
+    }
+
+    #[test]
+    fn bad_values_have_the_official_texts() {
+        assert_eq!(parsed("index=x"), Err((400, "Invalid index".into())));
+        assert_eq!(parsed("index=-1"), Err((400, "Invalid index".into())));
+        assert_eq!(parsed("wait=10"), Err((400, "Invalid wait time".into())));
+        assert_eq!(parsed("max_stale=x"), Err((400, "Invalid max_stale value \"x\"".into())));
+        assert_eq!(parsed("dc=dc9"), Err((500, "No path to datacenter".into())));
+        assert!(parsed("dc=DC1").is_ok());
+    }
+
+    #[test]
+    fn consistency_has_three_grades_and_two_conflicts() {
+        let consistency = |query| parsed(query).unwrap().consistency;
+        assert_eq!(consistency(""), Consistency::Default);
+        assert_eq!(consistency("stale"), Consistency::Stale);
+        assert_eq!(consistency("stale&leader"), Consistency::Default);
+        assert_eq!(consistency("max_stale=10s"), Consistency::Stale);
+        assert_eq!(consistency("consistent="), Consistency::Consistent);
+        let conflict = "Cannot specify ?stale with ?consistent, conflicting semantics.";
+        assert_eq!(parsed("stale&consistent"), Err((400, conflict.into())));
+        let conflict = "Cannot specify ?cached with ?consistent, conflicting semantics.";
+        assert_eq!(parsed("cached&consistent"), Err((400, conflict.into())));
+        assert_eq!(parsed("stale").unwrap().by_leader().consistency, Consistency::Default);
+    }
+
+    #[test]
+    fn cached_means_nothing_where_the_cache_is_off() {
+        let off = WaitLimits { use_cache: false, ..LIMITS };
+        let params = Params::parse("cached&consistent").unwrap();
+        let request = ReadRequest::parse(&params, &HeaderMap::new(), off, "dc1").unwrap();
+        assert!(!request.cached && parsed("cached").unwrap().cached);
+    }
+
+    #[test]
+    fn cache_control_must_be_readable() {
+        let with = |value: &'static str| {
+            let mut headers = HeaderMap::new();
+            headers.insert(CACHE_CONTROL, value.parse().unwrap());
+            with_headers("cached", &headers).map(|request| request.max_age)
+        };
+        let seconds = |seconds| Some(Duration::from_secs(seconds));
+        assert_eq!(with("Max-Age=30, must-revalidate, stale-if-error=10"), Ok(seconds(30)));
+        assert_eq!(with("no-cache"), Ok(None));
+        assert_eq!(with("max-age=x"), Err((400, "Invalid Cache-Control header.".into())));
+        assert_eq!(with("max-age"), Err((400, "Invalid Cache-Control header.".into())));
+    }
+}

@@ -1,0 +1,72 @@
+//! A request body that its handler reads chunk by chunk, after it has checked the permission.
+
+use std::{
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use http::StatusCode;
+use http_body_util::{BodyExt, combinators::UnsyncBoxBody};
+use hyper::body::Body;
+
+use crate::{error::Failure, request::body};
+
+/// How long a client may send nothing.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// An unread body. The mutex is never locked: it only makes a request `Sync`.
+pub(crate) struct Upload(Mutex<UnsyncBoxBody<Bytes, String>>);
+
+impl Upload {
+    pub(crate) fn new<B>(body: B) -> Self
+    where
+        B: Body<Data = Bytes> + Send + 'static,
+        B::Error: std::fmt::Display,
+    {
+        Self(Mutex::new(body.map_err(|error| error.to_string()).boxed_unsync()))
+    }
+
+    fn body(&mut self) -> &mut UnsyncBoxBody<Bytes, String> {
+        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The number of bytes that are still to come by `Content-Length`; 0 without that header.
+    pub(crate) fn announced_size(&mut self) -> u64 {
+        self.body().size_hint().lower()
+    }
+
+    /// The next bytes; `None` at the end.
+    pub(crate) async fn next_chunk(&mut self) -> Result<Option<Bytes>, Failure> {
+        let Ok(frame) = tokio::time::timeout(STALL_TIMEOUT, self.body().frame()).await else {
+            let text = format!("the request's body stalled for {} s", STALL_TIMEOUT.as_secs());
+            return Err(Failure::new(StatusCode::REQUEST_TIMEOUT, text));
+        };
+        let frame = frame.transpose().map_err(|error| {
+            Failure::bad_request(format!("the request's body did not arrive whole: {error}"))
+        })?;
+        // Trailers have no data.
+        Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
+    }
+
+    /// See [`body::discard`].
+    pub(crate) async fn discard(&mut self) {
+        body::discard(self.body()).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::StreamBody;
+    use hyper::body::Frame;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_upload_times_out() {
+        let stalled = futures_util::stream::pending::<Result<Frame<Bytes>, String>>();
+        let failure = Upload::new(StreamBody::new(stalled)).next_chunk().await.unwrap_err();
+        assert_eq!(failure.status, StatusCode::REQUEST_TIMEOUT);
+        assert_eq!(failure.text, "the request's body stalled for 120 s");
+    }
+}

@@ -1,0 +1,98 @@
+//! Compression of large answers for clients that take it.
+
+use std::io::{self, Write};
+
+use bytes::Bytes;
+use flate2::{Compression, write::GzEncoder};
+use http::{
+    HeaderMap, HeaderValue,
+    header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE},
+};
+
+use crate::response::reply::{ARCHIVE, Kept, PROFILE, Reply};
+
+/// Smallest body that is compressed, in bytes. Smaller ones fit into one packet anyway.
+const THRESHOLD: usize = 1400;
+/// How hard to try, from 1 to 9, where many readers get the result, and where one does.
+const FOR_MANY: u32 = 6;
+const FOR_ONE: u32 = 4;
+
+/// Whether the client takes gzip.
+pub(crate) fn is_accepted(headers: &HeaderMap) -> bool {
+    let values = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
+    values.flat_map(|value| value.split(',')).any(|coding| {
+        let (name, quality) = coding.split_once(';').unwrap_or((coding, ""));
+        let refused = quality
+            .trim()
+            .strip_prefix("q=")
+            .and_then(|quality| quality.trim().parse::<f32>().ok())
+            .is_some_and(|quality| quality <= 0.0);
+        name.trim().eq_ignore_ascii_case("gzip") && !refused
+    })
+}
+
+/// Compresses the body if that is worth it. A body that is kept for other readers is compressed
+/// once for all of them.
+pub(crate) fn compress(reply: &mut Reply) {
+    if reply.stream.is_some()
+        || reply.body.len() < THRESHOLD
+        || reply.headers.contains_key(CONTENT_ENCODING)
+        || reply.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == ARCHIVE || kind == PROFILE)
+    {
+        return;
+    }
+    let packed = match &reply.kept {
+        Some(Kept { answer, form }) => {
+            answer.encoded(&format!("gzip {form}"), |_| packed(&reply.body, FOR_MANY))
+        }
+        None => packed(&reply.body, FOR_ONE).map(Bytes::from),
+    };
+    // Writing to memory cannot fail. If it did, the uncompressed body would do as well.
+    if let Ok(packed) = packed {
+        reply.body = packed;
+        reply.headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    }
+}
+
+fn packed(body: &[u8], level: u32) -> io::Result<Vec<u8>> {
+    let capacity = body.len() / 4;
+    let mut encoder = GzEncoder::new(Vec::with_capacity(capacity), Compression::new(level));
+    encoder.write_all(body)?;
+    encoder.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+
+    use flate2::read::GzDecoder;
+
+    use super::*;
+
+    fn accepted(value: &'static str) -> bool {
+        let mut headers = HeaderMap::new();
+        headers.insert(ACCEPT_ENCODING, HeaderValue::from_static(value));
+        is_accepted(&headers)
+    }
+
+    #[test]
+    fn clients_say_what_they_take() {
+        assert!(accepted("gzip") && accepted("deflate, GZIP;q=0.5"));
+        assert!(!accepted("identity") && !accepted("gzip;q=0") && !is_accepted(&HeaderMap::new()));
+    }
+
+    #[test]
+    fn large_bodies_are_compressed_and_small_ones_not() {
+        let mut small = Reply::text("a".repeat(THRESHOLD - 1));
+        compress(&mut small);
+        assert!(!small.headers.contains_key(CONTENT_ENCODING) && small.body.len() == THRESHOLD - 1);
+
+        let text = "abc".repeat(1000);
+        let mut large = Reply::text(text.clone());
+        compress(&mut large);
+        assert_eq!(large.headers[CONTENT_ENCODING], "gzip");
+        let mut plain = String::new();
+        GzDecoder::new(&large.body[..]).read_to_string(&mut plain).unwrap();
+        assert_eq!(plain, text);
+    }
+}

@@ -1,0 +1,144 @@
+//! What a reader is told beside the data itself: its index, how fresh it is, and where it comes
+//! from.
+
+use http::{HeaderMap, HeaderName, HeaderValue, header::AGE};
+use model::Timestamp;
+use server::{Consistency, ReadAnswer};
+
+use crate::response::cached::Cached;
+
+const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
+const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
+const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
+const CONSISTENCY: HeaderName = HeaderName::from_static("x-consul-effective-consistency");
+const BACKEND: HeaderName = HeaderName::from_static("x-consul-query-backend");
+pub(crate) const CUT: HeaderName = HeaderName::from_static("x-consul-results-filtered-by-acls");
+const CACHE: HeaderName = HeaderName::from_static("x-cache");
+
+/// The metadata of one answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Meta {
+    /// The answer's index, never 0. A reader gives it back in `?index=` to wait for what comes
+    /// after.
+    pub(crate) index: u64,
+    /// Whether the cluster has a leader.
+    pub(crate) known_leader: bool,
+    /// Milliseconds since the answering server last heard from the leader.
+    pub(crate) last_contact: u128,
+    /// Everything committed before this time, by the clock of the server that answered, is in the
+    /// answer.
+    pub(crate) at: Timestamp,
+    /// When the server answered, by the same clock.
+    pub(crate) now: Timestamp,
+    /// `leader`, `stale` or `consistent`; printed only by endpoints that offer the choice.
+    pub(crate) consistency: Option<&'static str>,
+    /// Whether rows were left out that the client may not see.
+    pub(crate) is_cut: bool,
+    /// Whether the answer came from the cache; printed only by endpoints that know `?cached`.
+    pub(crate) cached: Option<Cached>,
+}
+
+impl Meta {
+    /// The metadata of an answer from the query door.
+    pub(crate) fn of(answer: &ReadAnswer) -> Self {
+        Self {
+            index: answer.index.max(1),
+            known_leader: answer.known_leader,
+            last_contact: answer.last_contact.as_millis(),
+            at: answer.at,
+            now: answer.now,
+            is_cut: answer.is_cut,
+            consistency: None,
+            cached: None,
+        }
+    }
+
+    /// The same metadata with `consistency` set.
+    pub(crate) const fn made(mut self, consistency: Consistency) -> Self {
+        self.consistency = Some(match consistency {
+            Consistency::Default => "leader",
+            Consistency::Stale => "stale",
+            Consistency::Consistent => "consistent",
+        });
+        self
+    }
+
+    /// Writes the headers.
+    pub(crate) fn write(&self, headers: &mut HeaderMap) {
+        let known = if self.known_leader { "true" } else { "false" };
+        headers.insert(INDEX, HeaderValue::from(self.index));
+        headers.insert(KNOWN_LEADER, HeaderValue::from_static(known));
+        let last_contact = u64::try_from(self.last_contact).unwrap_or(u64::MAX);
+        headers.insert(LAST_CONTACT, HeaderValue::from(last_contact));
+        headers.insert(BACKEND, HeaderValue::from_static("blocking-query"));
+        if let Some(consistency) = self.consistency {
+            headers.insert(CONSISTENCY, HeaderValue::from_static(consistency));
+        }
+        if self.is_cut {
+            headers.insert(CUT, HeaderValue::from_static("true"));
+        }
+        if let Some(cached) = self.cached {
+            write_cached(cached, headers);
+        }
+    }
+}
+
+/// Writes the headers that tell whether the answer came from the cache.
+pub(crate) fn write_cached(cached: Cached, headers: &mut HeaderMap) {
+    match cached {
+        Cached::Miss => {
+            headers.insert(CACHE, HeaderValue::from_static("MISS"));
+        }
+        Cached::Hit(age) => {
+            headers.insert(CACHE, HeaderValue::from_static("HIT"));
+            headers.insert(AGE, HeaderValue::from(age));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn meta() -> Meta {
+        let at = Timestamp::from_millis(5);
+        Meta {
+            index: 7,
+            known_leader: true,
+            last_contact: 0,
+            at,
+            now: at,
+            is_cut: false,
+            consistency: None,
+            cached: None,
+        }
+    }
+
+    fn printed(meta: &Meta) -> Vec<String> {
+        let mut headers = HeaderMap::new();
+        meta.write(&mut headers);
+        let mut lines: Vec<_> = headers
+            .iter()
+            .map(|(name, value)| format!("{name}: {}", value.to_str().unwrap()))
+            .collect();
+        lines.sort();
+        lines
+    }
+
+    #[test]
+    fn headers_are_those_of_the_golden() {
+        assert_eq!(
+            printed(&meta()),
+            [
+                "x-consul-index: 7",
+                "x-consul-knownleader: true",
+                "x-consul-lastcontact: 0",
+                "x-consul-query-backend: blocking-query",
+            ]
+        );
+        let made = printed(&meta().made(Consistency::Default));
+        assert_eq!(made[0], "x-consul-effective-consistency: leader");
+        let hit = printed(&Meta { cached: Some(Cached::Hit(2)), ..meta() });
+        assert_eq!((&*hit[0], &*hit[1]), ("age: 2", "x-cache: HIT"));
+    }
+}

@@ -1,0 +1,7 @@
+//! Connection handling below the API: the accept loop and the adapters around hyper.
+
+pub(crate) mod h2_reset;
+pub(crate) mod lenient_uri;
+pub(crate) mod overload;
+pub(crate) mod self_wake;
+pub(crate) mod serve;

@@ -1,0 +1,155 @@
+//! `curl 'https://HOST/v1/agent/services?filter=Service=="web"'` sends its quotes as they are. Over
+//! HTTP/1.1 they are escaped on their way to hyper ([`crate::transport::lenient_uri`]). Over HTTP/2 they are
+//! packed, and all that hyper does is to break the request off as a protocol error. Clients that
+//! are told to use HTTP/1.1 instead do so by themselves; so that is what they are told.
+
+use std::{
+    io::Result,
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// Length of a frame's head, in bytes (RFC 9113, 4.1).
+const HEAD: usize = 9;
+/// The frame that breaks a request off: its type, and the length of what follows its head.
+const RST_STREAM: (u8, usize) = (3, 4);
+/// Reasons to do so (RFC 9113, 7).
+const PROTOCOL_ERROR: u8 = 0x1;
+const HTTP_1_1_REQUIRED: u8 = 0xd;
+
+/// A byte stream with a client who speaks HTTP/2. What is read is left alone.
+#[derive(Debug)]
+pub(crate) struct Resets<S> {
+    stream: S,
+    written: Place,
+}
+
+/// A place in the frames that are written.
+#[derive(Clone, Copy, Debug, Default)]
+struct Place {
+    head: [u8; HEAD],
+    /// Number of bytes of the frame before this place, with its head.
+    passed: usize,
+    /// Whether all bytes behind the head have been zero.
+    is_small: bool,
+}
+
+impl<S> Resets<S> {
+    /// Wraps a stream to which nothing was written yet.
+    pub(crate) fn new(stream: S) -> Self {
+        Self { stream, written: Place::default() }
+    }
+}
+
+impl Place {
+    /// Length of what follows the frame's head.
+    fn length(&self) -> usize {
+        let [high, middle, low, ..] = self.head;
+        usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low)
+    }
+
+    fn is_in_reset(&self) -> bool {
+        self.passed >= HEAD && (self.head[3], self.length()) == RST_STREAM
+    }
+
+    /// Passes these bytes, but none whose place is that of a protocol error. The number of bytes
+    /// that it passed.
+    fn pass(&mut self, bytes: &[u8]) -> usize {
+        let mut done = 0;
+        while let Some(&byte) = bytes.get(done) {
+            let is_last = self.passed == HEAD + RST_STREAM.1 - 1;
+            if self.is_in_reset() && is_last && self.is_small && byte == PROTOCOL_ERROR {
+                break;
+            }
+            done += self.step(byte, bytes.len() - done);
+        }
+        done
+    }
+
+    /// Passes one byte, or all that are left of a frame that is no reset, but at most `most`.
+    fn step(&mut self, byte: u8, most: usize) -> usize {
+        let mut step = 1;
+        if let Some(place) = self.head.get_mut(self.passed) {
+            *place = byte;
+            self.is_small = true;
+        } else if self.is_in_reset() {
+            self.is_small &= byte == 0;
+        } else {
+            step = most.min(HEAD + self.length() - self.passed);
+        }
+        self.passed += step;
+        if self.passed >= HEAD && self.passed == HEAD + self.length() {
+            self.passed = 0;
+        }
+        step
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Resets<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, buffer)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Resets<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<Result<usize>> {
+        let this = &mut *self;
+        let unchanged = this.written.clone().pass(bytes);
+        let out = match bytes {
+            [PROTOCOL_ERROR, ..] if unchanged == 0 => &[HTTP_1_1_REQUIRED],
+            _ => &bytes[..unchanged],
+        };
+        let written = std::task::ready!(Pin::new(&mut this.stream).poll_write(cx, out))?;
+        this.written.pass(&out[..written]);
+        Poll::Ready(Ok(written))
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncWriteExt;
+
+    use super::*;
+
+    /// Settings, data that looks like a reset, and three resets: for a protocol error, for another
+    /// reason, and for a protocol error again.
+    const SENT: &[u8] = b"\0\0\0\x04\0\0\0\0\0\
+        \0\0\x0d\0\x01\0\0\0\x01\0\0\x04\x03\0\0\0\0\x01\0\0\0\x01\
+        \0\0\x04\x03\0\0\0\0\x03\0\0\0\x01\
+        \0\0\x04\x03\0\0\0\0\x05\0\x01\0\x01\
+        \0\0\x04\x03\0\0\0\0\x07\0\0\0\x01\0\0\0\x04\x01\0\0\0\0";
+    const READ: &[u8] = b"\0\0\0\x04\0\0\0\0\0\
+        \0\0\x0d\0\x01\0\0\0\x01\0\0\x04\x03\0\0\0\0\x01\0\0\0\x01\
+        \0\0\x04\x03\0\0\0\0\x03\0\0\0\x0d\
+        \0\0\x04\x03\0\0\0\0\x05\0\x01\0\x01\
+        \0\0\x04\x03\0\0\0\0\x07\0\0\0\x0d\0\0\0\x04\x01\0\0\0\0";
+
+    #[tokio::test]
+    async fn only_protocol_errors_become_calls_for_http_1_however_they_are_written() {
+        for piece in 1..=SENT.len() {
+            let mut resets = Resets::new(Vec::new());
+            for bytes in SENT.chunks(piece) {
+                resets.write_all(bytes).await.unwrap();
+            }
+            assert_eq!(resets.stream, READ, "{piece} bytes at a time");
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! Request targets as people type them: `curl 'HOST/v1/agent/services?filter=Service=="web"'` sends
+//! the quotes as they are. Go's servers read such a target; hyper refuses it before anybody sees
+//! the request. So what may not stand in a target is escaped on its way to hyper.
+
+mod scanner;
+
+use std::{
+    io::{Error, ErrorKind, IoSlice, Result},
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use bytes::{Buf, Bytes};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    time::{Sleep, sleep},
+};
+
+use self::scanner::Heads;
+
+/// A byte stream with a client who speaks HTTP/1, read with escaped targets. Nothing is copied
+/// unless there is something to escape.
+#[derive(Debug)]
+pub(crate) struct Targets<S> {
+    stream: S,
+    heads: Heads,
+    /// Read and escaped, but longer than the room that the reader had.
+    left: Bytes,
+    /// Longest time for a head, and for the first one to begin. Between requests a client may be
+    /// silent for as long as it likes.
+    patience: Duration,
+    /// The end of that time; `None` while there is nothing to wait for.
+    deadline: Option<Pin<Box<Sleep>>>,
+}
+
+impl<S> Targets<S> {
+    /// Wraps a stream from which nothing was read yet. Reads fail as timed out when a head takes
+    /// longer than `patience`. Must be called within a tokio runtime.
+    pub(crate) fn within(patience: Duration, stream: S) -> Self {
+        let deadline = Some(Box::pin(sleep(patience)));
+        Self { stream, heads: Heads::default(), left: Bytes::new(), patience, deadline }
+    }
+
+    /// What a reader is told that must wait.
+    fn wait(&mut self, cx: &mut Context<'_>) -> Poll<Result<()>> {
+        let Some(deadline) = &mut self.deadline else { return Poll::Pending };
+        let late = || Err(Error::new(ErrorKind::TimedOut, "the request's head took too long"));
+        deadline.as_mut().poll(cx).map(|()| late())
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Targets<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<Result<()>> {
+        let this = &mut *self;
+        if this.left.is_empty() {
+            let before = buffer.filled().len();
+            match Pin::new(&mut this.stream).poll_read(cx, buffer) {
+                Poll::Ready(read) => read?,
+                Poll::Pending => return this.wait(cx),
+            }
+            let read = buffer.filled().get(before..).unwrap_or_default();
+            let special = this.heads.follow(read);
+            if !this.heads.is_within_head() {
+                this.deadline = None;
+            } else if this.deadline.is_none() {
+                this.deadline = Some(Box::pin(sleep(this.patience)));
+            }
+            if special.is_empty() {
+                return Poll::Ready(Ok(()));
+            }
+            this.left = escaped(read, &special).into();
+            buffer.set_filled(before);
+        }
+        let length = this.left.len().min(buffer.remaining());
+        buffer.put_slice(&this.left[..length]);
+        this.left.advance(length);
+        Poll::Ready(Ok(()))
+    }
+}
+
+/// The bytes with `%3C` and the like at these places, which are in order.
+fn escaped(bytes: &[u8], places: &[usize]) -> Vec<u8> {
+    let mut escaped = Vec::with_capacity(bytes.len() + 2 * places.len());
+    let mut done = 0;
+    for &place in places {
+        escaped.extend_from_slice(&bytes[done..place]);
+        escaped.extend_from_slice(format!("%{:02X}", bytes[place]).as_bytes());
+        done = place + 1;
+    }
+    escaped.extend_from_slice(&bytes[done..]);
+    escaped
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Targets<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    const PATIENCE: Duration = Duration::from_secs(120);
+
+    #[tokio::test(start_paused = true)]
+    async fn only_between_requests_a_client_may_be_silent() {
+        let (mut client, ours) = tokio::io::duplex(4096);
+        let mut targets = Targets::within(PATIENCE, ours);
+        let mut buffer = [0; 4096];
+        client.write_all(b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
+        assert_ne!(targets.read(&mut buffer).await.unwrap(), 0);
+        let silence = tokio::time::timeout(30 * PATIENCE, targets.read(&mut buffer)).await;
+        assert!(silence.is_err(), "{silence:?}");
+        client.write_all(b"GET /v1/kv/b HTTP").await.unwrap();
+        assert_ne!(targets.read(&mut buffer).await.unwrap(), 0);
+        let late = targets.read(&mut buffer).await.unwrap_err();
+        assert_eq!(late.kind(), ErrorKind::TimedOut);
+        let (_client, ours) = tokio::io::duplex(64);
+        let late = Targets::within(PATIENCE, ours).read(&mut buffer).await.unwrap_err();
+        assert_eq!(late.kind(), ErrorKind::TimedOut, "nothing was ever asked");
+    }
+
+    /// Two requests with bodies that look like heads, and a third one behind them.
+    const SENT: &[u8] =
+        b"PUT /v1/kv/a<b>?c=\"d\" HTTP/1.1\r\nHost: \"x\"\r\nContent-Length: 17\r\n\r\n\
+        GET /<\">\r\n\r\nGET <\
+        PUT /gr\xc3\xbcn#1 HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n\
+        8;x=\"y\"\r\nGET /<> \r\n2\r\n<>\r\n0\r\nX: <\r\n\r\n\
+        GET /v1/agent/services?filter=Service==\"web\" HTTP/1.1\r\nHost: x\r\n\r\n";
+    const READ: &[u8] =
+        b"PUT /v1/kv/a%3Cb%3E?c=%22d%22 HTTP/1.1\r\nHost: \"x\"\r\nContent-Length: 17\r\n\r\n\
+        GET /<\">\r\n\r\nGET <\
+        PUT /gr%C3%BCn%231 HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n\
+        8;x=\"y\"\r\nGET /<> \r\n2\r\n<>\r\n0\r\nX: <\r\n\r\n\
+        GET /v1/agent/services?filter=Service==%22web%22 HTTP/1.1\r\nHost: x\r\n\r\n";
+
+    /// What is read, `room` bytes at a time, of pieces that end at these places.
+    fn read(ends: &[usize], room: usize) -> Vec<u8> {
+        let mut stream: Box<dyn AsyncRead + Unpin> = Box::new(tokio::io::empty());
+        let mut begin = 0;
+        for &end in ends.iter().chain([&SENT.len()]) {
+            stream = Box::new(stream.chain(&SENT[begin..end]));
+            begin = end;
+        }
+        let (mut all, mut piece) = (Vec::new(), vec![0; room]);
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        runtime.block_on(async {
+            let mut targets = Targets::within(PATIENCE, stream);
+            while let length @ 1.. = targets.read(&mut piece).await.unwrap() {
+                all.extend_from_slice(&piece[..length]);
+            }
+        });
+        all
+    }
+
+    #[test]
+    fn targets_are_escaped_and_nothing_else() {
+        let (read, wanted) = (read(&[], 4096), String::from_utf8_lossy(READ));
+        assert_eq!(String::from_utf8_lossy(&read), wanted);
+    }
+
+    proptest! {
+        #[test]
+        fn it_does_not_matter_how_the_bytes_come(
+            mut ends in proptest::collection::vec(0..SENT.len(), 0..12),
+            room in 1..64_usize,
+        ) {
+            ends.sort_unstable();
+            prop_assert!(read(&ends, room) == READ, "{:?} {}", ends, room);
+        }
+
+        #[test]
+        fn no_bytes_make_it_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+            let mut heads = Heads::default();
+            let places = heads.follow(&bytes);
+            prop_assert!(escaped(&bytes, &places).len() == bytes.len() + 2 * places.len());
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! The watches of the configuration ask this API as clients do, without a socket in between.
+
+use agent::watches::Ask;
+use bytes::Bytes;
+use config::watch::Watch;
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt, Full};
+use serde_json::Value;
+
+use crate::{api::HttpApi, uri::percent::encode_query};
+
+impl Ask for HttpApi {
+    async fn ask(&self, watch: &Watch, after: Option<u64>) -> Result<(u64, Value), String> {
+        let mut request = Request::get(target(watch, after));
+        if !watch.token.expose().is_empty() {
+            request = request.header("x-consul-token", watch.token.expose());
+        }
+        let request = request.body(Full::<Bytes>::default()).map_err(|error| error.to_string())?;
+        let (parts, body) = self.answer(request).await.into_parts();
+        let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
+        let found = match parts.status {
+            StatusCode::NOT_FOUND if watch.question.may_find_nothing() => None,
+            StatusCode::OK => {
+                Some(serde_json::from_slice(&body).map_err(|error| error.to_string())?)
+            }
+            status => {
+                let text = String::from_utf8_lossy(&body);
+                return Err(format!("Unexpected response code: {} ({text})", status.as_u16()));
+            }
+        };
+        let index = parts.headers.get("x-consul-index").and_then(|index| index.to_str().ok());
+        let index = index.and_then(|index| index.parse().ok());
+        Ok((index.ok_or("the answer has no index")?, watch.question.value(found)))
+    }
+}
+
+/// Path and query string.
+fn target(watch: &Watch, after: Option<u64>) -> String {
+    let question = &watch.question;
+    // A name is one part of the path, whatever it consists of.
+    let name = encode_query(&question.name).replace('+', "%20").replace('.', "%2E");
+    let index = after.map(|index| index.to_string());
+    let own = [
+        ("dc", Some(watch.datacenter.as_str()).filter(|name| !name.is_empty())),
+        ("stale", watch.stale.then_some("")),
+        ("index", index.as_deref()),
+    ];
+    let own = own.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    let given = question.parameters.iter().map(|(name, value)| (*name, value.as_str()));
+    let pairs = given.chain(own).map(|(name, value)| format!("{name}={}", encode_query(value)));
+    format!("{}{name}?{}", question.endpoint, pairs.collect::<Vec<_>>().join("&"))
+}
