@@ -1,18 +1,17 @@
 //! One request as its handler sees it.
 
-pub(crate) mod local;
+mod local;
 pub(crate) mod near;
 pub(crate) mod peer_meta;
-pub(crate) mod peer_status;
+mod peer_status;
 pub(crate) mod read;
-pub(crate) mod scope;
 
 use std::{borrow::Cow, net::IpAddr, sync::Arc};
 
 use agent::Act;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Method};
-use model::{Caller, Str, tolerant::Fields};
+use model::{Caller, Str, Tenancy, tolerant::Fields};
 use serde::Serialize;
 use server::{Door, DoorError, Identity, Operate};
 use state::{Accepted, Command};
@@ -24,6 +23,7 @@ use crate::{
     request::{
         body::{self, BodyError, Received},
         read_options::require_datacenter,
+        scope::ScopeResolver,
         tenancy::Asked,
         upload::Upload,
     },
@@ -95,6 +95,26 @@ impl Call {
     /// `?peer=`: whose imported rows are asked for; `""` for our own.
     pub(crate) fn peer(&self) -> &str {
         self.params.get("peer")
+    }
+
+    /// Resolves the partition, namespace and peer that the request addresses.
+    pub(crate) fn scope(&self) -> ScopeResolver<'_> {
+        ScopeResolver {
+            agent: self.api.agent(),
+            asked: &self.asked,
+            peer: self.peer(),
+            is_read: self.method == Method::GET,
+        }
+    }
+
+    /// Shorthand for [`ScopeResolver::partition`].
+    pub(crate) fn partition(&self) -> Result<Str, Failure> {
+        self.scope().partition()
+    }
+
+    /// Shorthand for [`ScopeResolver::tenancy`].
+    pub(crate) fn tenancy(&self) -> Result<Tenancy, Failure> {
+        self.scope().tenancy()
     }
 
     /// The part of the path after the endpoint's own. It must not be empty: `missing` is the error

@@ -1,8 +1,8 @@
 //! From a request to its handler: redirects, methods, what is checked for every endpoint alike.
 
 pub(crate) mod audit;
-pub(crate) mod csrf;
-pub(crate) mod large_body;
+mod csrf;
+mod large_body;
 pub(crate) mod logged_path;
 pub(crate) mod rate_limit;
 
@@ -14,10 +14,10 @@ use hyper::body::Body;
 use model::{Caller, rights::DefaultPolicy};
 use server::Series;
 
+use self::audit::ClientAddress;
 use crate::{
     api::HttpApi,
     call::Call,
-    dispatch::{audit::ClientAddress, csrf},
     endpoint::{Answering, Endpoint, Found, Takes, UNKNOWN},
     error::Failure,
     request::{
@@ -182,7 +182,7 @@ impl HttpApi {
         };
         Ok(Box::pin(async move {
             let announced = body.size_hint().upper().and_then(|size| usize::try_from(size).ok());
-            let admit = call.admit_large_body(endpoint.takes, announced.unwrap_or(limit));
+            let admit = large_body::admit(&call, endpoint.takes, announced.unwrap_or(limit));
             call.body = receive(body, limit, admit).await?;
             (endpoint.handler)(call).await
         }))

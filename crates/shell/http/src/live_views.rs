@@ -11,7 +11,7 @@ use std::{
 use server::{Answer, CachedAnswer};
 use ui::{Parts, Shell};
 
-use crate::live_views::stream_quota::StreamQuota;
+use self::stream_quota::StreamQuota;
 
 /// What the open pages of one listener show.
 #[derive(Debug)]

@@ -5,6 +5,7 @@ pub(crate) mod body_budget;
 pub(crate) mod client_address;
 pub(crate) mod decode;
 pub(crate) mod read_options;
+pub(crate) mod scope;
 pub(crate) mod tenancy;
 pub(crate) mod token;
 pub(crate) mod upload;

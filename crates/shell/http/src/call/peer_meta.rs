@@ -30,7 +30,7 @@ impl Call {
         if self.peer().is_empty() {
             return Ok(reply);
         }
-        self.with_meta_of(&self.scope()?, reply, rows).await
+        self.with_meta_of(&self.scope().catalog()?, reply, rows).await
     }
 
     /// The same for rows that come from the peer of `scope`, whoever was asked for.
@@ -57,7 +57,7 @@ impl Call {
     /// Whether the client may know of the peering of `?peer=`: by the right to peerings, or since
     /// it sees what peers export to us.
     pub(crate) fn may_know_peer(&self) -> Result<bool, Failure> {
-        self.may_know(&self.scope()?)
+        self.may_know(&self.scope().catalog()?)
     }
 
     fn may_know(&self, scope: &Scope) -> Result<bool, Failure> {
@@ -73,7 +73,7 @@ impl Call {
 
     /// The peering of `?peer=` as it stands now.
     pub(crate) async fn stored_peer(&self) -> Result<Option<(Arc<StoredPeering>, Meta)>, Failure> {
-        self.stored(&self.scope()?).await
+        self.stored(&self.scope().catalog()?).await
     }
 
     async fn stored(&self, scope: &Scope) -> Result<Option<(Arc<StoredPeering>, Meta)>, Failure> {

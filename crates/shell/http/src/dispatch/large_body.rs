@@ -6,25 +6,22 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{call::Call, endpoint::Takes, error::Failure};
 
-impl Call {
-    /// Checks the permission if the path determines it, and charges `size` bytes to the client.
-    pub(crate) async fn admit_large_body(
-        &self,
-        takes: Takes,
-        size: usize,
-    ) -> Result<OwnedSemaphorePermit, Failure> {
-        // A path that is not clean may be redirected, and then names another key.
-        let writes_key =
-            takes == Takes::Value && self.method == Method::PUT && self.clean.is_none();
-        if writes_key && self.door().has_access_control() {
-            // Before that, the store may still lack the token's policies.
-            Box::pin(self.door().ready()).await?;
-            let key = self.rest.as_str().into();
-            let required = Right::to(Resource::Key, Access::Write, &self.tenancy()?, &key);
-            self.door().require(&self.caller, &required)?;
-        }
-        let identity = self.identity().ok();
-        let accessor = identity.and_then(|identity| Some(identity.token()?.accessor_id.clone()));
-        self.api.body_budgets().reserve((self.address, accessor), size)
+/// Checks the permission if the path determines it, and charges `size` bytes to the client.
+pub(super) async fn admit(
+    call: &Call,
+    takes: Takes,
+    size: usize,
+) -> Result<OwnedSemaphorePermit, Failure> {
+    // A path that is not clean may be redirected, and then names another key.
+    let writes_key = takes == Takes::Value && call.method == Method::PUT && call.clean.is_none();
+    if writes_key && call.door().has_access_control() {
+        // Before that, the store may still lack the token's policies.
+        Box::pin(call.door().ready()).await?;
+        let key = call.rest.as_str().into();
+        let required = Right::to(Resource::Key, Access::Write, &call.tenancy()?, &key);
+        call.door().require(&call.caller, &required)?;
     }
+    let identity = call.identity().ok();
+    let accessor = identity.and_then(|identity| Some(identity.token()?.accessor_id.clone()));
+    call.api.body_budgets().reserve((call.address, accessor), size)
 }

@@ -44,7 +44,7 @@ pub(super) fn require_acl(call: &Call) -> Result<(), Failure> {
 
 /// The object of a body, and the place that body and request agree on.
 fn placed<T>(call: &Call, body: Placed<T>) -> Result<(T, Tenancy), Failure> {
-    let tenancy = call.tenancy_with(&[InBody::new(&body.partition, &body.namespace)])?;
+    let tenancy = call.scope().tenancy_with(&[InBody::new(&body.partition, &body.namespace)])?;
     Ok((body.object, tenancy))
 }
 

@@ -50,7 +50,7 @@ pub(super) async fn members(call: Call) -> Result<Reply, Failure> {
     let is_cut = own.is_some() && !is_seen;
     let mut members: Vec<Member> = own.into_iter().filter(|_| is_seen).collect();
     if !wan {
-        let absent = Query::AwaitedNodes { partition: call.own_partition() };
+        let absent = Query::AwaitedNodes { partition: call.scope().own_partition() };
         if let Answer::Nodes(nodes) = call.door().ask_at_hand(&call.caller, &absent)? {
             members.extend(nodes.iter().map(|node| Member::failed(node)));
         }
@@ -61,7 +61,7 @@ pub(super) async fn members(call: Call) -> Result<Reply, Failure> {
 
 /// `PUT /v1/agent/maintenance?enable=…&reason=…`
 pub(super) async fn maintenance(call: Call) -> Result<Reply, Failure> {
-    call.local_namespace()?;
+    call.scope().local_namespace()?;
     let enable = enable(&call)?;
     call.permit(Act::ChangeNode)?;
     let local = call.api.agent().local();

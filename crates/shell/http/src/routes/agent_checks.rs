@@ -19,9 +19,9 @@ use crate::{
 
 /// `GET /v1/agent/checks`
 pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
-    let namespace = call.local_namespace()?;
+    let namespace = call.scope().local_namespace()?;
     let checks = call.api.agent().local().checks(&namespace);
-    let (identity, scope) = (call.identity()?, Scope::local(&call.own_partition()));
+    let (identity, scope) = (call.identity()?, Scope::local(&call.scope().own_partition()));
     let all = checks.len();
     // The node is this one: for a check of a service, the right to the service is enough.
     let is_seen = |check: &Arc<HealthCheck>| match &*check.service_id {
@@ -41,8 +41,8 @@ pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
 pub(super) async fn register(call: Call) -> Result<Reply, Failure> {
     let mut definition = call.decode(UNDECODABLE, CheckDefinition::read)?;
     let place = InBody::new(&definition.partition, &definition.namespace);
-    definition.namespace = call.local_namespace_with(&[place])?;
-    definition.partition = call.own_partition();
+    definition.namespace = call.scope().local_namespace_with(&[place])?;
+    definition.partition = call.scope().own_partition();
     if let Caller::Client(Some(token)) = &call.caller
         && definition.token.expose().is_empty()
     {
@@ -92,7 +92,7 @@ pub(super) async fn update(call: Call) -> Result<Reply, Failure> {
 
 /// The id of the check that the request names. Refuses a client that may not change it.
 fn permitted(call: &Call) -> Result<RowId, Failure> {
-    let (agent, namespace) = (call.api.agent(), call.one_local_namespace()?);
+    let (agent, namespace) = (call.api.agent(), call.scope().one_local_namespace()?);
     let Some(check) = agent.local().check_called(&namespace, &call.rest) else {
         return Err(LocalError::UnknownCheck(RowId::new(&namespace, &call.rest)).into());
     };

@@ -14,7 +14,7 @@ pub(super) async fn by_id(call: Call) -> Result<Reply, Failure> {
     if call.rest.is_empty() {
         return Err(Failure::internal("Missing serviceID"));
     }
-    let namespace = call.one_local_namespace()?;
+    let namespace = call.scope().one_local_namespace()?;
     match call.api.agent().local().status_by_id(&namespace, &call.rest) {
         Some(health) => {
             call.permit(Act::SeeService(&namespace, &health.service.service))?;
@@ -29,10 +29,10 @@ pub(super) async fn by_name(call: Call) -> Result<Reply, Failure> {
     if call.rest.is_empty() {
         return Err(Failure::internal("Missing service Name"));
     }
-    let namespace = call.local_namespace()?;
+    let namespace = call.scope().local_namespace()?;
     let mut all = call.api.agent().local().status_by_name(&namespace, &call.rest);
     if &*namespace == ALL_NAMESPACES {
-        let (identity, scope) = (call.identity()?, Scope::local(&call.own_partition()));
+        let (identity, scope) = (call.identity()?, Scope::local(&call.scope().own_partition()));
         all.retain(|health| {
             let service = &health.service;
             identity.sees_service(&scope, &service.namespace, &service.service)

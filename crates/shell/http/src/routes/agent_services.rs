@@ -27,9 +27,9 @@ const HASH_WAIT: Duration = Duration::from_secs(300);
 
 /// `GET /v1/agent/services`
 pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
-    let namespace = call.local_namespace()?;
+    let namespace = call.scope().local_namespace()?;
     let services = call.api.agent().local().services(&namespace);
-    let (identity, scope) = (call.identity()?, Scope::local(&call.own_partition()));
+    let (identity, scope) = (call.identity()?, Scope::local(&call.scope().own_partition()));
     let all = services.len();
     let seen: Vec<AgentService> = services
         .into_values()
@@ -55,7 +55,7 @@ pub(super) fn shown_id(listed: &str, namespace: &str, id: &str) -> String {
 /// `GET /v1/agent/service/ID?hash=…`: waits until the service has another hash, or the client may
 /// not see it any more.
 pub(super) async fn one(call: Call) -> Result<Reply, Failure> {
-    let namespace = call.one_local_namespace()?;
+    let namespace = call.scope().one_local_namespace()?;
     let known = call.params.get("hash");
     let wait = call.read_request()?.wait_or(HASH_WAIT, call.params.get("wait").is_empty());
     let deadline = Instant::now() + wait.mul_f64(1.0 + rand::random::<f64>() / 16.0);
@@ -107,8 +107,8 @@ fn settle(call: &Call, definition: &mut ServiceDefinition) -> Result<(), Failure
     places.extend(
         definition.checks.iter().map(|check| InBody::new(&check.partition, &check.namespace)),
     );
-    let namespace = call.local_namespace_with(&places)?;
-    let partition = call.own_partition();
+    let namespace = call.scope().local_namespace_with(&places)?;
+    let partition = call.scope().own_partition();
     if let Some(sidecar) = &mut definition.connect.sidecar_service {
         (sidecar.partition, sidecar.namespace) = (partition.clone(), namespace.clone());
     }
@@ -126,7 +126,7 @@ fn settle(call: &Call, definition: &mut ServiceDefinition) -> Result<(), Failure
 
 /// `PUT /v1/agent/service/deregister/ID`
 pub(super) async fn deregister(call: Call) -> Result<Reply, Failure> {
-    let namespace = call.one_local_namespace()?;
+    let namespace = call.scope().one_local_namespace()?;
     call.api.agent().permit_instance_called(&call.caller, &namespace, &call.rest)?;
     call.api.agent().local().deregister_service(&namespace, &call.rest).await?;
     call.flush_local().await;
@@ -135,7 +135,7 @@ pub(super) async fn deregister(call: Call) -> Result<Reply, Failure> {
 
 /// `PUT /v1/agent/service/maintenance/ID?enable=…&reason=…`
 pub(super) async fn maintenance(call: Call) -> Result<Reply, Failure> {
-    let (namespace, id) = (call.one_local_namespace()?, call.named("Missing service ID")?);
+    let (namespace, id) = (call.scope().one_local_namespace()?, call.named("Missing service ID")?);
     let enable = enable(&call)?;
     call.api.agent().permit_instance_called(&call.caller, &namespace, &id)?;
     let local = call.api.agent().local();

@@ -35,8 +35,9 @@ pub(super) async fn authorize(call: Call) -> Result<Reply, Failure> {
             namespace: fields.text("Namespace"),
         }
     })?;
-    let namespace = call.local_namespace_with(&[InBody::new(&body.partition, &body.namespace)])?;
-    let partition = call.own_partition();
+    let namespace =
+        call.scope().local_namespace_with(&[InBody::new(&body.partition, &body.namespace)])?;
+    let partition = call.scope().own_partition();
     if body.target.is_empty() {
         return Err(Failure::bad_request("Target service must be specified"));
     }

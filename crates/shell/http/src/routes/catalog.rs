@@ -29,14 +29,15 @@ const MISSING_NODE: &str = "Missing node name";
 /// `PUT /v1/catalog/register`
 pub(super) async fn register(call: Call) -> Result<Reply, Failure> {
     let body = call.decode(UNDECODABLE, registration::read)?;
-    let registration = body.accept(call.datacenter(), |names| call.tenancy_with(names))?;
+    let registration = body.accept(call.datacenter(), |names| call.scope().tenancy_with(names))?;
     written(&call, Command::Register(registration)).await
 }
 
 /// `PUT /v1/catalog/deregister`
 pub(super) async fn deregister(call: Call) -> Result<Reply, Failure> {
     let body = call.decode(UNDECODABLE, deregistration::read)?;
-    let deregistration = body.accept(call.datacenter(), |names| call.tenancy_with(names))?;
+    let deregistration =
+        body.accept(call.datacenter(), |names| call.scope().tenancy_with(names))?;
     written(&call, Command::Deregister(deregistration)).await
 }
 
@@ -57,7 +58,7 @@ pub(super) async fn datacenters(call: Call) -> Result<Reply, Failure> {
 
 /// `/v1/catalog/nodes`
 pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
-    let (scope, _) = call.listed_rows()?;
+    let (scope, _) = call.scope().listed_rows()?;
     let (mut nodes, meta) = rows!(call.read_telling(&Query::Nodes(scope)).await?, Nodes);
     let wanted = call.node_meta();
     nodes.retain(|node| wanted.matches(&node.meta));
@@ -70,7 +71,7 @@ pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
 
 /// `/v1/catalog/services`: names with the tags of their instances.
 pub(super) async fn services(call: Call) -> Result<Reply, Failure> {
-    let (scope, namespace) = call.listed_rows()?;
+    let (scope, namespace) = call.scope().listed_rows()?;
     let query = Query::ServiceNames { scope: scope.clone(), namespace };
     if call.node_meta().is_empty() && call.params.value("filter").is_none() {
         let Read { answer, meta } = call.read_cacheable(&query).await?;
@@ -98,7 +99,7 @@ async fn kept_instances(
     mut nodes: Vec<Arc<Node>>,
 ) -> Result<Vec<ServiceNode>, Failure> {
     let wanted = call.node_meta();
-    let (scope, namespace) = call.listed_rows()?;
+    let (scope, namespace) = call.scope().listed_rows()?;
     nodes.retain(|node| wanted.matches(&node.meta));
     let on = |node: &Arc<Node>| Query::Node {
         scope: scope.clone(),
@@ -136,7 +137,7 @@ pub(super) async fn connect(call: Call) -> Result<Reply, Failure> {
 }
 
 async fn instances_of(call: &Call, connect: bool) -> Result<Reply, Failure> {
-    let (scope, namespace) = call.rows()?;
+    let (scope, namespace) = call.scope().rows()?;
     let query = Query::Service(ServiceQuery {
         scope,
         namespace,
@@ -182,7 +183,7 @@ async fn printed(
 /// `/v1/catalog/node/NAME`: `null` for a node that is not there.
 pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
     let (found, meta) = read_node(&call, |query| query).await?;
-    let everywhere = &*call.listed_tenancy()?.namespace == ALL_NAMESPACES;
+    let everywhere = &*call.scope().listed_tenancy()?.namespace == ALL_NAMESPACES;
     let body = found.map(|(node, services)| NodeServiceMap::new(node, services, everywhere));
     finish(&call, call.json(&body)?, &meta).await
 }
@@ -199,7 +200,7 @@ async fn read_node(
     call: &Call,
     wanted: impl FnOnce(Query) -> Query,
 ) -> Result<(Option<NodeWithServices>, Meta), Failure> {
-    let (scope, namespace) = call.listed_rows()?;
+    let (scope, namespace) = call.scope().listed_rows()?;
     let query = wanted(Query::NodeByNameOrId { scope, namespace, node: call.named(MISSING_NODE)? });
     let (found, meta) = rows!(call.read_telling(&query).await?, Node);
     let found = match found {

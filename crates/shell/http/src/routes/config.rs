@@ -34,7 +34,7 @@ pub(super) async fn put(call: Call) -> Result<Reply, Failure> {
     let place = entry.tenancy();
     let tenancy = match ConfigEntry::is_shared_kind(entry.kind()) {
         true => shared(&call, &entry)?,
-        false => call.tenancy_with(&[InBody::new(place.partition(), place.namespace())])?,
+        false => call.scope().tenancy_with(&[InBody::new(place.partition(), place.namespace())])?,
     };
     entry.set_tenancy(&tenancy);
     entry.normalise().map_err(|error| Failure::internal(error.to_string()))?;
@@ -66,7 +66,7 @@ fn unwritable(kind: UnwritableKind) -> Failure {
 /// The place of an entry that all namespaces of a partition share: whatever namespace is named, it
 /// is `default`.
 fn shared(call: &Call, entry: &ConfigEntry) -> Result<Tenancy, Failure> {
-    Ok(Tenancy::of_partition(&call.partition_with(entry.tenancy().partition())?))
+    Ok(Tenancy::of_partition(&call.scope().partition_with(entry.tenancy().partition())?))
 }
 
 /// The partition and namespace in which an entry of this kind is looked for.
@@ -122,7 +122,7 @@ async fn list(call: &Call, kind: Str) -> Result<Reply, Failure> {
 }
 
 fn listed(call: &Call, kind: &str) -> Result<Tenancy, Failure> {
-    let tenancy = call.listed_tenancy()?;
+    let tenancy = call.scope().listed_tenancy()?;
     Ok(match ConfigEntry::is_shared_kind(kind) {
         true => Tenancy::of_partition(&tenancy.partition),
         false => tenancy,

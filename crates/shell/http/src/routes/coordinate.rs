@@ -56,7 +56,8 @@ pub(super) async fn update(call: Call) -> Result<Reply, Failure> {
     require_coordinates(&call)?;
     let body = call.decode(UNDECODABLE, coordinate::read)?;
     call.require_datacenter()?;
-    let row = body.accept(call.datacenter(), |name| call.partition_with(name.partition.1))?;
+    let row =
+        body.accept(call.datacenter(), |name| call.scope().partition_with(name.partition.1))?;
     call.command(Command::CoordinatesPut(vec![row])).await?;
     Ok(Reply::done())
 }

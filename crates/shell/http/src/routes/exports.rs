@@ -68,7 +68,7 @@ async fn read(
     call: &Call,
     query: impl FnOnce(Str) -> Query,
 ) -> Result<(Vec<Exported>, Meta), Failure> {
-    let Tenancy { partition, namespace } = call.partition_wide()?;
+    let Tenancy { partition, namespace } = call.scope().partition_wide()?;
     let (mut exported, meta) = rows!(call.read(&query(partition)).await?, Exported);
     exported.retain(|service| covers(&namespace, &service.namespace));
     Ok((exported, meta))
@@ -78,7 +78,7 @@ async fn read(
 /// and gateways are left out. The answer has the shape that the newest official client expects.
 pub(super) async fn imported(call: Call) -> Result<Reply, Failure> {
     call.door().require_peering()?;
-    let Tenancy { partition, namespace } = call.partition_wide()?;
+    let Tenancy { partition, namespace } = call.scope().partition_wide()?;
     let (of, rows) = (Clusters::Peers, RowSet::Imported);
     let question = Question::Catalogs { of, partition: partition.clone(), namespace, rows };
     let (answers, meta) = call.read_rows(question, call.read_request()?).await?;

@@ -39,7 +39,7 @@ pub(super) async fn connect(call: Call) -> Result<Reply, Failure> {
 
 async fn imported(call: &Call) -> Result<Reply, Failure> {
     let peer: Str = call.peer().into();
-    let Tenancy { partition, namespace } = call.partition_wide()?;
+    let Tenancy { partition, namespace } = call.scope().partition_wide()?;
     let query = Query::Imported { partition, namespace, peer: peer.clone() };
     // Before and after the read, which may wait for minutes.
     call.require_active_peer().await?;
@@ -67,7 +67,7 @@ pub(super) async fn ingress(call: Call) -> Result<Reply, Failure> {
 }
 
 async fn instances_of(call: &Call, name: Str, connect: bool) -> Result<Reply, Failure> {
-    let (scope, namespace) = call.rows()?;
+    let (scope, namespace) = call.scope().rows()?;
     let tags = call.params.all("tag").map(Str::from).collect();
     answered(call, Query::Service(ServiceQuery { scope, namespace, name, connect, tags })).await
 }
@@ -106,7 +106,7 @@ async fn printed(
 /// `/v1/health/node/NAME`
 pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
     let node = call.named("Missing node name")?;
-    let (scope, namespace) = call.listed_rows()?;
+    let (scope, namespace) = call.scope().listed_rows()?;
     // All of them are on this node, however far that is.
     checks_reply(&call, Query::ChecksOfNode { scope, namespace, node }).await
 }
@@ -114,14 +114,14 @@ pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
 /// `/v1/health/checks/SERVICE`
 pub(super) async fn checks(call: Call) -> Result<Reply, Failure> {
     let service = call.named(MISSING_SERVICE)?;
-    let (scope, namespace) = call.rows()?;
+    let (scope, namespace) = call.scope().rows()?;
     checks_reply(&call, Query::ChecksOfService { scope, namespace, service }).await
 }
 
 /// `/v1/health/state/STATE`
 pub(super) async fn state(call: Call) -> Result<Reply, Failure> {
     let state = call.named("Missing check state")?;
-    let (scope, namespace) = call.listed_rows()?;
+    let (scope, namespace) = call.scope().listed_rows()?;
     checks_reply(&call, Query::ChecksInState { scope, namespace, state }).await
 }
 
@@ -149,7 +149,7 @@ async fn on_wanted_nodes(
     call: &Call,
     mut checks: Vec<Arc<HealthCheck>>,
 ) -> Result<Vec<Arc<HealthCheck>>, Failure> {
-    let (nodes, _) = rows!(call.read_now(&Query::Nodes(call.scope()?)).await?, Nodes);
+    let (nodes, _) = rows!(call.read_now(&Query::Nodes(call.scope().catalog()?)).await?, Nodes);
     let wanted = call.node_meta();
     let nodes: BTreeSet<&str> =
         nodes.iter().filter(|node| wanted.matches(&node.meta)).map(|node| &*node.node).collect();

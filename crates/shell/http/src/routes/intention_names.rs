@@ -44,7 +44,7 @@ impl Ends {
         let source = body.source_parts();
         let caller = match &*body.peer {
             "" => {
-                let tenancy = call.tenancy_of_parts(source, true)?;
+                let tenancy = call.scope().tenancy_of_parts(source, true)?;
                 let service = Service { name: body.source.clone(), tenancy };
                 Caller { peer: "".into(), service }
             }
@@ -53,7 +53,7 @@ impl Ends {
                 of_peer(peer, namespace, &body.source)
             }
         };
-        let tenancy = call.tenancy_of_parts(body.destination_parts(), false)?;
+        let tenancy = call.scope().tenancy_of_parts(body.destination_parts(), false)?;
         Ok(Self { caller, destination: Service { name: body.destination.clone(), tenancy } })
     }
 }
@@ -99,7 +99,7 @@ pub(super) fn service(
     }
     let Parts { name, namespace, partition } = Parts::of(parameter, text)?;
     let place = Place::Query(parameter);
-    let tenancy = call.tenancy_of_parts([(place, partition), (place, namespace)], any)?;
+    let tenancy = call.scope().tenancy_of_parts([(place, partition), (place, namespace)], any)?;
     Ok(Service { name: name.into(), tenancy })
 }
 

@@ -38,7 +38,7 @@ pub(super) async fn all(call: Call) -> Result<Reply, Failure> {
 }
 
 async fn list(call: Call) -> Result<Reply, Failure> {
-    let query = Query::Intentions(call.listed_tenancy()?);
+    let query = Query::Intentions(call.scope().listed_tenancy()?);
     let (entries, meta) = rows!(call.read(&query).await?, Entries);
     let all = by_precedence(entries.iter().map(|entry| &**entry));
     let printed: Vec<Intention> = all.iter().map(Intention::from).collect();

@@ -10,8 +10,10 @@ pub(super) async fn leaf(call: Call) -> Result<Reply, Failure> {
     require_connect(&call)?;
     let name = call.named("Missing service name")?;
     let request = call.read_request()?;
-    let tenancy =
-        Tenancy { partition: call.own_partition(), namespace: call.one_local_namespace()? };
+    let tenancy = Tenancy {
+        partition: call.scope().own_partition(),
+        namespace: call.scope().one_local_namespace()?,
+    };
     let service = Service { name, tenancy };
     let cached = call.api.questions().lookup(("leaf", &service));
     let leaves = call.api.agent().leaves();

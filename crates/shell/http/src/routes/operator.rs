@@ -20,7 +20,7 @@ pub(super) async fn raft_configuration(call: Call) -> Result<Reply, Failure> {
 /// `GET /v1/operator/usage`: how many nodes and services there are. Imported ones are counted only
 /// with `?peer=`.
 pub(super) async fn usage(call: Call) -> Result<Reply, Failure> {
-    let scope = call.scope()?;
+    let scope = call.scope().catalog()?;
     let question = Question::Overview { scope, namespace: ALL_NAMESPACES.into() };
     let request = call.read_request()?;
     let (answers, meta) = call.read_rows(question, request).await?;

@@ -43,7 +43,7 @@ pub(super) async fn token(call: Call) -> Result<Reply, Failure> {
             "PeerName is required in the payload when generating a new peering token.",
         ));
     }
-    request.partition = call.partition_with(&request.partition)?;
+    request.partition = call.scope().partition_with(&request.partition)?;
     let GeneratedToken { token, warnings } = call.operate(request).await?;
     let reply = call.json(&TokenAnswer { peering_token: token.expose().clone() })?;
     Ok(warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
@@ -76,7 +76,7 @@ pub(super) async fn establish(call: Call) -> Result<Reply, Failure> {
     if request.peering_token.expose().is_empty() {
         return missing("PeeringToken");
     }
-    request.partition = call.partition_with(&request.partition)?;
+    request.partition = call.scope().partition_with(&request.partition)?;
     call.operate(request).await?;
     call.json(&serde_json::Map::new())
 }
@@ -123,7 +123,7 @@ pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
         return Err(Failure::not_found(UNKNOWN));
     }
     call.door().require_peering()?;
-    let query = Query::Peerings { partition: call.listed_partition()? };
+    let query = Query::Peerings { partition: call.scope().listed_partition()? };
     let (stored, meta) = rows!(read_by_leader(&call, &query).await?, Peerings);
     if call.params.has(DETAILS) {
         let all: Vec<_> = stored.iter().map(|one| KnownPeering::new(one, meta.now)).collect();

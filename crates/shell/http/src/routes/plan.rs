@@ -16,8 +16,10 @@ use crate::{
 /// `GET /v1/agent/connect/plan/ID`: of the proxy that is registered here under this id.
 pub(super) async fn registered(call: Call) -> Result<Reply, Failure> {
     let id = call.named("Missing proxy ID")?;
-    let tenancy =
-        Tenancy { partition: call.own_partition(), namespace: call.one_local_namespace()? };
+    let tenancy = Tenancy {
+        partition: call.scope().own_partition(),
+        namespace: call.scope().one_local_namespace()?,
+    };
     let node = call.api.agent().local().node().node.clone();
     answer(&call, Who::Registered { tenancy, node, id }).await
 }

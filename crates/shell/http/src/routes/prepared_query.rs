@@ -42,7 +42,7 @@ async fn create(call: &Call) -> Result<Reply, Failure> {
 fn decoded(call: &Call) -> Result<PreparedQuery, Failure> {
     let query = call.decode(UNDECODABLE, prepared_query::read)?;
     call.require_datacenter()?;
-    let partition = call.partition_with(&query.partition)?;
+    let partition = call.scope().partition_with(&query.partition)?;
     Ok(PreparedQuery { partition, ..query })
 }
 

@@ -19,7 +19,8 @@ const UNREADABLE: &str =
 /// `GET /api/multicluster/v2/exportedservices?name_prefix=`
 pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
     let name = call.params.get("name_prefix").into();
-    let query = Query::ServiceExports { tenancy: call.listed_tenancy()?, name, is_exact: false };
+    let query =
+        Query::ServiceExports { tenancy: call.scope().listed_tenancy()?, name, is_exact: false };
     let (exports, _) = rows!(call.read(&query).await?, ServiceExports);
     let resources: Vec<Value> = exports.iter().map(|export| printed(export)).collect();
     call.json(&json!({"resources": resources}))

@@ -22,7 +22,7 @@ pub(super) async fn create(call: Call) -> Result<Reply, Failure> {
         false => call.decode(UNDECODABLE, session::read)?,
     };
     let here = &call.api.agent().local().node().node;
-    let session = body.accept(here, |names| call.tenancy_with(names))?;
+    let session = body.accept(here, |names| call.scope().tenancy_with(names))?;
     call.require_datacenter()?;
     let id = call.operate(CreateSession(session)).await?;
     call.json(&BTreeMap::from([("ID", id)]))
@@ -55,12 +55,12 @@ pub(super) async fn info(call: Call) -> Result<Reply, Failure> {
 /// `/v1/session/node/NAME`
 pub(super) async fn of_node(call: Call) -> Result<Reply, Failure> {
     let node = call.named("Missing node name")?;
-    listed(&call, Query::SessionsOfNode { tenancy: call.listed_tenancy()?, node }).await
+    listed(&call, Query::SessionsOfNode { tenancy: call.scope().listed_tenancy()?, node }).await
 }
 
 /// `/v1/session/list`
 pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
-    listed(&call, Query::Sessions(call.listed_tenancy()?)).await
+    listed(&call, Query::Sessions(call.scope().listed_tenancy()?)).await
 }
 
 async fn listed(call: &Call, query: Query) -> Result<Reply, Failure> {

@@ -81,7 +81,7 @@ pub(super) async fn namespace(call: Call) -> Result<Reply, Failure> {
 }
 
 async fn put_namespace(call: &Call, namespace: Namespace, create: bool) -> Result<Reply, Failure> {
-    let partition = call.partition_with(&namespace.partition)?;
+    let partition = call.scope().partition_with(&namespace.partition)?;
     let namespace = Namespace { partition: partition.clone(), ..namespace };
     namespace.validate().map_err(|error| Failure::bad_request(error.to_string()))?;
     if let Some(problem) = namespace.acl_problem() {

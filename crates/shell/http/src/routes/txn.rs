@@ -25,7 +25,9 @@ pub(super) async fn transact(call: Call) -> Result<Reply, Failure> {
         match operation {
             Ok(mut operation) => {
                 require_small(&call, &operation)?;
-                txn::settle(&mut operation, call.datacenter(), |names| call.tenancy_with(names))?;
+                txn::settle(&mut operation, call.datacenter(), |names| {
+                    call.scope().tenancy_with(names)
+                })?;
                 wanted.push(operation);
             }
             Err(what) => errors.push(TxnError::new(place, what)),

@@ -21,7 +21,7 @@ use crate::{
 
 /// `/v1/internal/ui/services`. `?filter=` is applied to instances, before they are summed up.
 pub(super) async fn services(call: Call) -> Result<Reply, Failure> {
-    let tenancy = call.listed_tenancy()?;
+    let tenancy = call.scope().listed_tenancy()?;
     let gateways = Query::AllGatewayServices { partition: tenancy.partition.clone() };
     let instances = ui_rows::about(&call, &tenancy, RowSet::Instances);
     let question = Question::All(vec![instances, gateways.into()]);
@@ -37,7 +37,7 @@ pub(super) async fn services(call: Call) -> Result<Reply, Failure> {
 
 /// `/v1/internal/ui/nodes`: local nodes, then imported ones.
 pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
-    let question = ui_rows::about(&call, &call.listed_tenancy()?, RowSet::Everything);
+    let question = ui_rows::about(&call, &call.scope().listed_tenancy()?, RowSet::Everything);
     let call = &call;
     let (reply, meta) = ui_rows::shared(call, question, "nodes", |rows| async move {
         let Rows { nodes, instances, checks, .. } = rows;
@@ -49,7 +49,8 @@ pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
 
 /// `/v1/internal/ui/node/NAME`: 404 without a body for a node that is not there.
 pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
-    let ((scope, namespace), node) = (call.listed_rows()?, call.named("Missing node name")?);
+    let ((scope, namespace), node) =
+        (call.scope().listed_rows()?, call.named("Missing node name")?);
     let question = Question::from_iter([
         Query::Node { scope: scope.clone(), namespace: namespace.clone(), node: node.clone() },
         Query::ChecksOfNode { scope, namespace, node },
@@ -70,7 +71,7 @@ pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
 /// `/v1/internal/ui/catalog-overview`: counts local rows, or with `?peer=` those of that peer; it
 /// never waits.
 pub(super) async fn catalog_overview(call: Call) -> Result<Reply, Failure> {
-    let Tenancy { partition, namespace } = call.partition_wide()?;
+    let Tenancy { partition, namespace } = call.scope().partition_wide()?;
     let scope = Scope { partition, peer: call.peer().into() };
     let question = Question::Overview { scope, namespace };
     let (answers, meta) = call.read_rows(question, call.read_request()?.at_once()).await?;

@@ -46,7 +46,7 @@ pub(super) async fn assign(call: Call) -> Result<Reply, Failure> {
     call.require_datacenter()?;
     let Body { service, addresses, datacenter, partition, namespace } = body;
     require_own(&datacenter, call.datacenter())?;
-    let tenancy = call.tenancy_with(&[InBody::new(&partition, &namespace)])?;
+    let tenancy = call.scope().tenancy_with(&[InBody::new(&partition, &namespace)])?;
     match call.command(Command::VirtualAddressesPut { tenancy, service, addresses }).await? {
         Accepted::Reassigned(others) => call.json(&Assigned {
             found: others.is_some(),

@@ -68,7 +68,7 @@ fn read_body<T>(
     };
     let (partition, namespace, method, rest) =
         call.decode("Failed to decode request body: ", read)?;
-    let tenancy = call.tenancy_with(&[InBody::new(&partition, &namespace)])?;
+    let tenancy = call.scope().tenancy_with(&[InBody::new(&partition, &namespace)])?;
     Ok((tenancy, method, rest))
 }
 

@@ -23,7 +23,7 @@ const RULE: &str = "binding rule";
 /// `GET /v1/acl/auth-methods`
 pub(crate) async fn methods(call: Call) -> Result<Reply, Failure> {
     require_acl(&call)?;
-    let query = Query::Acl(AclQuery::AuthMethods(call.listed_tenancy()?));
+    let query = Query::Acl(AclQuery::AuthMethods(call.scope().listed_tenancy()?));
     let (methods, meta) = rows!(call.read(&query).await?, AclAuthMethods);
     let listed: Vec<Value> = methods.iter().map(|method| listed_method(method)).collect();
     Ok(call.json(&listed)?.with_meta(&meta))
@@ -76,7 +76,7 @@ async fn put_method(call: &Call, name: &str) -> Result<Reply, Failure> {
 pub(crate) async fn binding_rules(call: Call) -> Result<Reply, Failure> {
     require_acl(&call)?;
     let method = call.params.get("authmethod").into();
-    let query = AclQuery::BindingRules { tenancy: call.listed_tenancy()?, method };
+    let query = AclQuery::BindingRules { tenancy: call.scope().listed_tenancy()?, method };
     let (rules, meta) = rows!(call.read(&Query::Acl(query)).await?, AclBindingRules);
     Ok(call.json(&rules)?.with_meta(&meta))
 }

@@ -22,7 +22,7 @@ const UNDECODABLE: &str = "Policy decoding failed: ";
 /// `GET /v1/acl/policies`
 pub(crate) async fn policies(call: Call) -> Result<Reply, Failure> {
     require_acl(&call)?;
-    let query = Query::Acl(AclQuery::Policies(call.listed_tenancy()?));
+    let query = Query::Acl(AclQuery::Policies(call.scope().listed_tenancy()?));
     let (policies, meta) = rows!(call.read(&query).await?, AclPolicies);
     let listed: Vec<ListedPolicy<'_>> = policies.iter().map(|policy| (&**policy).into()).collect();
     Ok(call.json(&listed)?.with_meta(&meta))

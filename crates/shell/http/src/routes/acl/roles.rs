@@ -22,7 +22,7 @@ const UNDECODABLE: &str = "Role decoding failed: ";
 pub(crate) async fn roles(call: Call) -> Result<Reply, Failure> {
     require_acl(&call)?;
     let query = AclQuery::Roles {
-        tenancy: call.listed_tenancy()?,
+        tenancy: call.scope().listed_tenancy()?,
         policy: call.params.get("policy").into(),
     };
     let (roles, meta) = rows!(call.read(&Query::Acl(query)).await?, AclRoles);

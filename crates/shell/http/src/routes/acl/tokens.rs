@@ -67,7 +67,7 @@ pub(crate) async fn tokens(call: Call) -> Result<Reply, Failure> {
         let text = "can only filter by one of policy, role, serviceName, or methodName at a time";
         return Err(Failure::internal(text));
     }
-    let query = Query::Acl(AclQuery::Tokens(call.listed_tenancy()?, filter));
+    let query = Query::Acl(AclQuery::Tokens(call.scope().listed_tenancy()?, filter));
     let (tokens, meta) = rows!(call.read(&query).await?, AclTokens);
     let shown = ShownToken::listed(&tokens, call.door().now());
     Ok(call.json(&shown)?.with_meta(&meta))

@@ -1,14 +1,13 @@
 //! Which part of the store a request is about. A request that names no partition means the agent's;
 //! one that names no namespace means `default`.
 
-use http::Method;
+use agent::Agent;
 use model::{
     Scope, Str, Tenancy,
     tenancy::{ALL_NAMESPACES, ALL_PARTITIONS, default_name},
 };
 
 use crate::{
-    call::Call,
     error::Failure,
     request::tenancy::{Asked, InBody, Named, Place},
 };
@@ -22,10 +21,22 @@ enum Reach {
     Any,
 }
 
-impl Call {
+/// Resolves the partition, namespace and peer of a request, and checks that the first two exist.
+#[derive(Clone, Copy)]
+pub(crate) struct ScopeResolver<'a> {
+    pub(crate) agent: &'a Agent,
+    /// The tenancy named in the query string and the headers.
+    pub(crate) asked: &'a Asked,
+    /// The value of `?peer=`; empty for local rows.
+    pub(crate) peer: &'a str,
+    /// True for `GET`. Only reads can address a peer's namespaces.
+    pub(crate) is_read: bool,
+}
+
+impl ScopeResolver<'_> {
     /// This agent's partition.
     pub(crate) fn own_partition(&self) -> Str {
-        self.api.agent().config().node.partition.as_str().into()
+        self.agent.config().node.partition.as_str().into()
     }
 
     /// The partition that the request is about.
@@ -33,7 +44,7 @@ impl Call {
     /// # Errors
     /// When there is none of that name.
     pub(crate) fn partition(&self) -> Result<Str, Failure> {
-        self.partition_of(&self.asked)
+        self.partition_of(self.asked)
     }
 
     /// Like [`Self::partition`], for lists: `*` stands for all partitions.
@@ -49,12 +60,12 @@ impl Call {
     /// # Errors
     /// When there is none of that name.
     pub(crate) fn tenancy(&self) -> Result<Tenancy, Failure> {
-        self.tenancy_of(&self.asked, Reach::One)
+        self.tenancy_of(self.asked, Reach::One)
     }
 
     /// Like [`Self::tenancy`], for lists: the namespace may be `*`.
     pub(crate) fn listed_tenancy(&self) -> Result<Tenancy, Failure> {
-        self.tenancy_of(&self.asked, Reach::Any)
+        self.tenancy_of(self.asked, Reach::Any)
     }
 
     /// The namespace that the request is about, where the body may name it.
@@ -72,7 +83,7 @@ impl Call {
 
     /// The catalog rows that the request is about: ours, or with `?peer=` those imported from that
     /// peer.
-    pub(crate) fn scope(&self) -> Result<Scope, Failure> {
+    pub(crate) fn catalog(&self) -> Result<Scope, Failure> {
         Ok(self.scope_in(&self.partition()?))
     }
 
@@ -117,7 +128,7 @@ impl Call {
     /// # Errors
     /// When the request names another partition.
     pub(crate) fn local_namespace(&self) -> Result<Str, Failure> {
-        self.local_of(&self.asked, Reach::Any)
+        self.local_of(self.asked, Reach::Any)
     }
 
     /// Like [`Self::one_local_namespace`], where the body may name the namespace too.
@@ -127,7 +138,7 @@ impl Call {
 
     /// Like [`Self::local_namespace`], but `*` is refused.
     pub(crate) fn one_local_namespace(&self) -> Result<Str, Failure> {
-        self.local_of(&self.asked, Reach::One)
+        self.local_of(self.asked, Reach::One)
     }
 
     fn local_of(&self, asked: &Asked, reach: Reach) -> Result<Str, Failure> {
@@ -146,7 +157,7 @@ impl Call {
     }
 
     fn scope_in(&self, partition: &str) -> Scope {
-        match self.peer() {
+        match self.peer {
             "" => Scope::local(partition),
             peer => Scope::peer(partition, peer),
         }
@@ -155,7 +166,7 @@ impl Call {
     fn partition_of(&self, asked: &Asked) -> Result<Str, Failure> {
         let named = asked.partition.as_ref();
         let name = named.map_or_else(|| self.own_partition(), |named| named.name.clone());
-        if self.door().has_partition(&name) {
+        if self.agent.door().has_partition(&name) {
             return Ok(name);
         }
         if let Some(named) = named.filter(|_| &*name == ALL_PARTITIONS) {
@@ -189,8 +200,8 @@ impl Call {
         }
         // A peer's namespaces are its own, so ours need not have one of that name. Writes are
         // always to our own rows, even with `?peer=`.
-        let of_peer = self.method == Method::GET && !self.peer().is_empty();
-        if of_peer || self.door().has_namespace(&tenancy) {
+        let of_peer = self.is_read && !self.peer.is_empty();
+        if of_peer || self.agent.door().has_namespace(&tenancy) {
             return Ok(tenancy);
         }
         let elsewhere = match model::Partition::is_builtin(partition) {
