@@ -1,6 +1,6 @@
-//! Rows of the log and files of snapshots (`server::consensus`).
+//! Rows of the log and files of snapshots (`raft`).
 
-use server::consensus::records;
+use raft::records;
 
 use crate::law;
 

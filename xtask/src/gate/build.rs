@@ -20,7 +20,7 @@ pub(super) struct Suite {
 /// What the build produced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Artifacts {
-    /// Has failpoints, because the dev-dependencies of `server` enable them.
+    /// Has failpoints, because the dev-dependencies of `raft` enable them.
     pub(super) consul: PathBuf,
     pub(super) suites: Vec<Suite>,
 }

@@ -7,7 +7,7 @@ use super::mask::{line_of, mask, without_tests};
 /// Files that may call it, each with its reason.
 const ALLOWED: &[(&str, &str)] = &[
     (
-        "crates/shell/server/src/rt.rs",
+        "crates/shell/raft/src/rt.rs",
         "the one door to the runtime; callers keep the handle or a task set",
     ),
     ("crates/shell/cli/src/client/request.rs", "a command's own runtime ends with the command"),
@@ -24,7 +24,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
             let place = format!("{}:{}", file.path, line_of(&code, at));
             findings.push(Finding::new(
                 place,
-                "spawn in a task set that drains, or through `server::rt`",
+                "spawn in a task set that drains, or through `raft::rt`",
             ));
         }
     }

@@ -11,6 +11,7 @@ use std::{
 };
 
 use config::{AgentArgs, AgentConfig, FileDefinitions, ListenAddr};
+use metrics::Metrics;
 use model::{ConfigEntry, Node, Timestamp, release::COMPATIBLE_VERSION};
 use pki::ListenerTls;
 use server::{Door, Server, ServerOptions};
@@ -66,6 +67,7 @@ struct Shared {
     socket_files: Mutex<Option<SocketFiles>>,
     server: Server,
     door: Door,
+    metrics: Arc<Metrics>,
     local: Local,
     leaves: Leaves,
     own_tokens: OwnTokens,
@@ -114,7 +116,7 @@ impl Agent {
         let settled = node_id::settle(&config.node.id, data_dir.as_deref())?;
         let node_id = settled.id.clone();
         let former = Former::settle(&config.node.partition, data_dir.as_deref())?;
-        let server = Server::open(server_options(&config, &node_id)).await?;
+        let server = Server::open(server_options(&config, &node_id, Arc::default())).await?;
         settled.warn_of_missing_files(server.has_new_log(), data_dir.as_deref());
         match Self::start_around(&server, args, config, node_id, held, dns, tls).await {
             Ok((agent, services)) => {
@@ -185,11 +187,13 @@ impl Agent {
         let own_tokens = OwnTokens::open(&config.own_tokens, config.data_dir.as_deref())?;
         let keyrings = Keyrings::open(&config.gossip_keys, config.data_dir.as_deref())?;
         let audit = AuditLog::open(&config.audit)?;
-        let rate_limiter = RateLimiter::new(server.clone(), config.limits.requests);
+        let metrics = Arc::clone(&server.options().metrics);
+        let rate_limiter = RateLimiter::new(Arc::clone(&metrics), config.limits.requests);
         let asking = Asking {
             door: door.clone(),
             tokens: own_tokens.clone(),
             limiter: rate_limiter.clone(),
+            metrics: Arc::clone(&metrics),
         };
         let dns = dns::serve(dns, asking, dns_settings(&config), &tasks, &stopping)
             .map_err(StartError::Dns)?;
@@ -205,6 +209,7 @@ impl Agent {
                 socket_files: Mutex::default(),
                 server: server.clone(),
                 door,
+                metrics,
                 local,
                 leaves,
                 own_tokens,
@@ -329,6 +334,11 @@ impl Agent {
     /// goes through [`Self::door`].
     pub fn server(&self) -> &Server {
         &self.shared.server
+    }
+
+    /// The registry of counters and samples, shared with the server.
+    pub fn metrics(&self) -> &Metrics {
+        &self.shared.metrics
     }
 
     /// This node's services and checks.
@@ -508,7 +518,7 @@ impl Agent {
     }
 }
 
-fn server_options(config: &AgentConfig, node_id: &str) -> ServerOptions {
+fn server_options(config: &AgentConfig, node_id: &str, metrics: Arc<Metrics>) -> ServerOptions {
     let meta =
         config.node.meta.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into()));
     let tagged = config.node.tagged_addresses.iter();
@@ -536,6 +546,7 @@ fn server_options(config: &AgentConfig, node_id: &str) -> ServerOptions {
         connect: config.connect.enabled,
         hold: config.performance.rpc_hold_timeout,
         version: COMPATIBLE_VERSION,
+        metrics,
     }
 }
 

@@ -11,8 +11,8 @@ use std::{pin::Pin, time::Instant};
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, request::Parts};
 use hyper::body::Body;
+use metrics::Series;
 use model::{Caller, rights::DefaultPolicy};
-use server::Series;
 
 use self::audit::ClientAddress;
 use crate::{
@@ -58,7 +58,7 @@ impl Dispatched {
                 let method = methods.copied().find(|one| *one == method.as_str()).unwrap_or("");
                 let series = Series::of_request(method, endpoint.path);
                 let took = began.elapsed();
-                api.agent().server().metrics().measure(series, took);
+                api.agent().metrics().measure(series, took);
                 debug::trace_request(method, endpoint.path, took);
                 with_policy(api, done.unwrap_or_else(Reply::from))
             }

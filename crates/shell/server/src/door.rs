@@ -214,11 +214,6 @@ impl Door {
         self.server.now()
     }
 
-    /// What this agent counts and measures.
-    pub fn metrics(&self) -> &crate::Metrics {
-        self.server.metrics()
-    }
-
     /// The state of the cluster: who leads, and which servers there are.
     pub fn status(&self) -> ClusterStatus {
         self.server.status()

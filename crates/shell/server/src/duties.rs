@@ -19,9 +19,10 @@ mod tombstones;
 use std::{future::Future, time::Duration};
 
 use model::peering::PeeringSwitch;
+use raft::Subscription;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Server, consensus::Subscription, rt};
+use crate::{Server, rt};
 
 /// Pause after a failed duty, unless a change calls for it earlier.
 const RETRY: Duration = Duration::from_secs(15);

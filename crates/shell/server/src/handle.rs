@@ -6,18 +6,18 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
+use metrics::Metrics;
 use model::{Timestamp, connect::CaState, peering::PeeringSwitch};
 use pki::PeeringCertificate;
+use raft::{Consensus, NotReady, OpenError, ProposeError, Storage, clock::Clock};
 use state::{Accepted, Command, RequestId, Store, TableId};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     DoorError, ServerOptions,
     answer_cache::AnswerCache,
-    clock::Clock,
-    consensus::{self, Consensus, NotReady, OpenError, ProposeError, Storage},
+    command_metrics::name_of,
     identities::Identities,
-    metrics::{Metrics, name_of},
     provider_keys::ProviderKeys,
     rt::{self, Instant},
     session_timers::SessionTimers,
@@ -50,7 +50,6 @@ struct Shared {
     leads_since: AtomicU64,
     /// How many readers wait for a change.
     waiting: AtomicU64,
-    metrics: Arc<Metrics>,
     signing: Pace,
     provider_keys: ProviderKeys,
     /// Held by the restore that is under way: there is one at a time.
@@ -73,11 +72,11 @@ impl Server {
             None => Storage::Memory,
         };
         let address = options.server_address();
-        let mut consensus = consensus::Options::new(storage, address);
+        let mut consensus = raft::Options::new(storage, address);
         // A command is more than a value, and values are not all that is written.
-        let largest = options.max_value_bytes.saturating_add(consensus::ROOM_BESIDE_VALUE);
+        let largest = options.max_value_bytes.saturating_add(raft::ROOM_BESIDE_VALUE);
         consensus.max_command_bytes = consensus.max_command_bytes.max(largest);
-        let metrics = consensus.metrics.clone();
+        consensus.metrics = Arc::clone(&options.metrics);
         let consensus = Consensus::open(consensus).await?;
         let server = Self {
             shared: Arc::new(Shared {
@@ -91,7 +90,6 @@ impl Server {
                 initialised: CancellationToken::new(),
                 leads_since: AtomicU64::default(),
                 waiting: AtomicU64::default(),
-                metrics,
                 signing: Pace::default(),
                 provider_keys: ProviderKeys::default(),
                 restoring: Arc::default(),
@@ -274,8 +272,8 @@ impl Server {
     }
 
     /// What this agent counts and measures.
-    pub fn metrics(&self) -> &Metrics {
-        &self.shared.metrics
+    pub(crate) fn metrics(&self) -> &Metrics {
+        &self.options().metrics
     }
 
     /// How many readers wait for a change.

@@ -1,12 +1,10 @@
 //! Who has asked lately. Somebody is remembered until their token, its roles or their policies
 //! change, so that a change counts for the very next request, and a request costs one look-up.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use model::{Str, rights::Authorizer};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{ServerOptions, identity::Identity, rule_cache::RuleCache};
 
@@ -58,7 +56,6 @@ impl Identities {
     }
 
     fn known(&self) -> MutexGuard<'_, HashMap<Str, Arc<Identity>>> {
-        // A panic while the lock was held leaves the map usable.
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 }

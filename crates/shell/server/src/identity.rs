@@ -1,12 +1,13 @@
 //! Who asks, as far as the cluster knows: the token of a caller and what it gives rights to.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use model::{
     Caller, Scope, Str, Timestamp,
     acl::Token,
     rights::{ANONYMOUS, Authorizer, Lack, Required, Right},
 };
+use parking_lot::Mutex;
 
 use crate::{
     CachedAnswer, DoorError,
@@ -110,13 +111,13 @@ impl Identity {
 
     /// Whether it is known that all of an answer is shown.
     pub(crate) fn sees_whole(&self, answer: &Arc<CachedAnswer>) -> bool {
-        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.seen.lock();
         seen.iter().any(|one| std::ptr::eq(one.as_ptr(), Arc::as_ptr(answer)))
     }
 
     /// Remembers that all of an answer is shown.
     pub(crate) fn saw_whole(&self, answer: &Arc<CachedAnswer>) {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         seen.retain(|one| one.strong_count() > 0);
         if seen.len() == MAX_SEEN {
             seen.remove(0);

@@ -18,9 +18,9 @@ mod read;
 
 mod operation;
 
+mod command_metrics;
 mod error;
 mod health;
-mod metrics;
 mod options;
 mod status;
 
@@ -36,23 +36,19 @@ mod peers;
 mod grpc;
 
 mod addresses;
-mod clock;
 mod fetch;
 
-pub mod consensus;
 pub mod dial;
-pub mod rt;
-pub mod watch;
+
+use raft::{rt, watch};
 
 pub use archives::{ArchiveUpload, RestoreArchive, SaveArchive, SavedArchive};
 pub use cached_answer::CachedAnswer;
-pub use consensus::OpenError;
 pub use door::{Door, Transacted};
 pub use error::DoorError;
 pub use handle::Server;
 pub use health::ServerHealth;
 pub use identity::Identity;
-pub use metrics::{Kind, Labels, Measured, Metrics, Quantity, Reading, Series};
 pub use operation::{
     AclObject, AskForProof, BeginOidc, BootstrapAcl, ChangeIntention, CreateSession, DeletePeering,
     Establish, ExaminePeerings, GenerateToken, GeneratedToken, LogIn, Operate, Operation, Outcome,
@@ -61,6 +57,7 @@ pub use operation::{
 };
 pub use options::ServerOptions;
 pub use question::{Answer, Clusters, Question, RowSet};
+pub use raft::OpenError;
 pub use read::{Consistency, ReadAnswer, ReadOptions};
 pub use status::{ClusterStatus, ServerStatus};
 

@@ -4,9 +4,11 @@ use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
+    sync::Arc,
     time::Duration,
 };
 
+use metrics::Metrics;
 use model::{AutopilotConfig, Str, acl::AclSettings, connect::CaSettings, peering::PeeringSwitch};
 
 /// The options of one server. The agent makes them from its configuration.
@@ -60,6 +62,8 @@ pub struct ServerOptions {
     /// The official release with which we are compatible, such as `1.22.0`, because clients parse
     /// it.
     pub version: &'static str,
+    /// The agent's registry, in which the server records its own series.
+    pub metrics: Arc<Metrics>,
 }
 
 impl ServerOptions {

@@ -1,13 +1,10 @@
 //! The keys that providers of auth methods have published, kept so that not every login asks for
 //! them.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use model::acl::login::{KeySet, KeySource};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::rt::{self, Instant};
 
@@ -115,7 +112,7 @@ impl ProviderKeys {
     }
 
     fn sets(&self) -> MutexGuard<'_, VecDeque<Kept>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
 use model::{
@@ -13,6 +13,7 @@ use model::{
     acl::{Policy, fingerprint},
     rights::{Authorizer, DefaultPolicy, Rules},
 };
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::DoorError;
 
@@ -107,8 +108,7 @@ impl RuleCache {
     }
 
     fn entries(&self) -> MutexGuard<'_, Entries> {
-        // A panic while the lock was held leaves the maps usable.
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock()
     }
 }
 

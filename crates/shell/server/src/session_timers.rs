@@ -1,12 +1,10 @@
 //! When sessions end that nobody renews. Only the leader counts, and a new one begins anew, so that
 //! no session ends earlier than its time to live says.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::Session;
+use parking_lot::{Mutex, MutexGuard};
 use state::{Key, Store, TableId, Touched};
 
 use crate::rt::Instant;
@@ -109,7 +107,7 @@ impl SessionTimers {
     }
 
     fn lock(&self) -> MutexGuard<'_, Timers> {
-        self.timers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.timers.lock()
     }
 }
 

@@ -1,12 +1,10 @@
 //! How fast certificates of services are signed. After a change of the root, all agents ask for new
 //! ones; a leader that signed them all at once would do nothing else.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use model::connect::SigningLimit;
+use parking_lot::Mutex;
 
 use crate::{
     DoorError,
@@ -61,7 +59,7 @@ impl Pace {
 
     /// The time of the next turn, unless that is too far away.
     fn reserve(&self, now: Instant, rate: f64) -> Option<Instant> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         // What another rate has put off holds no longer: it may have been a turn a day.
         let next = state.next.filter(|(_, by)| by.total_cmp(&rate).is_eq());
         let at = next.map_or(now, |(next, _)| next.max(now));
@@ -75,7 +73,7 @@ impl Pace {
     }
 
     fn places(&self, number: u32) -> Arc<Semaphore> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         match &state.places {
             Some((same, places)) if *same == number => Arc::clone(places),
             _ => {

@@ -3,13 +3,14 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use model::{Str, peering::Finding};
+use parking_lot::{Mutex, MutexGuard};
 use peering::{Arrival, LinkStatus, StreamRecord};
 
 use crate::rt::{
@@ -115,8 +116,7 @@ impl Registry {
     }
 
     fn entries(&self) -> MutexGuard<'_, BTreeMap<Str, StreamEntry>> {
-        // A panic while the lock was held left plain values behind; they are still good.
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock()
     }
 
     /// A stream with this epoch begins; an older one that runs is told to go, and so is this one if

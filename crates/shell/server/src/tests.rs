@@ -51,6 +51,7 @@ fn options(data_dir: Option<&Path>) -> ServerOptions {
         peering: PeeringSwitch::On,
         connect: true,
         version: "1.22.0",
+        metrics: Default::default(),
     }
 }
 

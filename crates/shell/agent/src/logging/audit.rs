@@ -11,7 +11,7 @@ use std::sync::{
 };
 
 use config::AuditSink;
-use server::rt::Worker;
+use raft::rt::Worker;
 
 pub use line::{Audited, Auditor};
 use sink::Place;

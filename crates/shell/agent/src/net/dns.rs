@@ -20,15 +20,16 @@ use std::{
 
 use config::DnsConfig;
 use dns::{InvalidDomain, Moment, Resolved, Responder, Step, Transport, Unfinished, Wanted, Zone};
+use metrics::Metrics;
 use model::{Caller, Str};
 use server::Door;
 use state::{Answer, Executed, Execution, NoQuery, Query};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-pub(crate) use sockets::DnsSockets;
-
 use crate::{OwnTokens, RateLimiter, Rpc};
+
+pub(crate) use sockets::DnsSockets;
 
 /// Number of questions that recursors work on at a time. Further ones are answered with a failure
 /// at once.
@@ -64,6 +65,7 @@ pub(crate) struct Asking {
     pub(crate) tokens: OwnTokens,
     /// A DNS request that reads the store counts as one read.
     pub(crate) limiter: RateLimiter,
+    pub(crate) metrics: Arc<Metrics>,
 }
 
 /// Answers from what this agent's store holds now. `None` if nobody is known by the agent's token.
@@ -77,7 +79,7 @@ trait Source: Send + Sync {
     }
 
     /// Where the times of queries are recorded.
-    fn metrics(&self) -> Option<&server::Metrics> {
+    fn metrics(&self) -> Option<&Metrics> {
         None
     }
 }
@@ -120,8 +122,8 @@ pub(crate) fn serve(
 }
 
 impl Source for Asking {
-    fn metrics(&self) -> Option<&server::Metrics> {
-        Some(self.door.metrics())
+    fn metrics(&self) -> Option<&Metrics> {
+        Some(&self.metrics)
     }
 
     fn ask(&self, query: &Query) -> Option<Answer> {
@@ -206,7 +208,7 @@ impl Shared {
 
     /// What to do about a packet.
     fn step(&self, packet: &[u8], sender: Sender) -> Step {
-        let (transport, began) = (sender.transport, server::rt::now());
+        let (transport, began) = (sender.transport, raft::rt::now());
         let step =
             self.respond(Self::moment(), sender, |responder| responder.respond(packet, transport));
         if let Some((metrics, name)) = self.source.metrics().zip(metric::name_of(packet, &step)) {

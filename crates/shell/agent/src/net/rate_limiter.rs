@@ -7,7 +7,7 @@ use std::sync::{
 };
 
 use config::{RequestLimitMode, RequestLimits};
-use server::{Series, Server};
+use metrics::{Metrics, Series};
 use tokio::time::Instant;
 
 /// A bucket holds the tokens of this many seconds, as in Consul.
@@ -45,7 +45,7 @@ pub struct RateLimiter {
 
 #[derive(Debug)]
 struct Shared {
-    server: Server,
+    metrics: Arc<Metrics>,
     /// Lets requests skip the lock while the mode is `disabled`.
     is_enabled: AtomicBool,
     state: Mutex<State>,
@@ -68,8 +68,9 @@ struct Bucket {
 }
 
 impl RateLimiter {
-    pub(crate) fn new(server: Server, limits: RequestLimits) -> Self {
-        let shared = Shared { server, is_enabled: AtomicBool::new(false), state: Mutex::default() };
+    pub(crate) fn new(metrics: Arc<Metrics>, limits: RequestLimits) -> Self {
+        let shared =
+            Shared { metrics, is_enabled: AtomicBool::new(false), state: Mutex::default() };
         let limiter = Self { shared: Arc::new(shared) };
         limiter.reload(limits);
         limiter
@@ -126,7 +127,7 @@ impl RateLimiter {
             limit_enforced = is_enforced,
             "RPC exceeded allowed rate limit"
         );
-        self.shared.server.metrics().count(Series::of_rate_limit(limit, name));
+        self.shared.metrics.count(Series::of_rate_limit(limit, name));
         if is_enforced { Err(error) } else { Ok(()) }
     }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use server::Kind;
+use metrics::Kind;
 
 /// Which protocol a sink speaks.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 
 use std::{io, time::Duration};
 
-use server::Measured;
+use metrics::Measured;
 use tokio::{
     io::AsyncWriteExt,
     net::{TcpStream, UdpSocket, UnixDatagram, lookup_host},
@@ -91,7 +91,7 @@ impl Agent {
             });
         }
         if !queues.is_empty() {
-            self.server().metrics().send_to(queues);
+            self.metrics().send_to(queues);
         }
     }
 }

@@ -27,7 +27,7 @@ pub(super) const fn of_catalog(connect: bool) -> Counters {
 }
 
 pub(super) fn count(call: &Call, [query, not_found]: Counters, answer: &Answer) {
-    let metrics = call.door().metrics();
+    let metrics = call.api.agent().metrics();
     metrics.count(query);
     if matches!(answer, Answer::One(Rows::Instances(instances)) if instances.is_empty()) {
         metrics.count(not_found);

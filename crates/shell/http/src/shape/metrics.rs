@@ -10,10 +10,10 @@ pub(crate) use prometheus::prometheus;
 use std::collections::BTreeMap;
 
 use agent::{Agent, Gauge};
+use metrics::{Kind, Quantity, Reading};
 use model::Timestamp;
 use serde::Serialize;
 use serde_json::Value;
-use server::{Kind, Quantity, Reading};
 
 /// Names and values.
 type Labels = BTreeMap<&'static str, String>;
@@ -61,7 +61,7 @@ impl Metrics {
     /// What `agent` counts now.
     pub(crate) async fn of(agent: &Agent) -> Self {
         let names = agent.metric_names();
-        let (began, readings) = agent.server().metrics().read();
+        let (began, readings) = agent.metrics().read();
         let of_kind = |kind: Kind| -> Vec<Sample> {
             let rows =
                 readings.iter().filter(move |row| row.kind == kind && row.lately.count() > 0);
@@ -112,7 +112,7 @@ fn timestamp(millis: u64) -> String {
 mod tests {
     use std::time::Duration;
 
-    use server::{Metrics as Counted, Series};
+    use metrics::{Metrics as Counted, Series};
 
     use super::*;
 

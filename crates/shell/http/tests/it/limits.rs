@@ -17,7 +17,7 @@ fn limits(mode: &str, read_rate: f64, write_rate: f64) -> String {
 }
 
 fn exceeded(cluster: &Cluster) -> Vec<String> {
-    let (_, readings) = cluster.agent.server().metrics().read();
+    let (_, readings) = cluster.agent.metrics().read();
     let ours = readings.iter().filter(|reading| reading.series.name == "rpc.rate_limit.exceeded");
     ours.map(|reading| {
         let labels = reading.series.shown_labels().into_iter();

@@ -1,11 +1,12 @@
 //! Ends sessions that nobody has renewed in time.
 
 use model::{Str, Tenancy};
+use raft::Change;
 use state::{Command, TableId};
 use tokio_util::sync::CancellationToken;
 
 use super::RETRY;
-use crate::{Server, consensus::Change, rt};
+use crate::{Server, rt};
 
 /// Number of sessions that one command ends, so that other writes find their way between them even
 /// if thousands end together.

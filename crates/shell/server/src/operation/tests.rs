@@ -38,6 +38,7 @@ async fn server() -> Server {
         peering: PeeringSwitch::On,
         connect: true,
         version: "1.22.0",
+        metrics: Default::default(),
     });
     let server = server.await.unwrap();
     let deadline = rt::now() + Duration::from_secs(60);

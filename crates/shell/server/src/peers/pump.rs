@@ -9,13 +9,13 @@ use peering::{
     Arrival, Effect, Event, ExportsChanged, ImportStep, ImportWriter, ImportWriterOptions, Link,
     Termination, WriteAttempt, WriteError,
 };
+use raft::{Change, Subscription};
 use state::exports::Affected;
 use tonic::{Code, Status, Streaming};
 use wire::peerstream::ReplicationMessage;
 
 use crate::{
     DoorError, Server,
-    consensus::{Change, Subscription},
     rt::{
         self, Instant,
         channel::mpsc::{self, error::TrySendError},

@@ -14,10 +14,20 @@ use server::{
 };
 use state::{Answer, Command, Envelope, FORMAT, Query, RequestId, Store};
 
-use crate::consensus::copy;
-
 const FIRST: &str = "11111111-1111-1111-1111-111111111111";
 const SECOND: &str = "22222222-2222-2222-2222-222222222222";
+
+/// Copies the Raft files of a running server, as a crash would leave them.
+fn copy(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to.join("raft")).unwrap();
+    let files = from.join("raft").read_dir().unwrap();
+    let mut names: Vec<_> = files.map(|file| file.unwrap().file_name()).collect();
+    names.sort();
+    // The watermark before the log, in case a commit comes between them.
+    for name in names.into_iter().rev() {
+        std::fs::copy(from.join("raft").join(&name), to.join("raft").join(&name)).unwrap();
+    }
+}
 
 async fn started(directory: &Path, node_id: &str) -> Server {
     started_with(directory, node_id, AclSettings::default()).await
@@ -51,6 +61,7 @@ fn options(directory: &Path, node_id: &str, acl: AclSettings) -> ServerOptions {
         peering: PeeringSwitch::On,
         connect: true,
         version: "1.22.0",
+        metrics: Default::default(),
     }
 }
 

@@ -1,4 +1,3 @@
 //! The server from the outside.
 
-mod consensus;
 mod duties;

@@ -4,7 +4,7 @@
 use std::fmt::Write;
 
 use agent::{Agent, Gauge, MetricNames, ProcessMetric};
-use server::{Kind, Reading};
+use metrics::{Kind, Reading};
 
 use super::Labels;
 
@@ -12,7 +12,7 @@ const QUANTILES: [&str; 3] = ["0.5", "0.9", "0.99"];
 
 /// What `agent` counts now.
 pub(crate) async fn prometheus(agent: &Agent) -> String {
-    let (gauges, readings) = (agent.gauges().await, agent.server().metrics().read().1);
+    let (gauges, readings) = (agent.gauges().await, agent.metrics().read().1);
     let mut page =
         Page { text: text(&gauges, &readings, &agent.metric_names()), ..Page::default() };
     for ProcessMetric { name, kind, value } in agent::process_metrics() {
@@ -83,7 +83,7 @@ impl Page {
 mod tests {
     use std::time::Duration;
 
-    use server::{Metrics, Series};
+    use metrics::{Metrics, Series};
 
     use super::*;
 

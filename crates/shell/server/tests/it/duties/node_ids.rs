@@ -1,17 +1,13 @@
 //! A server under a new node name, and node IDs that an earlier release stored under several names.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, time::Duration};
 
 use model::{Scope, acl::AclSettings, catalog::Registration};
-use server::{
-    Server, ServerOptions,
-    consensus::{Consensus, Options, Storage},
-    rt,
-};
+use raft::{Consensus, Options, Storage, rt};
+use server::{Server, ServerOptions};
 use state::{Answer, Command, Query, Reply};
 
 use super::{FIRST, SECOND, options, started, until};
-use crate::consensus::opened;
 
 /// The last apply version without renames.
 const BEFORE_RENAMES: u32 = 4;
@@ -38,7 +34,10 @@ async fn register(consensus: &Consensus, name: &str, id: &str) {
 /// Writes the data directory of an earlier release with these nodes, as (name, ID).
 async fn write_old_data(directory: &Path, nodes: &[(&str, &str)]) {
     let options = Options::new(Storage::Directory(directory.into()), "127.0.0.1:8300");
-    let consensus = opened(Options { apply_version: BEFORE_RENAMES, ..options }).await.unwrap();
+    let consensus = Consensus::open(Options { apply_version: BEFORE_RENAMES, ..options });
+    let consensus = consensus.await.unwrap();
+    consensus.ready(rt::now() + Duration::from_secs(60)).await.unwrap();
+    until("the version is agreed", || consensus.store().apply_version() >= BEFORE_RENAMES).await;
     for (name, id) in nodes {
         register(&consensus, name, id).await;
     }

@@ -1,0 +1,66 @@
+//! The replicated log under the state store, built on openraft.
+//!
+//! [`Consensus`] is the only handle. A write is a [`state::Command`] passed to
+//! [`Consensus::propose`]; it returns once the entry is durable on a quorum and applied. Applying
+//! produces a new immutable [`state::Store`], which is published in a fixed order: first the
+//! pointer that [`Consensus::store`] loads, then the [`watch`] registrations of blocking queries,
+//! then each [`Subscription`], and last the reply to the proposer. A reader that is woken therefore
+//! always finds the change that woke it, and a client always reads its own write.
+//!
+//! The crate knows nothing of ACLs, RPC forwarding or leader tasks. Proposals are local: a server
+//! that does not lead rejects them, and the caller decides whether to try elsewhere.
+//!
+//! | Modules | Role |
+//! |---|---|
+//! | `propose`, `leadership`, `agreement` | back pressure, readiness, the agreed command version |
+//! | `log`, `stored` | segment files with group commit, and their record format |
+//! | `machine`, `published`, [`watch`] | the state machine and change notification |
+//! | `snapshot`, `compaction`, `reclaim` | snapshots, log truncation, freeing disk space |
+//! | `failure` | read-only mode while the disk is full or failing |
+//! | [`rt`], [`clock`] | tasks, timers, clocks and randomness, replaceable by a simulator |
+//!
+//! No openraft type appears in the public interface.
+
+mod consensus;
+
+mod types;
+
+mod stored;
+mod version;
+
+pub mod records;
+
+mod fsm_metrics;
+mod log;
+mod machine;
+mod network;
+mod published;
+mod reclaim;
+mod snapshot;
+mod snapshot_file;
+
+mod agreement;
+mod compaction;
+mod leader_time;
+mod leadership;
+mod options;
+mod propose;
+mod start;
+
+mod error;
+mod failure;
+
+pub mod clock;
+pub mod rt;
+pub mod watch;
+
+pub use consensus::{Consensus, Counters};
+pub use error::{NotReady, OpenError, ProposeError};
+pub use failure::Health;
+pub use leadership::Leadership;
+pub use options::{Options, Storage};
+pub use propose::{MAX_COMMAND_BYTES, ROOM_BESIDE_VALUE};
+pub use published::{Change, Published, Subscription};
+
+#[cfg(test)]
+mod tests;

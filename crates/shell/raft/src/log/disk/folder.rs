@@ -1,0 +1,334 @@
+//! Where the log's files are: a directory, memory, or what a test puts there.
+
+use std::{
+    collections::BTreeMap,
+    fmt,
+    fs::{self, File, TryLockError},
+    io,
+    ops::Range,
+    os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use parking_lot::{Mutex, MutexGuard};
+
+/// The name of a file of the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Name {
+    /// An earlier segment, by its number: `raft.db.7`.
+    Older(u64),
+    /// The segment that is written: `raft.db`.
+    Current,
+    /// A segment that is being made: `raft.db.tmp`.
+    Unfinished,
+    /// How far the log must reach: `raft.db.watermark`.
+    Watermark,
+    /// The bytes that a start last dropped from the end of the log: `raft.db.dropped`.
+    Dropped,
+}
+
+impl Name {
+    /// The path of this file, where `current` is that of [`Self::Current`].
+    pub(super) fn beside(self, current: &Path) -> PathBuf {
+        let suffix = match self {
+            Self::Current => return current.into(),
+            Self::Unfinished => "tmp".to_owned(),
+            Self::Watermark => "watermark".to_owned(),
+            Self::Dropped => "dropped".to_owned(),
+            Self::Older(number) => number.to_string(),
+        };
+        current.with_extension(format!("db.{suffix}"))
+    }
+}
+
+/// The files of one log. Renaming is atomic, and on disk when it returns.
+pub(crate) trait Folder: fmt::Debug + Send + Sync {
+    /// Opens a file; `None` if there is none. An error of kind `ResourceBusy` says that another
+    /// process uses the log.
+    fn open(&self, name: Name) -> io::Result<Option<Arc<dyn Bytes>>>;
+
+    /// Makes an empty file, in the place of one that may be there.
+    fn create(&self, name: Name) -> io::Result<Arc<dyn Bytes>>;
+
+    /// Gives a file another name, in the place of one that may have it.
+    fn rename(&self, from: Name, to: Name) -> io::Result<()>;
+
+    /// Removes a file. Those who have it open can still read it.
+    fn remove(&self, name: Name) -> io::Result<()>;
+
+    /// The numbers of the earlier segments, in any order.
+    fn older(&self) -> io::Result<Vec<u64>>;
+
+    /// From now on another process may use the log.
+    fn release(&self) {}
+}
+
+/// The bytes of a file.
+pub(crate) trait Bytes: fmt::Debug + Send + Sync {
+    fn len(&self) -> io::Result<u64>;
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()>;
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()>;
+
+    fn set_len(&self, length: u64) -> io::Result<()>;
+
+    fn sync(&self) -> io::Result<()>;
+
+    /// Lengthens the file by zeros up to the end of `range`, where the system can. Bytes that are
+    /// there stay.
+    fn preallocate(&self, _range: Range<u64>) {}
+
+    /// After a failed sync, the system may show bytes that are not on disk and call them synced.
+    /// From now on a reader sees what is really there.
+    fn distrust_cache(&self) {}
+}
+
+/// A directory. No other process can use its log until [`Folder::release`].
+#[derive(Debug)]
+pub(super) struct Directory {
+    /// The path of [`Name::Current`].
+    path: PathBuf,
+    locks: Mutex<Locks>,
+}
+
+/// The files that are locked. A lock belongs to one of the times that a file was opened, so the
+/// log's other files can be opened again beside it.
+#[derive(Debug, Default)]
+struct Locks {
+    current: Option<Arc<File>>,
+    unfinished: Option<Arc<File>>,
+}
+
+impl Directory {
+    pub(super) fn of(path: &Path) -> Self {
+        Self { path: path.into(), locks: Mutex::default() }
+    }
+
+    fn path(&self, name: Name) -> PathBuf {
+        name.beside(&self.path)
+    }
+
+    fn locks(&self) -> MutexGuard<'_, Locks> {
+        self.locks.lock()
+    }
+}
+
+fn lock(file: &File) -> io::Result<()> {
+    file.try_lock().map_err(|error| match error {
+        TryLockError::WouldBlock => io::ErrorKind::ResourceBusy.into(),
+        TryLockError::Error(error) => error,
+    })
+}
+
+impl Folder for Directory {
+    fn open(&self, name: Name) -> io::Result<Option<Arc<dyn Bytes>>> {
+        let path = self.path(name);
+        let file = match File::options().read(true).write(true).open(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            file => Arc::new(file?),
+        };
+        let mut locks = self.locks();
+        if name == Name::Current && locks.current.is_none() {
+            lock(&file)?;
+            // Whoever had the lock until now may have gone on to another file.
+            if fs::metadata(&path)?.ino() != file.metadata()?.ino() {
+                return Err(io::ErrorKind::ResourceBusy.into());
+            }
+            locks.current = Some(file.clone());
+        }
+        Ok(Some(Arc::new(LogFile(file))))
+    }
+
+    fn create(&self, name: Name) -> io::Result<Arc<dyn Bytes>> {
+        // Only this user may read the files, because they hold secrets.
+        let mut options = File::options();
+        options.read(true).write(true).create(true).truncate(false).mode(0o600);
+        if name != Name::Unfinished {
+            let file = options.truncate(true).open(self.path(name))?;
+            return Ok(Arc::new(LogFile(Arc::new(file))));
+        }
+        let mut locks = self.locks();
+        if let Some(abandoned) = locks.unfinished.take() {
+            abandoned.unlock()?;
+        }
+        let path = self.path(name);
+        // Earlier releases made the log under this name and then gave it its own: a crash may have
+        // left both.
+        if let (Some(current), Ok(there)) = (&locks.current, fs::metadata(&path))
+            && current.metadata()?.ino() == there.ino()
+        {
+            fs::remove_file(&path)?;
+        }
+        let file = Arc::new(options.open(path)?);
+        // Emptied only now, because another process may be making it.
+        lock(&file)?;
+        file.set_len(0)?;
+        locks.unfinished = Some(file.clone());
+        Ok(Arc::new(LogFile(file)))
+    }
+
+    fn rename(&self, from: Name, to: Name) -> io::Result<()> {
+        fs::rename(self.path(from), self.path(to))?;
+        let mut locks = self.locks();
+        if (from, to) == (Name::Unfinished, Name::Current) {
+            locks.current = locks.unfinished.take();
+        }
+        let directory = self.path.parent().filter(|parent| !parent.as_os_str().is_empty());
+        File::open(directory.unwrap_or_else(|| Path::new(".")))?.sync_all()
+    }
+
+    fn remove(&self, name: Name) -> io::Result<()> {
+        fs::remove_file(self.path(name))
+    }
+
+    fn older(&self) -> io::Result<Vec<u64>> {
+        let Some(directory) = self.path.parent() else { return Ok(Vec::new()) };
+        let prefix = format!("{}.", self.path.file_name().unwrap_or_default().to_string_lossy());
+        let mut numbers = Vec::new();
+        for file in fs::read_dir(directory)? {
+            let name = file?.file_name();
+            let number = name.to_str().and_then(|name| name.strip_prefix(&prefix));
+            numbers.extend(number.and_then(|number| number.parse::<u64>().ok()));
+        }
+        Ok(numbers)
+    }
+
+    fn release(&self) {
+        let Locks { current, unfinished } = std::mem::take(&mut *self.locks());
+        for file in [current, unfinished].into_iter().flatten() {
+            // Somebody may still read the file, so closing it is not enough. If this fails, the
+            // lock goes with the last reader.
+            let _ = file.unlock();
+        }
+    }
+}
+
+#[derive(Debug)]
+struct LogFile(Arc<File>);
+
+impl Bytes for LogFile {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.0.metadata()?.len())
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.0.read_exact_at(out, offset)
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        fail::fail_point!("raft-file-write", |_| Err(io::ErrorKind::StorageFull.into()));
+        self.0.write_all_at(data, offset)
+    }
+
+    fn set_len(&self, length: u64) -> io::Result<()> {
+        self.0.set_len(length)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        fail::fail_point!("raft-file-sync", |_| Err(io::ErrorKind::Other.into()));
+        self.0.sync_data()
+    }
+
+    #[cfg(target_os = "linux")]
+    fn preallocate(&self, Range { start, end }: Range<u64>) {
+        // Without it writes are only slower. If the disk is full, they say so themselves.
+        let _ = rustix::fs::fallocate(
+            &*self.0,
+            rustix::fs::FallocateFlags::empty(),
+            start,
+            end - start,
+        );
+    }
+
+    fn distrust_cache(&self) {
+        // Only pages that were written back can be dropped, hence the sync. Errors do not matter
+        // here: the next commit meets them again.
+        let _ = self.0.sync_data();
+        let _ = rustix::fs::fadvise(&*self.0, 0, None, rustix::fs::Advice::DontNeed);
+    }
+}
+
+/// Files in memory, which are gone when this value and all that it gave are dropped.
+#[derive(Debug, Default)]
+pub(super) struct Memory(Mutex<BTreeMap<Name, Arc<MemoryFile>>>);
+
+#[derive(Debug, Default)]
+struct MemoryFile(Mutex<Vec<u8>>);
+
+impl Memory {
+    fn files(&self) -> MutexGuard<'_, BTreeMap<Name, Arc<MemoryFile>>> {
+        self.0.lock()
+    }
+}
+
+impl Folder for Memory {
+    fn open(&self, name: Name) -> io::Result<Option<Arc<dyn Bytes>>> {
+        Ok(self.files().get(&name).map(|file| file.clone() as Arc<dyn Bytes>))
+    }
+
+    fn create(&self, name: Name) -> io::Result<Arc<dyn Bytes>> {
+        let file = Arc::<MemoryFile>::default();
+        self.files().insert(name, file.clone());
+        Ok(file)
+    }
+
+    fn rename(&self, from: Name, to: Name) -> io::Result<()> {
+        let mut files = self.files();
+        let file = files.remove(&from).ok_or(io::ErrorKind::NotFound)?;
+        files.insert(to, file);
+        Ok(())
+    }
+
+    fn remove(&self, name: Name) -> io::Result<()> {
+        self.files().remove(&name).map(drop).ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
+    fn older(&self) -> io::Result<Vec<u64>> {
+        let number =
+            |name: &Name| if let Name::Older(number) = name { Some(*number) } else { None };
+        Ok(self.files().keys().filter_map(number).collect())
+    }
+}
+
+impl MemoryFile {
+    fn bytes(&self) -> MutexGuard<'_, Vec<u8>> {
+        self.0.lock()
+    }
+}
+
+impl Bytes for MemoryFile {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.bytes().len() as u64)
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        let bytes = self.bytes();
+        let there =
+            usize::try_from(offset).ok().and_then(|start| bytes.get(start..)?.get(..out.len()));
+        out.copy_from_slice(there.ok_or(io::ErrorKind::UnexpectedEof)?);
+        Ok(())
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        let start = usize::try_from(offset).map_err(|_| io::ErrorKind::StorageFull)?;
+        let mut bytes = self.bytes();
+        let end = start.checked_add(data.len()).ok_or(io::ErrorKind::StorageFull)?;
+        if bytes.len() < end {
+            bytes.resize(end, 0);
+        }
+        bytes[start..end].copy_from_slice(data);
+        Ok(())
+    }
+
+    fn set_len(&self, length: u64) -> io::Result<()> {
+        let length = usize::try_from(length).map_err(|_| io::ErrorKind::StorageFull)?;
+        self.bytes().resize(length, 0);
+        Ok(())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+}

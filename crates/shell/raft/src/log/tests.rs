@@ -1,0 +1,579 @@
+//! The log: acknowledged entries survive a crash at any moment, and damage is refused with a clear
+//! error.
+
+pub(crate) mod simulated_disk;
+
+use std::{fs, path::Path, sync::atomic::AtomicU64, time::Duration};
+
+use openraft::{
+    EntryPayload,
+    storage::{IOFlushed, RaftLogStorageExt},
+    type_config::TypeConfigExt,
+};
+use proptest::prelude::*;
+
+use super::{disk::folder::Name, *};
+use crate::{
+    error::OpenError,
+    types::{Write, log_id},
+};
+use simulated_disk::{Crash, Image, SimulatedDisk};
+
+fn entry(index: u64, bytes: usize) -> Entry {
+    let text: Vec<u8> = index.to_be_bytes().into_iter().cycle().take(bytes).collect();
+    Entry { log_id: log_id(1, index), payload: EntryPayload::Normal(Write(text.into())) }
+}
+
+fn store(disk: Disk) -> LogStore {
+    LogStore::start(disk, 0, Failure::default()).unwrap()
+}
+
+fn made(disk: &SimulatedDisk) -> Disk {
+    simulated(disk).unwrap()
+}
+
+fn simulated(disk: &SimulatedDisk) -> Result<Disk, OpenError> {
+    Disk::over("raft.db".into(), Arc::new(disk.clone()))
+}
+
+async fn all(store: &mut LogStore) -> Vec<Entry> {
+    store.get_log_reader().await.try_get_log_entries(..).await.unwrap()
+}
+
+fn indexes(entries: &[Entry]) -> Vec<u64> {
+    entries.iter().map(|entry| entry.log_id.index).collect()
+}
+
+/// Appends entries without waiting. The receiver gets the result once they are on disk.
+async fn append(
+    store: &mut LogStore,
+    entries: Vec<Entry>,
+) -> impl Future<Output = Option<io::Result<()>>> + use<> {
+    let (told, on_disk) = TypeConfig::oneshot();
+    store.append(entries, IOFlushed::signal(told)).await.unwrap();
+    async { on_disk.await.ok() }
+}
+
+#[tokio::test]
+async fn everything_is_there_after_reopening() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("raft.db");
+    let disk = Disk::open(&path).unwrap();
+    let server = disk.recover(None).unwrap().server;
+    let mut log = store(disk);
+    log.save_vote(&Vote::new_committed(7, server)).await.unwrap();
+    log.blocking_append((0..20).map(|index| entry(index, 100))).await.unwrap();
+    log.save_committed(Some(log_id(1, 15))).await.unwrap();
+    log.truncate_after(Some(log_id(1, 17))).await.unwrap();
+    log.purge(log_id(1, 4)).await.unwrap();
+    log.save_committed(Some(log_id(1, 16))).await.unwrap();
+    log.close().await;
+
+    let disk = Disk::open(&path).unwrap();
+    let recovered = disk.recover(Some(6)).unwrap();
+    assert_eq!(recovered.server, server);
+    assert!((11 * 100..11 * 200).contains(&recovered.unsnapshotted), "{recovered:?}");
+    let mut log = store(disk);
+    let state = log.get_log_state().await.unwrap();
+    assert_eq!(state.last_purged_log_id, Some(log_id(1, 4)));
+    assert_eq!(state.last_log_id, Some(log_id(1, 17)));
+    assert_eq!(log.read_committed().await.unwrap(), Some(log_id(1, 16)));
+    let vote = log.get_log_reader().await.read_vote().await.unwrap();
+    assert_eq!(vote, Some(Vote::new_committed(7, server)));
+    assert_eq!(all(&mut log).await, (5..=17).map(|index| entry(index, 100)).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn a_purged_log_remembers_its_last_entry() {
+    let mut log = store(Disk::in_memory().unwrap());
+    log.blocking_append((0..3).map(|index| entry(index, 10))).await.unwrap();
+    log.purge(log_id(1, 2)).await.unwrap();
+    assert_eq!(all(&mut log).await, []);
+    log.truncate_after(Some(log_id(1, 2))).await.unwrap();
+    let state = log.get_log_state().await.unwrap();
+    assert_eq!(state.last_log_id, Some(log_id(1, 2)));
+}
+
+#[tokio::test]
+async fn reads_join_disk_and_memory() {
+    let mut log = store(Disk::in_memory().unwrap());
+    // 3 MB of entries, of which about the last third stays in memory.
+    for index in 0..300 {
+        log.blocking_append([entry(index, 10_000)]).await.unwrap();
+    }
+    let first_in_memory = log.shared.tail().first_index().unwrap();
+    assert!((100..290).contains(&first_in_memory), "{first_in_memory}");
+    let mut reader = log.get_log_reader().await;
+    for (start, end) in
+        [(0, 300), (0, 5), (first_in_memory - 3, first_in_memory + 3), (299, 400), (290, 300)]
+    {
+        let expected: Vec<u64> = (start..end.min(300)).collect();
+        let read = reader.try_get_log_entries(start..end).await.unwrap();
+        assert_eq!(indexes(&read), expected);
+
+        let limited = reader.limited_get_log_entries(start, end).await.unwrap();
+        assert!(!limited.is_empty() && expected.starts_with(&indexes(&limited)));
+        let bytes: usize = limited.iter().map(tail::size).sum();
+        assert!(
+            bytes <= READ_BYTES && (limited.len() == expected.len() || bytes > READ_BYTES - 20_000)
+        );
+
+        let streamed: Vec<Entry> =
+            reader.entries_stream(start..end).await.try_collect().await.unwrap();
+        assert_eq!(indexes(&streamed), expected);
+    }
+    let large = store(Disk::in_memory().unwrap());
+    large.clone().blocking_append([entry(0, READ_BYTES * 2), entry(1, 10)]).await.unwrap();
+    let limited = large.clone().get_log_reader().await.limited_get_log_entries(0, 2).await.unwrap();
+    assert_eq!(indexes(&limited), [0]);
+}
+
+#[tokio::test]
+async fn what_is_queued_during_an_fsync_is_one_commit() {
+    let disk = SimulatedDisk::default();
+    let mut log = store(made(&disk));
+    disk.hold_syncs();
+    let mut waiting = vec![append(&mut log, vec![entry(0, 10)]).await];
+    disk.sync_begun();
+    for index in 1..=100 {
+        waiting.push(append(&mut log, vec![entry(index, 10)]).await);
+    }
+    assert_eq!(indexes(&all(&mut log).await).len(), 101, "readable before it is on disk");
+    disk.release_syncs();
+    for on_disk in waiting {
+        on_disk.await.unwrap().unwrap();
+    }
+    assert_eq!(log.counters().commits.load(Ordering::Relaxed), 2);
+    assert_eq!(log.counters().entries.load(Ordering::Relaxed), 101);
+}
+
+/// Waits until the writer reports that the disk fails, and returns the reason.
+async fn hindered(log: &LogStore) -> Arc<str> {
+    tokio::time::timeout(Duration::from_secs(60), log.shared.failure.refuses()).await.unwrap()
+}
+
+/// A log of 40 entries, the older ones only on disk, and one more entry that waits for a full disk.
+async fn filled() -> (SimulatedDisk, LogStore, impl Future<Output = Option<io::Result<()>>>) {
+    let disk = SimulatedDisk::default();
+    let mut log = store(made(&disk));
+    for index in 0..40 {
+        log.blocking_append([entry(index, 100_000)]).await.unwrap();
+    }
+    disk.fill();
+    let on_disk = append(&mut log, vec![entry(40, 10)]).await;
+    hindered(&log).await;
+    (disk, log, on_disk)
+}
+
+#[tokio::test]
+async fn a_full_disk_holds_writes_up_and_room_lets_them_go_on() {
+    let disk = SimulatedDisk::default();
+    let mut log = store(made(&disk));
+    log.save_vote(&Vote::new(1, 1)).await.unwrap();
+    log.blocking_append((0..10).map(|index| entry(index, 1000))).await.unwrap();
+    disk.fill();
+    let mut on_disk = Box::pin(append(&mut log, vec![entry(10, 5000)]).await);
+    let reason = hindered(&log).await;
+    assert!(reason.starts_with("cannot write \"raft.db\": "), "{reason}");
+    assert!(reason.ends_with("; make room or mend the disk, then writes go on by themselves"));
+    log.purge(log_id(1, 3)).await.unwrap();
+    let later = append(&mut log, vec![entry(11, 10)]).await;
+    assert!(futures_util::poll!(&mut on_disk).is_pending(), "nothing is acknowledged");
+    let there = log.get_log_reader().await.try_get_log_entries(4..12).await.unwrap();
+    assert_eq!(indexes(&there), (4..12).collect::<Vec<_>>(), "reads go on");
+
+    disk.make_room();
+    on_disk.await.unwrap().unwrap();
+    later.await.unwrap().unwrap();
+    log.save_vote(&Vote::new(2, 1)).await.unwrap();
+    assert_eq!(log.shared.failure.refusal(), None);
+    log.close().await;
+
+    let disk = simulated(&disk).unwrap();
+    disk.recover(Some(3)).unwrap();
+    let mut log = store(disk);
+    let expected: Vec<Entry> =
+        (4..10).map(|i| entry(i, 1000)).chain([entry(10, 5000), entry(11, 10)]).collect();
+    assert_eq!(all(&mut log).await, expected);
+    let vote = log.get_log_reader().await.read_vote().await.unwrap();
+    assert_eq!(vote, Some(Vote::new(2, 1)));
+}
+
+#[tokio::test]
+async fn reads_of_what_is_only_on_disk_wait_for_no_write() {
+    let (disk, mut log, on_disk) = filled().await;
+    assert_eq!(all(&mut log).await.len(), 41, "while the disk is full");
+    disk.hold_syncs();
+    disk.make_room();
+    disk.sync_begun();
+    let (tell, told) = std::sync::mpsc::channel();
+    let shared = log.shared.clone();
+    std::thread::spawn(move || tell.send(shared.read(0, 41, usize::MAX)));
+    let read = told.recv_timeout(Duration::from_secs(30));
+    disk.release_syncs();
+    assert_eq!(read.unwrap().unwrap().len(), 41, "while it is synced");
+    on_disk.await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn a_read_does_not_wait_for_a_disk_that_is_given_up() {
+    let (_disk, mut log, on_disk) = filled().await;
+    let mut reader = log.get_log_reader().await;
+    log.stop_retrying();
+    on_disk.await.unwrap().unwrap_err();
+    log.close().await;
+    let read = reader.try_get_log_entries(..);
+    tokio::time::timeout(Duration::from_secs(30), read).await.unwrap().unwrap_err();
+}
+
+#[tokio::test]
+async fn what_is_truncated_with_its_append_is_not_taken_for_being_on_disk() {
+    let disk = SimulatedDisk::default();
+    let mut log = store(made(&disk));
+    disk.hold_syncs();
+    let held = append(&mut log, vec![entry(0, 10)]).await;
+    disk.sync_begun();
+    let appended = append(&mut log, (1..10).map(|index| entry(index, 10)).collect()).await;
+    let mut other = log.clone();
+    let truncated = tokio::spawn(async move { other.truncate_after(Some(log_id(1, 4))).await });
+    // Wait until the job is queued: the tail is cut before that.
+    while log.shared.tail().last().is_some_and(|last| last.log_id.index > 4) {
+        tokio::task::yield_now().await;
+    }
+    disk.release_syncs();
+    for on_disk in [held, appended] {
+        on_disk.await.unwrap().unwrap();
+    }
+    truncated.await.unwrap().unwrap();
+    assert_eq!(log.shared.tail().on_disk(), 5);
+}
+
+/// The size of all files of a log, in bytes.
+fn size(directory: &tempfile::TempDir) -> u64 {
+    fs::read_dir(directory).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).sum()
+}
+
+#[tokio::test]
+async fn a_log_that_is_purged_again_and_again_is_not_much_larger_than_what_it_holds() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("raft.db");
+    let mut log = store(Disk::open(&path).unwrap());
+    log.save_vote(&Vote::new(1, 1)).await.unwrap();
+    let length = || size(&directory);
+    let mut largest = 0;
+    for index in 0..80 {
+        log.blocking_append([entry(2 * index, 500_000), entry(2 * index + 1, 300_000)])
+            .await
+            .unwrap();
+        largest = largest.max(length());
+        // Removes what the older of two snapshots holds. There is one after every 16 MB.
+        if index % 20 == 19 && index > 20 {
+            log.purge(log_id(1, 2 * (index - 20))).await.unwrap();
+            log.save_vote(&Vote::new(index, 1)).await.unwrap();
+        }
+    }
+    log.close().await;
+    let held = 20 * (500_000 + 300_000);
+    assert!(largest < 5 * held / 2, "{largest}");
+    assert!(length() < 3 * held / 2 + (8 << 20), "{}", length());
+}
+
+#[tokio::test]
+async fn a_server_that_ends_while_the_disk_is_full_acknowledges_nothing_more() {
+    let disk = SimulatedDisk::default();
+    let mut log = store(made(&disk));
+    log.blocking_append((0..3).map(|index| entry(index, 1000))).await.unwrap();
+    disk.fill();
+    let on_disk = append(&mut log, vec![entry(3, 10)]).await;
+    hindered(&log).await;
+    let later = append(&mut log, vec![entry(4, 10)]).await;
+    log.stop_retrying();
+    let error = on_disk.await.unwrap().unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::StorageFull);
+    // There is room now, but the entry before this one is missing.
+    disk.make_room();
+    assert!(later.await.unwrap().is_err());
+    log.close().await;
+    let mut log = store(simulated(&disk).unwrap());
+    assert_eq!(indexes(&all(&mut log).await), [0, 1, 2]);
+}
+
+#[tokio::test]
+async fn a_log_that_lost_acknowledged_entries_is_not_written_on() {
+    let disk = SimulatedDisk::default();
+    let mut log = store(made(&disk));
+    log.blocking_append([entry(0, 10)]).await.unwrap();
+    let earlier = disk.image();
+    log.blocking_append([entry(1, 10)]).await.unwrap();
+    disk.fail_syncs();
+    let on_disk = append(&mut log, vec![entry(2, 10)]).await;
+    hindered(&log).await;
+    disk.replace(earlier);
+    disk.mend_syncs();
+    let error = on_disk.await.unwrap().unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+    assert_eq!(log.shared.failure.get().as_deref(), Some(&*error.to_string()));
+}
+
+#[tokio::test]
+async fn a_transaction_is_bounded_in_bytes() {
+    let disk = SimulatedDisk::default();
+    let mut log = store(made(&disk));
+    disk.hold_syncs();
+    let mut waiting = vec![append(&mut log, vec![entry(0, 10)]).await];
+    disk.sync_begun();
+    for index in 1..=40 {
+        waiting.push(append(&mut log, vec![entry(index, 500_000)]).await);
+    }
+    let before = log.counters().commits.load(Ordering::Relaxed);
+    disk.release_syncs();
+    for on_disk in waiting {
+        on_disk.await.unwrap().unwrap();
+    }
+    // 20 MB in transactions of 4 MiB, each of which may exceed that by one entry, and the commit
+    // that was held.
+    let commits = log.counters().commits.load(Ordering::Relaxed) - before;
+    assert!((5..=6).contains(&commits), "{commits}");
+}
+
+/// Crashes between any two writes to the file, and in the middle of them. Any part of the unsynced
+/// data may be lost.
+#[tokio::test]
+async fn a_crash_at_any_moment_loses_nothing_that_was_acknowledged() {
+    for seed in 0..4 {
+        let acknowledged = Arc::new(AtomicU64::new(0));
+        let disk = SimulatedDisk::default();
+        let mut log = store(made(&disk));
+        log.save_vote(&Vote::new(0, 1)).await.unwrap();
+        disk.crash(seed, acknowledged.clone());
+        let mut next = 0;
+        for step in 0..60_u64 {
+            let mut waiting = Vec::new();
+            for _ in 0..=(step % 3) {
+                let count = 1 + (step * 7 + seed) % 5;
+                let entries: Vec<Entry> =
+                    (next..next + count).map(|i| entry(i, 20 + (i as usize * 97) % 3000)).collect();
+                next += count;
+                waiting.push((next, append(&mut log, entries).await));
+            }
+            if step % 4 == 0 {
+                log.save_vote(&Vote::new(step + 1, 1)).await.unwrap();
+            }
+            for (end, on_disk) in waiting {
+                on_disk.await.unwrap().unwrap();
+                acknowledged.store(end, Ordering::SeqCst);
+            }
+            if step % 20 == 19 {
+                log.purge(log_id(1, next - 20)).await.unwrap();
+            }
+        }
+        log.close().await;
+
+        let crashes = disk.crashes();
+        assert!(crashes.len() > 50, "{}", crashes.len());
+        for Crash { image, acknowledged } in crashes {
+            let disk = simulated(&SimulatedDisk::with(image)).unwrap();
+            disk.recover(Some(disk.end().unwrap()))
+                .map(|_| ())
+                .or_else(|error| {
+                    // A file without a vote may be incomplete, but then nothing was acknowledged.
+                    if acknowledged == 0 { Ok(()) } else { Err(error) }
+                })
+                .unwrap();
+            let mut log = store(disk);
+            let there = all(&mut log).await;
+            let state = log.get_log_state().await.unwrap();
+            let end = state.last_log_id.map_or(0, |last| last.index + 1);
+            assert!(end >= acknowledged, "{acknowledged} were acknowledged, {end} are there");
+            for read in &there {
+                let index = read.log_id.index;
+                assert_eq!(*read, entry(index, 20 + (index as usize * 97) % 3000));
+            }
+            let purged = state.last_purged_log_id.map_or(0, |purged| purged.index + 1);
+            assert_eq!(indexes(&there), (purged..end).collect::<Vec<_>>());
+        }
+    }
+}
+
+#[tokio::test]
+async fn what_is_purged_takes_no_room() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("raft.db");
+    let mut log = store(Disk::open(&path).unwrap());
+    log.save_vote(&Vote::new(1, 1)).await.unwrap();
+    for index in 0..40 {
+        log.blocking_append([entry(index, 500_000)]).await.unwrap();
+    }
+    let before = size(&directory);
+    log.purge(log_id(1, 35)).await.unwrap();
+    log.close().await;
+    let mut log = store(Disk::open(&path).unwrap());
+    assert_eq!(
+        all(&mut log).await,
+        (36..40).map(|index| entry(index, 500_000)).collect::<Vec<_>>()
+    );
+    log.close().await;
+    let after = size(&directory);
+    assert!(before > 20_000_000 && after < before / 3, "{before} {after}");
+}
+
+#[test]
+fn what_a_crash_left_of_making_the_file_is_made_anew() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("raft.db");
+    let unfinished = directory.path().join("raft.db.tmp");
+    for left in [&b""[..], &[0; 4096], &[7; 100_000]] {
+        fs::write(&unfinished, left).unwrap();
+        let disk = Disk::open(&path).unwrap();
+        let server = disk.recover(None).unwrap().server;
+        disk.close();
+        let files: Vec<_> =
+            fs::read_dir(&directory).unwrap().map(|file| file.unwrap().path()).collect();
+        assert_eq!(files, [path.as_path()]);
+        assert_eq!(Disk::open(&path).unwrap().recover(None).unwrap().server, server);
+        fs::remove_file(&path).unwrap();
+    }
+}
+
+fn open_error(path: &Path) -> String {
+    Disk::open(path).unwrap_err().to_string()
+}
+
+#[test]
+fn a_file_that_is_no_log_is_refused_by_name() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("raft.db");
+    fs::write(&path, "certainly not a database. ".repeat(1000)).unwrap();
+    let error = open_error(&path);
+    assert!(error.contains("raft.db\" cannot be used: it is damaged or no raft log"), "{error}");
+    assert!(error.contains("restore the data directory from a backup"), "{error}");
+
+    let path = directory.path().join("other.db");
+    let other = redb::Database::create(&path).unwrap();
+    let write = other.begin_write().unwrap();
+    write
+        .open_table(redb::TableDefinition::<u64, u64>::new("numbers"))
+        .unwrap()
+        .insert(1, 2)
+        .unwrap();
+    write.commit().unwrap();
+    drop(other);
+    let error = open_error(&path);
+    assert!(error.contains("it is the database of another program"), "{error}");
+}
+
+#[test]
+fn a_second_open_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let raft = directory.path().join("raft");
+    fs::create_dir(&raft).unwrap();
+    let path = raft.join("raft.db");
+    let first = Disk::open(&path).unwrap();
+    let error = open_error(&path);
+    let expected =
+        format!("data directory \"{}\" is in use by another agent (", directory.path().display());
+    assert!(error.starts_with(&expected), "{error}");
+    first.close();
+    Disk::open(&path).unwrap();
+}
+
+#[tokio::test]
+async fn a_log_that_does_not_fit_the_snapshots_is_refused() {
+    let path = |directory: &tempfile::TempDir| directory.path().join("raft.db");
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(path(&directory), "").unwrap();
+    assert!(
+        open_error(&path(&directory)).contains("raft.db\" cannot be used: it is empty; restore")
+    );
+    fs::remove_file(path(&directory)).unwrap();
+    let error = Disk::open(&path(&directory)).unwrap().recover(Some(7)).unwrap_err();
+    assert!(
+        error.to_string().contains("it is empty, but there is a snapshot of entry 7"),
+        "{error}"
+    );
+
+    let mut log = store(Disk::open(&path(&directory)).unwrap());
+    log.save_vote(&Vote::new(1, 1)).await.unwrap();
+    log.blocking_append((0..10).map(|index| entry(index, 10))).await.unwrap();
+    log.purge(log_id(1, 5)).await.unwrap();
+    log.close().await;
+    let disk = Disk::open(&path(&directory)).unwrap();
+    for snapshot in [None, Some(4)] {
+        let error = disk.recover(snapshot).unwrap_err();
+        assert!(error.to_string().contains("it begins after entry 5"), "{error}");
+    }
+    disk.recover(Some(5)).unwrap();
+}
+
+/// The bytes of a complete log.
+async fn image() -> Image {
+    let disk = SimulatedDisk::default();
+    let mut log = store(made(&disk));
+    log.save_vote(&Vote::new(1, 1)).await.unwrap();
+    log.blocking_append((0..50).map(|index| entry(index, 300))).await.unwrap();
+    log.close().await;
+    disk.image()
+}
+
+#[test]
+fn damage_anywhere_is_refused_or_harmless_and_never_a_panic() {
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let image = runtime.block_on(image());
+    let damage = (any::<prop::sample::Index>(), 1..=255_u8, 1..64_usize, any::<bool>());
+    proptest!(ProptestConfig::with_cases(300), |((at, bits, length, cut) in damage)| {
+        let mut image = image.clone();
+        let file = image.get_mut(&Name::Current).unwrap();
+        let at = at.index(file.len());
+        if cut {
+            file.truncate(at);
+        } else {
+            let end = file.len().min(at + length);
+            file[at..end].iter_mut().for_each(|byte| *byte ^= bits);
+        }
+        let opened = simulated(&SimulatedDisk::with(image)).and_then(|disk| {
+            disk.recover(None)?;
+            Ok(disk)
+        });
+        if let Ok(disk) = opened {
+            let mut log = store(disk);
+            let there = runtime.block_on(async { log.get_log_reader().await.try_get_log_entries(..).await });
+            for read in there.unwrap_or_default() {
+                prop_assert_eq!(&read, &entry(read.log_id.index, 300));
+            }
+        }
+    });
+}
+
+#[tokio::test]
+async fn growth_is_counted_in_bytes() {
+    let mut log = store(Disk::in_memory().unwrap());
+    let waiting = tokio::spawn({
+        let log = log.clone();
+        async move { log.grown_by(10_000).await }
+    });
+    for index in 0..9 {
+        log.blocking_append([entry(index, 1000)]).await.unwrap();
+    }
+    assert!(!waiting.is_finished());
+    log.blocking_append([entry(9, 1000)]).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(30), waiting).await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn what_is_recovered_is_known_to_be_on_disk() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("raft.db");
+    let reopened = || store(Disk::open(&path).unwrap());
+    let mut log = reopened();
+    assert_eq!(log.shared.tail().on_disk(), 0);
+    log.blocking_append((0..5).map(|index| entry(index, 10))).await.unwrap();
+    log.close().await;
+    drop(log);
+    let mut log = reopened();
+    assert_eq!(log.shared.tail().on_disk(), 5);
+    log.purge(log_id(1, 7)).await.unwrap();
+    log.save_vote(&Vote::new(2, 1)).await.unwrap();
+    log.close().await;
+    drop(log);
+    assert_eq!(reopened().shared.tail().on_disk(), 8);
+}

@@ -1,0 +1,324 @@
+//! A disk in memory that can be full or slow, and can lose unsynced data.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{
+        Arc, Condvar, Mutex, MutexGuard,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use super::super::disk::folder::{Bytes, Folder, Name};
+
+/// All files of a disk.
+pub(crate) type Image = BTreeMap<Name, Vec<u8>>;
+
+/// The disk. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SimulatedDisk {
+    state: Arc<Mutex<State>>,
+    changed: Arc<Condvar>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// What a reader sees.
+    seen: Files,
+    /// What would be left after a crash if nothing else had reached the disk.
+    synced: Files,
+    /// The writes that are not synced.
+    unsynced: Vec<Step>,
+    is_full: bool,
+    fails_syncs: bool,
+    holds_syncs: bool,
+    is_syncing: bool,
+    crashing: Option<Crashing>,
+}
+
+/// Files have numbers, so that they can get other names and be read after they were removed.
+#[derive(Clone, Debug, Default)]
+struct Files {
+    names: BTreeMap<Name, usize>,
+    bytes: Vec<Vec<u8>>,
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Write(usize, usize, Vec<u8>),
+    Length(usize, usize),
+}
+
+impl Step {
+    const fn file(&self) -> usize {
+        match self {
+            Self::Write(file, ..) | Self::Length(file, _) => *file,
+        }
+    }
+}
+
+impl Files {
+    fn of(image: Image) -> Self {
+        let names = image.keys().copied().zip(0..).collect();
+        Self { names, bytes: image.into_values().collect() }
+    }
+
+    fn image(&self) -> Image {
+        self.names.iter().map(|(name, file)| (*name, self.bytes[*file].clone())).collect()
+    }
+
+    fn apply(&mut self, step: &Step) {
+        match step {
+            Step::Write(file, at, data) => {
+                let bytes = &mut self.bytes[*file];
+                let end = at + data.len();
+                if end > bytes.len() {
+                    bytes.resize(end, 0);
+                }
+                bytes[*at..end].copy_from_slice(data);
+            }
+            Step::Length(file, length) => self.bytes[*file].resize(*length, 0),
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Crashing {
+    chance: u64,
+    acknowledged: Arc<AtomicU64>,
+    crashes: Vec<Crash>,
+}
+
+/// The disk after a crash.
+#[derive(Debug)]
+pub(crate) struct Crash {
+    pub(crate) image: Image,
+    /// What was acknowledged when the crash came.
+    pub(crate) acknowledged: u64,
+}
+
+impl SimulatedDisk {
+    pub(crate) fn with(image: Image) -> Self {
+        let disk = Self::default();
+        disk.replace(image);
+        disk
+    }
+
+    /// From now on, records the disk that crashes at many moments would leave.
+    pub(crate) fn crash(&self, seed: u64, acknowledged: Arc<AtomicU64>) {
+        self.state().crashing = Some(Crashing { chance: seed, acknowledged, crashes: Vec::new() });
+    }
+
+    pub(crate) fn crashes(&self) -> Vec<Crash> {
+        self.state().crashing.take().unwrap().crashes
+    }
+
+    pub(crate) fn image(&self) -> Image {
+        self.state().seen.image()
+    }
+
+    pub(crate) fn fill(&self) {
+        self.state().is_full = true;
+    }
+
+    pub(crate) fn make_room(&self) {
+        self.state().is_full = false;
+    }
+
+    /// Replaces the disk's content.
+    pub(crate) fn replace(&self, image: Image) {
+        let mut state = self.state();
+        state.unsynced.clear();
+        state.synced = Files::of(image);
+        state.seen = state.synced.clone();
+    }
+
+    /// From now on every sync fails, as when sectors cannot be written.
+    pub(crate) fn fail_syncs(&self) {
+        self.state().fails_syncs = true;
+    }
+
+    pub(crate) fn mend_syncs(&self) {
+        self.state().fails_syncs = false;
+    }
+
+    pub(crate) fn hold_syncs(&self) {
+        self.state().holds_syncs = true;
+    }
+
+    pub(crate) fn release_syncs(&self) {
+        self.state().holds_syncs = false;
+        self.changed.notify_all();
+    }
+
+    /// Waits until a sync has begun and is being held.
+    pub(crate) fn sync_begun(&self) {
+        let waited = self.changed.wait_while(self.state(), |state| !state.is_syncing);
+        drop(waited.unwrap());
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap()
+    }
+}
+
+impl State {
+    fn step(&mut self, step: Step) {
+        self.seen.apply(&step);
+        self.unsynced.push(step);
+        self.maybe_crash();
+    }
+
+    /// Sometimes records a crash. A random part of the unsynced writes reaches the disk, and of one
+    /// write perhaps only some sectors.
+    fn maybe_crash(&mut self) {
+        const SECTOR: usize = 512;
+        let Some(crashing) = &mut self.crashing else { return };
+        if !random(&mut crashing.chance).is_multiple_of(2) {
+            return;
+        }
+        let mut image = self.synced.clone();
+        let keeps_all = random(&mut crashing.chance).is_multiple_of(3);
+        for step in &self.unsynced {
+            match (random(&mut crashing.chance) % 4, step) {
+                // Changes of a file's length always reach the disk in order.
+                (_, Step::Length(..)) => image.apply(step),
+                _ if keeps_all => image.apply(step),
+                (0, _) => {}
+                (1, Step::Write(file, at, bytes)) => {
+                    for (sector, part) in bytes.chunks(SECTOR).enumerate() {
+                        if random(&mut crashing.chance).is_multiple_of(2) {
+                            image.apply(&Step::Write(*file, at + sector * SECTOR, part.into()));
+                        }
+                    }
+                }
+                _ => image.apply(step),
+            }
+        }
+        let acknowledged = crashing.acknowledged.load(Ordering::SeqCst);
+        crashing.crashes.push(Crash { image: image.image(), acknowledged });
+    }
+
+    /// Changes names, which is on disk at once. A crash may come before and after.
+    fn name(&mut self, change: impl Fn(&mut BTreeMap<Name, usize>)) {
+        self.maybe_crash();
+        change(&mut self.seen.names);
+        change(&mut self.synced.names);
+        self.maybe_crash();
+    }
+}
+
+/// The next random number (SplitMix64).
+fn random(state: &mut u64) -> u64 {
+    *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let mut z = *state;
+    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    z ^ (z >> 31)
+}
+
+impl Folder for SimulatedDisk {
+    fn open(&self, name: Name) -> io::Result<Option<Arc<dyn Bytes>>> {
+        let file = self.state().seen.names.get(&name).copied();
+        Ok(file.map(|file| Arc::new(SimulatedFile { disk: self.clone(), file }) as Arc<dyn Bytes>))
+    }
+
+    fn create(&self, name: Name) -> io::Result<Arc<dyn Bytes>> {
+        let mut state = self.state();
+        let file = state.seen.bytes.len();
+        state.seen.bytes.push(Vec::new());
+        state.synced.bytes.push(Vec::new());
+        state.name(|names| {
+            names.insert(name, file);
+        });
+        Ok(Arc::new(SimulatedFile { disk: self.clone(), file }))
+    }
+
+    fn rename(&self, from: Name, to: Name) -> io::Result<()> {
+        let mut state = self.state();
+        let file = *state.seen.names.get(&from).ok_or(io::ErrorKind::NotFound)?;
+        state.name(|names| {
+            names.remove(&from);
+            names.insert(to, file);
+        });
+        Ok(())
+    }
+
+    fn remove(&self, name: Name) -> io::Result<()> {
+        self.state().name(|names| {
+            names.remove(&name);
+        });
+        Ok(())
+    }
+
+    fn older(&self) -> io::Result<Vec<u64>> {
+        let names = self.state().seen.names.clone();
+        Ok(names
+            .into_keys()
+            .filter_map(|name| if let Name::Older(number) = name { Some(number) } else { None })
+            .collect())
+    }
+}
+
+#[derive(Debug)]
+struct SimulatedFile {
+    disk: SimulatedDisk,
+    file: usize,
+}
+
+impl Bytes for SimulatedFile {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.disk.state().seen.bytes[self.file].len() as u64)
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        let state = self.disk.state();
+        let start = offset as usize;
+        let end = start.checked_add(out.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
+        let there = state.seen.bytes[self.file].get(start..end);
+        out.copy_from_slice(there.ok_or(io::ErrorKind::UnexpectedEof)?);
+        Ok(())
+    }
+
+    fn set_len(&self, length: u64) -> io::Result<()> {
+        self.disk.state().step(Step::Length(self.file, length as usize));
+        Ok(())
+    }
+
+    fn preallocate(&self, range: std::ops::Range<u64>) {
+        let mut state = self.disk.state();
+        if !state.is_full && state.seen.bytes[self.file].len() < range.end as usize {
+            state.step(Step::Length(self.file, range.end as usize));
+        }
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        let disk = &self.disk;
+        let mut state = disk.state();
+        state.is_syncing = true;
+        disk.changed.notify_all();
+        state = disk.changed.wait_while(state, |state| state.holds_syncs).unwrap();
+        state.is_syncing = false;
+        if state.fails_syncs {
+            return Err(io::Error::other("Input/output error"));
+        }
+        let (synced, unsynced) = std::mem::take(&mut state.unsynced)
+            .into_iter()
+            .partition::<Vec<Step>, _>(|step| step.file() == self.file);
+        state.unsynced = unsynced;
+        for step in synced {
+            state.synced.apply(&step);
+        }
+        state.maybe_crash();
+        Ok(())
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        let mut state = self.disk.state();
+        if state.is_full {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        state.step(Step::Write(self.file, offset as usize, data.into()));
+        Ok(())
+    }
+}

@@ -1,0 +1,186 @@
+//! Applying entries in order. They become versions, which are published before the entries'
+//! proposers get their replies.
+
+use std::{io, sync::Arc};
+
+use metrics::Metrics;
+use openraft::{EntryPayload, storage::ApplyResponder};
+use state::{Envelope, Store, StoredBytesError, Touched};
+
+use crate::{
+    failure::Failure,
+    fsm_metrics::fsm_series_of,
+    published::Publisher,
+    rt::{self, channel::oneshot},
+    types::{Entry, LogId, Outcome, StoredMembership, TypeConfig, Write},
+    version::Version,
+};
+
+/// A longer command is not applied in passing, in bytes.
+const BRIEF_BYTES: usize = 4096;
+
+pub(super) type Responder = Option<ApplyResponder<TypeConfig>>;
+pub(super) type Done = oneshot::Sender<io::Result<()>>;
+
+/// A job for the thread.
+pub(super) enum Job {
+    Apply { entries: Vec<(Entry, Responder)>, done: Done },
+    Install { version: Version, done: Done },
+}
+
+/// What entries are applied to, by the thread or in passing.
+pub(super) struct Applier {
+    /// The version to which entries are applied.
+    store: Store,
+    newest: Version,
+    publisher: Arc<Publisher>,
+    failure: Failure,
+    /// The newest version of commands that this release knows.
+    apply_version: u32,
+    metrics: Arc<Metrics>,
+}
+
+/// Refuses a store whose cluster agreed on newer commands than this release knows.
+pub(crate) fn check_agreed(store: &Store, known: u32) -> Result<(), String> {
+    let agreed = store.apply_version();
+    if agreed > known {
+        return Err(format!(
+            "the cluster agreed on commands of version {agreed}, this release knows up to {known}; start the newer release again"
+        ));
+    }
+    Ok(())
+}
+
+impl Applier {
+    /// Continues from a published version.
+    pub(super) fn new(
+        newest: Version,
+        publisher: Arc<Publisher>,
+        failure: Failure,
+        apply_version: u32,
+    ) -> Self {
+        let (store, metrics) = ((*newest.store).clone(), Arc::default());
+        Self { store, newest, publisher, failure, apply_version, metrics }
+    }
+
+    pub(super) fn report_to(&mut self, metrics: Arc<Metrics>) {
+        self.metrics = metrics;
+    }
+
+    /// Does these jobs in order.
+    pub(super) fn work(&mut self, jobs: Vec<Job>) {
+        for job in jobs {
+            match job {
+                // The caller may have gone; then nobody needs the result.
+                Job::Apply { entries, done } => drop(done.send(self.apply(entries))),
+                Job::Install { version, done } => drop(done.send(self.install(version))),
+            }
+        }
+    }
+
+    /// Whether applying the entry takes so little time that no task notices.
+    pub(super) fn is_brief(entry: &Entry) -> bool {
+        match &entry.payload {
+            EntryPayload::Normal(write) if write.0.len() <= BRIEF_BYTES => {
+                Envelope::decode(&write.0).is_ok_and(|envelope| envelope.command.is_brief())
+            }
+            _ => false,
+        }
+    }
+
+    /// Applies entries, publishes the result as one version, and then replies to their proposers.
+    pub(super) fn apply(&mut self, entries: Vec<(Entry, Responder)>) -> io::Result<()> {
+        let restored_at = self.store.restored_at();
+        let mut touched = Vec::new();
+        let mut answers = Vec::with_capacity(entries.len());
+        let mut has_commands = false;
+        let mut result = Ok(());
+        for (Entry { log_id, payload }, responder) in entries {
+            if let Err(error) = self.follows(log_id) {
+                result = Err(error);
+                break;
+            }
+            let outcome = match payload {
+                EntryPayload::Blank => Outcome::Nothing,
+                EntryPayload::Membership(servers) => {
+                    self.newest.servers = StoredMembership::new(Some(log_id), servers);
+                    Outcome::Nothing
+                }
+                EntryPayload::Normal(write) => match self.command(log_id, &write, &mut touched) {
+                    Ok(outcome) => {
+                        has_commands = true;
+                        outcome
+                    }
+                    Err(error) => {
+                        result = Err(error);
+                        break;
+                    }
+                },
+            };
+            self.newest.applied = Some(log_id);
+            answers.extend(responder.map(|responder| (responder, outcome)));
+        }
+        if has_commands {
+            self.newest.store = Arc::new(self.store.clone());
+        }
+        if self.store.restored_at() == restored_at {
+            self.publisher.publish(self.newest.clone(), touched);
+        } else {
+            self.publisher.replace(self.newest.clone());
+        }
+        for (responder, outcome) in answers {
+            responder.send(outcome);
+        }
+        result
+    }
+
+    /// Checks that `id` is the next entry. None may be skipped.
+    fn follows(&self, id: LogId) -> io::Result<()> {
+        match self.newest.applied {
+            Some(last) if id.index != last.index + 1 => {
+                let (missing, came) = (last.index + 1, id.index);
+                let text = format!("committed log entry {missing} is missing: {came} came next");
+                Err(self.failure.keep(io::Error::new(io::ErrorKind::NotFound, text)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn command(
+        &mut self,
+        id: LogId,
+        write: &Write,
+        touched: &mut Vec<Touched>,
+    ) -> io::Result<Outcome> {
+        let began = rt::now();
+        let (envelope, wall_clock) = Envelope::decode_with_wall_clock(&write.0).map_err(|error| {
+            // The decoder's own text is left out, because it may quote a secret.
+            let what = match error {
+                StoredBytesError::Damaged(_) => "it is damaged".to_owned(),
+                newer @ (StoredBytesError::Newer { .. } | StoredBytesError::UnknownCommand { .. }) => {
+                    newer.to_string()
+                }
+            };
+            let index = id.index;
+            let text = format!("committed log entry {index} cannot be applied: {what}; no entry is ever skipped, so this server stops here");
+            self.failure.keep(io::Error::new(io::ErrorKind::InvalidData, text))
+        })?;
+        let applied = self.store.apply_with_wall_clock(id.index, &envelope, wall_clock);
+        let took = rt::now().saturating_duration_since(began);
+        self.metrics.measure("raft.fsm.apply", took);
+        if let Some(series) = fsm_series_of(&envelope.command) {
+            self.metrics.measure(series, took);
+        }
+        check_agreed(&self.store, self.apply_version)
+            .map_err(|text| self.failure.keep(io::Error::new(io::ErrorKind::InvalidData, text)))?;
+        touched.extend(applied.touched);
+        Ok(Outcome::Reply(applied.reply))
+    }
+
+    fn install(&mut self, version: Version) -> io::Result<()> {
+        self.store = (*version.store).clone();
+        self.newest = version.clone();
+        self.publisher.replace(version);
+        Ok(())
+    }
+}

@@ -1,0 +1,70 @@
+//! The network to other servers. There are none yet, so every call answers that the other server
+//! cannot be reached, which Raft takes for a server that is down.
+
+use std::future::Future;
+
+use openraft::{
+    BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2,
+    alias::{SnapshotOf, VoteOf},
+    errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
+    network::RPCOption,
+    raft::{
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    },
+};
+
+use crate::{snapshot::SnapshotData, types::TypeConfig};
+
+/// A network without other servers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NoOtherServers;
+
+fn unreachable() -> Unreachable<TypeConfig> {
+    Unreachable::from_string("there is no way to other servers")
+}
+
+impl RaftNetworkFactory<TypeConfig> for NoOtherServers {
+    type Network = Self;
+
+    async fn new_client(&mut self, _target: u64, _node: &BasicNode) -> Self {
+        *self
+    }
+}
+
+impl RaftNetworkV2<TypeConfig> for NoOtherServers {
+    type SnapshotData = SnapshotData;
+
+    async fn append_entries(
+        &mut self,
+        _request: AppendEntriesRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        Err(unreachable().into())
+    }
+
+    async fn vote(
+        &mut self,
+        _request: VoteRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        Err(unreachable().into())
+    }
+
+    async fn pre_vote(
+        &mut self,
+        _request: VoteRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        Err(unreachable().into())
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        _vote: VoteOf<TypeConfig>,
+        _snapshot: SnapshotOf<TypeConfig, SnapshotData>,
+        _cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        Err(StreamingError::Unreachable(unreachable()))
+    }
+}

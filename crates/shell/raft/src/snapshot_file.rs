@@ -1,0 +1,226 @@
+//! The file of a snapshot: a header that reveals damage, a part about the log, and the store. It is
+//! written under another name, synced and renamed, so a file with a snapshot's name is complete.
+//! Neither writing nor reading has it in memory as a whole.
+
+use std::{
+    ffi::OsString,
+    fs::{self, File},
+    io::{self, Read, Seek, SeekFrom, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use crc32fast::Hasher;
+use state::{SnapshotError, Store};
+
+use crate::{
+    stored::{self, StoredError, StoredMeta},
+    types::SnapshotMeta,
+    version::Version,
+};
+
+const MAGIC: [u8; 8] = *b"PCNSNAP\n";
+/// Version of the file's format. It rises when older releases could not read the file.
+const FORMAT: u32 = 1;
+/// Size of the header, in bytes: magic, format, length of the body, length of the part about the
+/// log, and the CRC-32 of all that and the body.
+const HEADER: usize = 8 + 4 + 8 + 4 + CHECKSUM;
+const CHECKSUM: usize = 4;
+/// Number of bytes after which the disk is given what was written.
+const PIECE: usize = 1 << 20;
+/// Suffix of a file that is still being written.
+pub(crate) const UNFINISHED: &str = ".tmp";
+
+/// Why a file cannot be used as a snapshot.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReadError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("it is no snapshot of this program")]
+    Foreign,
+    #[error(
+        "it has snapshot format {0}, this release reads up to {FORMAT}; start the newer release again"
+    )]
+    Newer(u32),
+    #[error("it should have {expected} bytes and has {found}")]
+    Length { expected: u64, found: u64 },
+    #[error("its checksum is wrong, it is damaged")]
+    Checksum,
+    #[error("what it says of the log: {0}")]
+    Meta(#[from] StoredError),
+    #[error("{0}")]
+    Store(#[from] SnapshotError),
+    #[error("its name does not fit its content")]
+    Misnamed,
+}
+
+/// Writes a version to `path`. The file is complete and synced, or not there at all.
+pub(crate) fn write(path: &Path, version: &Version) -> io::Result<()> {
+    let mut name = OsString::from(path);
+    name.push(UNFINISHED);
+    let unfinished = PathBuf::from(name);
+    let written = write_file(&unfinished, version)
+        .and_then(|()| fs::rename(&unfinished, path))
+        .and_then(|()| sync_directory(path));
+    if written.is_err() {
+        // Frees the room for the next attempt. If that fails too, the first error is the one to
+        // report.
+        let _ = fs::remove_file(&unfinished);
+    }
+    written.map_err(|error| {
+        io::Error::new(error.kind(), format!("cannot write \"{}\": {error}", path.display()))
+    })
+}
+
+fn write_file(path: &Path, version: &Version) -> io::Result<()> {
+    // Only this user may read the file, because it holds secrets.
+    let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    let mut pieces = InPieces { file, waiting: 0 };
+    write_to(&mut pieces, version)?;
+    pieces.file.sync_all()
+}
+
+/// The content of a file that [`parse`] reads.
+pub(crate) fn to_bytes(version: &Version) -> io::Result<Vec<u8>> {
+    let mut bytes = io::Cursor::new(Vec::new());
+    write_to(&mut bytes, version)?;
+    Ok(bytes.into_inner())
+}
+
+/// Writes everything, the header last, because it tells the length and the checksum.
+fn write_to(to: &mut (impl Write + Seek), version: &Version) -> io::Result<()> {
+    to.seek(SeekFrom::Start(HEADER as u64))?;
+    let meta = stored::encode(&StoredMeta::from(&version.meta()));
+    let mut body = Summed::new(&mut *to);
+    body.write_all(&meta)?;
+    version.store.write_snapshot_to(&mut body)?;
+    let Summed { sum, length, .. } = body;
+    to.rewind()?;
+    to.write_all(&header(meta.len(), length, &sum))
+}
+
+fn sync_directory(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+}
+
+fn header(meta: usize, length: u64, body: &Hasher) -> Vec<u8> {
+    let mut header = Vec::with_capacity(HEADER);
+    header.extend(MAGIC);
+    header.extend(FORMAT.to_be_bytes());
+    header.extend(length.to_be_bytes());
+    header.extend(u32::try_from(meta).unwrap_or(u32::MAX).to_be_bytes());
+    let checksum = checksum(&header, body);
+    header.extend(checksum.to_be_bytes());
+    header
+}
+
+fn checksum(header: &[u8], body: &Hasher) -> u32 {
+    let mut hasher = Hasher::new();
+    hasher.update(header);
+    hasher.combine(body);
+    hasher.finalize()
+}
+
+/// Reads a file that [`write`] wrote.
+pub(crate) fn read(path: &Path) -> Result<Version, ReadError> {
+    parse(&mut File::open(path)?)
+}
+
+/// Reads a version from the content of a file.
+pub(crate) fn parse(from: &mut (impl Read + Seek)) -> Result<Version, ReadError> {
+    let length = from.seek(SeekFrom::End(0))?;
+    let found = length.checked_sub(HEADER as u64).ok_or(ReadError::Foreign)?;
+    from.rewind()?;
+    let mut header = [0; HEADER];
+    from.read_exact(&mut header)?;
+    let (summed, stored_checksum) = header.split_at(HEADER - CHECKSUM);
+    let (magic, mut numbers) = summed.split_at(MAGIC.len());
+    if magic != MAGIC {
+        return Err(ReadError::Foreign);
+    }
+    let format = take_u32(&mut numbers);
+    if format > FORMAT {
+        return Err(ReadError::Newer(format));
+    }
+    let expected = u64::from(take_u32(&mut numbers)) << 32 | u64::from(take_u32(&mut numbers));
+    if expected != found {
+        return Err(ReadError::Length { expected, found });
+    }
+    let mut body = Summed::new(io::sink());
+    io::copy(from, &mut body)?;
+    if checksum(summed, &body.sum).to_be_bytes() != stored_checksum {
+        return Err(ReadError::Checksum);
+    }
+    from.seek(SeekFrom::Start(HEADER as u64))?;
+    let (meta_length, mut meta) = (take_u32(&mut numbers), Vec::new());
+    if from.by_ref().take(meta_length.into()).read_to_end(&mut meta)? != meta_length as usize {
+        return Err(ReadError::Foreign);
+    }
+    let meta = SnapshotMeta::try_from(stored::decode::<StoredMeta>(&meta)?)?;
+    let store = Arc::new(Store::read_snapshot_from(from)?);
+    Ok(Version { store, applied: meta.last_log_id, servers: meta.last_membership })
+}
+
+/// Takes the next four bytes of a header, whose length was checked before.
+fn take_u32(numbers: &mut &[u8]) -> u32 {
+    let Some((number, rest)) = numbers.split_first_chunk() else { return 0 };
+    *numbers = rest;
+    u32::from_be_bytes(*number)
+}
+
+/// Passes bytes on, counts them and sums them up.
+struct Summed<W> {
+    to: W,
+    sum: Hasher,
+    length: u64,
+}
+
+impl<W> Summed<W> {
+    fn new(to: W) -> Self {
+        Self { to, sum: Hasher::new(), length: 0 }
+    }
+}
+
+impl<W: Write> Write for Summed<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.to.write(bytes)?;
+        self.sum.update(bytes.get(..written).unwrap_or_default());
+        self.length += written as u64;
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.to.flush()
+    }
+}
+
+/// A file that is synced piece by piece. Otherwise the log's next sync, on which writes wait, would
+/// wait for all of it.
+struct InPieces {
+    file: File,
+    /// Number of bytes since the last sync.
+    waiting: usize,
+}
+
+impl Write for InPieces {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.file.write(bytes)?;
+        self.waiting += written;
+        if self.waiting >= PIECE {
+            self.file.sync_data()?;
+            self.waiting = 0;
+        }
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+impl Seek for InPieces {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.file.seek(to)
+    }
+}

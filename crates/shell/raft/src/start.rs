@@ -1,0 +1,244 @@
+//! Starting: first the files, then Raft, then the tasks beside it.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, DirBuilder, File},
+    io,
+    os::unix::fs::DirBuilderExt,
+    path::Path,
+    sync::Arc,
+};
+
+use openraft::{BasicNode, Config, Raft, SnapshotPolicy};
+
+use crate::{
+    agreement, compaction,
+    error::OpenError,
+    failure::Failure,
+    leadership::{self, Leadership},
+    log::{Disk, LogStore},
+    machine::{Machine, check_agreed},
+    network::NoOtherServers,
+    options::{Options, Storage},
+    propose::Proposer,
+    rt::{self, AbortHandle, channel::watch},
+    snapshot::Snapshots,
+    types::TypeConfig,
+    version::Version,
+};
+
+/// All parts of a running server's consensus.
+pub(crate) struct Running {
+    pub(crate) raft: Raft<TypeConfig, Machine>,
+    pub(crate) log: LogStore,
+    pub(crate) machine: Machine,
+    pub(crate) proposer: Proposer,
+    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) failure: Failure,
+    pub(crate) server_address: String,
+    pub(crate) tasks: Vec<AbortHandle>,
+    pub(crate) has_new_log: bool,
+}
+
+impl Drop for Running {
+    /// Ends the tasks and the writer even without [`super::Consensus::shutdown`].
+    fn drop(&mut self) {
+        self.tasks.iter().for_each(AbortHandle::abort);
+        self.log.stop_retrying();
+    }
+}
+
+/// Opens the files and starts.
+pub(crate) async fn start(options: Options) -> Result<Running, OpenError> {
+    let storage = options.storage.clone();
+    let opened = rt::blocking(move || open(&storage)).await;
+    let opened = opened.map_err(|closed| OpenError::Start(closed.to_string()))??;
+    run(opened, options).await
+}
+
+/// Starts with files that are open already.
+pub(crate) async fn run(opened: Opened, options: Options) -> Result<Running, OpenError> {
+    check_agreed(&opened.version.store, options.apply_version).map_err(OpenError::Start)?;
+    let (failure, has_new_log) = (Failure::default(), opened.disk.is_new());
+    let started = |error: io::Error| OpenError::Start(error.to_string());
+    let log =
+        LogStore::start(opened.disk, opened.unsnapshotted, failure.clone()).map_err(started)?;
+    let machine =
+        Machine::start(opened.version, opened.snapshots, failure.clone(), options.apply_version)
+            .map_err(started)?;
+    log.report_to(&options.metrics);
+    machine.report_to(&options.metrics);
+    let raft =
+        Raft::new(opened.server, config()?, NoOtherServers, log.clone(), machine.clone()).await;
+    let raft = raft.map_err(|fatal| {
+        let reason = failure.get();
+        OpenError::Start(reason.map_or_else(|| fatal.to_string(), |reason| reason.to_string()))
+    })?;
+
+    let (sender, leadership) = watch::channel(Leadership::default());
+    let applied_term = machine.publisher().applied_term();
+    let following = leadership::follow(raft.clone(), applied_term, sender, failure.clone());
+    let compacting = compaction::run(
+        raft.clone(),
+        log.clone(),
+        machine.clone(),
+        options.snapshot_after_bytes,
+        options.snapshot_retry_after,
+    );
+    let tasks = vec![rt::spawn(following).abort_handle(), rt::spawn(compacting).abort_handle()];
+
+    let proposer = Proposer::new(raft.clone(), machine.clone(), failure.clone(), &options);
+    let server_address = options.server_address.clone();
+    let mut running = Running {
+        raft,
+        log,
+        machine,
+        proposer,
+        leadership,
+        failure,
+        server_address,
+        tasks,
+        has_new_log,
+    };
+    if lead_if_alone(&running, &options).await? {
+        let raising = agreement::raise(
+            running.proposer.clone(),
+            running.machine.clone(),
+            running.leadership.clone(),
+            options.apply_version,
+            running.failure.clone(),
+        );
+        running.tasks.push(rt::spawn(raising).abort_handle());
+    }
+    Ok(running)
+}
+
+/// Open files that fit each other.
+pub(crate) struct Opened {
+    disk: Disk,
+    snapshots: Snapshots,
+    version: Version,
+    server: u64,
+    unsnapshotted: u64,
+}
+
+impl Opened {
+    /// Checks that the files fit each other. Blocks.
+    pub(crate) fn new(
+        disk: Disk,
+        snapshots: Snapshots,
+        version: Version,
+    ) -> Result<Self, OpenError> {
+        let applied = version.applied.map(|id| id.index);
+        let log = disk.recover(applied)?;
+        // Another server's snapshot may be ahead of the log for a moment.
+        if version.servers.membership().voter_ids().eq([log.server]) {
+            disk.reaches(applied)?;
+        }
+        Ok(Self { disk, snapshots, version, server: log.server, unsnapshotted: log.unsnapshotted })
+    }
+}
+
+/// Opens the files, or makes them, and checks that they fit each other. Blocks.
+fn open(storage: &Storage) -> Result<Opened, OpenError> {
+    let (disk, snapshots, version) = match storage {
+        Storage::Memory => (Disk::in_memory()?, Snapshots::in_memory(), Version::default()),
+        Storage::Directory(data) => {
+            let directory = data.join("raft");
+            make_directory(&directory)?;
+            refuse_foreign(&directory)?;
+            // Opened first, because this locks the directory.
+            let disk = Disk::open(&directory.join("raft.db"))?;
+            let (snapshots, version) = Snapshots::open(&directory)?;
+            for changed in [&directory, data] {
+                let synced = File::open(changed).and_then(|directory| directory.sync_all());
+                synced.map_err(|source| OpenError::Io {
+                    action: "sync",
+                    path: changed.clone(),
+                    source,
+                })?;
+            }
+            (disk, snapshots, version)
+        }
+    };
+    Opened::new(disk, snapshots, version)
+}
+
+/// Makes a directory that only this user may read, because the store holds secrets.
+fn make_directory(directory: &Path) -> Result<(), OpenError> {
+    let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+    made.map_err(|source| OpenError::Io { action: "create", path: directory.into(), source })
+}
+
+/// Refuses a directory with the Raft files of another program. A new cluster would begin there,
+/// while its user expects the old one.
+fn refuse_foreign(directory: &Path) -> Result<(), OpenError> {
+    let failed = |source| OpenError::Io { action: "list", path: directory.into(), source };
+    // Official servers have it whatever they keep their log in, which may be called raft.db too.
+    if directory.join("peers.info").try_exists().map_err(failed)? {
+        let reason = "it has the data of an official server; move them away or give the agent another data directory, and bring back what that server knew from a snapshot: see docs/start/migrating.md";
+        return Err(OpenError::Damaged { path: directory.into(), reason: reason.to_owned() });
+    }
+    if directory.join("raft.db").try_exists().map_err(failed)? {
+        return Ok(());
+    }
+    for file in fs::read_dir(directory).map_err(failed)? {
+        let name = file.map_err(failed)?.file_name().to_string_lossy().into_owned();
+        // mke2fs creates `lost+found`, and the directory may be a mount point.
+        if !name.starts_with("raft.db") && !name.starts_with("snapshot-") && name != "lost+found" {
+            let reason = format!(
+                "it holds {name:?}, which another program left there; give the agent another data directory"
+            );
+            return Err(OpenError::Damaged { path: directory.into(), reason });
+        }
+    }
+    Ok(())
+}
+
+fn config() -> Result<Arc<Config>, OpenError> {
+    let config = Config {
+        cluster_name: "consul".into(),
+        // Times for several servers. A single one needs no heartbeats, and each would cost
+        // processor time; its election does not wait for these times either.
+        heartbeat_interval: 5_000,
+        election_timeout_min: 15_000,
+        election_timeout_max: 30_000,
+        enable_pre_vote: Some(true),
+        // Every start begins a new term. Applying the first entry of that term proves that
+        // everything before it is applied.
+        enable_leader_restore: Some(false),
+        // Both are triggered by size instead: see `compaction`.
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: u64::MAX,
+        ..Config::default()
+    };
+    config.validate().map(Arc::new).map_err(|error| OpenError::Start(error.to_string()))
+}
+
+/// Makes a new cluster if the options say so. If this server is the only voter, elects it at once
+/// and returns true.
+async fn lead_if_alone(
+    Running { raft, failure, .. }: &Running,
+    options: &Options,
+) -> Result<bool, OpenError> {
+    let ended = |error: &dyn std::fmt::Display| OpenError::Start(error.to_string());
+    let server = *raft.node_id();
+    let voters = raft.with_raft_state(|state| {
+        let membership = &state.membership_state;
+        membership.effective().voter_ids().collect::<Vec<u64>>()
+    });
+    let voters = voters.await.map_err(|fatal| ended(&fatal))?;
+    let is_new = voters.is_empty() && options.bootstrap;
+    if is_new {
+        let node = BasicNode::new(&options.server_address);
+        tokio::select! {
+            made = raft.initialize(BTreeMap::from([(server, node)])) => made.map_err(|error| ended(&error))?,
+            reason = failure.refuses() => return Err(OpenError::Start(reason.to_string())),
+        }
+    }
+    let is_alone = is_new || voters == [server];
+    if is_alone {
+        raft.trigger().elect(false).await.map_err(|fatal| ended(&fatal))?;
+    }
+    Ok(is_alone)
+}

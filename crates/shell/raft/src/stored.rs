@@ -1,0 +1,281 @@
+//! How Raft's own data is stored in the log and in snapshots: one byte for the format, then msgpack
+//! with named fields. Fields are only added, each with a default. The format changes when older
+//! releases could not read the data.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use openraft::{BasicNode, EntryPayload, Membership};
+use serde::{Deserialize, Serialize};
+use serde_bytes::Bytes;
+
+use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, Vote, Write, log_id};
+
+/// The first byte that [`encode`] writes: the format.
+const FORMAT: u8 = 1;
+
+/// How deep arrays and maps may nest. Ours nest five deep; the limit keeps damaged data from
+/// exhausting the stack.
+const MAX_DEPTH: usize = 100;
+
+/// Bytes that this release cannot read. The error does not quote them, because they may be secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum StoredError {
+    /// The bytes are damaged or foreign.
+    #[error("it is damaged or was not written by this program")]
+    Damaged,
+    /// A newer release has written them, in this format.
+    #[error("it has format {0}, this release reads up to {FORMAT}; start the newer release again")]
+    Newer(u8),
+}
+
+/// Encodes a value.
+pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
+    let mut bytes = vec![FORMAT];
+    // Plain structs can always be written to memory.
+    let written = rmp_serde::encode::write_named(&mut bytes, value);
+    debug_assert!(written.is_ok(), "plain structs serialise");
+    bytes
+}
+
+/// Decodes a value that [`encode`] wrote.
+pub(crate) fn decode<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, StoredError> {
+    match bytes.split_first() {
+        Some((&FORMAT, rest)) => {
+            let mut reader = rmp_serde::Deserializer::from_read_ref(rest);
+            reader.set_max_depth(MAX_DEPTH);
+            T::deserialize(&mut reader).map_err(|_| StoredError::Damaged)
+        }
+        Some((&newer, _)) if newer > FORMAT => Err(StoredError::Newer(newer)),
+        _ => Err(StoredError::Damaged),
+    }
+}
+
+/// The term and index of an entry.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct StoredLogId {
+    term: u64,
+    index: u64,
+}
+
+impl From<&LogId> for StoredLogId {
+    fn from(id: &LogId) -> Self {
+        Self { term: id.leader_id.term, index: id.index }
+    }
+}
+
+impl From<StoredLogId> for LogId {
+    fn from(stored: StoredLogId) -> Self {
+        log_id(stored.term, stored.index)
+    }
+}
+
+/// The vote that this server gave last.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct StoredVote {
+    term: u64,
+    server: u64,
+    granted: bool,
+}
+
+impl From<&Vote> for StoredVote {
+    fn from(vote: &Vote) -> Self {
+        let leader = &vote.leader_id;
+        Self { term: leader.term, server: leader.voted_for, granted: vote.committed }
+    }
+}
+
+impl From<StoredVote> for Vote {
+    fn from(stored: StoredVote) -> Self {
+        if stored.granted {
+            Self::new_committed(stored.term, stored.server)
+        } else {
+            Self::new(stored.term, stored.server)
+        }
+    }
+}
+
+/// The servers of the cluster.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct StoredServers {
+    /// The voters: one set, or two while they are being changed.
+    voters: Vec<BTreeSet<u64>>,
+    /// Every server, voter or not, with the address at which other servers reach it.
+    servers: BTreeMap<u64, String>,
+}
+
+impl From<&Membership<u64, BasicNode>> for StoredServers {
+    fn from(membership: &Membership<u64, BasicNode>) -> Self {
+        Self {
+            voters: membership.get_joint_config().clone(),
+            servers: membership.nodes().map(|(id, node)| (*id, node.addr.clone())).collect(),
+        }
+    }
+}
+
+impl StoredServers {
+    fn into_membership(self) -> Result<Membership<u64, BasicNode>, StoredError> {
+        let servers: BTreeMap<u64, BasicNode> =
+            self.servers.into_iter().map(|(id, address)| (id, BasicNode::new(address))).collect();
+        if self.voters.is_empty() && servers.is_empty() {
+            return Ok(Membership::default());
+        }
+        Membership::new(self.voters, servers).map_err(|_| StoredError::Damaged)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredEntry<'a> {
+    id: StoredLogId,
+    #[serde(borrow)]
+    payload: StoredPayload<'a>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum StoredPayload<'a> {
+    /// The first entry of a new leader, which has no content.
+    Blank,
+    /// An encoded [`state::Envelope`].
+    Command(#[serde(borrow)] &'a Bytes),
+    Servers(StoredServers),
+}
+
+/// Encodes a log entry.
+pub(crate) fn encode_entry(entry: &Entry) -> Vec<u8> {
+    let payload = match &entry.payload {
+        EntryPayload::Blank => StoredPayload::Blank,
+        EntryPayload::Normal(write) => StoredPayload::Command(Bytes::new(&write.0)),
+        EntryPayload::Membership(membership) => StoredPayload::Servers(membership.into()),
+    };
+    encode(&StoredEntry { id: (&entry.log_id).into(), payload })
+}
+
+/// Decodes an entry that [`encode_entry`] wrote.
+pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, StoredError> {
+    let StoredEntry { id, payload } = decode(bytes)?;
+    let payload = match payload {
+        StoredPayload::Blank => EntryPayload::Blank,
+        StoredPayload::Command(envelope) => EntryPayload::Normal(Write(envelope[..].into())),
+        StoredPayload::Servers(servers) => EntryPayload::Membership(servers.into_membership()?),
+    };
+    Ok(Entry { log_id: id.into(), payload })
+}
+
+/// The part of a snapshot that is about the log.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct StoredMeta {
+    last: Option<StoredLogId>,
+    servers_since: Option<StoredLogId>,
+    servers: StoredServers,
+}
+
+impl From<&SnapshotMeta> for StoredMeta {
+    fn from(meta: &SnapshotMeta) -> Self {
+        let servers = &meta.last_membership;
+        Self {
+            last: meta.last_log_id.as_ref().map(Into::into),
+            servers_since: servers.log_id().as_ref().map(Into::into),
+            servers: servers.membership().into(),
+        }
+    }
+}
+
+impl TryFrom<StoredMeta> for SnapshotMeta {
+    type Error = StoredError;
+
+    fn try_from(stored: StoredMeta) -> Result<Self, StoredError> {
+        let servers = stored.servers.into_membership()?;
+        let since = stored.servers_since.map(Into::into);
+        Ok(Self {
+            last_log_id: stored.last.map(Into::into),
+            last_membership: StoredMembership::new(since, servers),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn entries() -> impl Strategy<Value = Entry> {
+        let servers = prop::collection::btree_map(0..9_u64, "[a-z:0-9]{0,12}", 1..4);
+        let payload = prop_oneof![
+            Just(EntryPayload::Blank),
+            prop::collection::vec(any::<u8>(), 0..300)
+                .prop_map(|bytes| EntryPayload::Normal(Write(bytes.into()))),
+            servers.prop_map(|servers| {
+                let nodes: BTreeMap<u64, BasicNode> = servers
+                    .into_iter()
+                    .map(|(id, address)| (id, BasicNode::new(address)))
+                    .collect();
+                EntryPayload::Membership(nodes.into())
+            }),
+        ];
+        (any::<u64>(), any::<u64>(), payload)
+            .prop_map(|(term, index, payload)| Entry { log_id: log_id(term, index), payload })
+    }
+
+    proptest! {
+        #[test]
+        fn entries_come_back(entry in entries()) {
+            prop_assert_eq!(decode_entry(&encode_entry(&entry)), Ok(entry));
+        }
+
+        #[test]
+        fn damage_is_an_error_and_no_panic(entry in entries(), at in any::<prop::sample::Index>(), bits in 1..=255_u8) {
+            let mut bytes = encode_entry(&entry);
+            let at = at.index(bytes.len());
+            bytes[at] ^= bits;
+            let _ = decode_entry(&bytes);
+            let _ = decode_entry(&bytes[..at]);
+        }
+
+        #[test]
+        fn foreign_bytes_are_an_error_and_no_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+            let _ = decode_entry(&bytes);
+            let _ = decode::<StoredMeta>(&bytes);
+            let _ = decode::<StoredVote>(&bytes);
+        }
+    }
+
+    #[test]
+    fn votes_and_metas_come_back() {
+        for vote in [Vote::new(3, 7), Vote::new_committed(4, u64::MAX)] {
+            assert_eq!(
+                Vote::from(decode::<StoredVote>(&encode(&StoredVote::from(&vote))).unwrap()),
+                vote
+            );
+        }
+        let servers: BTreeMap<u64, BasicNode> =
+            BTreeMap::from([(7, BasicNode::new("10.0.0.1:8300"))]);
+        for meta in [
+            SnapshotMeta::default(),
+            SnapshotMeta {
+                last_log_id: Some(log_id(2, 90)),
+                last_membership: StoredMembership::new(Some(log_id(0, 0)), servers.into()),
+            },
+        ] {
+            let stored: StoredMeta = decode(&encode(&StoredMeta::from(&meta))).unwrap();
+            assert_eq!(SnapshotMeta::try_from(stored), Ok(meta));
+        }
+    }
+
+    /// These bytes are from the first release. They must stay readable for ever.
+    #[test]
+    fn recorded_bytes_are_read() {
+        let recorded =
+            b"\x01\x82\xa2id\x82\xa4term\x03\xa5index\x2a\xa7payload\x81\xa7Command\xc4\x02hi";
+        let entry =
+            Entry { log_id: log_id(3, 42), payload: EntryPayload::Normal(Write(b"hi"[..].into())) };
+        assert_eq!(encode_entry(&entry), recorded);
+        assert_eq!(decode_entry(recorded), Ok(entry));
+    }
+
+    #[test]
+    fn a_newer_format_is_told_apart_from_damage() {
+        assert_eq!(decode_entry(&[FORMAT + 1, 0]), Err(StoredError::Newer(FORMAT + 1)));
+        assert_eq!(decode_entry(&[]), Err(StoredError::Damaged));
+        assert_eq!(decode_entry(&[0, 0]), Err(StoredError::Damaged));
+    }
+}

@@ -1,0 +1,309 @@
+//! A disk that is full or fails: writes are refused, reads go on, nothing acknowledged is lost, and
+//! once there is room everything works again.
+
+use std::{collections::BTreeMap, fs, sync::Arc, time::Duration};
+
+use model::{KvEntry, Tenancy};
+use openraft::{
+    RaftSnapshotBuilder,
+    storage::{RaftLogStorage, RaftStateMachine},
+};
+use state::{Answer, Command, Query, Store};
+
+use crate::{
+    Consensus, Health, Options, ProposeError, Storage,
+    log::{Disk, tests::simulated_disk::SimulatedDisk},
+    rt,
+    snapshot::Snapshots,
+    start::{self, Opened},
+    version::Version,
+};
+
+/// How long anything may take before a test fails.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+async fn over(disk: Disk, snapshots: Snapshots, options: Options) -> Consensus {
+    after(disk, (snapshots, Version::default()), options).await
+}
+
+async fn after(disk: Disk, snapshots: (Snapshots, Version), options: Options) -> Consensus {
+    let opened = Opened::new(disk, snapshots.0, snapshots.1).unwrap();
+    let inner = Arc::new(start::run(opened, options).await.unwrap());
+    let consensus = Consensus { inner };
+    consensus.ready(rt::now() + PATIENCE).await.unwrap();
+    consensus
+}
+
+fn options() -> Options {
+    Options::new(Storage::Memory, "10.0.0.1:8300")
+}
+
+fn log(disk: &SimulatedDisk) -> Disk {
+    Disk::over("raft.db".into(), Arc::new(disk.clone())).unwrap()
+}
+
+async fn made(disk: &SimulatedDisk) -> Consensus {
+    over(log(disk), Snapshots::in_memory(), options()).await
+}
+
+async fn put(consensus: &Consensus, key: &str, value: &[u8]) -> Result<(), ProposeError> {
+    let entry = KvEntry {
+        lock_index: 0,
+        key: key.into(),
+        flags: 0,
+        value: value.to_vec(),
+        session: "".into(),
+        partition: "default".into(),
+        namespace: "default".into(),
+        create_index: 0,
+        modify_index: 0,
+    };
+    consensus.propose(rt::request_id(), Command::KvPut { entry, cas: None }).await.map(|_| ())
+}
+
+fn keys(store: &Store) -> BTreeMap<String, Vec<u8>> {
+    let query = Query::KvPrefix { tenancy: Tenancy::default(), prefix: "".into() };
+    match store.answer(&query).0 {
+        Answer::Keys(keys) => {
+            keys.iter().map(|entry| (entry.key.to_string(), entry.value.clone())).collect()
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+async fn well(consensus: &Consensus) {
+    let mut health = consensus.health();
+    let mended = health.wait_for(|health| *health == Health::Well);
+    drop(tokio::time::timeout(PATIENCE, mended).await.unwrap().unwrap());
+}
+
+/// How a disk begins to fail, and how it recovers.
+type Trouble = (fn(&SimulatedDisk), fn(&SimulatedDisk));
+
+const TROUBLES: [Trouble; 2] = [
+    (SimulatedDisk::fill, SimulatedDisk::make_room),
+    (SimulatedDisk::fail_syncs, SimulatedDisk::mend_syncs),
+];
+
+#[tokio::test]
+async fn writes_are_refused_reads_go_on_and_both_work_again_without_a_restart() {
+    for (begin, end) in TROUBLES {
+        let disk = SimulatedDisk::default();
+        let consensus = made(&disk).await;
+        put(&consensus, "before", b"1").await.unwrap();
+        begin(&disk);
+        let begun = put(&consensus, "begun", &[7; 5000]).await.unwrap_err();
+        assert!(matches!(begun, ProposeError::Unconfirmed { .. }), "{begun}");
+        let text = begun.to_string();
+        assert!(text.starts_with(
+            "the write is not confirmed and may be found done later: cannot write \"raft.db\": "
+        ));
+        for _ in 0..3 {
+            let refused = put(&consensus, "refused", b"").await.unwrap_err();
+            assert!(matches!(refused, ProposeError::Failed { .. }), "{refused}");
+            let text = refused.to_string();
+            assert!(text.starts_with("writes are refused: cannot write \"raft.db\": "), "{text}");
+            assert!(text.ends_with("make room or mend the disk, then writes go on by themselves"));
+            assert!(!text.contains('\n'));
+        }
+        // Reads from the leader work, not only stale ones.
+        consensus.ready(rt::now() + PATIENCE).await.unwrap();
+        assert_eq!(keys(&consensus.store()).into_keys().collect::<Vec<_>>(), ["before"]);
+
+        end(&disk);
+        well(&consensus).await;
+        put(&consensus, "after", b"2").await.unwrap();
+        let expected: BTreeMap<String, Vec<u8>> = BTreeMap::from([
+            ("before".to_owned(), b"1".to_vec()),
+            ("begun".to_owned(), vec![7; 5000]),
+            ("after".to_owned(), b"2".to_vec()),
+        ]);
+        assert_eq!(keys(&consensus.store()), expected);
+        consensus.shutdown().await;
+
+        let consensus = made(&disk).await;
+        assert_eq!(keys(&consensus.store()), expected);
+        consensus.shutdown().await;
+    }
+}
+
+/// Writers go on while the disk fails again and again.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nothing_acknowledged_is_lost_over_many_troubles() {
+    const WRITERS: usize = 4;
+    let disk = SimulatedDisk::default();
+    let consensus = made(&disk).await;
+    let (stop, stopped) = rt::channel::watch::channel(false);
+    let writers: Vec<_> = (0..WRITERS)
+        .map(|writer| {
+            let (consensus, stopped) = (consensus.clone(), stopped.clone());
+            rt::spawn(async move {
+                let (mut acknowledged, mut unconfirmed) = (Vec::new(), Vec::new());
+                for number in 0.. {
+                    let key = format!("{writer}/{number}");
+                    match put(&consensus, &key, key.as_bytes()).await {
+                        Ok(()) => acknowledged.push(key),
+                        Err(ProposeError::Unconfirmed { .. }) => unconfirmed.push(key),
+                        Err(ProposeError::Failed { .. }) => well(&consensus).await,
+                        Err(other) => panic!("{other}"),
+                    }
+                    if *stopped.borrow() {
+                        break;
+                    }
+                }
+                (acknowledged, unconfirmed)
+            })
+        })
+        .collect();
+    for round in 0..12 {
+        let (begin, end) = TROUBLES[round % 2];
+        let grown = consensus.store().index() + 20;
+        let mut leadership = consensus.subscribe();
+        while consensus.store().index() < grown {
+            assert!(leadership.next().await.is_some());
+        }
+        begin(&disk);
+        let mut health = consensus.health();
+        let hindered = health.wait_for(|health| health.refusal().is_some());
+        drop(tokio::time::timeout(PATIENCE, hindered).await.unwrap().unwrap());
+        end(&disk);
+        well(&consensus).await;
+    }
+    stop.send_replace(true);
+    let (mut acknowledged, mut unconfirmed) = (Vec::new(), Vec::new());
+    for writer in writers {
+        let (done, begun) = writer.await.unwrap();
+        acknowledged.extend(done);
+        unconfirmed.extend(begun);
+    }
+    assert!(acknowledged.len() >= 100 && !unconfirmed.is_empty());
+    let before = keys(&consensus.store());
+    consensus.shutdown().await;
+    let consensus = made(&disk).await;
+    let there = keys(&consensus.store());
+    // Unconfirmed writes may have been done after `before` was read.
+    for (key, value) in &before {
+        assert_eq!(there.get(key), Some(value), "{key} was there");
+    }
+    for key in &acknowledged {
+        assert_eq!(
+            there.get(key).map(Vec::as_slice),
+            Some(key.as_bytes()),
+            "{key} was acknowledged"
+        );
+    }
+    for (key, value) in &there {
+        assert_eq!(value, key.as_bytes(), "wholly there");
+        assert!(acknowledged.contains(key) || unconfirmed.contains(key), "{key} was refused");
+    }
+    consensus.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_full_disk_does_not_hold_up_the_end() {
+    let disk = SimulatedDisk::default();
+    let consensus = made(&disk).await;
+    put(&consensus, "before", b"").await.unwrap();
+    disk.fill();
+    put(&consensus, "begun", b"").await.unwrap_err();
+    tokio::time::timeout(PATIENCE, consensus.shutdown()).await.unwrap();
+    disk.make_room();
+    let consensus = made(&disk).await;
+    assert!(keys(&consensus.store()).contains_key("before"));
+    consensus.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_snapshot_that_cannot_be_written_stops_nothing_and_is_tried_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let place = directory.path().join("snapshots");
+    fs::create_dir(&place).unwrap();
+    let (snapshots, _) = Snapshots::open(&place).unwrap();
+    let options = Options {
+        snapshot_after_bytes: 10_000,
+        snapshot_retry_after: Duration::from_millis(5),
+        ..options()
+    };
+    let consensus = over(log(&SimulatedDisk::default()), snapshots, options).await;
+    fs::remove_dir(&place).unwrap();
+    for number in 0..100 {
+        put(&consensus, &number.to_string(), &[1; 1000]).await.unwrap();
+    }
+    assert_eq!(
+        (consensus.counters().snapshots, consensus.health().borrow().clone()),
+        (0, Health::Well)
+    );
+    fs::create_dir(&place).unwrap();
+    let deadline = rt::now() + PATIENCE;
+    while consensus.counters().snapshots == 0 {
+        assert!(rt::now() < deadline, "no snapshot was written");
+        tokio::task::yield_now().await;
+    }
+    put(&consensus, "after", b"").await.unwrap();
+    assert_eq!(keys(&consensus.store()).len(), 101);
+    consensus.shutdown().await;
+    assert!(fs::read_dir(&place).unwrap().count() > 0);
+}
+
+#[tokio::test]
+async fn what_a_crash_kept_from_being_purged_goes_at_the_next_start() {
+    let directory = tempfile::tempdir().unwrap();
+    let disk = SimulatedDisk::default();
+    let opened = || log(&disk);
+    let consensus = after(opened(), Snapshots::open(directory.path()).unwrap(), options()).await;
+    for number in 0..3 {
+        put(&consensus, &number.to_string(), b"").await.unwrap();
+        let mut machine = consensus.inner.machine.clone();
+        machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
+    }
+    let older = consensus.inner.machine.purgeable();
+    let purged = async |consensus: &Consensus| {
+        let state = consensus.inner.log.clone().get_log_state().await.unwrap();
+        state.last_purged_log_id.map(|id| id.index)
+    };
+    assert!(older.is_some() && purged(&consensus).await.is_none());
+    consensus.shutdown().await;
+
+    let consensus = after(opened(), Snapshots::open(directory.path()).unwrap(), options()).await;
+    let deadline = rt::now() + PATIENCE;
+    while purged(&consensus).await != older {
+        assert!(rt::now() < deadline, "nothing was purged");
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(keys(&consensus.store()).len(), 3);
+    consensus.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_server_that_is_alone_agrees_on_what_it_knows_and_an_older_one_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let options = |apply_version| Options {
+        apply_version,
+        ..Options::new(Storage::Directory(directory.path().into()), "10.0.0.1:8300")
+    };
+    let newer = state::APPLY_VERSION + 1;
+    let consensus = Consensus::open(options(newer)).await.unwrap();
+    consensus.ready(rt::now() + PATIENCE).await.unwrap();
+    let mut changes = consensus.subscribe();
+    while consensus.store().apply_version() < newer {
+        assert!(tokio::time::timeout(PATIENCE, changes.next()).await.unwrap().is_some());
+    }
+    let more = Command::RaiseApplyVersion { version: newer + 1 };
+    let refused = consensus.propose(rt::request_id(), more).await.unwrap_err();
+    assert!(matches!(refused, ProposeError::TooNew { .. }), "{refused}");
+    consensus.shutdown().await;
+
+    let expected = format!(
+        "the cluster agreed on commands of version {newer}, this release knows up to {}; start the newer release again",
+        state::APPLY_VERSION
+    );
+    let consensus = match Consensus::open(options(state::APPLY_VERSION)).await {
+        Ok(consensus) => consensus,
+        Err(error) => return assert!(error.to_string().contains(&expected), "{error}"),
+    };
+    let mut health = consensus.health();
+    let failed = health.wait_for(|health| matches!(health, Health::Failed { .. }));
+    let failed = tokio::time::timeout(PATIENCE, failed).await.unwrap().unwrap().clone();
+    assert_eq!(failed.refusal().map(|reason| &**reason), Some(&*expected));
+    consensus.shutdown().await;
+}

@@ -1,0 +1,59 @@
+//! Data directories as each release wrote them, in `tests/data/release-<version>/`. Today's code
+//! must open them.
+//!
+//! Before a release, `cargo test -p raft --test it record -- --ignored` writes the one for its
+//! version. Those of earlier releases are never written again.
+
+use std::{fs, path::PathBuf};
+
+use super::*;
+
+fn data() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data")
+}
+
+/// The expected keys and values. Some are in a snapshot, the others only in the log.
+fn expected() -> BTreeMap<String, Vec<u8>> {
+    (0..8_u8).map(|number| (format!("key/{number}"), vec![number; 40])).collect()
+}
+
+#[tokio::test]
+#[ignore = "writes the data directory of a new release"]
+async fn record() {
+    let version = [env!("CARGO_PKG_VERSION_MAJOR"), env!("CARGO_PKG_VERSION_MINOR")].join(".");
+    let directory = data().join(format!("release-{version}"));
+    if directory.is_dir() {
+        fs::remove_dir_all(&directory).unwrap();
+    }
+    let options = Options { snapshot_after_bytes: 1_000, ..options(&directory) };
+    let consensus = opened(options).await.unwrap();
+    let mut expected = expected().into_iter();
+    for (key, value) in expected.by_ref().take(5) {
+        put(&consensus, &key, &value).await;
+    }
+    let deadline = rt::now() + PATIENCE;
+    while consensus.counters().snapshots == 0 {
+        assert!(rt::now() < deadline, "five keys are enough for a snapshot");
+        tokio::task::yield_now().await;
+    }
+    for (key, value) in expected {
+        put(&consensus, &key, &value).await;
+    }
+    consensus.shutdown().await;
+}
+
+#[tokio::test]
+async fn every_releases_data_directory_opens_with_all_that_was_in_it() {
+    let releases: Vec<PathBuf> =
+        data().read_dir().unwrap().map(|release| release.unwrap().path()).collect();
+    assert!(releases.contains(&data().join("release-0.1")));
+    for release in releases {
+        assert!(files(&release.join("raft")).iter().any(|name| name.starts_with("snapshot-")));
+        let directory = tempfile::tempdir().unwrap();
+        copy(&release, directory.path());
+        let consensus = started(directory.path()).await;
+        assert_eq!(keys(&consensus.store(), ""), expected(), "{}", release.display());
+        put(&consensus, "after", b"").await;
+        consensus.shutdown().await;
+    }
+}
