@@ -1,7 +1,7 @@
 //! Firing an event: who may, and what becomes of it here.
 
 use model::{Caller, Str, UserEvent, event::REMOTE_EXEC, tenancy::ALL_NAMESPACES};
-use server::DoorError;
+use server::RpcError;
 use uuid::Uuid;
 
 use crate::{Act, Agent, remote_exec};
@@ -10,17 +10,18 @@ impl Agent {
     /// Fires an event. It gets its id here.
     ///
     /// # Errors
-    /// [`DoorError::Invalid`] when there cannot be such an event, and [`DoorError::Forbidden`] when
+    /// [`RpcError::InvalidRequest`] when there cannot be such an event, and [`RpcError::PermissionDenied`] when
     /// the caller lacks the right to its name.
-    pub fn fire(&self, caller: &Caller, event: UserEvent) -> Result<UserEvent, DoorError> {
+    pub fn fire(&self, caller: &Caller, event: UserEvent) -> Result<UserEvent, RpcError> {
         let event = UserEvent { id: Uuid::new_v4().to_string().into(), ..event };
         // First, so that only a caller with permission has patterns compiled.
         self.permit(caller, Act::Fire(&event.name))?;
-        let audience = event.audience().map_err(|error| DoorError::Invalid(error.to_string()))?;
+        let audience =
+            event.audience().map_err(|error| RpcError::InvalidRequest(error.to_string()))?;
         let services = self.local().services(ALL_NAMESPACES);
         let services = services.values().map(|service| (&*service.service, &*service.tags));
         let is_ours = audience.includes(&self.local().node().node, services);
-        let is_ours = is_ours.map_err(|error| DoorError::Invalid(error.to_string()))?;
+        let is_ours = is_ours.map_err(|error| RpcError::InvalidRequest(error.to_string()))?;
         tracing::debug!(event = &*event.name, id = &*event.id, "new event");
         if &*event.name == REMOTE_EXEC {
             self.events().take(event.clone(), false);

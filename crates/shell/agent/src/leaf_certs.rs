@@ -18,7 +18,7 @@ use model::{
     intention::Service,
     rights::{Access::Write, Resource, Right},
 };
-use server::{Answer, Door, DoorError, ReadOptions, SignLeaf};
+use server::{Answer, Door, ReadOptions, RpcError, SignLeaf};
 use state::{Answer as Rows, Query};
 use tokio::{
     sync::{Mutex as AsyncMutex, watch},
@@ -61,9 +61,9 @@ impl Leaves {
     /// The certificate of a service, signed by the active root.
     ///
     /// # Errors
-    /// [`DoorError::Forbidden`] when the caller may not speak for the service, and those of
+    /// [`RpcError::PermissionDenied`] when the caller may not speak for the service, and those of
     /// [`SignLeaf`].
-    pub async fn get(&self, caller: &Caller, service: &Service) -> Result<Arc<Leaf>, DoorError> {
+    pub async fn get(&self, caller: &Caller, service: &Service) -> Result<Arc<Leaf>, RpcError> {
         self.require(caller, service)?;
         let slot = self.slot(service);
         let roots = self.roots().await?;
@@ -90,7 +90,7 @@ impl Leaves {
         service: &Service,
         index: u64,
         wait: Duration,
-    ) -> Result<Arc<Leaf>, DoorError> {
+    ) -> Result<Arc<Leaf>, RpcError> {
         self.require(caller, service)?;
         let slot = self.slot(service);
         let mut newest = slot.newest.subscribe();
@@ -114,13 +114,13 @@ impl Leaves {
         &self,
         caller: &Caller,
         Service { name, tenancy }: &Service,
-    ) -> Result<(), DoorError> {
+    ) -> Result<(), RpcError> {
         let right = Right::to(Resource::Service, Write, tenancy, name);
         self.shared.door.require(caller, &right)
     }
 
     /// Makes a key, and has the leader sign it.
-    async fn renew(&self, slot: &Slot, roots: &CaRoots) -> Result<Arc<Leaf>, DoorError> {
+    async fn renew(&self, slot: &Slot, roots: &CaRoots) -> Result<Arc<Leaf>, RpcError> {
         let Service { name, tenancy } = slot.service.clone();
         let uri = service_uri(&ServiceId {
             host: roots.trust_domain.as_str().into(),
@@ -130,7 +130,7 @@ impl Leaves {
             name,
         });
         let key =
-            pki::request_service(&uri).map_err(|error| DoorError::Failed(error.to_string()))?;
+            pki::request_service(&uri).map_err(|error| RpcError::Internal(error.to_string()))?;
         let request = SignLeaf { csr_pem: key.csr_pem };
         let signed = self.shared.door.operate(&Caller::Agent, request).await?;
         let earlier = slot.newest().map_or(0, |leaf| leaf.index);
@@ -140,12 +140,12 @@ impl Leaves {
         Ok(leaf)
     }
 
-    async fn roots(&self) -> Result<CaRoots, DoorError> {
+    async fn roots(&self) -> Result<CaRoots, RpcError> {
         let question = Query::Roots.into();
         let read = self.shared.door.ask(&Caller::Agent, &question, ReadOptions::AT_HAND).await?;
         match read.answer.answer() {
             Answer::One(Rows::Roots(Some(roots))) => Ok(roots.clone()),
-            _ => Err(DoorError::Failed("CA has not finished initializing".into())),
+            _ => Err(RpcError::Unavailable("CA has not finished initializing".into())),
         }
     }
 

@@ -10,7 +10,7 @@ use model::{
         Required, Resource, Right,
     },
 };
-use server::DoorError;
+use server::RpcError;
 
 use crate::{Agent, local::has_server_id};
 
@@ -43,8 +43,8 @@ impl Agent {
     /// Refuses a caller that lacks the right for something.
     ///
     /// # Errors
-    /// [`DoorError::Forbidden`], which names the right.
-    pub fn permit(&self, caller: &Caller, act: Act<'_>) -> Result<(), DoorError> {
+    /// [`RpcError::PermissionDenied`], which names the right.
+    pub fn permit(&self, caller: &Caller, act: Act<'_>) -> Result<(), RpcError> {
         let node = self.local().node();
         self.door().require(caller, &act.requires(&node.partition, &node.node))
     }
@@ -60,7 +60,7 @@ impl Agent {
         &self,
         caller: &Caller,
         definition: &ServiceDefinition,
-    ) -> Result<(), DoorError> {
+    ) -> Result<(), RpcError> {
         self.permit_instance(caller, definition)?;
         let Some(mut sidecar) = definition.sidecar() else { return Ok(()) };
         if sidecar.checks.is_empty() {
@@ -75,7 +75,7 @@ impl Agent {
         &self,
         caller: &Caller,
         definition: &ServiceDefinition,
-    ) -> Result<(), DoorError> {
+    ) -> Result<(), RpcError> {
         let (local, row) = (self.local(), definition.instance());
         let known = local.services_alike(&RowId::of_service(&row));
         let known = known.iter().map(|known| &known.service);
@@ -103,7 +103,7 @@ impl Agent {
         &self,
         caller: &Caller,
         definition: &CheckDefinition,
-    ) -> Result<(), DoorError> {
+    ) -> Result<(), RpcError> {
         self.permit_id(caller, &definition.row_id(), &definition.service_id)?;
         let service = definition.service_row_id();
         self.permit_instance_called(caller, &service.namespace, &service.id)
@@ -111,7 +111,7 @@ impl Agent {
 
     /// Refuses a caller that may not take this id away from the check that has it, or for which it
     /// is reserved. `service_id` is the instance of the new check.
-    fn permit_id(&self, caller: &Caller, id: &RowId, service_id: &str) -> Result<(), DoorError> {
+    fn permit_id(&self, caller: &Caller, id: &RowId, service_id: &str) -> Result<(), RpcError> {
         if ReservedCheckId::is_foreign(&id.id, service_id) {
             self.permit(caller, Act::ChangeNode)?;
         }
@@ -124,7 +124,7 @@ impl Agent {
     ///
     /// # Errors
     /// As [`Self::permit`].
-    pub fn permit_check(&self, caller: &Caller, check: &HealthCheck) -> Result<(), DoorError> {
+    pub fn permit_check(&self, caller: &Caller, check: &HealthCheck) -> Result<(), RpcError> {
         self.permit(
             caller,
             match &*check.service_id {
@@ -143,7 +143,7 @@ impl Agent {
         caller: &Caller,
         namespace: &str,
         service_id: &str,
-    ) -> Result<(), DoorError> {
+    ) -> Result<(), RpcError> {
         match self.local().service(namespace, service_id) {
             Some(service) => self.permit(caller, Act::ChangeService(namespace, &service.service)),
             None if service_id.is_empty() => self.permit(caller, Act::ChangeNode),

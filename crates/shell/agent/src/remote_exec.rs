@@ -9,7 +9,7 @@ use std::{path::PathBuf, time::Duration};
 
 use bytes::Bytes;
 use model::{Caller, KvEntry, Str, Tenancy};
-use server::DoorError;
+use server::RpcError;
 use state::{Answer, Command, Query};
 
 use crate::{Agent, checks::Program};
@@ -36,7 +36,7 @@ pub(crate) enum ExecError {
         /// Which.
         key: String,
         /// Why.
-        cause: DoorError,
+        cause: RpcError,
     },
     /// The command does not wait any longer.
     #[error("the session of the command has ended")]

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Method};
 use model::{Caller, Str, Tenancy, tolerant::Fields};
 use serde::Serialize;
-use server::{Door, DoorError, Identity, Operate};
+use server::{Door, Identity, Operate, RpcError};
 use state::{Accepted, Command};
 use syntax::strconv::parse_bool;
 
@@ -78,12 +78,12 @@ impl Call {
     }
 
     /// Has a command carried out on behalf of the client.
-    pub(crate) async fn command(&self, command: Command) -> Result<Accepted, DoorError> {
+    pub(crate) async fn command(&self, command: Command) -> Result<Accepted, RpcError> {
         self.door().command(&self.caller, command).await
     }
 
     /// Has the leader do something on behalf of the client.
-    pub(crate) async fn operate<O: Operate>(&self, wanted: O) -> Result<O::Outcome, DoorError> {
+    pub(crate) async fn operate<O: Operate>(&self, wanted: O) -> Result<O::Outcome, RpcError> {
         self.door().operate(&self.caller, wanted).await
     }
 

@@ -2,7 +2,7 @@
 
 use agent::local::LocalError;
 use http::StatusCode;
-use server::DoorError;
+use server::RpcError;
 use state::{AclRefusal, Refusal};
 use syntax::filter::FilterError;
 
@@ -65,26 +65,32 @@ impl Failure {
     }
 }
 
-impl From<DoorError> for Failure {
-    fn from(error: DoorError) -> Self {
+impl From<RpcError> for Failure {
+    fn from(error: RpcError) -> Self {
         let status = match &error {
-            DoorError::Forbidden(_)
-            | DoorError::Refused(Refusal::Acl(
+            RpcError::TokenNotFound { .. }
+            | RpcError::PermissionDenied(_)
+            | RpcError::Rejected(Refusal::Acl(
                 AclRefusal::NotFound
                 | AclRefusal::Bootstrapped(_)
                 | AclRefusal::NoLogin
                 | AclRefusal::NoRights,
             )) => StatusCode::FORBIDDEN,
-            DoorError::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
+            RpcError::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             // The official build answers so when its rate limit stops writes that only the leader
             // can take.
-            DoorError::Busy(_) => StatusCode::SERVICE_UNAVAILABLE,
+            RpcError::RateLimited(_) => StatusCode::SERVICE_UNAVAILABLE,
             // The official build answers 500 when a server refuses what its HTTP layer has let
             // through.
-            DoorError::NoLeader
-            | DoorError::Refused(_)
-            | DoorError::Invalid(_)
-            | DoorError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
+            RpcError::NoLeader
+            | RpcError::Rejected(_)
+            | RpcError::InvalidRequest(_)
+            | RpcError::NotLeader { .. }
+            | RpcError::Conflict(_)
+            | RpcError::Unavailable(_)
+            | RpcError::OutcomeUnknown(_)
+            | RpcError::PeerUnreachable(_)
+            | RpcError::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Self::new(status, error.to_string())
     }
@@ -142,20 +148,21 @@ mod tests {
 
     #[test]
     fn doors_have_the_official_statuses() {
-        let status = |error: DoorError| Failure::from(error).status.as_u16();
-        assert_eq!(status(DoorError::NoLeader), 500);
-        assert_eq!(status(DoorError::Invalid("x".into())), 500);
+        let status = |error: RpcError| Failure::from(error).status.as_u16();
+        assert_eq!(status(RpcError::NoLeader), 500);
+        assert_eq!(status(RpcError::InvalidRequest("x".into())), 500);
         assert_eq!(status(Refusal::MarkedForDeletion.into()), 500);
-        assert_eq!(status(DoorError::Forbidden("x".into())), 403);
-        assert_eq!(status(DoorError::TooLarge("x".into())), 413);
-        assert_eq!(status(DoorError::Busy("x".into())), 503);
-        assert_eq!(status(DoorError::Failed("x".into())), 500);
+        assert_eq!(status(RpcError::PermissionDenied("x".into())), 403);
+        assert_eq!(status(RpcError::TokenNotFound { is_bootstrapped: true }), 403);
+        assert_eq!(status(RpcError::TooLarge("x".into())), 413);
+        assert_eq!(status(RpcError::RateLimited("x".into())), 503);
+        assert_eq!(status(RpcError::Internal("x".into())), 500);
     }
 
     #[test]
     fn the_text_is_the_errors_own() {
-        assert_eq!(Failure::from(DoorError::NoLeader).text, "No cluster leader");
-        let refused = Failure::from(DoorError::from(Refusal::IsDialer("a".into())));
+        assert_eq!(Failure::from(RpcError::NoLeader).text, "No cluster leader");
+        let refused = Failure::from(RpcError::from(Refusal::IsDialer("a".into())));
         assert_eq!(
             refused.text,
             "cannot create peering with name: \"a\"; there is already an established peering"

@@ -19,7 +19,7 @@ use state::{
 };
 
 use crate::{
-    ClusterStatus, DoorError, Identity, Operate, Question, ReadAnswer, ReadOptions, Server,
+    ClusterStatus, Identity, Operate, Question, ReadAnswer, ReadOptions, RpcError, Server,
     ServerHealth, gateway_certificate, rt,
 };
 
@@ -51,8 +51,8 @@ impl Door {
     /// Who a caller is, with all rights at this moment.
     ///
     /// # Errors
-    /// [`DoorError::Forbidden`] when there is no such token.
-    pub fn identify(&self, caller: &Caller) -> Result<Arc<Identity>, DoorError> {
+    /// [`RpcError::TokenNotFound`] when there is no such token.
+    pub fn identify(&self, caller: &Caller) -> Result<Arc<Identity>, RpcError> {
         self.server.who_is(caller)
     }
 
@@ -60,14 +60,14 @@ impl Door {
     /// its rights show; if they change while it waits, the part that they show then.
     ///
     /// # Errors
-    /// [`DoorError::Forbidden`] when the caller lacks a right. [`DoorError::NoLeader`] when there
+    /// [`RpcError::PermissionDenied`] when the caller lacks a right. [`RpcError::NoLeader`] when there
     /// is no leader for some seconds, but never with [`crate::Consistency::Stale`].
     pub async fn ask(
         &self,
         caller: &Caller,
         question: &Question,
         options: ReadOptions,
-    ) -> Result<ReadAnswer, DoorError> {
+    ) -> Result<ReadAnswer, RpcError> {
         if !self.has_access_control() {
             // Then only what is for agents and servers is refused.
             permit_all(caller, &question.requires())?;
@@ -93,7 +93,7 @@ impl Door {
         mut identity: Arc<Identity>,
         question: &Question,
         options: ReadOptions,
-    ) -> Result<ReadAnswer, DoorError> {
+    ) -> Result<ReadAnswer, RpcError> {
         let deadline = rt::now() + options.wait;
         loop {
             // Other rights are another answer, though no row has changed.
@@ -123,7 +123,7 @@ impl Door {
         &self,
         caller: &Caller,
         question: &Question,
-    ) -> Result<Arc<Identity>, DoorError> {
+    ) -> Result<Arc<Identity>, RpcError> {
         let identity = self.server.who_is(caller)?;
         identity.permit(caller, &question.requires())?;
         if self.server.options().acl.key_list_policy {
@@ -135,13 +135,13 @@ impl Door {
     /// Executes a prepared query with what this agent has; see [`Self::ask_at_hand`].
     ///
     /// # Errors
-    /// [`DoorError::Forbidden`] when nobody is known by the caller's token, and the query has none
+    /// [`RpcError::TokenNotFound`] when nobody is known by the caller's token, and the query has none
     /// of its own.
     pub fn execute_at_hand(
         &self,
         caller: &Caller,
         wanted: Execution,
-    ) -> Result<Result<Executed, NoQuery>, DoorError> {
+    ) -> Result<Result<Executed, NoQuery>, RpcError> {
         let question = Question::Execute(Box::new(wanted));
         let own = self.server.executes_as(&question);
         let identity = self.server.who_is(own.as_ref().unwrap_or(caller))?;
@@ -152,8 +152,8 @@ impl Door {
     /// as the threads of DNS. The answer may lag behind the leader.
     ///
     /// # Errors
-    /// [`DoorError::Forbidden`] when the caller lacks a right.
-    pub fn ask_at_hand(&self, caller: &Caller, query: &Query) -> Result<Rows, DoorError> {
+    /// [`RpcError::PermissionDenied`] when the caller lacks a right.
+    pub fn ask_at_hand(&self, caller: &Caller, query: &Query) -> Result<Rows, RpcError> {
         if !self.has_access_control() {
             permit_all(caller, &query.requires())?;
             return Ok(self.server.rows_at_hand(query, None));
@@ -166,9 +166,9 @@ impl Door {
     /// Carries out a command. When it returns, the change is on disk.
     ///
     /// # Errors
-    /// [`DoorError::Forbidden`] when the caller lacks a right, [`DoorError::Refused`] when the
+    /// [`RpcError::PermissionDenied`] when the caller lacks a right, [`RpcError::Rejected`] when the
     /// store refuses the command, and others when the log could not take it.
-    pub async fn command(&self, caller: &Caller, command: Command) -> Result<Accepted, DoorError> {
+    pub async fn command(&self, caller: &Caller, command: Command) -> Result<Accepted, RpcError> {
         // Before that the store may be an older one, with other names in it.
         self.server.ready_soon().await?;
         if self.has_access_control() {
@@ -185,27 +185,27 @@ impl Door {
     /// [`crate::Operation`].
     ///
     /// # Errors
-    /// [`DoorError::Forbidden`] when the caller lacks a right, and the errors of the operation.
+    /// [`RpcError::PermissionDenied`] when the caller lacks a right, and the errors of the operation.
     pub async fn operate<O: Operate>(
         &self,
         caller: &Caller,
         operation: O,
-    ) -> Result<O::Outcome, DoorError> {
+    ) -> Result<O::Outcome, RpcError> {
         let operation = operation.into();
         // As for a command.
         self.server.ready_soon().await?;
         self.require(caller, &operation.requires(&self.server.store()))?;
         let outcome = self.server.operate(rt::request_id(), operation).await?;
         let mismatch =
-            || DoorError::Failed("the leader did something else; please report it".into());
+            || RpcError::Internal("the leader did something else; please report it".into());
         O::outcome(outcome).ok_or_else(mismatch)
     }
 
     /// Refuses a caller that lacks a right, for what the agent itself keeps.
     ///
     /// # Errors
-    /// [`DoorError::Forbidden`] when the caller lacks a right.
-    pub fn require(&self, caller: &Caller, required: &Required) -> Result<(), DoorError> {
+    /// [`RpcError::PermissionDenied`] when the caller lacks a right.
+    pub fn require(&self, caller: &Caller, required: &Required) -> Result<(), RpcError> {
         self.server.who_is(caller)?.permit(caller, required)
     }
 
@@ -227,8 +227,8 @@ impl Door {
     /// Like [`Self::status`], for those who may know the cluster's servers.
     ///
     /// # Errors
-    /// [`DoorError::Forbidden`] when the caller is no operator.
-    pub fn configuration(&self, caller: &Caller) -> Result<ClusterStatus, DoorError> {
+    /// [`RpcError::PermissionDenied`] when the caller is no operator.
+    pub fn configuration(&self, caller: &Caller) -> Result<ClusterStatus, RpcError> {
         let right = Right::to_all(Resource::Operator, Access::Read, &Tenancy::default());
         self.require(caller, &right)?;
         Ok(self.status())
@@ -237,9 +237,9 @@ impl Door {
     /// How the cluster's servers are, for those who may know them.
     ///
     /// # Errors
-    /// [`DoorError::Forbidden`] when the caller is no operator. [`DoorError::NoLeader`] when there
+    /// [`RpcError::PermissionDenied`] when the caller is no operator. [`RpcError::NoLeader`] when there
     /// is no leader for some seconds.
-    pub async fn health(&self, caller: &Caller) -> Result<Vec<ServerHealth>, DoorError> {
+    pub async fn health(&self, caller: &Caller) -> Result<Vec<ServerHealth>, RpcError> {
         let right = Right::to_all(Resource::Operator, Access::Read, &Tenancy::default());
         self.require(caller, &right)?;
         self.server.ready_soon().await?;
@@ -269,21 +269,21 @@ impl Door {
     ///
     /// # Errors
     /// The official text, and the setting that turns peering on.
-    pub fn require_peering(&self) -> Result<(), DoorError> {
+    pub fn require_peering(&self) -> Result<(), RpcError> {
         self.server.require_peering()
     }
 
     /// Waits until there is a leader that has applied every write that was acknowledged before.
     ///
     /// # Errors
-    /// [`DoorError::NoLeader`] after [`crate::ServerOptions::hold`].
-    pub async fn ready(&self) -> Result<(), DoorError> {
+    /// [`RpcError::NoLeader`] after [`crate::ServerOptions::hold`].
+    pub async fn ready(&self) -> Result<(), RpcError> {
         self.server.ready_soon().await
     }
 }
 
 /// Refuses what is for agents and servers alone.
-fn permit_all(caller: &Caller, required: &Required) -> Result<(), DoorError> {
+fn permit_all(caller: &Caller, required: &Required) -> Result<(), RpcError> {
     let checked = required.check(caller, &|_| true);
-    checked.map_err(|lack| DoorError::Forbidden(lack.refusal("")))
+    checked.map_err(|lack| RpcError::PermissionDenied(lack.refusal("")))
 }

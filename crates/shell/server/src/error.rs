@@ -1,36 +1,185 @@
-//! Why a door did not do what it was asked. HTTP and gRPC each map these errors to statuses, in one
-//! table of their own.
+//! The error of every request to the cluster.
+//!
+//! Variants are chosen by what the caller can do next, and the type is serializable, so that a
+//! forwarding agent can decide on a retry without reading the message. HTTP and gRPC each map the
+//! variants to statuses. Messages reach users unchanged, and clients of Consul match on some.
 
+use std::fmt::Display;
+
+use raft::{NotReady, ProposeError};
+use serde::{Deserialize, Serialize};
 use state::Refusal;
 
-/// A request that was not carried out.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum DoorError {
-    /// There is no leader, or this server has not caught up yet.
+/// A request that failed, or whose outcome is unknown.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum RpcError {
+    /// No leader became ready within `rpc_hold_timeout`. Retry later.
     #[error("No cluster leader")]
     NoLeader,
-    /// The store refused the command.
+    /// This server is a follower. Retry at the leader.
+    #[error("this server does not lead the cluster; the leader is {leader}")]
+    NotLeader {
+        /// The leader's RPC address, `host:port`.
+        leader: String,
+    },
+    /// The token is unknown or has expired. Use another one.
+    #[error("{}ACL not found", if *.is_bootstrapped { "" } else { NOT_BOOTSTRAPPED })]
+    TokenNotFound {
+        /// False until the first management token exists.
+        is_bootstrapped: bool,
+    },
+    /// The caller lacks a permission, or a peer or an auth method rejected its credentials.
+    #[error("{0}")]
+    PermissionDenied(String),
+    /// The request is malformed, or cannot work with this configuration. Change one of them.
+    #[error("{0}")]
+    InvalidRequest(String),
+    /// The state store rejected the command and changed nothing.
     #[error(transparent)]
-    Refused(#[from] Refusal),
-    /// The request itself is wrong.
+    Rejected(#[from] Refusal),
+    /// A concurrent write interfered. Read the current state before trying again.
     #[error("{0}")]
-    Invalid(String),
-    /// The other cluster refused, or the caller lacks a right.
-    #[error("{0}")]
-    Forbidden(String),
-    /// The command is too large for one entry of the log.
+    Conflict(String),
+    /// The request exceeds a size limit. Make it smaller.
     #[error("{0}")]
     TooLarge(String),
-    /// Too much is being written. The same request may work a little later.
+    /// A rate limit or a full write queue turned the request away. Retry with backoff.
     #[error("{0}")]
-    Busy(String),
-    /// The server could not do it: a full disk, a lost race, an unreachable peer.
+    RateLimited(String),
+    /// The server cannot serve the request yet, for example because its disk is full or its CA is
+    /// not initialized. Retry later.
     #[error("{0}")]
-    Failed(String),
+    Unavailable(String),
+    /// The write may or may not be committed. Only a retry with the same request ID is
+    /// deduplicated.
+    #[error("{0}")]
+    OutcomeUnknown(String),
+    /// No server of a peered cluster responded. The peer may still have seen the request and
+    /// consumed its peering token.
+    #[error("{0}")]
+    PeerUnreachable(String),
+    /// A bug or a local fault that needs an operator.
+    #[error("{0}")]
+    Internal(String),
 }
 
-impl DoorError {
-    pub(crate) fn failed(error: &dyn std::fmt::Display) -> Self {
-        Self::Failed(error.to_string())
+const NOT_BOOTSTRAPPED: &str =
+    "ACL system must be bootstrapped before making any requests that require authorization: ";
+
+impl RpcError {
+    /// True if the request was not committed and its cause is transient, so that it can be sent
+    /// again unchanged, even under a new request ID.
+    pub const fn is_retry_safe(&self) -> bool {
+        match self {
+            Self::NoLeader
+            | Self::NotLeader { .. }
+            | Self::RateLimited(_)
+            | Self::Unavailable(_) => true,
+            Self::TokenNotFound { .. }
+            | Self::PermissionDenied(_)
+            | Self::InvalidRequest(_)
+            | Self::Rejected(_)
+            | Self::Conflict(_)
+            | Self::TooLarge(_)
+            | Self::OutcomeUnknown(_)
+            | Self::PeerUnreachable(_)
+            | Self::Internal(_) => false,
+        }
+    }
+
+    pub(crate) fn internal(error: &dyn Display) -> Self {
+        Self::Internal(error.to_string())
+    }
+}
+
+/// Wraps a validation error in [`RpcError::InvalidRequest`].
+pub(crate) fn invalid(error: impl Display) -> RpcError {
+    RpcError::InvalidRequest(error.to_string())
+}
+
+impl From<ProposeError> for RpcError {
+    fn from(error: ProposeError) -> Self {
+        let message = error.to_string();
+        match error {
+            ProposeError::NotLeader { leader } => Self::NotLeader { leader },
+            ProposeError::TooLarge { .. } => Self::TooLarge(message),
+            ProposeError::Busy { .. } => Self::RateLimited(message),
+            ProposeError::Failed { .. } | ProposeError::TooNew { .. } => Self::Unavailable(message),
+            // The entry may be in the log already, where the next leader can commit it.
+            ProposeError::NoLeader | ProposeError::Unconfirmed { .. } | ProposeError::Stopped => {
+                Self::OutcomeUnknown(message)
+            }
+            ProposeError::Encode(_) => Self::Internal(message),
+        }
+    }
+}
+
+impl From<NotReady> for RpcError {
+    fn from(error: NotReady) -> Self {
+        match error {
+            NotReady::Failed { .. } => Self::Unavailable(error.to_string()),
+            NotReady::NoLeader | NotReady::NotLeader { .. } | NotReady::Stopped => Self::NoLeader,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use state::AclRefusal;
+
+    use super::*;
+
+    #[test]
+    fn every_variant_survives_msgpack() {
+        let message = || "message".to_owned();
+        for error in [
+            RpcError::NoLeader,
+            RpcError::NotLeader { leader: "10.0.0.1:8300".into() },
+            RpcError::TokenNotFound { is_bootstrapped: false },
+            RpcError::PermissionDenied(message()),
+            RpcError::InvalidRequest(message()),
+            RpcError::Rejected(Refusal::MarkedForDeletion),
+            RpcError::Rejected(Refusal::Acl(AclRefusal::Bootstrapped(7))),
+            RpcError::Rejected(Refusal::Txn(vec![model::TxnError::new(1, "message")])),
+            RpcError::Conflict(message()),
+            RpcError::TooLarge(message()),
+            RpcError::RateLimited(message()),
+            RpcError::Unavailable(message()),
+            RpcError::OutcomeUnknown(message()),
+            RpcError::PeerUnreachable(message()),
+            RpcError::Internal(message()),
+        ] {
+            let bytes = rmp_serde::to_vec_named(&error).unwrap();
+            assert_eq!(rmp_serde::from_slice::<RpcError>(&bytes).unwrap(), error);
+        }
+    }
+
+    #[test]
+    fn an_unknown_token_has_consuls_messages() {
+        let message = |is_bootstrapped| RpcError::TokenNotFound { is_bootstrapped }.to_string();
+        assert_eq!(message(true), "ACL not found");
+        assert_eq!(
+            message(false),
+            "ACL system must be bootstrapped before making any requests that require authorization: ACL not found"
+        );
+    }
+
+    #[test]
+    fn a_proposal_keeps_its_message_and_is_retried_only_if_nothing_was_written() {
+        let reason = || "disk full".into();
+        for (error, is_safe) in [
+            (ProposeError::NotLeader { leader: "10.0.0.1:8300".into() }, true),
+            (ProposeError::Busy { limit: 1 }, true),
+            (ProposeError::Failed { reason: reason() }, true),
+            (ProposeError::TooNew { command: "Txn", needs: 2, agreed: 1 }, true),
+            (ProposeError::TooLarge { size: 2, limit: 1 }, false),
+            (ProposeError::NoLeader, false),
+            (ProposeError::Unconfirmed { reason: reason() }, false),
+            (ProposeError::Stopped, false),
+        ] {
+            let message = error.to_string();
+            let error = RpcError::from(error);
+            assert_eq!((error.to_string(), error.is_retry_safe()), (message, is_safe));
+        }
     }
 }

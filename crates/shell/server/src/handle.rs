@@ -9,12 +9,12 @@ use std::sync::{
 use metrics::Metrics;
 use model::{Timestamp, connect::CaState, peering::PeeringSwitch};
 use pki::PeeringCertificate;
-use raft::{Consensus, NotReady, OpenError, ProposeError, Storage, clock::Clock};
+use raft::{Consensus, OpenError, Storage, clock::Clock};
 use state::{Accepted, Command, RequestId, Store, TableId};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    DoorError, ServerOptions,
+    RpcError, ServerOptions,
     answer_cache::AnswerCache,
     command_metrics::name_of,
     identities::Identities,
@@ -103,7 +103,7 @@ impl Server {
     }
 
     /// Carries out a command on this server's own behalf, for a duty or a stream with a peer.
-    pub(crate) async fn command(&self, command: Command) -> Result<Accepted, DoorError> {
+    pub(crate) async fn command(&self, command: Command) -> Result<Accepted, RpcError> {
         self.commit(rt::request_id(), command).await
     }
 
@@ -111,13 +111,13 @@ impl Server {
     /// request was carried out before, it only returns the earlier answer.
     ///
     /// # Errors
-    /// [`DoorError::Refused`] when the store refuses the command, and others when the log could not
+    /// [`RpcError::Rejected`] when the store refuses the command, and others when the log could not
     /// take it.
     pub(crate) async fn commit(
         &self,
         request: RequestId,
         command: Command,
-    ) -> Result<Accepted, DoorError> {
+    ) -> Result<Accepted, RpcError> {
         self.ready_soon().await?;
         if command.since() > self.store().apply_version() {
             Box::pin(self.agreed_soon(command.since())).await;
@@ -133,7 +133,7 @@ impl Server {
         if let Some(name) = name {
             self.metrics().measure(name, took);
         }
-        Ok(reply.map_err(|error| proposal_error(&error))?.accepted()?)
+        Ok(reply?.accepted()?)
     }
 
     /// Waits until the cluster has agreed on commands of this version, but not longer than the
@@ -149,14 +149,14 @@ impl Server {
 
     /// The CA. A new cluster makes it a moment after it has a leader: waits for it, but not longer
     /// than the configured `hold`.
-    pub(crate) async fn ca_soon(&self) -> Result<Arc<CaState>, DoorError> {
+    pub(crate) async fn ca_soon(&self) -> Result<Arc<CaState>, RpcError> {
         let mut changes = self.consensus().subscribe_to(&[TableId::Ca]);
         let made =
             async { while self.store().ca_state().is_none() && changes.next().await.is_some() {} };
         if self.options().connect {
             drop(rt::timeout_at(rt::now() + self.options().hold, made).await);
         }
-        let none = || DoorError::Failed("CA has not finished initializing".into());
+        let none = || RpcError::Unavailable("CA has not finished initializing".into());
         self.store().ca_state().ok_or_else(none)
     }
 
@@ -313,19 +313,16 @@ impl Server {
     }
 
     /// Waits until this server leads and has applied every write that was acknowledged before.
-    pub(crate) async fn ready(&self, deadline: Instant) -> Result<(), DoorError> {
-        self.consensus().ready(deadline).await.map_err(|error| match error {
-            NotReady::Failed { .. } => DoorError::failed(&error),
-            _ => DoorError::NoLeader,
-        })
+    pub(crate) async fn ready(&self, deadline: Instant) -> Result<(), RpcError> {
+        Ok(self.consensus().ready(deadline).await?)
     }
 
     /// Waits until this server leads and has applied every write that was acknowledged before, but
     /// not longer than the configured `hold`.
     ///
     /// # Errors
-    /// [`DoorError::NoLeader`] after [`crate::ServerOptions::hold`].
-    pub async fn ready_soon(&self) -> Result<(), DoorError> {
+    /// [`RpcError::NoLeader`] after [`crate::ServerOptions::hold`].
+    pub async fn ready_soon(&self) -> Result<(), RpcError> {
         if self.consensus().is_ready() {
             return Ok(());
         }
@@ -340,14 +337,5 @@ pub(crate) struct Waiting<'s>(&'s AtomicU64);
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-fn proposal_error(error: &ProposeError) -> DoorError {
-    match error {
-        ProposeError::TooLarge { .. } => DoorError::TooLarge(error.to_string()),
-        ProposeError::NoLeader => DoorError::NoLeader,
-        ProposeError::Busy { .. } => DoorError::Busy(error.to_string()),
-        other => DoorError::failed(other),
     }
 }

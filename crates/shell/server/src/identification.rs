@@ -9,22 +9,20 @@ use model::{
 use state::{AclQuery, Answer, Query, Reader};
 
 use crate::{
-    DoorError, Server,
+    RpcError, Server,
     identity::{Identity, end_of},
     rt,
 };
 
 /// Secrets that were words of the old access control. No token has one of them.
 const WORDS: [&str; 3] = ["allow", "deny", "manage"];
-const NOT_FOUND: &str = "ACL not found";
-const NOT_BOOTSTRAPPED: &str = "ACL system must be bootstrapped before making any requests that require authorization: ACL not found";
 
 impl Server {
     /// Finds out who a caller is.
     ///
     /// # Errors
-    /// [`DoorError::Forbidden`] when there is no such token, or its time is over.
-    pub(crate) fn who_is(&self, caller: &Caller) -> Result<Arc<Identity>, DoorError> {
+    /// [`RpcError::TokenNotFound`] when there is no such token, or its time is over.
+    pub(crate) fn who_is(&self, caller: &Caller) -> Result<Arc<Identity>, RpcError> {
         let identities = self.identities();
         if !self.options().acl.enabled {
             return Ok(identities.unlimited.clone());
@@ -35,7 +33,7 @@ impl Server {
             Caller::Client(secret) => secret.as_ref().map(|secret| secret.expose().as_str()),
         };
         if secret.is_some_and(|secret| WORDS.contains(&secret)) {
-            return Err(DoorError::Failed("Cannot resolve root ACL".into()));
+            return Err(RpcError::InvalidRequest("Cannot resolve root ACL".into()));
         }
         let key = fingerprint(secret.unwrap_or(ANONYMOUS_SECRET));
         if let Some(known) = identities.find(&key) {
@@ -53,7 +51,7 @@ impl Server {
     }
 
     /// Reads a token and all that it links to, and watches them.
-    fn look_up(&self, secret: &Str) -> Result<Identity, DoorError> {
+    fn look_up(&self, secret: &Str) -> Result<Identity, RpcError> {
         // Whoever sends its secret is nobody else than who sends none.
         let is_anonymous = *secret == fingerprint(ANONYMOUS_SECRET);
         let now = self.now();
@@ -62,11 +60,8 @@ impl Server {
             Some((policies_of(reader, &token), token))
         });
         if found.is_none() && !is_anonymous {
-            let text = match self.store().acl_is_bootstrapped() {
-                true => NOT_FOUND,
-                false => NOT_BOOTSTRAPPED,
-            };
-            return Err(DoorError::Forbidden(text.to_owned()));
+            let is_bootstrapped = self.store().acl_is_bootstrapped();
+            return Err(RpcError::TokenNotFound { is_bootstrapped });
         }
         let (policies, found) = found.unzip();
         let rights = self.identities().rules.authorizer(&policies.unwrap_or_default())?;

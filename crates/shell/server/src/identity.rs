@@ -10,7 +10,7 @@ use model::{
 use parking_lot::Mutex;
 
 use crate::{
-    CachedAnswer, DoorError,
+    CachedAnswer, RpcError,
     rt::{self, Instant},
     watch::Registration,
 };
@@ -132,10 +132,10 @@ impl Identity {
     /// Refuses a caller that lacks a right, in the official words.
     ///
     /// # Errors
-    /// [`DoorError::Forbidden`], which names the right.
-    pub(crate) fn permit(&self, caller: &Caller, required: &Required) -> Result<(), DoorError> {
+    /// [`RpcError::PermissionDenied`], which names the right.
+    pub(crate) fn permit(&self, caller: &Caller, required: &Required) -> Result<(), RpcError> {
         let checked = required.check(caller, &|right| self.allows(right));
-        checked.map_err(|lack: Lack| DoorError::Forbidden(lack.refusal(&self.accessor)))
+        checked.map_err(|lack: Lack| RpcError::PermissionDenied(lack.refusal(&self.accessor)))
     }
 
     /// Whether these are still the caller's rights.

@@ -45,7 +45,7 @@ use raft::{rt, watch};
 pub use archives::{ArchiveUpload, RestoreArchive, SaveArchive, SavedArchive};
 pub use cached_answer::CachedAnswer;
 pub use door::{Door, Transacted};
-pub use error::DoorError;
+pub use error::RpcError;
 pub use handle::Server;
 pub use health::ServerHealth;
 pub use identity::Identity;

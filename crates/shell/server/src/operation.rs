@@ -55,7 +55,7 @@ pub use servers::{RemoveServer, TransferLeadership};
 pub use session::{CreateSession, RenewSession};
 pub use sign_leaf::{SignLeaf, SignedLeaf};
 
-use crate::{DoorError, Server};
+use crate::{RpcError, Server};
 
 /// The request for one kind of [`Operation`].
 pub trait Operate: Into<Operation> {
@@ -182,7 +182,7 @@ impl Server {
         &self,
         request: RequestId,
         operation: Operation,
-    ) -> BoxFuture<'_, Result<Outcome, DoorError>> {
+    ) -> BoxFuture<'_, Result<Outcome, RpcError>> {
         Box::pin(self.outcome_of(request, operation))
     }
 
@@ -190,7 +190,7 @@ impl Server {
         &self,
         request: RequestId,
         operation: Operation,
-    ) -> Result<Outcome, DoorError> {
+    ) -> Result<Outcome, RpcError> {
         Ok(match operation {
             Operation::GenerateToken(wanted) => {
                 Outcome::GenerateToken(self.generate_token(request, wanted).await?)
@@ -244,7 +244,7 @@ impl Server {
     ///
     /// # Errors
     /// The refusal, if the store refused the command.
-    fn has_done(&self, request: RequestId) -> Result<bool, DoorError> {
+    fn has_done(&self, request: RequestId) -> Result<bool, RpcError> {
         match self.store().reply_to(request).cloned().map(Reply::accepted) {
             None => Ok(false),
             Some(accepted) => Ok(accepted?.is_done()),
@@ -257,32 +257,33 @@ impl Server {
         partition: &str,
         name: &str,
         meta: &BTreeMap<Str, Str>,
-    ) -> Result<(), DoorError> {
+    ) -> Result<(), RpcError> {
         self.require_peering()?;
         // The command checks this again, but by then a token may be used up or a certificate made.
-        self.store().require_partition(partition).map_err(DoorError::Refused)?;
-        validate_name(name).map_err(|error| DoorError::Invalid(error.to_string()))?;
-        validate_meta(meta)
-            .map_err(|error| DoorError::Invalid(format!("meta tags failed validation: {error}")))
+        self.store().require_partition(partition).map_err(RpcError::Rejected)?;
+        validate_name(name).map_err(|error| RpcError::InvalidRequest(error.to_string()))?;
+        validate_meta(meta).map_err(|error| {
+            RpcError::InvalidRequest(format!("meta tags failed validation: {error}"))
+        })
     }
 
     /// Refuses a request about peering if peering is off.
     ///
     /// # Errors
     /// The official text, and the setting that turns peering on.
-    pub(crate) fn require_peering(&self) -> Result<(), DoorError> {
+    pub(crate) fn require_peering(&self) -> Result<(), RpcError> {
         if self.peering_enabled() {
             return Ok(());
         }
-        Err(DoorError::Invalid(
+        Err(RpcError::InvalidRequest(
             "peering must be enabled to use this endpoint: set peering { enabled = true } in the server's configuration"
                 .into(),
         ))
     }
 
     /// Reads a token and checks its content, including the CA certificates.
-    fn checked_token(text: &str) -> Result<PeeringToken, DoorError> {
-        let invalid = |text: String| DoorError::Invalid(text);
+    fn checked_token(text: &str) -> Result<PeeringToken, RpcError> {
+        let invalid = |text: String| RpcError::InvalidRequest(text);
         let token = PeeringToken::decode(text).map_err(|error| invalid(error.to_string()))?;
         pki::check_ca_pems(&token.ca).map_err(|error| invalid(error.to_string()))?;
         token.validate().map_err(|error| invalid(error.to_string()))?;

@@ -6,7 +6,7 @@ use model::{Caller, Timestamp, peering::StoredPeering, rights::Authorizer};
 use state::{Answer as Rows, Dependency, Executed, NoQuery, Query, Reader, Store};
 
 use crate::{
-    Answer, CachedAnswer, DoorError, Identity, Question, Server, question::Leader, rt,
+    Answer, CachedAnswer, Identity, Question, RpcError, Server, question::Leader, rt,
     watch::Registration,
 };
 
@@ -63,13 +63,13 @@ impl Server {
     /// Answers a question.
     ///
     /// # Errors
-    /// [`DoorError::NoLeader`] when there is no leader within [`crate::ServerOptions::hold`], but
+    /// [`RpcError::NoLeader`] when there is no leader within [`crate::ServerOptions::hold`], but
     /// never with [`Consistency::Stale`].
     pub(crate) async fn read(
         &self,
         question: &Question,
         options: ReadOptions,
-    ) -> Result<ReadAnswer, DoorError> {
+    ) -> Result<ReadAnswer, RpcError> {
         self.metrics().count("rpc.query");
         if options.consistency != Consistency::Stale {
             self.ready_soon().await?;

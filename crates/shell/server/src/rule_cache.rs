@@ -15,7 +15,7 @@ use model::{
 };
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::DoorError;
+use crate::RpcError;
 
 /// Length in bytes from which a policy is kept parsed. Shorter ones, such as those of identities,
 /// take more memory to keep than time to parse.
@@ -56,10 +56,7 @@ impl RuleCache {
     ///
     /// # Errors
     /// When one of them cannot be parsed: skipping it could grant what it denies.
-    pub(crate) fn authorizer(
-        &self,
-        policies: &[Arc<Policy>],
-    ) -> Result<Arc<Authorizer>, DoorError> {
+    pub(crate) fn authorizer(&self, policies: &[Arc<Policy>]) -> Result<Arc<Authorizer>, RpcError> {
         let here = &*self.datacenter;
         if !policies.is_empty() && !policies.iter().any(|policy| policy.holds_in(here)) {
             tracing::warn!(
@@ -93,13 +90,13 @@ impl RuleCache {
         Ok(self.entries().share(key, authorizer, parts))
     }
 
-    fn parsed(&self, key: Str, policy: &Policy) -> Result<Arc<Rules>, DoorError> {
+    fn parsed(&self, key: Str, policy: &Policy) -> Result<Arc<Rules>, RpcError> {
         let known = self.entries().parsed.get(&key).and_then(Weak::upgrade);
         if let Some(known) = known {
             return Ok(known);
         }
         let rules = Arc::new(policy.load_rules().map_err(|error| {
-            DoorError::Failed(format!("the policy \"{}\" cannot be read: {error}", policy.name))
+            RpcError::Internal(format!("the policy \"{}\" cannot be read: {error}", policy.name))
         })?);
         if is_cached(policy) {
             self.entries().parsed.insert(key, Arc::downgrade(&rules));

@@ -7,7 +7,7 @@ use model::connect::SigningLimit;
 use parking_lot::Mutex;
 
 use crate::{
-    DoorError,
+    RpcError,
     rt::{
         self, Instant,
         channel::{OwnedSemaphorePermit, Semaphore},
@@ -39,9 +39,9 @@ impl Pace {
     /// Waits for a turn.
     ///
     /// # Errors
-    /// [`DoorError::Busy`], in the official words, when it would take longer than half a second.
-    pub(crate) async fn turn(&self, limit: SigningLimit) -> Result<Turn, DoorError> {
-        let late = || DoorError::Busy("Rate limit reached, try again later".to_owned());
+    /// [`RpcError::RateLimited`], in the official words, when it would take longer than half a second.
+    pub(crate) async fn turn(&self, limit: SigningLimit) -> Result<Turn, RpcError> {
+        let late = || RpcError::RateLimited("Rate limit reached, try again later".to_owned());
         match limit {
             SigningLimit::None => Ok(Turn(None)),
             SigningLimit::PerSecond(rate) => {
@@ -109,7 +109,7 @@ mod tests {
         let pace = Pace::default();
         let slow = SigningLimit::PerSecond(0.001);
         pace.turn(slow).await.unwrap();
-        assert!(matches!(pace.turn(slow).await, Err(DoorError::Busy(_))));
+        assert!(matches!(pace.turn(slow).await, Err(RpcError::RateLimited(_))));
         pace.turn(SigningLimit::PerSecond(50.0)).await.unwrap();
     }
 
@@ -118,7 +118,7 @@ mod tests {
         let pace = Pace::default();
         let limit = SigningLimit::AtATime(1);
         let turn = pace.turn(limit).await.unwrap();
-        assert!(matches!(pace.turn(limit).await, Err(DoorError::Busy(_))));
+        assert!(matches!(pace.turn(limit).await, Err(RpcError::RateLimited(_))));
         drop(turn);
         pace.turn(limit).await.unwrap();
         let _all = pace.turn(SigningLimit::None).await.unwrap();

@@ -30,7 +30,7 @@ fn is_known(node: &Node, door: &Door) -> bool {
     matches!(known, Ok(Answer::Coordinates(rows)) if !rows.is_empty())
 }
 
-async fn tell(node: &Node, door: &Door) -> Result<(), server::DoorError> {
+async fn tell(node: &Node, door: &Door) -> Result<(), server::RpcError> {
     let row = NodeCoordinate {
         node: node.node.clone(),
         segment: "".into(),

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use model::{Caller, ConfigEntry, Str, Tenancy};
-use server::{Door, DoorError};
+use server::{Door, RpcError};
 use state::{Accepted, Answer, Command, Query, Refusal};
 
 /// Time between two rounds of attempts.
@@ -59,13 +59,15 @@ impl Waiting {
             Ok(Accepted::Bool(false)) => {}
             Ok(_) => tracing::info!(%kind, %name, "wrote a configuration entry of the files"),
             // The partition may be this agent's own: then the node, too, waits for it.
-            Err(DoorError::Refused(Refusal::UnknownPartition(partition))) => {
+            Err(RpcError::Rejected(Refusal::UnknownPartition(partition))) => {
                 if !std::mem::replace(is_told, true) {
                     tracing::warn!(%kind, %name, %partition, "an entry of config_entries.bootstrap waits until its partition is created");
                 }
                 return false;
             }
-            Err(DoorError::NoLeader | DoorError::Busy(_) | DoorError::Failed(_)) => return false,
+            Err(error) if error.is_retry_safe() => return false,
+            // The write is a check-and-set, so repeating it does no harm.
+            Err(RpcError::OutcomeUnknown(_) | RpcError::Internal(_)) => return false,
             Err(reason) => {
                 tracing::error!(%kind, %name, %reason, "an entry of config_entries.bootstrap was refused");
             }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use model::{Caller, Timestamp};
-use server::{Consistency, DoorError, ReadOptions};
+use server::{Consistency, ReadOptions, RpcError};
 use state::Query;
 
 use super::{Leaves, Slot};
@@ -41,7 +41,7 @@ pub(crate) async fn keep(leaves: &Leaves) {
 
 /// Renews what is due, and returns the time until the next one is. `root` is the active root, and
 /// since when.
-async fn renew_due(leaves: &Leaves, root: &mut (String, Timestamp)) -> Result<Duration, DoorError> {
+async fn renew_due(leaves: &Leaves, root: &mut (String, Timestamp)) -> Result<Duration, RpcError> {
     let slots: Vec<Arc<Slot>> = {
         let mut slots = leaves.slots();
         slots.retain(|_, slot| slot.idle() < UNUSED);

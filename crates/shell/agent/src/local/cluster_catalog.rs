@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use model::{Caller, Scope, Str, Tenancy, central_config::KnownEntries, tenancy::ALL_NAMESPACES};
-use server::{Answer, Door, DoorError, Question, ReadOptions};
+use server::{Answer, Door, Question, ReadOptions, RpcError};
 use state::{Answer as Rows, Command, Query, Refusal};
 
 use crate::local::{Catalog, CatalogRows, Written};
@@ -78,9 +78,9 @@ impl Catalog for CatalogDoor {
     async fn apply(&self, command: Command) -> Result<Written, String> {
         match self.door.command(&Caller::Agent, command).await {
             Ok(_) => Ok(Ok(())),
-            Err(DoorError::Refused(refusal)) => Ok(Err(refusal)),
+            Err(RpcError::Rejected(refusal)) => Ok(Err(refusal)),
             // Trying again would not help: the command stays too large.
-            Err(DoorError::TooLarge(text)) => Ok(Err(Refusal::Registration(text))),
+            Err(RpcError::TooLarge(text)) => Ok(Err(Refusal::Registration(text))),
             Err(error) => Err(error.to_string()),
         }
     }

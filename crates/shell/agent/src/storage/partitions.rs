@@ -8,7 +8,7 @@ use std::{
 };
 
 use model::{Caller, Node, Str};
-use server::{Door, DoorError};
+use server::{Door, RpcError};
 
 use crate::{
     StartError,
@@ -66,11 +66,11 @@ impl Former {
     }
 }
 
-async fn leave(partition: &Str, node: &Node, door: &Door) -> Result<(), DoorError> {
+async fn leave(partition: &Str, node: &Node, door: &Door) -> Result<(), RpcError> {
     // Until the server is ready, its store may lack the newest rows.
     door.ready().await?;
     let catalog = CatalogDoor { door: door.clone(), partition: partition.clone() };
-    let rows = catalog.node_rows(&node.node).await.map_err(DoorError::Failed)?;
+    let rows = catalog.node_rows(&node.node).await.map_err(RpcError::Internal)?;
     for command in departure(node, partition, &rows) {
         door.command(&Caller::Agent, command).await?;
     }

@@ -8,7 +8,7 @@ use model::{
 };
 use product_tests::{poll::PATIENCE, ports};
 use serde_json::json;
-use server::{DoorError, Establish, GenerateToken, ReadOptions, Server};
+use server::{Establish, GenerateToken, ReadOptions, RpcError, Server};
 use state::{Answer, Command, Query, ServiceQuery};
 use tokio::time::Instant;
 use wire::peerstream::ExchangeSecretRequest;
@@ -142,7 +142,7 @@ pub(super) async fn token(server: &Server, peer: &str) -> String {
     server.door().operate(&Caller::Server, request).await.unwrap().token.expose().clone()
 }
 
-pub(super) async fn establish(server: &Server, peer: &str, token: &str) -> Result<(), DoorError> {
+pub(super) async fn establish(server: &Server, peer: &str, token: &str) -> Result<(), RpcError> {
     let request = Establish {
         peer_name: peer.into(),
         partition: "default".into(),

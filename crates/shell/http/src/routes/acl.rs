@@ -13,7 +13,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use model::{Tenancy, acl::InvalidObject};
 use serde::Serialize;
-use server::{AclObject, DoorError, SetAclObject};
+use server::{AclObject, RpcError, SetAclObject};
 use state::{AclCommand, AclRefusal, Command, Refusal};
 
 pub(super) use authorize::authorize;
@@ -64,7 +64,7 @@ async fn write(call: &Call, object: AclObject) -> Result<Reply, Failure> {
 async fn delete(call: &Call, noun: &str, command: AclCommand) -> Result<Reply, Failure> {
     match call.command(Command::Acl(command)).await {
         Ok(_) => call.json(&true),
-        Err(DoorError::Refused(Refusal::Acl(AclRefusal::NotFound))) => {
+        Err(RpcError::Rejected(Refusal::Acl(AclRefusal::NotFound))) => {
             Err(Failure::not_found(format!("Cannot find {noun} to delete")))
         }
         Err(error) => Err(error.into()),

@@ -124,7 +124,7 @@ async fn written(call: &Call, command: Command) -> Result<Reply, Failure> {
     call.require_datacenter()?;
     match call.command(command).await {
         Ok(_) => Ok(Reply::done()),
-        Err(server::DoorError::Refused(refusal)) => Err(refused(&refusal)),
+        Err(server::RpcError::Rejected(refusal)) => Err(refused(&refusal)),
         Err(error) => Err(error.into()),
     }
 }

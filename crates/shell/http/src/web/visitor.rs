@@ -1,7 +1,7 @@
 //! Who asks for a page.
 
 use model::Caller;
-use server::DoorError;
+use server::RpcError;
 use ui::Visitor;
 
 use super::Visit;
@@ -32,7 +32,7 @@ impl Visit {
                 let name = identity.token().map(|token| token.description.clone());
                 (identity.accessor().clone(), name.unwrap_or_default())
             }
-            Err(DoorError::Forbidden(_)) => return anonymous(Visitor::Former),
+            Err(RpcError::TokenNotFound { .. }) => return anonymous(Visitor::Former),
             // What is wrong is said in place of the page.
             Err(_) => Default::default(),
         };

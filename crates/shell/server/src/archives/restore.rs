@@ -13,7 +13,7 @@ use state::{
 };
 
 use super::upload::ArchiveUpload;
-use crate::{DoorError, Server, rt, streams::Control};
+use crate::{RpcError, Server, rt, streams::Control};
 
 /// Size of the parts that go through the log, in bytes: as large as the largest values of keys.
 const PART: usize = 512 << 10;
@@ -57,7 +57,7 @@ impl Server {
         self,
         upload: ArchiveUpload,
         wanted: RestoreArchive,
-    ) -> Result<Vec<String>, DoorError> {
+    ) -> Result<Vec<String>, RpcError> {
         let (spool, under_way) = (upload.spool, upload.lock);
         let own = self.own_registration();
         let node_grace = u64::try_from(wanted.node_grace.as_millis()).unwrap_or(u64::MAX);
@@ -75,10 +75,10 @@ impl Server {
             remarks.extend(about_absent_agents(waiting, node_grace, until));
             Ok::<_, ArchiveError>((pack_for_log(&store), remarks))
         });
-        let prepared = prepared.await.map_err(|error| DoorError::failed(&error))?;
+        let prepared = prepared.await.map_err(|error| RpcError::internal(&error))?;
         let (packed, remarks) = prepared
-            .map_err(|error| DoorError::Invalid(format!("nothing was restored: {error}")))?;
-        let packed = packed.map_err(|error| DoorError::failed(&error))?;
+            .map_err(|error| RpcError::InvalidRequest(format!("nothing was restored: {error}")))?;
+        let packed = packed.map_err(|error| RpcError::internal(&error))?;
         let restore: Str = uuid::Uuid::new_v4().to_string().into();
         let restored = self.send_parts(&restore, packed, node_grace).await;
         if restored.is_err() {
@@ -99,7 +99,7 @@ impl Server {
         restore: &Str,
         packed: Vec<u8>,
         node_grace: u64,
-    ) -> Result<(), DoorError> {
+    ) -> Result<(), RpcError> {
         let mut parts = 0;
         for bytes in packed.chunks(PART) {
             let bytes = Secret::new(ByteBuf::from(bytes));

@@ -7,7 +7,7 @@ use futures_util::stream::BoxStream;
 use state::MAX_STATE_BYTES;
 
 use super::download;
-use crate::{DoorError, Server, rt};
+use crate::{RpcError, Server, rt};
 
 /// How long a client may read nothing before its download is aborted.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
@@ -37,15 +37,15 @@ impl fmt::Debug for SavedArchive {
 
 impl Server {
     /// Takes an archive. Writes go on meanwhile, since a version of the store never changes.
-    pub(crate) async fn save_archive(&self) -> Result<SavedArchive, DoorError> {
+    pub(crate) async fn save_archive(&self) -> Result<SavedArchive, RpcError> {
         let permit = self.saving().clone().acquire_owned().await;
-        let permit = permit.map_err(|error| DoorError::failed(&error))?;
+        let permit = permit.map_err(|error| RpcError::internal(&error))?;
         let (store, term) = (self.store(), self.consensus().leadership().borrow().term);
         // The thread holds the permit, because it goes on if the request is cancelled.
         let prepared =
             rt::blocking(move || (store.prepare_archive(term, rt::unix_millis()), permit));
-        let (prepared, permit) = prepared.await.map_err(|error| DoorError::failed(&error))?;
-        let prepared = prepared.map_err(|error| DoorError::failed(&error))?;
+        let (prepared, permit) = prepared.await.map_err(|error| RpcError::internal(&error))?;
+        let prepared = prepared.map_err(|error| RpcError::internal(&error))?;
         let (index, warning) = (prepared.meta().index, size_warning(prepared.meta().size));
         if let Some(warning) = &warning {
             tracing::warn!("{warning}");

@@ -12,7 +12,7 @@ use std::{
 use state::{ArchiveSource, MAX_ARCHIVE_BYTES};
 
 use crate::{
-    DoorError, Server,
+    RpcError, Server,
     rt::{self, channel::OwnedMutexGuard},
 };
 
@@ -49,12 +49,12 @@ impl ArchiveUpload {
     /// Checks the size of an archive, in bytes.
     ///
     /// # Errors
-    /// [`DoorError::TooLarge`] above [`MAX_ARCHIVE_BYTES`].
-    pub fn check_size(size: u64) -> Result<(), DoorError> {
+    /// [`RpcError::TooLarge`] above [`MAX_ARCHIVE_BYTES`].
+    pub fn check_size(size: u64) -> Result<(), RpcError> {
         if size <= MAX_ARCHIVE_BYTES {
             return Ok(());
         }
-        Err(DoorError::TooLarge(format!(
+        Err(RpcError::TooLarge(format!(
             "nothing was restored: the archive has more than {MAX_ARCHIVE_BYTES} bytes, the maximum for a restore: delete data in its cluster and save it again"
         )))
     }
@@ -63,7 +63,7 @@ impl ArchiveUpload {
     ///
     /// # Errors
     /// When the archive is too large, or cannot be written to the data directory.
-    pub async fn append(mut self, bytes: &[u8]) -> Result<Self, DoorError> {
+    pub async fn append(mut self, bytes: &[u8]) -> Result<Self, RpcError> {
         self.size += bytes.len() as u64;
         Self::check_size(self.size)?;
         self.spool.buffer.extend_from_slice(bytes);
@@ -73,12 +73,12 @@ impl ArchiveUpload {
         };
         let written = rt::blocking(move || match self.spool.write_buffer(&directory) {
             Ok(()) => Ok(self),
-            Err(error) => Err(DoorError::Failed(format!(
+            Err(error) => Err(RpcError::Unavailable(format!(
                 "nothing was restored: the archive cannot be written to {}: {error}; a restore needs free space there for it",
                 directory.display()
             ))),
         });
-        written.await.map_err(|error| DoorError::failed(&error))?
+        written.await.map_err(|error| RpcError::internal(&error))?
     }
 }
 
@@ -150,7 +150,7 @@ mod tests {
     async fn an_upload_ends_at_the_limit_and_names_a_directory_that_it_cannot_write() {
         let directory = tempfile::tempdir().unwrap();
         let full = upload(directory.path(), MAX_ARCHIVE_BYTES - 1).await.append(b"x").await;
-        assert!(matches!(full.unwrap().append(b"x").await, Err(DoorError::TooLarge(_))));
+        assert!(matches!(full.unwrap().append(b"x").await, Err(RpcError::TooLarge(_))));
         let missing = directory.path().join("missing");
         let error = upload(&missing, 0).await.append(&vec![0; BUFFER_BYTES]).await.unwrap_err();
         let named = format!("cannot be written to {}: ", missing.display());

@@ -6,19 +6,19 @@ use model::{
 };
 
 use super::Door;
-use crate::{ArchiveUpload, DoorError, RestoreArchive, SaveArchive, SavedArchive, rt};
+use crate::{ArchiveUpload, RestoreArchive, RpcError, SaveArchive, SavedArchive, rt};
 
 impl Door {
     /// Takes an archive of all that the cluster knows.
     ///
     /// # Errors
-    /// [`DoorError::Forbidden`] without `acl:write`. [`DoorError::NoLeader`] when the leader is
+    /// [`RpcError::PermissionDenied`] without `acl:write`. [`RpcError::NoLeader`] when the leader is
     /// asked for and there is none.
     pub async fn save_archive(
         &self,
         caller: &Caller,
         wanted: SaveArchive,
-    ) -> Result<SavedArchive, DoorError> {
+    ) -> Result<SavedArchive, RpcError> {
         if !wanted.is_stale {
             self.server.ready_soon().await?;
         }
@@ -29,8 +29,8 @@ impl Door {
     /// Begins a restore, before any of the archive is read. Waits for a restore that is under way.
     ///
     /// # Errors
-    /// [`DoorError::Forbidden`] without `acl:write`, and [`DoorError::NoLeader`].
-    pub async fn begin_restore(&self, caller: &Caller) -> Result<ArchiveUpload, DoorError> {
+    /// [`RpcError::PermissionDenied`] without `acl:write`, and [`RpcError::NoLeader`].
+    pub async fn begin_restore(&self, caller: &Caller) -> Result<ArchiveUpload, RpcError> {
         self.server.ready_soon().await?;
         self.permit_archives(caller)?;
         Ok(self.server.begin_upload().await)
@@ -47,7 +47,7 @@ impl Door {
         caller: &Caller,
         upload: ArchiveUpload,
         wanted: RestoreArchive,
-    ) -> Result<Vec<String>, DoorError> {
+    ) -> Result<Vec<String>, RpcError> {
         self.server.ready_soon().await?;
         // An upload can take long, and the restore before it may have replaced all tokens.
         self.permit_archives(caller)?;
@@ -55,7 +55,7 @@ impl Door {
     }
 
     /// An archive has every secret, and whoever restores one may put any token into it.
-    fn permit_archives(&self, caller: &Caller) -> Result<(), DoorError> {
+    fn permit_archives(&self, caller: &Caller) -> Result<(), RpcError> {
         self.require(caller, &Right::to_all(Resource::Acl, Access::Write, &Tenancy::default()))
     }
 }

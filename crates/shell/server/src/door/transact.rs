@@ -7,7 +7,7 @@ use model::{Caller, TxnError, TxnOperation, TxnResult, rights::Authorizer};
 use state::{Accepted, Command, Refusal, Seen, Sight, Store};
 
 use super::Door;
-use crate::{Consistency, DoorError, Identity, rt};
+use crate::{Consistency, Identity, RpcError, rt};
 
 /// What a transaction yields.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,13 +63,13 @@ impl Door {
     /// Carries out all operations or none. The inner error says what was wrong with which.
     ///
     /// # Errors
-    /// [`DoorError::NoLeader`], and others when the log could not take it.
+    /// [`RpcError::NoLeader`], and others when the log could not take it.
     pub async fn transact(
         &self,
         caller: &Caller,
         operations: Vec<TxnOperation>,
         consistency: Consistency,
-    ) -> Result<Result<Transacted, Vec<TxnError>>, DoorError> {
+    ) -> Result<Result<Transacted, Vec<TxnError>>, RpcError> {
         let (count, writes) = (operations.len(), operations.iter().any(TxnOperation::is_write));
         if writes || consistency != Consistency::Stale {
             self.server.ready_soon().await?;
@@ -110,9 +110,9 @@ impl Door {
         match self.server.commit(rt::request_id(), Command::Txn(operations)).await {
             Ok(Accepted::Results(results)) => Ok(Ok(Transacted::seen(results, is_cut, &identity))),
             Ok(_) => {
-                Err(DoorError::Failed("the transaction has no results; please report it".into()))
+                Err(RpcError::Internal("the transaction has no results; please report it".into()))
             }
-            Err(DoorError::Refused(Refusal::Txn(errors))) => Ok(Err(renumbered(errors))),
+            Err(RpcError::Rejected(Refusal::Txn(errors))) => Ok(Err(renumbered(errors))),
             Err(error) => Err(error),
         }
     }

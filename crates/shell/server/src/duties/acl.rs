@@ -9,7 +9,7 @@ use model::{
 use state::{Accepted, AclCommand, AclQuery, Answer, Command, Query, TableId, WALL_CLOCK};
 use tokio_util::sync::CancellationToken;
 
-use crate::{DoorError, Server, operation::management};
+use crate::{RpcError, Server, operation::management};
 
 /// The shortest time between two looks at tokens that end, so that many that end one after another
 /// go together.
@@ -52,7 +52,7 @@ impl Server {
         }
     }
 
-    async fn expire_tokens(&self) -> Result<(), DoorError> {
+    async fn expire_tokens(&self) -> Result<(), RpcError> {
         let is_over = |server: &Self| {
             server.store().next_acl_token_end().is_some_and(|end| end <= server.now())
         };
@@ -66,7 +66,7 @@ impl Server {
     }
 
     /// Writes the built-in policies, the token of those who have none, and the configured one.
-    pub(crate) async fn write_builtin_acl(&self) -> Result<(), DoorError> {
+    pub(crate) async fn write_builtin_acl(&self) -> Result<(), RpcError> {
         for policy in builtin_policies() {
             let query = AclQuery::Policy(Tenancy::default(), policy.id.clone());
             let stored = match self.store().answer(&Query::Acl(query)).0 {

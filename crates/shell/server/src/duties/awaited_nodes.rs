@@ -6,7 +6,7 @@ use model::Str;
 use state::{Accepted, Command, TableId};
 use tokio_util::sync::CancellationToken;
 
-use crate::{DoorError, Server, rt};
+use crate::{RpcError, Server, rt};
 
 /// Pause after each look, so that a clock that is a little behind that of the store causes no storm
 /// of looks.
@@ -43,7 +43,7 @@ impl Server {
         }
     }
 
-    async fn remove_overdue_nodes(&self) -> Result<(), DoorError> {
+    async fn remove_overdue_nodes(&self) -> Result<(), RpcError> {
         let now = self.consensus().log_time();
         let overdue = self.store().overdue_nodes(now);
         if overdue.is_empty() {

@@ -8,7 +8,7 @@ use state::{Command, TableId};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::{DoorError, Server, rt};
+use crate::{RpcError, Server, rt};
 
 /// Time between two looks at the certificate. The wall clock decides when it is due, and that may
 /// jump: after a suspend, or when it is set.
@@ -18,7 +18,7 @@ const LAST_DAYS: i64 = 30 * 86_400 * 1_000_000_000;
 
 impl Server {
     /// Makes the CA's root if there is none, and then this server's first certificate.
-    pub(super) async fn initialise_ca(&self) -> Result<(), DoorError> {
+    pub(super) async fn initialise_ca(&self) -> Result<(), RpcError> {
         match self.store().ca_state() {
             Some(ca) => self.warn_of_another_key(&ca),
             None => {
@@ -31,7 +31,7 @@ impl Server {
         self.renew_certificate()
     }
 
-    async fn first_ca(&self) -> Result<CaState, DoorError> {
+    async fn first_ca(&self) -> Result<CaState, RpcError> {
         let cluster_id = self.options().cluster_id.clone();
         let cluster_id = cluster_id.unwrap_or_else(|| Uuid::new_v4().to_string());
         let (settings, id) = (self.options().ca.clone(), cluster_id.clone());
@@ -39,8 +39,8 @@ impl Server {
         let config = settings.config.clone();
         // On a thread for blocking work, because making a root's key may take seconds.
         let root = rt::blocking(move || pki::new_root(&id, &settings, now)).await;
-        let root = root.map_err(|error| DoorError::failed(&error))?;
-        let root = root.map_err(|error| DoorError::failed(&error))?;
+        let root = root.map_err(|error| RpcError::internal(&error))?;
+        let root = root.map_err(|error| RpcError::internal(&error))?;
         Ok(CaState {
             cluster_id,
             roots: vec![root.root],
@@ -64,10 +64,12 @@ impl Server {
 
     /// Makes this server's certificate, signed by the active root and valid for `LeafCertTTL`. It
     /// is presented from now on.
-    fn renew_certificate(&self) -> Result<(), DoorError> {
+    fn renew_certificate(&self) -> Result<(), RpcError> {
         let ca = self.store().ca_state();
-        let ca = ca.ok_or_else(|| DoorError::Failed("CA has not finished initializing".into()))?;
-        let active = ca.active().ok_or_else(|| DoorError::Failed("no CA root is active".into()))?;
+        let ca =
+            ca.ok_or_else(|| RpcError::Unavailable("CA has not finished initializing".into()))?;
+        let active =
+            ca.active().ok_or_else(|| RpcError::Internal("no CA root is active".into()))?;
         let now = rt::unix_millis();
         if active.not_after.0.saturating_sub(Timestamp::from_millis(now).0) < LAST_DAYS {
             tracing::warn!(
@@ -83,8 +85,8 @@ impl Server {
             now / 1_000,
             leaf_ttl(&ca),
         )
-        .map_err(|error| DoorError::failed(&error))?;
-        self.certificate().replace(&leaf).map_err(|error| DoorError::failed(&error))
+        .map_err(|error| RpcError::internal(&error))?;
+        self.certificate().replace(&leaf).map_err(|error| RpcError::internal(&error))
     }
 
     /// As long as this server leads, renews the certificate in time and after a change of the root,
@@ -111,7 +113,7 @@ impl Server {
         }
     }
 
-    async fn keep_ca(&self, ca: &CaState, now: u64) -> Result<(), DoorError> {
+    async fn keep_ca(&self, ca: &CaState, now: u64) -> Result<(), RpcError> {
         let is_due = |root| self.certificate().is_due(root, now / 1_000);
         if ca.active().is_some_and(is_due) {
             if self.certificate().begins_later(now / 1_000) {
@@ -123,7 +125,7 @@ impl Server {
     }
 
     /// Removes the roots that no certificate in use can need any more.
-    async fn forget_old_roots(&self, now: u64) -> Result<(), DoorError> {
+    async fn forget_old_roots(&self, now: u64) -> Result<(), RpcError> {
         let store = self.store();
         let Some(ca) = store.ca_state() else { return Ok(()) };
         let kept = without_old_roots(&ca, Timestamp::from_millis(now));

@@ -12,20 +12,20 @@ use model::{
 use state::{Answer, Command, Query, TableId};
 use tokio_util::sync::CancellationToken;
 
-use crate::{DoorError, Server};
+use crate::{RpcError, Server};
 
 /// Time between two looks whether the rows are still there.
 const EVERY: Duration = Duration::from_secs(60);
 
 impl Server {
-    pub(super) async fn register_self(&self) -> Result<(), DoorError> {
+    pub(super) async fn register_self(&self) -> Result<(), RpcError> {
         self.command(Command::Register(self.own_registration())).await?;
         self.remove_former_names(Scope::default()).await
     }
 
     /// Deregisters nodes that have this server's ID under another name. A rename removes them by
     /// itself, but not one that was applied before the upgrade to this release was complete.
-    async fn remove_former_names(&self, scope: Scope) -> Result<(), DoorError> {
+    async fn remove_former_names(&self, scope: Scope) -> Result<(), RpcError> {
         let former = self.store().other_nodes_with_id(&scope, &self.own_node());
         for node in former {
             tracing::info!(node = %node.node, "deregistering a former name of this node");
@@ -110,7 +110,7 @@ impl Server {
         }
     }
 
-    async fn register_node_in(&self, partition: &Str) -> Result<(), DoorError> {
+    async fn register_node_in(&self, partition: &Str) -> Result<(), RpcError> {
         self.command(Command::Register(Registration {
             scope: Scope::local(partition),
             node: self.own_node(),

@@ -97,7 +97,7 @@ impl Server {
     }
 
     /// Removes what a peering that is over has left.
-    pub(crate) async fn remove_imported(&self, id: &Str) -> Result<(), crate::DoorError> {
+    pub(crate) async fn remove_imported(&self, id: &Str) -> Result<(), crate::RpcError> {
         while self.command(Command::PeeringCleanup { id: id.clone() }).await?
             == Accepted::Bool(true)
         {}

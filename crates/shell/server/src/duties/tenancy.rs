@@ -4,7 +4,7 @@ use model::{Str, Tenancy};
 use state::{Accepted, Command, TableId};
 use tokio_util::sync::CancellationToken;
 
-use crate::{DoorError, Server};
+use crate::{RpcError, Server};
 
 /// What may call for this duty. Peerings do, because a partition can go only after its last
 /// peering.
@@ -25,7 +25,7 @@ impl Server {
         }
     }
 
-    async fn empty_marked(&self) -> Result<(), DoorError> {
+    async fn empty_marked(&self) -> Result<(), RpcError> {
         let store = self.store();
         for Tenancy { partition, namespace } in store.marked_namespaces() {
             self.empty(partition, Some(namespace)).await?;
@@ -36,7 +36,7 @@ impl Server {
         Ok(())
     }
 
-    async fn empty(&self, partition: Str, namespace: Option<Str>) -> Result<(), DoorError> {
+    async fn empty(&self, partition: Str, namespace: Option<Str>) -> Result<(), RpcError> {
         let command = || Command::TenancyCleanup {
             partition: partition.clone(),
             namespace: namespace.clone(),

@@ -20,7 +20,7 @@ use wire::peerstream::{
 use wire_grpc::PeerStreamService;
 
 use crate::{
-    DoorError, Server,
+    RpcError, Server,
     peers::Pump,
     rt::{self, channel::mpsc},
 };
@@ -67,7 +67,7 @@ impl PeerStreamService for PeerStreamHandler {
             Ok(_) => Ok(Response::new(ExchangeSecretResponse {
                 stream_secret: pending.expose().clone(),
             })),
-            Err(DoorError::Refused(Refusal::EstablishmentSecret)) => {
+            Err(RpcError::Rejected(Refusal::EstablishmentSecret)) => {
                 Err(Status::permission_denied("invalid peering establishment secret"))
             }
             Err(error) => {
@@ -201,10 +201,10 @@ impl PeerStreamHandler {
                 Ok(())
             }
             // Another stream with this secret may have been faster; then it is the active one.
-            Err(DoorError::Refused(Refusal::StreamSecret)) if self.is_active(id, &presented) => {
+            Err(RpcError::Rejected(Refusal::StreamSecret)) if self.is_active(id, &presented) => {
                 Ok(())
             }
-            Err(DoorError::Refused(Refusal::StreamSecret)) => {
+            Err(RpcError::Rejected(Refusal::StreamSecret)) => {
                 Err(Status::permission_denied("invalid peering stream secret"))
             }
             Err(error) => Err(Status::internal(format!("failed to persist peering: {error}"))),
@@ -279,11 +279,11 @@ pub(crate) async fn begin_import(
     server: &Server,
     id: &Str,
     peer_id: Option<&Str>,
-) -> Result<u64, DoorError> {
+) -> Result<u64, RpcError> {
     let command = Command::ImportBegin { id: id.clone(), peer_id: peer_id.cloned() };
     match server.command(command).await? {
         Accepted::Index(epoch) => Ok(epoch),
-        _ => Err(DoorError::Failed("the stream got no epoch".into())),
+        _ => Err(RpcError::Internal("the stream got no epoch".into())),
     }
 }
 

@@ -11,7 +11,7 @@ use model::{
 use serde::{Deserialize, Serialize};
 use state::{AclCommand, AclQuery, Answer, Command, Query, RequestId, Store};
 
-use crate::{DoorError, Server};
+use crate::{RpcError, Server, error::invalid};
 
 /// An object of access control to be written. Without an ID it is new.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -53,7 +53,7 @@ impl Server {
         &self,
         request: RequestId,
         wanted: SetAclObject,
-    ) -> Result<AclObject, DoorError> {
+    ) -> Result<AclObject, RpcError> {
         self.ready_soon().await?;
         let SetAclObject(object) = wanted;
         let place = object.tenancy();
@@ -75,14 +75,14 @@ impl Server {
             Answer::AclBindingRules(rows) => rows.into_iter().next().map(AclObject::BindingRule),
             _ => None,
         };
-        stored.ok_or_else(|| DoorError::Failed("it was deleted again at once".to_owned()))
+        stored.ok_or_else(|| RpcError::Conflict("it was deleted again at once".to_owned()))
     }
 
     fn policy_command(
         &self,
         request: RequestId,
         policy: &Policy,
-    ) -> Result<(AclCommand, AclQuery), DoorError> {
+    ) -> Result<(AclCommand, AclQuery), RpcError> {
         policy.validate().map_err(invalid)?;
         let (id, create) = drawn(&policy.id, request, "Policy ID invalid UUID")?;
         if policy.is_builtin() {
@@ -95,7 +95,7 @@ impl Server {
     }
 }
 
-fn role_command(request: RequestId, role: &Role) -> Result<(AclCommand, AclQuery), DoorError> {
+fn role_command(request: RequestId, role: &Role) -> Result<(AclCommand, AclQuery), RpcError> {
     let (id, create) = drawn(&role.id, request, "Role ID invalid UUID")?;
     let role = Role { id, ..role.clone() }.normalised().map_err(invalid)?;
     let query = AclQuery::Role(role.tenancy(), role.id.clone());
@@ -103,12 +103,12 @@ fn role_command(request: RequestId, role: &Role) -> Result<(AclCommand, AclQuery
 }
 
 /// Name and description of a built-in policy may be changed, and nothing else.
-fn check_builtin(policy: &Policy, store: &Store) -> Result<(), DoorError> {
+fn check_builtin(policy: &Policy, store: &Store) -> Result<(), RpcError> {
     let query = Query::Acl(AclQuery::Policy(policy.tenancy(), policy.id.clone()));
     let Answer::AclPolicies(stored) = store.answer(&query).0 else { return Ok(()) };
     let Some(stored) = stored.first() else { return Ok(()) };
     let refused =
-        |what: &str| Err(DoorError::Invalid(format!("Changing the {what} is not permitted")));
+        |what: &str| Err(RpcError::InvalidRequest(format!("Changing the {what} is not permitted")));
     if !policy.datacenters.is_empty() {
         return refused(&format!("Datacenters of the {} policy", stored.name));
     }
@@ -120,19 +120,19 @@ fn check_builtin(policy: &Policy, store: &Store) -> Result<(), DoorError> {
 
 /// The ID of an object, and whether it is new: then its ID is made of that of the request, so that
 /// a request that is sent again finds what it has made.
-pub(super) fn drawn(id: &Str, request: RequestId, refusal: &str) -> Result<(Str, bool), DoorError> {
+pub(super) fn drawn(id: &Str, request: RequestId, refusal: &str) -> Result<(Str, bool), RpcError> {
     if id.is_empty() {
         return Ok((uuid_of(request), true));
     }
-    if is_uuid(id) { Ok((id.clone(), false)) } else { Err(DoorError::Invalid(refusal.to_owned())) }
+    if is_uuid(id) {
+        Ok((id.clone(), false))
+    } else {
+        Err(RpcError::InvalidRequest(refusal.to_owned()))
+    }
 }
 
 /// A UUID that is as random as the request's ID.
 pub(super) fn uuid_of(RequestId(high, low): RequestId) -> Str {
     let bytes = ((u128::from(high) << 64) | u128::from(low)).to_be_bytes();
     uuid::Builder::from_random_bytes(bytes).into_uuid().to_string().into()
-}
-
-pub(super) fn invalid(error: impl std::fmt::Display) -> DoorError {
-    DoorError::Invalid(error.to_string())
 }

@@ -10,8 +10,8 @@ use model::{
 use serde::{Deserialize, Serialize};
 use state::{AclCommand, AclQuery, AclRefusal, Answer, Command, Query, Refusal, RequestId};
 
-use super::acl::{invalid, uuid_of};
-use crate::{DoorError, Server, rt};
+use super::acl::uuid_of;
+use crate::{RpcError, Server, error::invalid, rt};
 
 /// In this file of the data directory an operator who has lost all tokens writes the index of the
 /// last bootstrap.
@@ -71,13 +71,13 @@ impl Server {
         &self,
         request: RequestId,
         wanted: SetToken,
-    ) -> Result<Arc<Token>, DoorError> {
+    ) -> Result<Arc<Token>, RpcError> {
         self.ready_soon().await?;
         let (token, create) = match wanted {
             SetToken::Create { token, ttl } => {
                 if !token.auth_method.is_empty() {
                     let text = "AuthMethod field is disallowed outside of login";
-                    return Err(DoorError::Invalid(text.to_owned()));
+                    return Err(RpcError::InvalidRequest(text.to_owned()));
                 }
                 (self.new_token(request, token, ttl)?, true)
             }
@@ -96,7 +96,7 @@ impl Server {
         request: RequestId,
         token: Token,
         create: bool,
-    ) -> Result<Arc<Token>, DoorError> {
+    ) -> Result<Arc<Token>, RpcError> {
         let token = token.normalised().map_err(invalid)?;
         let (place, accessor) = (token.tenancy(), token.accessor_id.clone());
         self.commit(request, Command::Acl(AclCommand::TokenPut { token, create })).await?;
@@ -109,7 +109,7 @@ impl Server {
         request: RequestId,
         mut token: Token,
         ttl: i64,
-    ) -> Result<Token, DoorError> {
+    ) -> Result<Token, RpcError> {
         match &*token.accessor_id {
             "" => token.accessor_id = uuid_of(request),
             id => Token::check_id("AccessorID", id).map_err(invalid)?,
@@ -123,8 +123,8 @@ impl Server {
         token.expiring(ttl, end).map_err(invalid)
     }
 
-    fn changed_token(&self, token: Token, ttl: i64) -> Result<Token, DoorError> {
-        let refused = |text: String| Err(DoorError::Invalid(text));
+    fn changed_token(&self, token: Token, ttl: i64) -> Result<Token, RpcError> {
+        let refused = |text: String| Err(RpcError::InvalidRequest(text));
         let accessor = &token.accessor_id;
         if !is_uuid(accessor) {
             return refused("AccessorID is not a valid UUID".to_owned());
@@ -159,14 +159,14 @@ impl Server {
         place: &Tenancy,
         accessor: &str,
         description: &Str,
-    ) -> Result<Token, DoorError> {
+    ) -> Result<Token, RpcError> {
         let stored = self.stored_token(place, accessor)?;
         if stored.is_expired(self.now()) {
             return Err(no_token());
         }
         if !stored.auth_method.is_empty() {
             let text = "Cannot clone a token created from an auth method";
-            return Err(DoorError::Invalid(text.to_owned()));
+            return Err(RpcError::InvalidRequest(text.to_owned()));
         }
         let description = if description.is_empty() { &stored.description } else { description };
         Ok(Token {
@@ -177,7 +177,7 @@ impl Server {
         })
     }
 
-    fn stored_token(&self, place: &Tenancy, accessor: &str) -> Result<Arc<Token>, DoorError> {
+    fn stored_token(&self, place: &Tenancy, accessor: &str) -> Result<Arc<Token>, RpcError> {
         let query = AclQuery::Token(place.clone(), accessor.into());
         match self.store().answer(&Query::Acl(query)).0 {
             Answer::AclTokens(tokens) => tokens.into_iter().next().ok_or_else(no_token),
@@ -194,24 +194,24 @@ impl Server {
         &self,
         request: RequestId,
         wanted: BootstrapAcl,
-    ) -> Result<Arc<Token>, DoorError> {
+    ) -> Result<Arc<Token>, RpcError> {
         self.ready_soon().await?;
         if self.options().acl.initial_management.is_some() && !self.store().acl_is_bootstrapped() {
             // The leader is about to write it. Nobody may be faster.
             let text = "Permission denied: the first token is that of acl.tokens.initial_management; use it";
-            return Err(DoorError::Forbidden(text.to_owned()));
+            return Err(RpcError::PermissionDenied(text.to_owned()));
         }
         let secret = match wanted.secret {
             None => new_secret(),
             Some(secret) => {
                 let text = secret.expose();
                 if !is_uuid(text) {
-                    return Err(DoorError::Invalid("uuid string is wrong length".to_owned()));
+                    return Err(RpcError::InvalidRequest("uuid string is wrong length".to_owned()));
                 }
                 let is_taken = self.store().acl_token(text, self.now()).is_some();
                 if is_taken || text.starts_with(model::acl::RESERVED_IDS) {
                     let text = "Provided token cannot be used because a token with that secret already exists.";
-                    return Err(DoorError::Invalid(text.to_owned()));
+                    return Err(RpcError::InvalidRequest(text.to_owned()));
                 }
                 secret
             }
@@ -229,7 +229,7 @@ impl Server {
     }
 
     /// Waits for the policy with all rights, which a new leader writes first of all.
-    async fn management_policy(&self) -> Result<(), DoorError> {
+    async fn management_policy(&self) -> Result<(), RpcError> {
         let mut changes = self.consensus().subscribe();
         let deadline = rt::now() + self.options().hold;
         let query = Query::Acl(AclQuery::Policy(Tenancy::default(), management().id));
@@ -240,7 +240,7 @@ impl Server {
         while !is_there() {
             if !matches!(rt::timeout_at(deadline, changes.next()).await, Ok(Some(_))) {
                 let text = "the built-in policies are not written yet; try again";
-                return Err(DoorError::Failed(text.to_owned()));
+                return Err(RpcError::Unavailable(text.to_owned()));
             }
         }
         Ok(())
@@ -248,32 +248,32 @@ impl Server {
 
     /// The index of the last bootstrap if an operator has written it into the data directory. The
     /// file is gone before the token is there, so that a restored snapshot opens nothing.
-    async fn reset_index(&self) -> Result<Option<u64>, DoorError> {
+    async fn reset_index(&self) -> Result<Option<u64>, RpcError> {
         let (Some(last), Some(directory)) =
             (self.store().acl_bootstrap_index(), self.options().data_dir.clone())
         else {
             return Ok(None);
         };
         let read = rt::blocking(move || take_reset(directory.join(RESET_FILE), last)).await;
-        read.map_err(|error| DoorError::failed(&error))?
+        read.map_err(|error| RpcError::internal(&error))?
     }
 }
 
-fn take_reset(path: PathBuf, last: u64) -> Result<Option<u64>, DoorError> {
-    let failed = |error: io::Error| DoorError::Failed(format!("{}: {error}", path.display()));
+fn take_reset(path: PathBuf, last: u64) -> Result<Option<u64>, RpcError> {
+    let failed = |error: io::Error| RpcError::Internal(format!("{}: {error}", path.display()));
     let text = match std::fs::read_to_string(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(failed(error)),
     };
     let Ok(written) = text.trim().parse::<u64>() else {
-        return Err(DoorError::Invalid(format!(
+        return Err(RpcError::InvalidRequest(format!(
             "{} must hold the number {last} and nothing else",
             path.display()
         )));
     };
     if written != last {
-        return Err(DoorError::Invalid(format!(
+        return Err(RpcError::InvalidRequest(format!(
             "Invalid bootstrap reset index (specified {written}, reset index: {last})"
         )));
     }
@@ -291,8 +291,8 @@ fn new_secret() -> Secret<String> {
     Secret::new(uuid::Uuid::new_v4().to_string())
 }
 
-fn no_token() -> DoorError {
-    DoorError::Refused(Refusal::Acl(AclRefusal::NotFound))
+fn no_token() -> RpcError {
+    RpcError::Rejected(Refusal::Acl(AclRefusal::NotFound))
 }
 
 #[cfg(test)]

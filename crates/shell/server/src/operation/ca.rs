@@ -5,7 +5,7 @@ use pki::NewRoot;
 use serde::{Deserialize, Serialize};
 use state::{Command, RequestId};
 
-use crate::{DoorError, Server, rt};
+use crate::{RpcError, Server, rt};
 
 /// A request to change the CA.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ impl Server {
     /// # Errors
     /// When the new root, or the old one's signature on it, cannot be made. Then nothing is
     /// changed.
-    pub(super) async fn set_ca(&self, request: RequestId, wanted: SetCa) -> Result<(), DoorError> {
+    pub(super) async fn set_ca(&self, request: RequestId, wanted: SetCa) -> Result<(), RpcError> {
         self.ready_soon().await?;
         if self.has_done(request)? {
             return Ok(());
@@ -33,18 +33,18 @@ impl Server {
         self.ca_soon().await?;
         let store = self.store();
         let (ca, index) = (store.ca_state(), store.ca_index());
-        let ca = ca.ok_or_else(|| DoorError::Failed("the CA was removed meanwhile".into()))?;
+        let ca = ca.ok_or_else(|| RpcError::Conflict("the CA was removed meanwhile".into()))?;
         let is_stale = wanted.index.is_some_and(|expected| expected != index);
         let now = rt::unix_millis();
         // On a thread for blocking work, because making a root's key may take seconds.
         let changed = rt::blocking(move || changed(&ca, wanted, now)).await;
-        let Some(ca) = changed.map_err(|error| DoorError::failed(&error))?? else { return Ok(()) };
+        let Some(ca) = changed.map_err(|error| RpcError::internal(&error))?? else { return Ok(()) };
         // Checked only now: if the CA is as requested already, a repeated request succeeds though
         // its index is outdated.
         if is_stale {
             let text =
                 "ModifyIndex did not match existing: read the configuration again, and change that";
-            return Err(DoorError::Failed(text.into()));
+            return Err(RpcError::Conflict(text.into()));
         }
         let root = ca.active().map(|root| root.id.clone());
         let before = store.ca_state().and_then(|ca| ca.active().map(|root| root.id.clone()));
@@ -57,15 +57,15 @@ impl Server {
                 }
                 Ok(())
             }
-            false => Err(DoorError::Failed("the CA was changed meanwhile; try again".into())),
+            false => Err(RpcError::Conflict("the CA was changed meanwhile; try again".into())),
         }
     }
 }
 
 /// Replaces the log's advice to make the write smaller, which the caller cannot follow.
-fn with_advice(error: DoorError, roots: usize) -> DoorError {
+fn with_advice(error: RpcError, roots: usize) -> RpcError {
     match error {
-        DoorError::TooLarge(_) => DoorError::TooLarge(format!(
+        RpcError::TooLarge(_) => RpcError::TooLarge(format!(
             "the CA with its {roots} roots is too large for one Raft entry; old roots are removed two LeafCertTTL after their rotation: wait for that, lower LeafCertTTL, or use a smaller RootCert"
         )),
         other => other,
@@ -73,7 +73,7 @@ fn with_advice(error: DoorError, roots: usize) -> DoorError {
 }
 
 /// The CA with the changes of `request`; `None` if it has them already.
-fn changed(ca: &CaState, request: SetCa, now: u64) -> Result<Option<CaState>, DoorError> {
+fn changed(ca: &CaState, request: SetCa, now: u64) -> Result<Option<CaState>, RpcError> {
     let SetCa { settings, without_cross_signing, .. } = request;
     let next = wanted_root(ca, &settings, now / 1_000)?;
     if next.is_none() && says_the_same(ca, &settings) {
@@ -94,12 +94,8 @@ fn says_the_same(ca: &CaState, settings: &CaSettings) -> bool {
 }
 
 /// The root that the settings ask for; `None` if it is the active one.
-fn wanted_root(
-    ca: &CaState,
-    settings: &CaSettings,
-    now: u64,
-) -> Result<Option<NewRoot>, DoorError> {
-    let active = ca.active().ok_or_else(|| DoorError::Failed("no CA root is active".into()))?;
+fn wanted_root(ca: &CaState, settings: &CaSettings, now: u64) -> Result<Option<NewRoot>, RpcError> {
+    let active = ca.active().ok_or_else(|| RpcError::Internal("no CA root is active".into()))?;
     let had_own_key = ca.config.get("PrivateKey").is_some_and(|key| key == KEPT_KEY);
     let mut settings = settings.clone();
     match settings.private_key.take() {
@@ -114,7 +110,7 @@ fn wanted_root(
             if is_kept && !had_own_key {
                 let text =
                     format!("PrivateKey is {KEPT_KEY:?}, but the CA has no key of yours to keep");
-                return Err(DoorError::Invalid(text));
+                return Err(RpcError::InvalidRequest(text));
             }
             let key = if is_kept { ca.private_key.clone() } else { key };
             if settings.root_cert.is_none() && pki::is_key_of(&key, active) {
@@ -124,7 +120,7 @@ fn wanted_root(
         }
     }
     let next = pki::new_root(&ca.cluster_id, &settings, now)
-        .map_err(|error| DoorError::Invalid(error.to_string()))?;
+        .map_err(|error| RpcError::InvalidRequest(error.to_string()))?;
     Ok((next.root.id != active.id).then_some(next))
 }
 
@@ -133,11 +129,11 @@ fn replace_root(
     mut next: NewRoot,
     without_cross_signing: bool,
     now: u64,
-) -> Result<(), DoorError> {
+) -> Result<(), RpcError> {
     if let Some(active) = ca.active().filter(|_| !without_cross_signing) {
         pki::vouch(active, &ca.private_key, &mut next.root, now / 1_000).map_err(|error| {
             let text = format!("the old root cannot vouch for the new one, and ForceWithoutCrossSigning is not set: {error}");
-            DoorError::Invalid(text)
+            RpcError::InvalidRequest(text)
         })?;
     }
     // The new root may be one that was replaced earlier.
@@ -180,7 +176,7 @@ mod tests {
 
     #[test]
     fn a_ca_that_is_too_large_is_refused_with_a_remedy() {
-        let error = with_advice(DoorError::TooLarge("make it smaller".into()), 500).to_string();
+        let error = with_advice(RpcError::TooLarge("make it smaller".into()), 500).to_string();
         assert!(error.contains("500 roots") && error.contains("lower LeafCertTTL"), "{error}");
     }
 }

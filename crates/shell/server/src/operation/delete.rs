@@ -6,7 +6,7 @@ use model::Str;
 use serde::{Deserialize, Serialize};
 use state::{Answer, Command, Query, RequestId};
 
-use crate::{DoorError, Server, rt};
+use crate::{RpcError, Server, rt};
 
 /// How long the removal is waited for. A large one goes on by itself, and shows as `DELETING`.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -29,7 +29,7 @@ impl Server {
         &self,
         request: RequestId,
         wanted: DeletePeering,
-    ) -> Result<(), DoorError> {
+    ) -> Result<(), RpcError> {
         self.require_peering()?;
         let DeletePeering { partition, name } = wanted;
         let mut changes = self.consensus().subscribe();

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use state::{Answer, Command, Query, Refusal, RequestId};
 use uuid::Uuid;
 
-use crate::{DoorError, Server, streams::Control};
+use crate::{RpcError, Server, streams::Control};
 
 /// A request to peer with the cluster that made a token.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -36,7 +36,7 @@ impl Server {
         &self,
         request: RequestId,
         wanted: Establish,
-    ) -> Result<(), DoorError> {
+    ) -> Result<(), RpcError> {
         let Establish { peer_name, partition, peering_token, meta } = wanted;
         self.check_peering_request(&partition, &peer_name, &meta)?;
         let token = Self::checked_token(peering_token.expose())?;
@@ -48,7 +48,7 @@ impl Server {
         self.refuse_name(&partition, &peer_name)?;
         // The exchange uses up the token, which would be wasted if the row cannot be written.
         if let Some(reason) = self.consensus().health().borrow().refusal() {
-            return Err(DoorError::Failed(reason.to_string()));
+            return Err(RpcError::Unavailable(reason.to_string()));
         }
         Box::pin(self.clear_ended(&partition, &peer_name)).await?;
         let active = Box::pin(self.exchange_secret(&token)).await?;
@@ -67,13 +67,13 @@ impl Server {
         Ok(())
     }
 
-    async fn refuse_own_token(&self, token: &PeeringToken) -> Result<(), DoorError> {
+    async fn refuse_own_token(&self, token: &PeeringToken) -> Result<(), RpcError> {
         let ca = self.ca_soon().await?;
         let ours = pki::peering_server_name(&self.options().datacenter, &ca.trust_domain());
         if token.server_name != ours {
             return Ok(());
         }
-        Err(DoorError::Invalid(format!(
+        Err(RpcError::InvalidRequest(format!(
             "cannot create a peering within the same cluster {ours:?}. Refer to the `exported-services` documentation if you want to export between partitions without peering"
         )))
     }
@@ -88,7 +88,7 @@ impl Server {
 
     /// Refuses a name that the store would refuse after the exchange, because the exchange uses up
     /// the token.
-    fn refuse_name(&self, partition: &Str, name: &Str) -> Result<(), DoorError> {
+    fn refuse_name(&self, partition: &Str, name: &Str) -> Result<(), RpcError> {
         let store = self.store();
         let refusal = match store.may_establish(partition, name) {
             Ok(()) => return Ok(()),
@@ -100,7 +100,7 @@ impl Server {
             secrets.establishment.is_some() && secrets.active.is_none() && secrets.pending.is_none()
         });
         match refusal {
-            Refusal::IsAcceptor(_) if is_unused => Err(DoorError::Failed(format!(
+            Refusal::IsAcceptor(_) if is_unused => Err(RpcError::InvalidRequest(format!(
                 "{refusal}: {name} has an unused token here; use that token in the other cluster, or delete it with {}",
                 peering::peering_command(&store, "delete", partition, name)
             ))),
@@ -110,7 +110,7 @@ impl Server {
 
     /// Removes what a peering that the peer has ended left under this name, before another one
     /// takes the name.
-    pub(super) async fn clear_ended(&self, partition: &Str, name: &Str) -> Result<(), DoorError> {
+    pub(super) async fn clear_ended(&self, partition: &Str, name: &Str) -> Result<(), RpcError> {
         match self.stored(partition, name) {
             Some(stored) if stored.peering.state == PeeringState::Terminated => {
                 self.remove_imported(&stored.peering.id).await

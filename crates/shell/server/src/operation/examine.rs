@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use state::{Answer, Query};
 
 use crate::{
-    DoorError, Server,
+    RpcError, Server,
     addresses::{peering_addresses, unreachable_addresses},
 };
 
@@ -57,12 +57,12 @@ impl Server {
     pub(super) async fn examine_peerings(
         &self,
         wanted: ExaminePeerings,
-    ) -> Result<Vec<Diagnosis>, DoorError> {
+    ) -> Result<Vec<Diagnosis>, RpcError> {
         self.require_peering()?;
         self.ready_soon().await?;
         let query = Query::Peerings { partition: wanted.partition.clone() };
         let (Answer::Peerings(mut rows), ..) = self.store().answer(&query) else {
-            return Err(DoorError::Failed("the peerings cannot be read".into()));
+            return Err(RpcError::Internal("the peerings cannot be read".into()));
         };
         let names: Vec<Str> = rows.iter().map(|row| row.peering.name.clone()).collect();
         let mut unused = self.unused_names(&wanted.partition, &names);

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use model::{PeeringToken, Secret, peering::Finding};
-use tonic::Code;
+use tonic::{Code, Status};
 use wire::peerstream::ExchangeSecretRequest;
 
 use crate::{
-    DoorError, Server,
+    RpcError, Server,
     addresses::is_own,
-    peers::channel::{self, NO_ANSWER, Target},
+    peers::channel::{self, ConnectError, NO_ANSWER, Target},
     rt::{self, Instant},
 };
 
@@ -29,17 +29,48 @@ const BLOCKED: &str = " Either open the other cluster's ports.grpc_tls (8503 by 
 /// Pause between two attempts.
 const PACE: Duration = Duration::from_millis(150);
 
+/// The failure of an exchange at one address.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum ExchangeError {
+    #[error("{NO_ANSWER}")]
+    Timeout,
+    /// The peer rejected the establishment secret, so other addresses need not be tried.
+    #[error("{0}")]
+    Denied(String),
+    #[error("{0}")]
+    Other(String),
+}
+
+impl From<ConnectError> for ExchangeError {
+    fn from(error: ConnectError) -> Self {
+        match error.finding {
+            _ if error.is_deadline_exceeded => Self::Timeout,
+            Finding::NobodyListens { .. } => Self::Other(format!("{error}{NOBODY}")),
+            _ => Self::Other(error.to_string()),
+        }
+    }
+}
+
+impl From<Status> for ExchangeError {
+    fn from(status: Status) -> Self {
+        match status.code() {
+            Code::PermissionDenied => Self::Denied(status.message().to_owned()),
+            _ => Self::Other(status.message().to_owned()),
+        }
+    }
+}
+
 impl Server {
     /// Trades the token's secret for a stream secret at the first address that answers.
     pub(super) async fn exchange_secret(
         &self,
         token: &PeeringToken,
-    ) -> Result<Secret<String>, DoorError> {
+    ) -> Result<Secret<String>, RpcError> {
         let deadline = rt::now() + TOTAL;
         // Each address gets its share of the time, so that one that never answers leaves time for
         // the others.
         let share = TOTAL / u32::try_from(token.dial_addresses().len().max(1)).unwrap_or(u32::MAX);
-        let mut failures: Vec<(&str, String)> = Vec::new();
+        let mut failures: Vec<(&str, ExchangeError)> = Vec::new();
         loop {
             for address in token.dial_addresses() {
                 let target = Target {
@@ -50,24 +81,25 @@ impl Server {
                 let until = deadline.min(rt::now() + share);
                 let failure = match exchange(&target, token, until).await {
                     Ok(secret) => return Ok(secret),
-                    Err(_) if is_own(self.options(), address) => OWN.to_owned(),
-                    Err(status) if status.code() == Code::PermissionDenied => {
-                        return Err(DoorError::Forbidden(format!(
-                            "a new peering token must be generated: {}",
-                            status.message()
+                    Err(_) if is_own(self.options(), address) => {
+                        ExchangeError::Other(OWN.to_owned())
+                    }
+                    Err(ExchangeError::Denied(reason)) => {
+                        return Err(RpcError::PermissionDenied(format!(
+                            "a new peering token must be generated: {reason}"
                         )));
                     }
-                    Err(status) => status.message().to_owned(),
+                    Err(error) => error,
                 };
                 // Lists each address once, with its last error. An attempt that was cut short does
                 // not replace an earlier error.
                 let is_known = failures.iter().any(|(failed, _)| failed == address);
-                if failure != NO_ANSWER || !is_known {
+                if failure != ExchangeError::Timeout || !is_known {
                     failures.retain(|(failed, _)| failed != address);
                     failures.push((address, failure));
                 }
                 if rt::now() + PACE >= deadline {
-                    return Err(DoorError::Failed(list(&failures)));
+                    return Err(RpcError::PeerUnreachable(list(&failures)));
                 }
                 rt::sleep(PACE).await;
             }
@@ -82,38 +114,30 @@ async fn exchange(
     target: &Target,
     token: &PeeringToken,
     until: Instant,
-) -> Result<Secret<String>, tonic::Status> {
-    let unavailable = |text: String| tonic::Status::unavailable(text);
+) -> Result<Secret<String>, ExchangeError> {
     let connected = rt::timeout_at(until, channel::connect(target)).await;
-    let mut client =
-        connected.map_err(|_| unavailable(NO_ANSWER.to_owned()))?.map_err(|error| {
-            let advice = match error.finding {
-                Finding::NobodyListens { .. } => NOBODY,
-                _ => "",
-            };
-            unavailable(format!("{error}{advice}"))
-        })?;
+    let mut client = connected.map_err(|_| ExchangeError::Timeout)??;
     let request = ExchangeSecretRequest {
         peer_id: token.peer_id.clone(),
         establishment_secret: token.establishment_secret.expose().clone(),
     };
     let reply = rt::timeout_at(rt::now() + ANSWER, client.exchange_secret(request)).await;
-    let reply = reply.map_err(|_| unavailable(NO_ANSWER.to_owned()))??.into_inner();
+    let reply = reply.map_err(|_| ExchangeError::Timeout)??.into_inner();
     if reply.stream_secret.is_empty() {
-        return Err(tonic::Status::internal("the peer answered without a stream secret"));
+        return Err(ExchangeError::Other("the peer answered without a stream secret".to_owned()));
     }
     Ok(Secret::new(reply.stream_secret))
 }
 
 /// Lists several failures in the official build's format.
-fn list(failures: &[(&str, String)]) -> String {
+fn list(failures: &[(&str, ExchangeError)]) -> String {
     let plural = if failures.len() == 1 { "error" } else { "errors" };
     let mut text = format!("{} {plural} occurred:", failures.len());
     for (address, failure) in failures {
         let address: String = address.chars().take(MAX_ADDRESS).collect();
         text.push_str("\n\t* failed to exchange peering secret through address \"");
         text.push_str(&format!("{address}\": {failure}"));
-        if failure == NO_ANSWER {
+        if *failure == ExchangeError::Timeout {
             text.push_str(BLOCKED);
         }
     }

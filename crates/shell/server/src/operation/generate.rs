@@ -14,7 +14,7 @@ use state::{Answer, Command, Query, RequestId};
 use uuid::Uuid;
 
 use crate::{
-    DoorError, Server,
+    RpcError, Server,
     addresses::{peering_addresses, unreachable_addresses},
 };
 
@@ -51,7 +51,7 @@ impl Server {
         &self,
         request: RequestId,
         wanted: GenerateToken,
-    ) -> Result<GeneratedToken, DoorError> {
+    ) -> Result<GeneratedToken, RpcError> {
         let GenerateToken { peer_name, partition, meta, server_external_addresses } = wanted;
         self.check_peering_request(&partition, &peer_name, &meta)?;
         // Refused here, where it was typed: the other cluster could only say that it is wrong.
@@ -59,18 +59,18 @@ impl Server {
             let text = format!(
                 "{wrong:?} in ServerExternalAddresses is no host:port; the port is that of ports.grpc_tls, such as 8503, or of what leads there"
             );
-            return Err(DoorError::Invalid(text));
+            return Err(RpcError::InvalidRequest(text));
         }
         self.ready_soon().await?;
         let options = self.options();
         if !options.connect {
-            return Err(DoorError::Invalid(
+            return Err(RpcError::InvalidRequest(
                 "connect.enabled must be set to true in the server's configuration when generating peering tokens"
                     .into(),
             ));
         }
         if options.grpc_tls_port.is_none() && options.grpc_port.is_none() {
-            return Err(DoorError::Invalid(
+            return Err(RpcError::InvalidRequest(
                 "TLS for gRPC must be enabled when generating peering tokens: set ports.grpc_tls"
                     .into(),
             ));
@@ -78,7 +78,7 @@ impl Server {
         let ca = self.ca_soon().await?;
         let server_addresses = peering_addresses(options)(&self.store());
         if server_addresses.is_empty() {
-            return Err(DoorError::Failed(
+            return Err(RpcError::InvalidRequest(
                 "a grpc bind port must be specified in the configuration for all servers".into(),
             ));
         }
@@ -99,14 +99,14 @@ impl Server {
         // The peering may have existed before; then the token needs the id of the stored row.
         let stored = Query::Peering { partition: partition.clone(), name: peer_name };
         let (Answer::Peering(Some(stored)), ..) = self.store().answer(&stored) else {
-            return Err(DoorError::Failed("the peering was deleted meanwhile; try again".into()));
+            return Err(RpcError::Conflict("the peering was deleted meanwhile; try again".into()));
         };
         // The stored secret is the one that holds: that of a request's first attempt, if its answer
         // got lost, or that of somebody who asked for a token at the same moment.
         let secrets = self.store().peering_secrets(&stored.peering.id);
         let secret = secrets.and_then(|secrets| secrets.establishment.clone());
         let secret = secret.ok_or_else(|| {
-            DoorError::Failed("the token was used meanwhile; generate another".into())
+            RpcError::Conflict("the token was used meanwhile; generate another".into())
         })?;
         let token = PeeringToken {
             ca: ca.roots.iter().map(|root| root.root_cert.clone()).collect(),

@@ -11,7 +11,7 @@ use model::{
 use serde::{Deserialize, Serialize};
 use state::{Answer, Command, Query, RequestId, Store};
 
-use crate::{DoorError, Server};
+use crate::{RpcError, Server};
 
 /// Number of attempts, if others write the same entry at the same time.
 const ATTEMPTS: u32 = 16;
@@ -39,10 +39,10 @@ impl Server {
         &self,
         request: RequestId,
         wanted: ChangeIntention,
-    ) -> Result<(), DoorError> {
+    ) -> Result<(), RpcError> {
         let ChangeIntention(change) = wanted;
         self.ready_soon().await?;
-        let failed = |refusal| DoorError::Failed(format!("{refusal}"));
+        let failed = |refusal| RpcError::InvalidRequest(format!("{refusal}"));
         for attempt in 0..ATTEMPTS {
             // Each attempt may be another command, so each needs an id of its own.
             let RequestId(high, low) = request;
@@ -73,7 +73,7 @@ impl Server {
                 return Ok(());
             }
         }
-        Err(DoorError::Failed("others keep writing these intentions; try again".to_owned()))
+        Err(RpcError::Conflict("others keep writing these intentions; try again".to_owned()))
     }
 }
 

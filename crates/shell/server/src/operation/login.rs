@@ -16,9 +16,10 @@ use model::{
 use serde::{Deserialize, Serialize};
 use state::{AclCommand, AclQuery, Answer, Query, RequestId};
 
+use super::acl::drawn;
+use crate::{RpcError, Server, error::invalid};
+
 pub use self::oidc::BeginOidc;
-use super::acl::{drawn, invalid};
-use crate::{DoorError, Server};
 
 /// What somebody shows to get a token.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -61,14 +62,14 @@ impl Server {
         &self,
         request: RequestId,
         wanted: LogIn,
-    ) -> Result<Arc<Token>, DoorError> {
+    ) -> Result<Arc<Token>, RpcError> {
         self.ready_soon().await?;
         let LogIn { tenancy, method, proof } = wanted;
         let (method, provider) = self.provider(&tenancy, &method)?;
         let (caller, meta) = match proof {
             Proof::Bearer { text, meta } => {
                 let caller = ask::identify(&provider, self.provider_keys(), text.expose()).await;
-                (caller.map_err(DoorError::Invalid)?, meta)
+                (caller.map_err(RpcError::InvalidRequest)?, meta)
             }
             Proof::Code { code, state, nonce } => {
                 let settings = oidc::settings(&method, &provider)?;
@@ -76,20 +77,16 @@ impl Server {
                 let Some(login) = login else { return Err(oidc::unknown_state()) };
                 let kept = self.provider_keys();
                 let caller = oidc::redeem(settings, kept, &login, &state, code.expose()).await;
-                (caller.map_err(DoorError::Invalid)?, login.meta)
+                (caller.map_err(RpcError::InvalidRequest)?, login.meta)
             }
         };
         self.token_for(request, &method, &caller, &meta).await
     }
 
-    fn provider(
-        &self,
-        place: &Tenancy,
-        name: &Str,
-    ) -> Result<(Arc<AuthMethod>, Method), DoorError> {
+    fn provider(&self, place: &Tenancy, name: &Str) -> Result<(Arc<AuthMethod>, Method), RpcError> {
         let Some(method) = self.auth_method(place, name) else {
             let text = format!("ACL not found: auth method {name:?} not found");
-            return Err(DoorError::Forbidden(text));
+            return Err(RpcError::PermissionDenied(text));
         };
         let provider = Method::of(&method).map_err(invalid)?;
         Ok((method, provider))
@@ -101,7 +98,7 @@ impl Server {
         method: &AuthMethod,
         caller: &Attributes,
         meta: &BTreeMap<Str, Str>,
-    ) -> Result<Arc<Token>, DoorError> {
+    ) -> Result<Arc<Token>, RpcError> {
         let tenancy = method.tenancy();
         let rules =
             AclQuery::BindingRules { tenancy: tenancy.clone(), method: method.name.clone() };
@@ -134,18 +131,18 @@ impl Server {
     pub(super) async fn auth_method_command(
         &self,
         mut method: AuthMethod,
-    ) -> Result<AclCommand, DoorError> {
+    ) -> Result<AclCommand, RpcError> {
         method.validate().map_err(invalid)?;
         if let Some(stored) = self.auth_method(&method.tenancy(), &method.name) {
             if method.kind.is_empty() {
                 method.kind = stored.kind.clone();
             } else if method.kind != stored.kind {
                 let text = "the Type field of an Auth Method is immutable";
-                return Err(DoorError::Invalid(text.to_owned()));
+                return Err(RpcError::InvalidRequest(text.to_owned()));
             }
         }
         let provider = Method::validated(&method).map_err(invalid)?;
-        let unusable = |reason| DoorError::Invalid(format!("Invalid Auth Method: {reason}"));
+        let unusable = |reason| RpcError::InvalidRequest(format!("Invalid Auth Method: {reason}"));
         ask::try_provider(&provider, self.provider_keys()).await.map_err(unusable)?;
         Ok(AclCommand::AuthMethodPut(method))
     }
@@ -155,7 +152,7 @@ impl Server {
         &self,
         request: RequestId,
         rule: &BindingRule,
-    ) -> Result<(AclCommand, AclQuery), DoorError> {
+    ) -> Result<(AclCommand, AclQuery), RpcError> {
         let (id, create) = drawn(&rule.id, request, "Binding Rule ID invalid UUID")?;
         let mut rule = BindingRule { id, ..rule.clone() };
         let query = AclQuery::BindingRule(rule.tenancy(), rule.id.clone());
@@ -166,7 +163,7 @@ impl Server {
             };
             rule.auth_method = stored.map(|stored| stored.auth_method.clone()).unwrap_or_default();
         }
-        let refused = |text: String| Err(DoorError::Invalid(text));
+        let refused = |text: String| Err(RpcError::InvalidRequest(text));
         if rule.auth_method.is_empty() {
             return refused("Invalid Binding Rule: no AuthMethod is set".to_owned());
         }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use state::{Command, RequestId, Store};
 
 use super::acl::uuid_of;
-use crate::{DoorError, Server};
+use crate::{RpcError, Server};
 
 /// A prepared query to be written. Without an id it is new.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ impl Server {
         &self,
         request: RequestId,
         SetPreparedQuery(mut query): SetPreparedQuery,
-    ) -> Result<Str, DoorError> {
+    ) -> Result<Str, RpcError> {
         self.ready_soon().await?;
         let create = query.id.is_empty();
         if create {
@@ -36,7 +36,7 @@ impl Server {
             // What is wrong with it matters less.
             return Err(state::Refusal::UnknownPreparedQuery(query.id).into());
         }
-        let invalid = |error| DoorError::Invalid(format!("Invalid prepared query: {error}"));
+        let invalid = |error| RpcError::InvalidRequest(format!("Invalid prepared query: {error}"));
         query.validate().map_err(invalid)?;
         let id = query.id.clone();
         self.commit(request, Command::PreparedQueryPut { query, create }).await?;

@@ -6,7 +6,7 @@ use model::Str;
 use serde::{Deserialize, Serialize};
 use state::{Answer, Query};
 
-use crate::{DoorError, Server, rt, streams::Control};
+use crate::{RpcError, Server, rt, streams::Control};
 
 /// How long a stream on which nothing comes may take to end.
 const LETTING_GO: Duration = Duration::from_secs(5);
@@ -26,7 +26,7 @@ impl Server {
     ///
     /// # Errors
     /// Why there is no stream.
-    pub(super) async fn retry_peering(&self, wanted: RetryPeering) -> Result<bool, DoorError> {
+    pub(super) async fn retry_peering(&self, wanted: RetryPeering) -> Result<bool, RpcError> {
         self.require_peering()?;
         self.ready_soon().await?;
         let RetryPeering { partition, name } = wanted;
@@ -39,13 +39,15 @@ impl Server {
         if !row.peering.state.is_live() {
             let doctor =
                 peering::peering_command(&self.store(), "doctor", &row.peering.partition, name);
-            return Err(DoorError::Failed(format!("the peering {name} is over; see {doctor}")));
+            return Err(RpcError::InvalidRequest(format!(
+                "the peering {name} is over; see {doctor}"
+            )));
         }
         if self.streams().is_running(id) && self.is_answered(id).await {
             return Ok(true);
         }
         if !row.is_dialer() {
-            return Err(DoorError::Failed(format!(
+            return Err(RpcError::InvalidRequest(format!(
                 "{name} dials this cluster, which cannot dial it: run consul peering retry there"
             )));
         }
@@ -68,6 +70,6 @@ impl Server {
             .iter()
             .map(|failure| format!("{}: {}", failure.address, failure.text))
             .collect();
-        Err(DoorError::Failed(format!("no stream with {name}: {}", reasons.join("; "))))
+        Err(RpcError::PeerUnreachable(format!("no stream with {name}: {}", reasons.join("; "))))
     }
 }

@@ -4,7 +4,7 @@
 use model::Str;
 use serde::{Deserialize, Serialize};
 
-use crate::{DoorError, Server};
+use crate::{RpcError, Server};
 
 /// Take a server out of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,7 +23,7 @@ pub struct TransferLeadership {
 }
 
 impl Server {
-    pub(super) fn remove_server(&self, wanted: &RemoveServer) -> Result<(), DoorError> {
+    pub(super) fn remove_server(&self, wanted: &RemoveServer) -> Result<(), RpcError> {
         let servers = self.status().servers;
         let (is_known, missing) = match wanted {
             RemoveServer::ById(id) => {
@@ -34,14 +34,14 @@ impl Server {
                 format!("address {:?}", &**address),
             ),
         };
-        Err(DoorError::Invalid(match is_known {
+        Err(RpcError::InvalidRequest(match is_known {
             true => "need at least one voter in configuration: this is the only server".to_owned(),
             false => format!("{missing} was not found in the Raft configuration"),
         }))
     }
 
-    pub(super) fn transfer_leadership(&self, wanted: &TransferLeadership) -> Result<(), DoorError> {
-        Err(DoorError::Invalid(match &wanted.to {
+    pub(super) fn transfer_leadership(&self, wanted: &TransferLeadership) -> Result<(), RpcError> {
+        Err(RpcError::InvalidRequest(match &wanted.to {
             None => "cannot find peer: this is the only server".to_owned(),
             Some(id) if *id == self.options().node_id => {
                 "cannot transfer leadership to itself".to_owned()

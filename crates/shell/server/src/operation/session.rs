@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use state::{Command, RequestId, Store};
 
 use super::acl::uuid_of;
-use crate::{DoorError, Server, rt};
+use crate::{RpcError, Server, rt};
 
 /// A request to begin a session. Its id and its indexes are ignored.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -52,8 +52,8 @@ impl Server {
         &self,
         request: RequestId,
         CreateSession(wanted): CreateSession,
-    ) -> Result<Str, DoorError> {
-        let invalid = |text: String| DoorError::Invalid(text);
+    ) -> Result<Str, RpcError> {
+        let invalid = |text: String| RpcError::InvalidRequest(text);
         if wanted.node.is_empty() {
             return Err(invalid("Must provide Node".into()));
         }
@@ -70,11 +70,11 @@ impl Server {
     /// Renews a session; `None` if it is not there, or is just ending.
     ///
     /// # Errors
-    /// [`DoorError::NoLeader`].
+    /// [`RpcError::NoLeader`].
     pub(super) async fn renew_session(
         &self,
         RenewSession { tenancy, id }: RenewSession,
-    ) -> Result<Option<Arc<Session>>, DoorError> {
+    ) -> Result<Option<Arc<Session>>, RpcError> {
         let began = rt::now();
         self.ready_soon().await?;
         let key = Store::session_key(&tenancy, &id);

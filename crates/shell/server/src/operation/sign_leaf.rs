@@ -7,7 +7,7 @@ use model::{
 use pki::ServiceRequest;
 use serde::{Deserialize, Serialize};
 
-use crate::{DoorError, Server, rt};
+use crate::{RpcError, Server, rt};
 
 /// A request for a certificate. The key stays where it was made.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -60,8 +60,8 @@ impl Server {
     /// # Errors
     /// When the request is for a service of another cluster, or cannot be read, and while too many
     /// are signed.
-    pub(super) async fn sign_leaf(&self, wanted: SignLeaf) -> Result<SignedLeaf, DoorError> {
-        let invalid = |error: &dyn std::fmt::Display| DoorError::Invalid(error.to_string());
+    pub(super) async fn sign_leaf(&self, wanted: SignLeaf) -> Result<SignedLeaf, RpcError> {
+        let invalid = |error: &dyn std::fmt::Display| RpcError::InvalidRequest(error.to_string());
         let request = ServiceRequest::read(&wanted.csr_pem).map_err(|error| invalid(&error))?;
         self.ready_soon().await?;
         let ca = self.ca_soon().await?;
@@ -75,8 +75,8 @@ impl Server {
             pki::issue_service(root, &ca.private_key, &request, &datacenter, now, ttl)
                 .map_err(|error| error.to_string())
         });
-        let leaf = signed.await.map_err(|error| DoorError::failed(&error))?;
-        let leaf = leaf.map_err(DoorError::Invalid)?;
+        let leaf = signed.await.map_err(|error| RpcError::internal(&error))?;
+        let leaf = leaf.map_err(RpcError::InvalidRequest)?;
         Ok(SignedLeaf {
             chain_pem: leaf.chain_pem,
             uri: leaf.uri,

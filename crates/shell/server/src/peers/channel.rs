@@ -47,12 +47,14 @@ pub(crate) struct Target {
 pub(crate) struct ConnectError {
     /// Where it stopped.
     pub(crate) finding: Finding,
+    /// Our own deadline passed, as opposed to a timeout that the operating system reported.
+    pub(crate) is_deadline_exceeded: bool,
     text: String,
 }
 
 impl ConnectError {
     fn new(finding: Finding, text: impl Into<String>) -> Self {
-        Self { finding, text: text.into() }
+        Self { finding, is_deadline_exceeded: false, text: text.into() }
     }
 }
 
@@ -95,7 +97,10 @@ pub(crate) async fn connect(
 pub(crate) async fn reach(target: &Target) -> Result<PeerTransport, ConnectError> {
     let address: Str = target.address.as_str().into();
     let (host, port) = split(&target.address)?;
-    let silent = || ConnectError::new(Finding::NoAnswer { address: address.clone() }, NO_ANSWER);
+    let silent = || ConnectError {
+        is_deadline_exceeded: true,
+        ..ConnectError::new(Finding::NoAnswer { address: address.clone() }, NO_ANSWER)
+    };
     let connecting = dial::connect((host, port));
     let tcp = rt::timeout_at(rt::now() + TCP, connecting).await.map_err(|_| silent())?;
     let tcp = tcp.map_err(|error| unreached(&address, &error))?;

@@ -15,7 +15,7 @@ use tonic::{Code, Status, Streaming};
 use wire::peerstream::ReplicationMessage;
 
 use crate::{
-    DoorError, Server,
+    RpcError, Server,
     rt::{
         self, Instant,
         channel::mpsc::{self, error::TrySendError},
@@ -323,8 +323,8 @@ async fn committed(server: Server, attempt: WriteAttempt) -> Result<(), WriteErr
     }
     match server.command(attempt.command).await {
         Ok(_) => Ok(()),
-        Err(DoorError::Refused(refusal)) => Err(WriteError::Refused(refusal)),
-        Err(DoorError::TooLarge(text)) => Err(WriteError::TooLarge(text)),
+        Err(RpcError::Rejected(refusal)) => Err(WriteError::Refused(refusal)),
+        Err(RpcError::TooLarge(text)) => Err(WriteError::TooLarge(text)),
         Err(error) => Err(WriteError::Unable(error.to_string())),
     }
 }

@@ -9,7 +9,7 @@ use model::{
     peering::PeeringSwitch, rights::DefaultPolicy, tenancy::default_name,
 };
 use server::{
-    CreateSession, DoorError, RenewSession, RestoreArchive, SaveArchive, Server, ServerOptions,
+    CreateSession, RenewSession, RestoreArchive, RpcError, SaveArchive, Server, ServerOptions,
     SetPreparedQuery,
 };
 use state::{Answer, Command, Envelope, FORMAT, Query, RequestId, Store};
@@ -165,7 +165,7 @@ async fn who_may_do_something_follows_from_the_last_write_from_the_first_moment_
     let server = started_with(crashed.path(), FIRST, acl()).await;
     // One without a name belongs to whoever knows its id; this one has a name.
     let taken = server.door().operate(&Caller::ANONYMOUS, query(&id, "")).await;
-    assert!(matches!(taken, Err(DoorError::Forbidden(_))), "{taken:?}");
+    assert!(matches!(taken, Err(RpcError::PermissionDenied(_))), "{taken:?}");
     server.shutdown().await;
 }
 
@@ -215,7 +215,7 @@ fn archive(key: &str) -> Vec<u8> {
     archive
 }
 
-async fn restore(door: &server::Door, archive: Vec<u8>) -> Result<Vec<String>, DoorError> {
+async fn restore(door: &server::Door, archive: Vec<u8>) -> Result<Vec<String>, RpcError> {
     let upload = door.begin_restore(&Caller::Server).await?.append(&archive).await?;
     door.finish_restore(&Caller::Server, upload, RestoreArchive::default()).await
 }

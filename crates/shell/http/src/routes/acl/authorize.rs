@@ -1,7 +1,6 @@
 //! `POST /v1/internal/acl/authorize`: which rights the caller has, for user interfaces that show
 //! only what somebody may do.
 
-use http::StatusCode;
 use model::{
     Str, Tenancy,
     rights::{Access, Required, Resource, Right},
@@ -9,6 +8,7 @@ use model::{
 };
 use serde::Serialize;
 use serde_json::Value;
+use server::RpcError;
 
 use super::require_acl;
 use crate::{call::Call, error::Failure, request::body, response::reply::Reply};
@@ -58,12 +58,11 @@ pub(crate) async fn authorize(call: Call) -> Result<Reply, Failure> {
         rows.iter().map(|row| read(row, &own)).collect::<Result<_, _>>()?;
     let mut answers = Vec::with_capacity(asked.len());
     for (asked, required) in asked {
-        let allow = match call.door().require(&call.caller, &required).map_err(Failure::from) {
+        let allow = match call.door().require(&call.caller, &required) {
             Ok(()) => true,
+            Err(RpcError::PermissionDenied(_)) => false,
             // A token that is not there has no rights that could be told.
-            Err(refusal) if refusal.text.contains("ACL not found") => return Err(refusal),
-            Err(refusal) if refusal.status == StatusCode::FORBIDDEN => false,
-            Err(failure) => return Err(failure),
+            Err(error) => return Err(error.into()),
         };
         answers.push(Asked { allow, ..asked });
     }

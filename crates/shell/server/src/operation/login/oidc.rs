@@ -13,12 +13,10 @@ use model::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{
-    super::acl::invalid,
-    ask::{check_signature, endpoint, facts, fetch_ok, json_of, now},
-};
+use super::ask::{check_signature, endpoint, facts, fetch_ok, json_of, now};
 use crate::{
-    DoorError, Server,
+    RpcError, Server,
+    error::invalid,
     fetch::{Fetch, Retry, shown_url},
     provider_keys::ProviderKeys,
     rt,
@@ -44,10 +42,7 @@ impl Server {
     ///
     /// # Errors
     /// When the method is of another type, or the browser may not come back to where it should.
-    pub(in super::super) async fn begin_oidc(
-        &self,
-        wanted: BeginOidc,
-    ) -> Result<String, DoorError> {
+    pub(in super::super) async fn begin_oidc(&self, wanted: BeginOidc) -> Result<String, RpcError> {
         self.ready_soon().await?;
         let BeginOidc { tenancy, method, redirect, nonce, meta } = wanted;
         let (method, provider) = self.provider(&tenancy, &method)?;
@@ -55,7 +50,7 @@ impl Server {
         settings.check_redirect(&redirect).map_err(invalid)?;
         let discovery = facts(&settings.provider, &settings.ca).await;
         let endpoint = discovery.and_then(|found| endpoint(&found, "authorization_endpoint"));
-        let endpoint = endpoint.map_err(DoorError::Invalid)?;
+        let endpoint = endpoint.map_err(RpcError::InvalidRequest)?;
         let login = OidcLogin { redirect, meta, began: now(), salt: (rt::random(), rt::random()) };
         let state = settings.state(&method.name, &login, nonce.expose());
         Ok(settings.login_url(&endpoint, &login, &state))
@@ -65,17 +60,17 @@ impl Server {
 pub(super) fn settings<'m>(
     method: &AuthMethod,
     provider: &'m Method,
-) -> Result<&'m OidcSettings, DoorError> {
+) -> Result<&'m OidcSettings, RpcError> {
     let Method::Oidc(settings) = provider else {
         let AuthMethod { name, kind, .. } = method;
         let text = format!("auth method {name:?} is of type {kind:?}, and not \"oidc\"");
-        return Err(DoorError::Invalid(text));
+        return Err(RpcError::InvalidRequest(text));
     };
     Ok(settings)
 }
 
-pub(super) fn unknown_state() -> DoorError {
-    DoorError::Invalid("Provider login failed: Expired or missing OAuth state.".to_owned())
+pub(super) fn unknown_state() -> RpcError {
+    RpcError::InvalidRequest("Provider login failed: Expired or missing OAuth state.".to_owned())
 }
 
 /// Finds out who has logged in, with the provider's code.
