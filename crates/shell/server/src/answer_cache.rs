@@ -10,8 +10,8 @@ use std::{
 
 use crate::{
     Answer, CachedAnswer, Question,
+    peers::Seen,
     rt::{self, Instant, channel::Semaphore},
-    streams::Seen,
     watch::Registration,
 };
 

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use crate::{
     Answer,
     filtered_pages::FilteredPages,
+    peers::Seen,
     rt::channel::{OwnedSemaphorePermit, Semaphore},
-    streams::Seen,
     watch::Registration,
 };
 

@@ -5,13 +5,12 @@
 //! A request gets its id here, where it enters the cluster, and keeps it. So it is applied once,
 //! however often it is sent.
 
-mod archives;
 mod transact;
 
 use std::sync::{Arc, LazyLock};
 
 use model::{
-    Caller, Tenancy, Timestamp,
+    Caller, Tenancy, Timestamp, TxnError, TxnOperation,
     rights::{Access, Required, Resource, Right},
 };
 use state::{
@@ -19,8 +18,17 @@ use state::{
 };
 
 use crate::{
-    ClusterStatus, Identity, Operate, Question, ReadAnswer, ReadOptions, RpcError, Server,
-    ServerHealth, gateway_certificate, rt,
+    ArchiveUpload, ClusterStatus, Consistency, Identity, Operate, Question, ReadAnswer,
+    ReadOptions, RestoreArchive, RpcError, SaveArchive, SavedArchive, ServerHealth,
+    acl::AclResolver,
+    archives::{SnapshotRestorer, SnapshotSaver},
+    gateway_certificate,
+    operation::OperationRouter,
+    peers::PeeringManager,
+    read::QueryEngine,
+    replica::Replica,
+    rt,
+    status::StatusReporter,
 };
 
 pub use transact::Transacted;
@@ -31,21 +39,36 @@ static NO_ROWS: LazyLock<Store> = LazyLock::new(Store::default);
 /// The way into the cluster. Clones lead to the same place.
 #[derive(Clone, Debug)]
 pub struct Door {
-    server: Server,
+    local: Arc<LocalBackend>,
 }
 
-impl Server {
-    /// The door to this server.
-    pub fn door(&self) -> Door {
-        Door { server: self.clone() }
-    }
+/// The components of the server in this process that serve requests.
+#[derive(Debug)]
+pub(crate) struct LocalBackend {
+    pub(crate) replica: Replica,
+    pub(crate) acl: AclResolver,
+    pub(crate) queries: Arc<QueryEngine>,
+    pub(crate) operations: OperationRouter,
+    pub(crate) status: StatusReporter,
+    pub(crate) peerings: PeeringManager,
+    pub(crate) saver: SnapshotSaver,
+    pub(crate) restorer: Arc<SnapshotRestorer>,
 }
 
 impl Door {
+    #[cfg(test)]
+    pub(crate) fn backend(&self) -> &LocalBackend {
+        &self.local
+    }
+
+    pub(crate) fn local(backend: LocalBackend) -> Self {
+        Self { local: Arc::new(backend) }
+    }
+
     /// Whether it matters who asks. Without access control, all clients may do the same, and
     /// nothing need be found out about them.
     pub fn has_access_control(&self) -> bool {
-        self.server.options().acl.enabled
+        self.local.replica.options().acl.enabled
     }
 
     /// Who a caller is, with all rights at this moment.
@@ -53,7 +76,7 @@ impl Door {
     /// # Errors
     /// [`RpcError::TokenNotFound`] when there is no such token.
     pub fn identify(&self, caller: &Caller) -> Result<Arc<Identity>, RpcError> {
-        self.server.who_is(caller)
+        self.local.acl.resolve(caller)
     }
 
     /// Answers a question, at once or when the answer has changed. The caller gets the part that
@@ -71,17 +94,17 @@ impl Door {
         if !self.has_access_control() {
             // Then only what is for agents and servers is refused.
             permit_all(caller, &question.requires())?;
-            return self.server.read(question, options).await;
+            return self.local.queries.read(question, options).await;
         }
-        let own = self.server.executes_as(question);
+        let own = self.local.queries.executes_as(question);
         let caller = own.as_ref().unwrap_or(caller);
         // What everybody may know is told to holders of unknown tokens too.
         if question.requires() == Required::Nothing && !question.is_cut_by_rights() {
-            return self.server.read(question, options).await;
+            return self.local.queries.read(question, options).await;
         }
         let identity = self.permit_question(caller, question)?;
         match identity.rights() {
-            None => self.server.read(question, options).await,
+            None => self.local.queries.read(question, options).await,
             // Boxed, so that those who are not limited do not need the room.
             Some(_) => Box::pin(self.ask_within(caller, identity, question, options)).await,
         }
@@ -102,7 +125,7 @@ impl Door {
             let wait = deadline.saturating_duration_since(rt::now());
             let read = tokio::select! {
                 biased;
-                read = self.server.read(question, ReadOptions { min_index, wait, ..options }) => {
+                read = self.local.queries.read(question, ReadOptions { min_index, wait, ..options }) => {
                     Some(read?)
                 }
                 () = identity.changed() => None,
@@ -111,7 +134,7 @@ impl Door {
                 identity = self.permit_question(caller, question)?;
             }
             if let Some(read) = read {
-                let (answer, is_cut) = self.server.seen(question, read.answer, &identity);
+                let (answer, is_cut) = self.local.queries.seen(question, read.answer, &identity);
                 let index = read.index.max(identity.index());
                 let is_cut = is_cut && identity.token().is_some();
                 return Ok(ReadAnswer { answer, index, is_cut, ..read });
@@ -124,9 +147,9 @@ impl Door {
         caller: &Caller,
         question: &Question,
     ) -> Result<Arc<Identity>, RpcError> {
-        let identity = self.server.who_is(caller)?;
+        let identity = self.local.acl.resolve(caller)?;
         identity.permit(caller, &question.requires())?;
-        if self.server.options().acl.key_list_policy {
+        if self.local.replica.options().acl.key_list_policy {
             identity.permit(caller, &question.requires_of_lists())?;
         }
         Ok(identity)
@@ -143,9 +166,9 @@ impl Door {
         wanted: Execution,
     ) -> Result<Result<Executed, NoQuery>, RpcError> {
         let question = Question::Execute(Box::new(wanted));
-        let own = self.server.executes_as(&question);
-        let identity = self.server.who_is(own.as_ref().unwrap_or(caller))?;
-        Ok(self.server.executed_at_hand(&question, identity.rights()))
+        let own = self.local.queries.executes_as(&question);
+        let identity = self.local.acl.resolve(own.as_ref().unwrap_or(caller))?;
+        Ok(self.local.queries.executed_at_hand(&question, identity.rights()))
     }
 
     /// Answers a question about rows from what this agent has, for callers that cannot wait, such
@@ -156,11 +179,11 @@ impl Door {
     pub fn ask_at_hand(&self, caller: &Caller, query: &Query) -> Result<Rows, RpcError> {
         if !self.has_access_control() {
             permit_all(caller, &query.requires())?;
-            return Ok(self.server.rows_at_hand(query, None));
+            return Ok(self.local.queries.rows_at_hand(query, None));
         }
-        let identity = self.server.who_is(caller)?;
+        let identity = self.local.acl.resolve(caller)?;
         identity.permit(caller, &query.requires())?;
-        Ok(self.server.rows_at_hand(query, identity.rights()))
+        Ok(self.local.queries.rows_at_hand(query, identity.rights()))
     }
 
     /// Carries out a command. When it returns, the change is on disk.
@@ -170,15 +193,15 @@ impl Door {
     /// store refuses the command, and others when the log could not take it.
     pub async fn command(&self, caller: &Caller, command: Command) -> Result<Accepted, RpcError> {
         // Before that the store may be an older one, with other names in it.
-        self.server.ready_soon().await?;
+        self.local.replica.ready_soon().await?;
         if self.has_access_control() {
-            self.require(caller, &command.requires(&self.server.store()))?;
+            self.require(caller, &command.requires(&self.local.replica.store()))?;
         } else {
             // What is for agents and servers does not depend on rows.
             permit_all(caller, &command.requires(&NO_ROWS))?;
         }
         gateway_certificate::check(&command)?;
-        self.server.commit(rt::request_id(), command).await
+        self.local.replica.commit(rt::request_id(), command).await
     }
 
     /// Carries out an operation on the leader, which takes more than one command: see
@@ -193,9 +216,9 @@ impl Door {
     ) -> Result<O::Outcome, RpcError> {
         let operation = operation.into();
         // As for a command.
-        self.server.ready_soon().await?;
-        self.require(caller, &operation.requires(&self.server.store()))?;
-        let outcome = self.server.operate(rt::request_id(), operation).await?;
+        self.local.replica.ready_soon().await?;
+        self.require(caller, &operation.requires(&self.local.replica.store()))?;
+        let outcome = self.local.operations.operate(rt::request_id(), operation).await?;
         let mismatch =
             || RpcError::Internal("the leader did something else; please report it".into());
         O::outcome(outcome).ok_or_else(mismatch)
@@ -206,22 +229,22 @@ impl Door {
     /// # Errors
     /// [`RpcError::PermissionDenied`] when the caller lacks a right.
     pub fn require(&self, caller: &Caller, required: &Required) -> Result<(), RpcError> {
-        self.server.who_is(caller)?.permit(caller, required)
+        self.local.acl.resolve(caller)?.permit(caller, required)
     }
 
     /// The time by which answers are dated ([`ReadAnswer::now`]).
     pub fn now(&self) -> Timestamp {
-        self.server.now()
+        self.local.replica.now()
     }
 
     /// The state of the cluster: who leads, and which servers there are.
     pub fn status(&self) -> ClusterStatus {
-        self.server.status()
+        self.local.status.status()
     }
 
     /// How much there is of everything, for metrics. This looks at every instance.
     pub fn usage(&self) -> Usage {
-        self.server.store().usage()
+        self.local.replica.store().usage()
     }
 
     /// Like [`Self::status`], for those who may know the cluster's servers.
@@ -242,19 +265,19 @@ impl Door {
     pub async fn health(&self, caller: &Caller) -> Result<Vec<ServerHealth>, RpcError> {
         let right = Right::to_all(Resource::Operator, Access::Read, &Tenancy::default());
         self.require(caller, &right)?;
-        self.server.ready_soon().await?;
-        Ok(self.server.health())
+        self.local.replica.ready_soon().await?;
+        Ok(self.local.status.health())
     }
 
     /// Whether there is a partition of this name, marked for deletion or not. Every agent knows all
     /// partitions and namespaces, since they are few.
     pub fn has_partition(&self, partition: &str) -> bool {
-        self.server.store().has_partition(partition)
+        self.local.replica.store().has_partition(partition)
     }
 
     /// Whether there is a namespace of this name, marked for deletion or not.
     pub fn has_namespace(&self, tenancy: &Tenancy) -> bool {
-        self.server.store().has_namespace(tenancy)
+        self.local.replica.store().has_namespace(tenancy)
     }
 
     /// Checks that a partition accepts writes.
@@ -262,7 +285,7 @@ impl Door {
     /// # Errors
     /// The reason if it does not: there is none of this name, or it is being deleted.
     pub fn require_partition(&self, partition: &str) -> Result<(), Refusal> {
-        self.server.store().require_partition(partition)
+        self.local.replica.store().require_partition(partition)
     }
 
     /// Refuses a request about peering if peering is off.
@@ -270,7 +293,7 @@ impl Door {
     /// # Errors
     /// The official text, and the setting that turns peering on.
     pub fn require_peering(&self) -> Result<(), RpcError> {
-        self.server.require_peering()
+        self.local.peerings.require_peering()
     }
 
     /// Waits until there is a leader that has applied every write that was acknowledged before.
@@ -278,7 +301,71 @@ impl Door {
     /// # Errors
     /// [`RpcError::NoLeader`] after [`crate::ServerOptions::hold`].
     pub async fn ready(&self) -> Result<(), RpcError> {
-        self.server.ready_soon().await
+        self.local.replica.ready_soon().await
+    }
+
+    /// Carries out all operations or none. The inner error says what was wrong with which.
+    ///
+    /// # Errors
+    /// [`RpcError::NoLeader`], and others when the log could not take it.
+    pub async fn transact(
+        &self,
+        caller: &Caller,
+        operations: Vec<TxnOperation>,
+        consistency: Consistency,
+    ) -> Result<Result<Transacted, Vec<TxnError>>, RpcError> {
+        transact::execute(&self.local.replica, &self.local.acl, caller, operations, consistency)
+            .await
+    }
+
+    /// Takes an archive of all that the cluster knows.
+    ///
+    /// # Errors
+    /// [`RpcError::PermissionDenied`] without `acl:write`. [`RpcError::NoLeader`] when the leader is
+    /// asked for and there is none.
+    pub async fn save_archive(
+        &self,
+        caller: &Caller,
+        wanted: SaveArchive,
+    ) -> Result<SavedArchive, RpcError> {
+        if !wanted.is_stale {
+            self.local.replica.ready_soon().await?;
+        }
+        self.permit_archives(caller)?;
+        self.local.saver.save_archive().await
+    }
+
+    /// Begins a restore, before any of the archive is read. Waits for a restore that is under way.
+    ///
+    /// # Errors
+    /// [`RpcError::PermissionDenied`] without `acl:write`, and [`RpcError::NoLeader`].
+    pub async fn begin_restore(&self, caller: &Caller) -> Result<ArchiveUpload, RpcError> {
+        self.local.replica.ready_soon().await?;
+        self.permit_archives(caller)?;
+        Ok(self.local.restorer.begin_upload().await)
+    }
+
+    /// Replaces all that the cluster knows by the uploaded archive. Returns what was left out or
+    /// changed, a line each. The restore runs to its end even if this future is dropped.
+    ///
+    /// # Errors
+    /// When the caller has lost `acl:write`, the archive cannot be used, or the log did not take
+    /// all of it. Then nothing is changed.
+    pub async fn finish_restore(
+        &self,
+        caller: &Caller,
+        upload: ArchiveUpload,
+        wanted: RestoreArchive,
+    ) -> Result<Vec<String>, RpcError> {
+        self.local.replica.ready_soon().await?;
+        // An upload can take long, and the restore before it may have replaced all tokens.
+        self.permit_archives(caller)?;
+        rt::Uncancelled::new(Arc::clone(&self.local.restorer).restore_archive(upload, wanted)).await
+    }
+
+    /// An archive has every secret, and whoever restores one may put any token into it.
+    fn permit_archives(&self, caller: &Caller) -> Result<(), RpcError> {
+        self.require(caller, &Right::to_all(Resource::Acl, Access::Write, &Tenancy::default()))
     }
 }
 

@@ -1,65 +1,82 @@
-//! Runs Raft over the store, does the leader's duties, and talks with peers. The way in is the
-//! [`Door`]: callers say who they are, and bring a question, a command or an operation.
+//! A Consul server: the replicated store, and everything that the leader does with it.
+//!
+//! Agents send queries, commands and operations through a [`Door`], which authorizes them.
+//! Peered clusters connect through [`Server::grpc_routes`]. [`Server`] only builds the components
+//! below and stops them; each owns its state and is given the ones that it uses.
+//!
+//! | Component | Owns | Uses, besides `Replica` |
+//! |---|---|---|
+//! | `Replica` | the Raft node; local reads and commits | |
+//! | `AclResolver` | caches of identities and compiled rules | |
+//! | `CaManager` | the server certificate, the signing limiter | |
+//! | `SessionManager` | TTL timers | |
+//! | `LoginManager` | keys of identity providers | `TokenWriter` |
+//! | `PeeringManager` | the registry of streams | `CaManager` |
+//! | `QueryEngine` | shared results of blocking queries | stream status |
+//! | `InitialState` | readiness after the first election | `Membership`, `CaManager` |
+//! | `SnapshotSaver`, `SnapshotRestorer` | limits on concurrency | `InitialState`, `PeeringManager` |
+//!
+//! Two types call into them: `OperationRouter` on behalf of a request, and `LeaderTasks` for the
+//! length of a term. Components write only through `Replica`, which never forwards. Failures of all
+//! kinds are reported as [`RpcError`].
 
+// Wiring and entry points.
 mod door;
 mod gateway_certificate;
-mod handle;
+mod grpc;
+mod leader_tasks;
+mod operation;
+mod server;
 
-mod identification;
-mod identities;
-mod identity;
-mod rule_cache;
-
+// The read path.
 mod answer_cache;
 mod cached_answer;
 mod filtered_pages;
 mod question;
 mod read;
 
-mod operation;
-
-mod command_metrics;
-mod error;
-mod health;
-mod options;
+// Components.
+mod acl;
+mod archives;
+mod autopilot;
+mod ca;
+mod initial_state;
+mod membership;
+mod peers;
+mod sessions;
 mod status;
 
-mod provider_keys;
-mod session_timers;
-mod signing_pace;
-mod streams;
-
-mod archives;
-mod duties;
-mod peers;
-
-mod grpc;
-
-mod addresses;
-mod fetch;
-
+// Shared by the components.
+mod command_metrics;
 pub mod dial;
+mod error;
+mod fetch;
+mod options;
+mod replica;
+mod tasks;
 
-use raft::{rt, watch};
-
+pub use acl::{AclObject, BeginOidc, BootstrapAcl, Identity, LogIn, Proof, SetAclObject, SetToken};
 pub use archives::{ArchiveUpload, RestoreArchive, SaveArchive, SavedArchive};
+pub use ca::{SetCa, SignLeaf, SignedLeaf};
 pub use cached_answer::CachedAnswer;
 pub use door::{Door, Transacted};
 pub use error::RpcError;
-pub use handle::Server;
-pub use health::ServerHealth;
-pub use identity::Identity;
 pub use operation::{
-    AclObject, AskForProof, BeginOidc, BootstrapAcl, ChangeIntention, CreateSession, DeletePeering,
-    Establish, ExaminePeerings, GenerateToken, GeneratedToken, LogIn, Operate, Operation, Outcome,
-    Proof, RemoveServer, RenewSession, RetryPeering, SetAclObject, SetCa, SetPreparedQuery,
-    SetToken, SignLeaf, SignedLeaf, TransferLeadership,
+    ChangeIntention, Operate, Operation, Outcome, RemoveServer, SetPreparedQuery,
+    TransferLeadership,
 };
 pub use options::ServerOptions;
+pub use peers::operations::{
+    AskForProof, DeletePeering, Establish, ExaminePeerings, GenerateToken, GeneratedToken,
+    RetryPeering,
+};
 pub use question::{Answer, Clusters, Question, RowSet};
 pub use raft::OpenError;
+use raft::{rt, watch};
 pub use read::{Consistency, ReadAnswer, ReadOptions};
-pub use status::{ClusterStatus, ServerStatus};
+pub use server::Server;
+pub use sessions::{CreateSession, RenewSession};
+pub use status::{ClusterStatus, ServerHealth, ServerStatus};
 
 #[cfg(test)]
 mod tests;

@@ -5,57 +5,51 @@
 //! Whoever sends the same request again on the way to the leader, because the answer was lost, is
 //! told that it has been done.
 
-mod acl;
-mod acl_token;
-mod ca;
-mod delete;
-mod establish;
-mod examine;
-mod exchange;
-mod generate;
 mod intention;
-mod login;
 mod prepared_query;
-mod proof;
-mod retry;
 mod servers;
-mod session;
-mod sign_leaf;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use model::{
-    PeeringToken, Session, Str, Tenancy,
+    Session, Str, Tenancy,
     acl::Token,
-    catalog::validate_meta,
-    peering::{Diagnosis, validate_name},
+    peering::Diagnosis,
     rights::{
         Access::{Read, Write},
         Required, Resource, Right,
     },
 };
 use serde::{Deserialize, Serialize};
-use state::{Reply, RequestId, Store};
+use state::{RequestId, Store};
 
-pub use acl::{AclObject, SetAclObject};
-pub(crate) use acl_token::management;
-pub use acl_token::{BootstrapAcl, SetToken};
-pub use ca::SetCa;
-pub use delete::DeletePeering;
-pub use establish::Establish;
-pub use examine::ExaminePeerings;
-pub use generate::{GenerateToken, GeneratedToken};
+use crate::{
+    RpcError,
+    acl::{
+        AclObject, AclObjectWriter, BeginOidc, BootstrapAcl, LogIn, LoginManager, SetAclObject,
+        SetToken, TokenWriter,
+    },
+    ca::{CaManager, SetCa, SignLeaf, SignedLeaf},
+    peers::{
+        PeeringManager,
+        operations::{
+            AskForProof, DeletePeering, Establish, ExaminePeerings, GenerateToken, GeneratedToken,
+            RetryPeering, ask_for_proof, delete_peering, establish, examine_peerings,
+            generate_token, retry_peering,
+        },
+    },
+    replica::Replica,
+    sessions::{CreateSession, RenewSession, SessionManager},
+    status::StatusReporter,
+};
+use intention::change_intention;
+use prepared_query::set_prepared_query;
+use servers::{remove_server, transfer_leadership};
+
 pub use intention::ChangeIntention;
-pub use login::{BeginOidc, LogIn, Proof};
 pub use prepared_query::SetPreparedQuery;
-pub use proof::AskForProof;
-pub use retry::RetryPeering;
 pub use servers::{RemoveServer, TransferLeadership};
-pub use session::{CreateSession, RenewSession};
-pub use sign_leaf::{SignLeaf, SignedLeaf};
-
-use crate::{RpcError, Server};
 
 /// The request for one kind of [`Operation`].
 pub trait Operate: Into<Operation> {
@@ -174,7 +168,20 @@ impl Operation {
     }
 }
 
-impl Server {
+/// Dispatches each operation to the component that implements it. The caller must be authorized.
+#[derive(Debug)]
+pub(crate) struct OperationRouter {
+    pub(crate) replica: Replica,
+    pub(crate) acl_objects: AclObjectWriter,
+    pub(crate) tokens: TokenWriter,
+    pub(crate) logins: Arc<LoginManager>,
+    pub(crate) ca: Arc<CaManager>,
+    pub(crate) peerings: PeeringManager,
+    pub(crate) sessions: Arc<SessionManager>,
+    pub(crate) status: StatusReporter,
+}
+
+impl OperationRouter {
     /// Carries out an operation. Boxed and not inlined, or each calling crate would get a copy of
     /// the code of all operations.
     #[inline(never)]
@@ -193,101 +200,57 @@ impl Server {
     ) -> Result<Outcome, RpcError> {
         Ok(match operation {
             Operation::GenerateToken(wanted) => {
-                Outcome::GenerateToken(self.generate_token(request, wanted).await?)
+                Outcome::GenerateToken(generate_token(&self.peerings, request, wanted).await?)
             }
             Operation::Establish(wanted) => {
-                Outcome::Establish(self.establish(request, wanted).await?)
+                Outcome::Establish(establish(&self.peerings, request, wanted).await?)
             }
-            Operation::AskForProof(wanted) => Outcome::AskForProof(self.ask_for_proof(&wanted)),
+            Operation::AskForProof(wanted) => {
+                Outcome::AskForProof(ask_for_proof(&self.peerings, &wanted))
+            }
             Operation::ExaminePeerings(wanted) => {
-                Outcome::ExaminePeerings(self.examine_peerings(wanted).await?)
+                Outcome::ExaminePeerings(examine_peerings(&self.peerings, wanted).await?)
             }
             Operation::RetryPeering(wanted) => {
-                Outcome::RetryPeering(self.retry_peering(wanted).await?)
+                Outcome::RetryPeering(retry_peering(&self.peerings, wanted).await?)
             }
             Operation::DeletePeering(wanted) => {
-                Outcome::DeletePeering(self.delete_peering(request, wanted).await?)
+                Outcome::DeletePeering(delete_peering(&self.peerings, request, wanted).await?)
             }
             Operation::ChangeIntention(wanted) => {
-                Outcome::ChangeIntention(self.change_intention(request, wanted).await?)
+                Outcome::ChangeIntention(change_intention(&self.replica, request, wanted).await?)
             }
             Operation::CreateSession(wanted) => {
-                Outcome::CreateSession(self.create_session(request, wanted).await?)
+                Outcome::CreateSession(self.sessions.create_session(request, wanted).await?)
             }
             Operation::RenewSession(wanted) => {
-                Outcome::RenewSession(self.renew_session(wanted).await?)
+                Outcome::RenewSession(self.sessions.renew_session(wanted).await?)
             }
             Operation::SetPreparedQuery(wanted) => {
-                Outcome::SetPreparedQuery(self.set_prepared_query(request, wanted).await?)
+                Outcome::SetPreparedQuery(set_prepared_query(&self.replica, request, wanted).await?)
             }
-            Operation::SetCa(wanted) => Outcome::SetCa(self.set_ca(request, wanted).await?),
-            Operation::SignLeaf(wanted) => Outcome::SignLeaf(self.sign_leaf(wanted).await?),
+            Operation::SetCa(wanted) => Outcome::SetCa(self.ca.set_ca(request, wanted).await?),
+            Operation::SignLeaf(wanted) => Outcome::SignLeaf(self.ca.sign_leaf(wanted).await?),
             Operation::SetAclObject(wanted) => {
-                Outcome::SetAclObject(self.set_acl_object(request, wanted).await?)
+                Outcome::SetAclObject(self.acl_objects.set_acl_object(request, wanted).await?)
             }
             Operation::SetToken(wanted) => {
-                Outcome::SetToken(self.set_token(request, wanted).await?)
+                Outcome::SetToken(self.tokens.set_token(request, wanted).await?)
             }
             Operation::BootstrapAcl(wanted) => {
-                Outcome::BootstrapAcl(self.bootstrap_acl(request, wanted).await?)
+                Outcome::BootstrapAcl(self.tokens.bootstrap_acl(request, wanted).await?)
             }
-            Operation::LogIn(wanted) => Outcome::LogIn(self.log_in(request, wanted).await?),
-            Operation::BeginOidc(wanted) => Outcome::BeginOidc(self.begin_oidc(wanted).await?),
-            Operation::RemoveServer(wanted) => Outcome::RemoveServer(self.remove_server(&wanted)?),
-            Operation::TransferLeadership(wanted) => {
-                Outcome::TransferLeadership(self.transfer_leadership(&wanted)?)
+            Operation::LogIn(wanted) => Outcome::LogIn(self.logins.log_in(request, wanted).await?),
+            Operation::BeginOidc(wanted) => {
+                Outcome::BeginOidc(self.logins.begin_oidc(wanted).await?)
             }
+            Operation::RemoveServer(wanted) => {
+                Outcome::RemoveServer(remove_server(&self.status.status().servers, &wanted)?)
+            }
+            Operation::TransferLeadership(wanted) => Outcome::TransferLeadership(
+                transfer_leadership(&self.replica.options().node_id, &wanted)?,
+            ),
         })
-    }
-
-    /// Whether the command that ends this request has been applied.
-    ///
-    /// # Errors
-    /// The refusal, if the store refused the command.
-    fn has_done(&self, request: RequestId) -> Result<bool, RpcError> {
-        match self.store().reply_to(request).cloned().map(Reply::accepted) {
-            None => Ok(false),
-            Some(accepted) => Ok(accepted?.is_done()),
-        }
-    }
-
-    /// Checks that every request about a peering must pass first.
-    fn check_peering_request(
-        &self,
-        partition: &str,
-        name: &str,
-        meta: &BTreeMap<Str, Str>,
-    ) -> Result<(), RpcError> {
-        self.require_peering()?;
-        // The command checks this again, but by then a token may be used up or a certificate made.
-        self.store().require_partition(partition).map_err(RpcError::Rejected)?;
-        validate_name(name).map_err(|error| RpcError::InvalidRequest(error.to_string()))?;
-        validate_meta(meta).map_err(|error| {
-            RpcError::InvalidRequest(format!("meta tags failed validation: {error}"))
-        })
-    }
-
-    /// Refuses a request about peering if peering is off.
-    ///
-    /// # Errors
-    /// The official text, and the setting that turns peering on.
-    pub(crate) fn require_peering(&self) -> Result<(), RpcError> {
-        if self.peering_enabled() {
-            return Ok(());
-        }
-        Err(RpcError::InvalidRequest(
-            "peering must be enabled to use this endpoint: set peering { enabled = true } in the server's configuration"
-                .into(),
-        ))
-    }
-
-    /// Reads a token and checks its content, including the CA certificates.
-    fn checked_token(text: &str) -> Result<PeeringToken, RpcError> {
-        let invalid = |text: String| RpcError::InvalidRequest(text);
-        let token = PeeringToken::decode(text).map_err(|error| invalid(error.to_string()))?;
-        pki::check_ca_pems(&token.ca).map_err(|error| invalid(error.to_string()))?;
-        token.validate().map_err(|error| invalid(error.to_string()))?;
-        Ok(token)
     }
 }
 

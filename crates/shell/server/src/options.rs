@@ -52,7 +52,7 @@ pub struct ServerOptions {
     pub acl: AclSettings,
     /// The settings of autopilot for a new cluster.
     pub autopilot: AutopilotConfig,
-    /// Whether peering is on; see also [`crate::Server::peering_enabled`].
+    /// Whether peering is on.
     pub peering: PeeringSwitch,
     /// Whether there is a CA for the service mesh. Peering needs it.
     pub connect: bool,

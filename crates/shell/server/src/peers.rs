@@ -1,11 +1,176 @@
-//! The streams with peers: opening and accepting them, pumping frames, and what readers see of
-//! them. What a stream says is decided by [`peering::Link`]; here is only waiting.
+//! Cluster peering on the server: tokens, replication streams and their status.
+//!
+//! The protocol is the sans-I/O [`peering::Link`]; this module supplies connections, time and
+//! commits. [`PeeringManager`] owns the only state outside the store, the registry of streams, and is
+//! handed to every part:
+//!
+//! ```text
+//! operations ──► store ──► reconcile ──► dialer ──┐
+//!                                                 ├──► pump ──► store (imports)
+//!                       gRPC listener ──► acceptor┘      └────► streams ──► overlay ──► readers
+//! ```
+//!
+//! Operations (generate, establish, delete) only commit rows. The leader task in `reconcile` watches
+//! those rows, runs one dial loop for each peering that this cluster dials, and cleans up after
+//! deleted ones. Once a stream is open, dialer and acceptor are alike: each commits a new import
+//! epoch and hands the stream to a `pump`. The store rejects imports of older epochs, so a stream
+//! that was replaced cannot overwrite newer data.
+//!
+//! Stream status changes with every heartbeat and is therefore not replicated. Pumps publish it in
+//! the registry, and [`StreamOverlay`] merges it into peering rows when they are read.
 
-pub(crate) mod channel;
-
-mod exports;
-mod look;
+mod acceptor;
+mod addresses;
+mod channel;
+mod dialer;
+pub(crate) mod operations;
 mod overlay;
+mod probe;
 mod pump;
+mod reconcile;
+mod streams;
 
-pub(crate) use pump::{End, Outbound, Pump};
+use std::{collections::BTreeMap, sync::Arc};
+
+use model::{
+    Str,
+    catalog::validate_meta,
+    peering::{PeeringSwitch, validate_name},
+};
+use peering::StoreExports;
+use state::{Accepted, Command};
+
+use crate::{
+    RpcError,
+    ca::CaManager,
+    replica::Replica,
+    tasks::{Tasks, Term},
+};
+use addresses::peering_addresses;
+use streams::{Control, Registry};
+
+pub(crate) use acceptor::PeerStreamHandler;
+pub(crate) use overlay::StreamOverlay;
+pub(crate) use streams::Seen;
+
+/// The peerings of this cluster and their streams. Clones share the streams.
+#[derive(Clone, Debug)]
+pub(crate) struct PeeringManager {
+    replica: Replica,
+    ca: Arc<CaManager>,
+    tasks: Tasks,
+    streams: Arc<Registry>,
+}
+
+impl PeeringManager {
+    pub(crate) fn new(replica: Replica, ca: Arc<CaManager>, tasks: Tasks) -> Self {
+        Self { replica, ca, tasks, streams: Arc::default() }
+    }
+
+    /// A read-only view of stream status, for queries.
+    pub(crate) fn overlay(&self) -> StreamOverlay {
+        StreamOverlay::new(self.replica.clone(), Arc::clone(&self.streams))
+    }
+
+    /// The leader task: dials peers and cleans up after deleted peerings until the term ends.
+    pub(crate) async fn reconcile(&self, term: &Term) {
+        reconcile::keep_peerings(self, term).await;
+    }
+
+    /// Closes all streams and discards their freshness proofs. Dialers reconnect.
+    pub(crate) fn reset_streams(&self) {
+        for id in self.streams.running() {
+            self.streams.forget_proof(&id);
+            self.streams.tell(&id, Control::Replaced);
+        }
+    }
+
+    pub(crate) fn warn_of_unset_peering(&self) {
+        if self.replica.options().peering == PeeringSwitch::Unset && self.peering_enabled() {
+            tracing::warn!(
+                target: "server::leader_tasks",
+                "the state holds peerings and peering.enabled is not set: peering is on; set peering {{ enabled = true }} to say so"
+            );
+        }
+    }
+
+    /// Whether peering is on: as configured or, without a setting, if the store has peerings.
+    pub(crate) fn peering_enabled(&self) -> bool {
+        match self.replica.options().peering {
+            PeeringSwitch::On => true,
+            PeeringSwitch::Off => false,
+            PeeringSwitch::Unset => self.replica.store().has_peerings(),
+        }
+    }
+
+    /// Refuses a request about peering if peering is off.
+    ///
+    /// # Errors
+    /// The official text, and the setting that turns peering on.
+    pub(crate) fn require_peering(&self) -> Result<(), RpcError> {
+        if self.peering_enabled() {
+            return Ok(());
+        }
+        Err(RpcError::InvalidRequest(
+            "peering must be enabled to use this endpoint: set peering { enabled = true } in the server's configuration"
+                .into(),
+        ))
+    }
+
+    /// Checks that every request about a peering must pass first.
+    fn check_peering_request(
+        &self,
+        partition: &str,
+        name: &str,
+        meta: &BTreeMap<Str, Str>,
+    ) -> Result<(), RpcError> {
+        self.require_peering()?;
+        // The command checks this again, but by then a token may be used up or a certificate made.
+        self.replica.store().require_partition(partition).map_err(RpcError::Rejected)?;
+        validate_name(name).map_err(|error| RpcError::InvalidRequest(error.to_string()))?;
+        validate_meta(meta).map_err(|error| {
+            RpcError::InvalidRequest(format!("meta tags failed validation: {error}"))
+        })
+    }
+
+    fn is_live(&self, id: &str) -> bool {
+        self.replica.store().peering_with_id(id).is_some_and(|row| row.peering.state.is_live())
+    }
+
+    /// Removes what a peering that is over has left.
+    async fn remove_imported(&self, id: &Str) -> Result<(), RpcError> {
+        while self.replica.command(Command::PeeringCleanup { id: id.clone() }).await?
+            == Accepted::Bool(true)
+        {}
+        Ok(())
+    }
+
+    /// The newest version of the store as a peer may see it.
+    fn exports_to<'s>(&'s self, partition: &'s str, peer_name: &'s str) -> StoreExports<'s> {
+        let options = self.replica.options();
+        StoreExports {
+            store: self.replica.store(),
+            datacenter: &options.datacenter,
+            partition,
+            peer_name,
+            connect: options.connect,
+            held_back: held_back(),
+            server_addresses: peering_addresses(options),
+        }
+    }
+
+    /// Asks the store for the epoch of a new stream's imports; a dialer says whom it dialed.
+    async fn begin_import(&self, id: &Str, peer_id: Option<&Str>) -> Result<u64, RpcError> {
+        let command = Command::ImportBegin { id: id.clone(), peer_id: peer_id.cloned() };
+        match self.replica.command(command).await? {
+            Accepted::Index(epoch) => Ok(epoch),
+            _ => Err(RpcError::Internal("the stream got no epoch".into())),
+        }
+    }
+}
+
+/// Tests hold replication back here (`peering-export=return`).
+fn held_back() -> bool {
+    fail::fail_point!("peering-export", |_| true);
+    false
+}

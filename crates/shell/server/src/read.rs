@@ -1,13 +1,23 @@
 //! Answering: one loop that waits until the index has risen or the time is up.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use model::{Caller, Timestamp, peering::StoredPeering, rights::Authorizer};
-use state::{Answer as Rows, Dependency, Executed, NoQuery, Query, Reader, Store};
+use state::{Answer as Rows, Executed, NoQuery, Query, Reader};
 
 use crate::{
-    Answer, CachedAnswer, Identity, Question, RpcError, Server, question::Leader, rt,
-    watch::Registration,
+    Answer, CachedAnswer, Identity, Question, RpcError,
+    answer_cache::AnswerCache,
+    peers::StreamOverlay,
+    question::Leader,
+    replica::{Replica, tracked},
+    rt,
 };
 
 /// Which server may answer.
@@ -59,7 +69,21 @@ pub struct ReadAnswer {
     pub is_cut: bool,
 }
 
-impl Server {
+/// Runs queries against the local store, blocking and sharing results where requested.
+#[derive(Debug)]
+pub(crate) struct QueryEngine {
+    replica: Replica,
+    overlay: StreamOverlay,
+    answers: AnswerCache,
+    /// How many readers wait for a change.
+    waiting: AtomicU64,
+}
+
+impl QueryEngine {
+    pub(crate) fn new(replica: Replica, overlay: StreamOverlay) -> Self {
+        Self { answers: AnswerCache::default(), waiting: AtomicU64::default(), replica, overlay }
+    }
+
     /// Answers a question.
     ///
     /// # Errors
@@ -70,18 +94,19 @@ impl Server {
         question: &Question,
         options: ReadOptions,
     ) -> Result<ReadAnswer, RpcError> {
-        self.metrics().count("rpc.query");
+        self.replica.metrics().count("rpc.query");
         if options.consistency != Consistency::Stale {
-            self.ready_soon().await?;
+            self.replica.ready_soon().await?;
         }
         if options.min_index == 0 && !question.is_worth_sharing() {
-            let at = self.now();
-            let (answer, index, _) = tracked(&self.store(), |reader| question.answer(reader, self));
+            let at = self.replica.now();
+            let (answer, index, _) =
+                tracked(&self.replica.store(), |reader| question.answer(reader, self));
             return Ok(self.read_answer(CachedAnswer::own(answer, index), at));
         }
         let deadline = rt::now() + options.wait;
         loop {
-            let at = self.now();
+            let at = self.replica.now();
             let answer = self.newest(question);
             if options.min_index == 0 || answer.index() > options.min_index {
                 return Ok(self.read_answer(answer, at));
@@ -91,47 +116,27 @@ impl Server {
             drop(waiting);
             // An answer that is outdated at once never lets the wait time out.
             if changed.is_err() || rt::now() >= deadline {
-                let at = self.now();
+                let at = self.replica.now();
                 return Ok(self.read_answer(self.newest(question), at));
             }
         }
     }
 
     /// The newest answer to a question. Readers who ask the same share it.
-    pub fn newest(&self, question: &Question) -> Arc<CachedAnswer> {
-        self.answers().get(question, || self.watched_answer(question))
+    pub(crate) fn newest(&self, question: &Question) -> Arc<CachedAnswer> {
+        self.answers.get(question, || self.watched_answer(question))
     }
 
     /// Number of different rows and ranges that are watched, for readers and for kept answers.
-    pub fn watched_keys(&self) -> usize {
-        self.consensus().watchers().watched_keys()
+    pub(crate) fn watched_keys(&self) -> usize {
+        self.replica.consensus().watchers().watched_keys()
     }
 
     fn watched_answer(&self, question: &Question) -> Arc<CachedAnswer> {
-        let streams = question.is_about_streams().then(|| self.streams().seen());
-        let (answer, index, registration) = self.watched(|reader| question.answer(reader, self));
-        self.answers().shared(answer, index, registration, streams)
-    }
-
-    /// Reads from the store, and watches the rows that were read. Returns their index too.
-    ///
-    /// A change between the two would go unnoticed, so it reads again if the store has changed
-    /// meanwhile. If that takes other rows, the registration comes back fired: trying until the
-    /// store stands still would not end on a busy server.
-    pub(crate) fn watched<T>(&self, read: impl Fn(&Reader<'_>) -> T) -> (T, u64, Registration) {
-        let store = self.store();
-        let (found, index, dependencies) = tracked(&store, &read);
-        let registration = self.consensus().watchers().register(&dependencies);
-        let newest = self.store();
-        if Arc::ptr_eq(&store, &newest) {
-            return (found, index, registration);
-        }
-        drop(found);
-        let (found, index, read_now) = tracked(&newest, &read);
-        if read_now != dependencies {
-            registration.fire();
-        }
-        (found, index, registration)
+        let streams = question.is_about_streams().then(|| self.overlay.seen());
+        let (answer, index, registration) =
+            self.replica.watched(|reader| question.answer(reader, self));
+        self.answers.shared(answer, index, registration, streams)
     }
 
     /// What somebody sees of an answer. Who sees all of it shares it with all others who do.
@@ -146,7 +151,7 @@ impl Server {
         };
         if matches!(question, Question::Page(_)) {
             return whole.filtered_pages().get(rights, || {
-                let store = self.store();
+                let store = self.replica.store();
                 let reader = Reader::with_rights(&store, rights);
                 let page = question.answer(&reader, self);
                 (CachedAnswer::part(page, Arc::clone(&whole)), reader.is_cut())
@@ -159,10 +164,10 @@ impl Server {
             identity.saw_whole(&whole);
             return (whole, false);
         }
-        let store = self.store();
+        let store = self.replica.store();
         let reader = Reader::with_rights(&store, rights);
         let part = match question.answer(&reader, self) {
-            Answer::One(rows) => Answer::One(self.with_live_streams(rows)),
+            Answer::One(rows) => Answer::One(self.overlay.with_live_streams(rows)),
             part => part,
         };
         let is_cut = reader.is_cut();
@@ -179,7 +184,7 @@ impl Server {
     /// all.
     pub(crate) fn rows_at_hand(&self, query: &Query, rights: Option<&Arc<Authorizer>>) -> Rows {
         if let Some(rights) = rights {
-            return Reader::with_rights(&self.store(), rights).answer(query);
+            return Reader::with_rights(&self.replica.store(), rights).answer(query);
         }
         let question = Question::Store(query.clone());
         if question.is_worth_sharing()
@@ -187,13 +192,13 @@ impl Server {
         {
             return rows;
         }
-        self.store().answer(query).0
+        self.replica.store().answer(query).0
     }
 
     /// Whose rights an execution has in place of the caller's: those of the token in the query.
     pub(crate) fn executes_as(&self, question: &Question) -> Option<Caller> {
         let Question::Execute(wanted) = question else { return None };
-        let token = self.store().token_of_query(&wanted.partition, &wanted.query)?;
+        let token = self.replica.store().token_of_query(&wanted.partition, &wanted.query)?;
         Some(Caller::Client(Some(token)))
     }
 
@@ -204,7 +209,7 @@ impl Server {
         question: &Question,
         rights: Option<&Arc<Authorizer>>,
     ) -> Result<Executed, NoQuery> {
-        let store = self.store();
+        let store = self.replica.store();
         let reader = match rights {
             Some(rights) => Reader::with_rights(&store, rights),
             None => Reader::new(&store),
@@ -219,7 +224,7 @@ impl Server {
         let index = answer.index();
         let answer = match answer.answer() {
             Answer::One(rows @ (Rows::Peering(_) | Rows::Peerings(_))) => {
-                let live = self.with_live_streams(rows.clone());
+                let live = self.overlay.with_live_streams(rows.clone());
                 CachedAnswer::own(Answer::One(live), index)
             }
             _ => answer,
@@ -227,33 +232,45 @@ impl Server {
         ReadAnswer {
             answer,
             index,
-            known_leader: self.consensus().knows_leader(),
+            known_leader: self.replica.consensus().knows_leader(),
             last_contact: Duration::ZERO,
             at,
-            now: self.now(),
+            now: self.replica.now(),
             is_cut: false,
         }
     }
+
+    /// How many readers wait for a change.
+    pub(crate) fn waiting_readers(&self) -> u64 {
+        self.waiting.load(Ordering::Relaxed)
+    }
+
+    /// Counts a reader as waiting until the result is dropped.
+    fn reader_waits(&self) -> Waiting<'_> {
+        self.waiting.fetch_add(1, Ordering::Relaxed);
+        Waiting(&self.waiting)
+    }
 }
 
-impl Leader for Server {
+impl Leader for QueryEngine {
     fn with_live_streams(&self, rows: Rows) -> Rows {
-        Self::with_live_streams(self, rows)
+        self.overlay.with_live_streams(rows)
     }
 
     fn with_live_state(&self, row: &StoredPeering) -> StoredPeering {
-        self.live_state(row).0
+        self.overlay.live_state(row).0
     }
 
     fn now(&self) -> Timestamp {
-        Self::now(self)
+        self.replica.now()
     }
 }
 
-/// What `read` finds, its index, and the rows on which it depends.
-fn tracked<T>(store: &Store, read: impl Fn(&Reader<'_>) -> T) -> (T, u64, Vec<Dependency>) {
-    let reader = Reader::new(store);
-    let found = read(&reader);
-    let (index, dependencies) = reader.finish();
-    (found, index, dependencies)
+/// A reader that waits, and counts as long as this is there.
+struct Waiting<'s>(&'s AtomicU64);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
 }

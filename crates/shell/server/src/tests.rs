@@ -76,7 +76,7 @@ async fn pass(span: Duration) {
 }
 
 async fn run(server: &Server, command: Value) -> Accepted {
-    server.command(serde_json::from_value(command).unwrap()).await.unwrap()
+    server.door().backend().replica.command(serde_json::from_value(command).unwrap()).await.unwrap()
 }
 
 /// The time `millis` from now by the machine's clock.
@@ -114,7 +114,7 @@ fn assert_usable(server: &Server) {
 #[tokio::test]
 async fn the_leader_is_named_only_when_token_autopilot_and_ca_exist() {
     let server = Server::open(options(None)).await.unwrap();
-    until("a leader is named", || server.status().leader.is_some()).await;
+    until("a leader is named", || server.door().status().leader.is_some()).await;
     assert_usable(&server);
     server.shutdown().await;
 }
@@ -131,7 +131,7 @@ async fn a_ca_that_cannot_be_created_does_not_hide_the_leader() {
     let ca = CaSettings { private_key: Some(Secret::new("x".to_owned())), ..CaSettings::default() };
     let server = Server::open(ServerOptions { ca, ..options(None) }).await.unwrap();
     server.initialised().await;
-    assert!(server.status().leader.is_some() && server.store().ca_state().is_none());
+    assert!(server.door().status().leader.is_some() && server.store().ca_state().is_none());
     server.shutdown().await;
 }
 
@@ -143,7 +143,7 @@ async fn tokens_follow_a_clock_that_is_stepped_forward() {
     rt::CLOCK_ERROR.set(48 * HOUR);
     assert!(!works(&server, &old));
     let new = token(&server, HOUR).await;
-    assert!(is_now(new.create_time) && is_now(server.leads_since()));
+    assert!(is_now(new.create_time) && is_now(server.door().backend().replica.leads_since()));
     until("the expired token is removed", || !is_stored(&server, &old)).await;
     assert!(works(&server, &new));
     server.shutdown().await;
@@ -158,7 +158,7 @@ async fn a_log_time_that_is_ahead_removes_no_valid_token() {
     let server = started(Some(directory.path())).await;
     let (long, short) = (token(&server, 8 * HOUR).await, token(&server, HOUR).await);
     rt::CLOCK_ERROR.set(2 * HOUR);
-    server.command(Command::Acl(state::AclCommand::Expire)).await.unwrap();
+    server.door().backend().replica.command(Command::Acl(state::AclCommand::Expire)).await.unwrap();
     assert!(!is_stored(&server, &short) && works(&server, &long));
     let update = SetToken::Update { token: long.clone(), ttl: 0 };
     server.door().operate(&Caller::Server, update).await.unwrap();
@@ -191,7 +191,7 @@ async fn lose_lock(server: &Server) {
     let (id, is_acquired) = acquire(server).await;
     assert!(is_acquired);
     let tenancy = Tenancy::default();
-    server.command(Command::SessionDestroy { tenancy, id }).await.unwrap();
+    server.door().backend().replica.command(Command::SessionDestroy { tenancy, id }).await.unwrap();
 }
 
 async fn acquire(server: &Server) -> (model::Str, bool) {

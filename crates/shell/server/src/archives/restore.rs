@@ -2,7 +2,7 @@
 //! what could be read goes through the log. So a bad one changes nothing, and all servers make the
 //! same of a good one.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use model::{
     Scope, Secret, Str, Timestamp, agent::RowId, catalog::CONSUL, tenancy::ALL_NAMESPACES,
@@ -13,7 +13,16 @@ use state::{
 };
 
 use super::upload::ArchiveUpload;
-use crate::{RpcError, Server, rt, streams::Control};
+use crate::{
+    RpcError,
+    acl::maintenance::write_builtin_acl,
+    initial_state::InitialState,
+    membership::Membership,
+    peers::PeeringManager,
+    replica::Replica,
+    rt::{self, channel::Mutex},
+    tasks::Tasks,
+};
 
 /// Size of the parts that go through the log, in bytes: as large as the largest values of keys.
 const PART: usize = 512 << 10;
@@ -48,18 +57,40 @@ impl RestoreArchive {
     }
 }
 
-impl Server {
+/// Replaces the store with the content of a snapshot archive.
+#[derive(Debug)]
+pub(crate) struct SnapshotRestorer {
+    replica: Replica,
+    tasks: Tasks,
+    membership: Membership,
+    initial_state: Arc<InitialState>,
+    peerings: PeeringManager,
+    /// Held by the restore that is under way: there is one at a time.
+    restoring: Arc<Mutex<()>>,
+}
+
+impl SnapshotRestorer {
+    pub(crate) fn new(
+        replica: Replica,
+        tasks: Tasks,
+        membership: Membership,
+        initial_state: Arc<InitialState>,
+        peerings: PeeringManager,
+    ) -> Self {
+        Self { restoring: Arc::default(), replica, tasks, membership, initial_state, peerings }
+    }
+
     /// Restores an archive. Returns what there is to say about it, a line each.
     ///
     /// # Errors
     /// When the archive cannot be used, or the log did not take all of it. Then nothing is changed.
     pub(crate) async fn restore_archive(
-        self,
+        self: Arc<Self>,
         upload: ArchiveUpload,
         wanted: RestoreArchive,
     ) -> Result<Vec<String>, RpcError> {
         let (spool, under_way) = (upload.spool, upload.lock);
-        let own = self.own_registration();
+        let own = self.membership.own_registration();
         let node_grace = u64::try_from(wanted.node_grace.as_millis()).unwrap_or(u64::MAX);
         let now = rt::unix_millis();
         let until = now.saturating_add(node_grace);
@@ -89,7 +120,7 @@ impl Server {
         for remark in &remarks {
             tracing::warn!("restored an archive: {remark}");
         }
-        tracing::info!(index = self.store().index(), "an archive was restored");
+        tracing::info!(index = self.replica.store().index(), "an archive was restored");
         self.begin_anew().await;
         Ok(remarks)
     }
@@ -104,30 +135,30 @@ impl Server {
         for bytes in packed.chunks(PART) {
             let bytes = Secret::new(ByteBuf::from(bytes));
             let part = Command::RestorePart { restore: restore.clone(), number: parts, bytes };
-            self.command(part).await?;
+            self.replica.command(part).await?;
             parts += 1;
         }
         // The store has the parts now, and is about to decode them.
         drop(packed);
         let last = Command::Restore { restore: restore.clone(), parts, node_grace };
-        self.command(last).await.map(drop)
+        self.replica.command(last).await.map(drop)
     }
 
     /// Drops what an earlier leader's restore has left that did not come to its end.
     pub(crate) async fn forget_broken_restore(&self) {
         tokio::select! {
             // Somebody may have begun to restore already: that one goes on.
-            _under_way = self.restoring().lock() => self.forget_parts().await,
-            () = self.stopping() => {}
+            _under_way = self.restoring.lock() => self.forget_parts().await,
+            () = self.tasks.stopping() => {}
         }
     }
 
     async fn forget_parts(&self) {
-        if !self.store().is_being_restored() {
+        if !self.replica.store().is_being_restored() {
             return;
         }
         let command = Command::Restore { restore: "".into(), parts: 0, node_grace: 0 };
-        if let Err(error) = self.command(command).await {
+        if let Err(error) = self.replica.command(command).await {
             tracing::warn!(%error, "parts of an archive that was not restored are left in the store; the next restore removes them");
         }
     }
@@ -136,20 +167,23 @@ impl Server {
     /// configured with, its certificate, and the streams, which were opened with other secrets.
     async fn begin_anew(&self) {
         // First of all the configured token: its holder may be the only one who can help.
-        if self.options().acl.enabled
-            && let Err(error) = self.write_builtin_acl().await
+        if self.replica.options().acl.enabled
+            && let Err(error) = write_builtin_acl(&self.replica).await
         {
             tracing::warn!(%error, "after the restore the built-in objects of access control could not be written; it is tried again");
         }
-        if !self.settle().await {
+        if !self.initial_state.settle().await {
             tracing::warn!(
                 "after the restore this server could not settle at once; it goes on trying"
             );
         }
-        for id in self.streams().running() {
-            self.streams().forget_proof(&id);
-            self.streams().tell(&id, Control::Replaced);
-        }
+        self.peerings.reset_streams();
+    }
+
+    /// Begins a restore, after the one that is under way has ended.
+    pub(crate) async fn begin_upload(&self) -> ArchiveUpload {
+        let lock = self.restoring.clone().lock_owned().await;
+        ArchiveUpload::new(lock, self.replica.options().data_dir.clone())
     }
 }
 

@@ -1,16 +1,24 @@
 //! Write all that the cluster knows into an archive.
 
-use std::{fmt, io, time::Duration};
+use std::{fmt, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use state::MAX_STATE_BYTES;
 
 use super::download;
-use crate::{RpcError, Server, rt};
+use crate::{
+    RpcError,
+    replica::Replica,
+    rt::{self, channel::Semaphore},
+};
 
 /// How long a client may read nothing before its download is aborted.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Maximum number of archives that are written at once; further requests wait. Each holds a thread
+/// and a version of the store.
+const MAX_CONCURRENT_SAVES: usize = 8;
 
 /// A request for an archive.
 #[derive(Clone, Copy, Debug)]
@@ -35,12 +43,24 @@ impl fmt::Debug for SavedArchive {
     }
 }
 
-impl Server {
+/// Streams snapshot archives of the store.
+#[derive(Debug)]
+pub(crate) struct SnapshotSaver {
+    replica: Replica,
+    saving: Arc<Semaphore>,
+}
+
+impl SnapshotSaver {
+    pub(crate) fn new(replica: Replica) -> Self {
+        Self { saving: Arc::new(Semaphore::new(MAX_CONCURRENT_SAVES)), replica }
+    }
+
     /// Takes an archive. Writes go on meanwhile, since a version of the store never changes.
     pub(crate) async fn save_archive(&self) -> Result<SavedArchive, RpcError> {
-        let permit = self.saving().clone().acquire_owned().await;
+        let permit = self.saving.clone().acquire_owned().await;
         let permit = permit.map_err(|error| RpcError::internal(&error))?;
-        let (store, term) = (self.store(), self.consensus().leadership().borrow().term);
+        let (store, term) =
+            (self.replica.store(), self.replica.consensus().leadership().borrow().term);
         // The thread holds the permit, because it goes on if the request is cancelled.
         let prepared =
             rt::blocking(move || (store.prepare_archive(term, rt::unix_millis()), permit));

@@ -12,7 +12,7 @@ use std::{
 use state::{ArchiveSource, MAX_ARCHIVE_BYTES};
 
 use crate::{
-    RpcError, Server,
+    RpcError,
     rt::{self, channel::OwnedMutexGuard},
 };
 
@@ -36,16 +36,11 @@ pub(super) struct Spool {
     buffer: Vec<u8>,
 }
 
-impl Server {
-    /// Begins a restore, after the one that is under way has ended.
-    pub(crate) async fn begin_upload(&self) -> ArchiveUpload {
-        let lock = self.restoring().clone().lock_owned().await;
-        let data_dir = self.options().data_dir.clone();
-        ArchiveUpload { spool: Spool::default(), lock, data_dir, size: 0 }
-    }
-}
-
 impl ArchiveUpload {
+    pub(super) fn new(lock: OwnedMutexGuard<()>, data_dir: Option<PathBuf>) -> Self {
+        Self { spool: Spool::default(), lock, data_dir, size: 0 }
+    }
+
     /// Checks the size of an archive, in bytes.
     ///
     /// # Errors

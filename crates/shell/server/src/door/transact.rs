@@ -6,8 +6,7 @@ use std::sync::Arc;
 use model::{Caller, TxnError, TxnOperation, TxnResult, rights::Authorizer};
 use state::{Accepted, Command, Refusal, Seen, Sight, Store};
 
-use super::Door;
-use crate::{Consistency, Identity, RpcError, rt};
+use crate::{Consistency, Identity, RpcError, acl::AclResolver, replica::Replica, rt};
 
 /// What a transaction yields.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,61 +58,55 @@ impl Told {
     }
 }
 
-impl Door {
-    /// Carries out all operations or none. The inner error says what was wrong with which.
-    ///
-    /// # Errors
-    /// [`RpcError::NoLeader`], and others when the log could not take it.
-    pub async fn transact(
-        &self,
-        caller: &Caller,
-        operations: Vec<TxnOperation>,
-        consistency: Consistency,
-    ) -> Result<Result<Transacted, Vec<TxnError>>, RpcError> {
-        let (count, writes) = (operations.len(), operations.iter().any(TxnOperation::is_write));
-        if writes || consistency != Consistency::Stale {
-            self.server.ready_soon().await?;
+/// Authorizes each operation, then runs the transaction: through the log only if it writes.
+pub(super) async fn execute(
+    replica: &Replica,
+    acl: &AclResolver,
+    caller: &Caller,
+    operations: Vec<TxnOperation>,
+    consistency: Consistency,
+) -> Result<Result<Transacted, Vec<TxnError>>, RpcError> {
+    let (count, writes) = (operations.len(), operations.iter().any(TxnOperation::is_write));
+    if writes || consistency != Consistency::Stale {
+        replica.ready_soon().await?;
+    }
+    let identity = acl.resolve(caller)?;
+    let store = replica.store();
+    let forbidden: Vec<TxnError> = operations
+        .iter()
+        .enumerate()
+        .filter_map(|(place, operation)| {
+            let refusal = identity.permit(caller, &store.required_for(operation)).err()?;
+            Some(TxnError::new(place, refusal))
+        })
+        .collect();
+    if !forbidden.is_empty() {
+        return Ok(Err(forbidden));
+    }
+    let Told { operations, places, absent } = Told::of(operations, &store, &identity);
+    let is_cut = places.len() + absent.len() < count;
+    let renumbered = |mut errors: Vec<TxnError>| {
+        for error in &mut errors {
+            let place = usize::try_from(error.op_index).ok().and_then(|at| places.get(at));
+            error.op_index = place.copied().unwrap_or(error.op_index);
         }
-        let identity = self.server.who_is(caller)?;
-        let store = self.server.store();
-        let forbidden: Vec<TxnError> = operations
-            .iter()
-            .enumerate()
-            .filter_map(|(place, operation)| {
-                let refusal = identity.permit(caller, &store.required_for(operation)).err()?;
-                Some(TxnError::new(place, refusal))
-            })
-            .collect();
-        if !forbidden.is_empty() {
-            return Ok(Err(forbidden));
-        }
-        let Told { operations, places, absent } = Told::of(operations, &store, &identity);
-        let is_cut = places.len() + absent.len() < count;
-        let renumbered = |mut errors: Vec<TxnError>| {
-            for error in &mut errors {
-                let place = usize::try_from(error.op_index).ok().and_then(|at| places.get(at));
-                error.op_index = place.copied().unwrap_or(error.op_index);
-            }
-            errors
-        };
-        if !absent.is_empty() {
-            // Nothing is carried out, but the answer names all that is wrong.
-            let mut errors = store.read_txn(&operations).map_or_else(renumbered, |_| Vec::new());
-            errors.extend(absent);
-            errors.sort_by_key(|error| error.op_index);
-            return Ok(Err(errors));
-        }
-        if !writes {
-            let read = store.read_txn(&operations).map_err(renumbered);
-            return Ok(read.map(|rows| Transacted::seen(rows, is_cut, &identity)));
-        }
-        match self.server.commit(rt::request_id(), Command::Txn(operations)).await {
-            Ok(Accepted::Results(results)) => Ok(Ok(Transacted::seen(results, is_cut, &identity))),
-            Ok(_) => {
-                Err(RpcError::Internal("the transaction has no results; please report it".into()))
-            }
-            Err(RpcError::Rejected(Refusal::Txn(errors))) => Ok(Err(renumbered(errors))),
-            Err(error) => Err(error),
-        }
+        errors
+    };
+    if !absent.is_empty() {
+        // Nothing is carried out, but the answer names all that is wrong.
+        let mut errors = store.read_txn(&operations).map_or_else(renumbered, |_| Vec::new());
+        errors.extend(absent);
+        errors.sort_by_key(|error| error.op_index);
+        return Ok(Err(errors));
+    }
+    if !writes {
+        let read = store.read_txn(&operations).map_err(renumbered);
+        return Ok(read.map(|rows| Transacted::seen(rows, is_cut, &identity)));
+    }
+    match replica.commit(rt::request_id(), Command::Txn(operations)).await {
+        Ok(Accepted::Results(results)) => Ok(Ok(Transacted::seen(results, is_cut, &identity))),
+        Ok(_) => Err(RpcError::Internal("the transaction has no results; please report it".into())),
+        Err(RpcError::Rejected(Refusal::Txn(errors))) => Ok(Err(renumbered(errors))),
+        Err(error) => Err(error),
     }
 }

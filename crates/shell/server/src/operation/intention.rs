@@ -11,7 +11,7 @@ use model::{
 use serde::{Deserialize, Serialize};
 use state::{Answer, Command, Query, RequestId, Store};
 
-use crate::{RpcError, Server};
+use crate::{RpcError, replica::Replica};
 
 /// Number of attempts, if others write the same entry at the same time.
 const ATTEMPTS: u32 = 16;
@@ -33,48 +33,43 @@ impl ChangeIntention {
     }
 }
 
-impl Server {
-    /// Changes an intention. If others write the same entry at that moment, their changes are kept.
-    pub(super) async fn change_intention(
-        &self,
-        request: RequestId,
-        wanted: ChangeIntention,
-    ) -> Result<(), RpcError> {
-        let ChangeIntention(change) = wanted;
-        self.ready_soon().await?;
-        let failed = |refusal| RpcError::InvalidRequest(format!("{refusal}"));
-        for attempt in 0..ATTEMPTS {
-            // Each attempt may be another command, so each needs an id of its own.
-            let RequestId(high, low) = request;
-            let id = RequestId(high, low.wrapping_add(u64::from(attempt)));
-            if self.has_done(id)? {
-                return Ok(());
-            }
-            let store = self.store();
-            let destination = destination(&change, &store).map_err(failed)?;
-            let old = entry_of(&store, &destination);
-            let old = old.as_deref().and_then(ServiceIntentions::of);
-            let Some(new) = change.apply(old, self.now()).map_err(failed)? else { return Ok(()) };
-            let cas = Some(old.map_or(0, |old| old.modify_index));
-            let Service { name, tenancy } = destination;
-            let command = match new.sources.is_empty() {
-                true => Command::ConfigDelete {
-                    tenancy,
-                    kind: ServiceIntentions::KIND.into(),
-                    name,
-                    cas,
-                },
-                false => {
-                    let entry = ConfigEntry::ServiceIntentions(new);
-                    Command::ConfigPut { tenancy, entry, cas }
-                }
-            };
-            if self.commit(id, command).await?.is_done() {
-                return Ok(());
-            }
+/// Changes an intention. If others write the same entry at that moment, their changes are kept.
+pub(super) async fn change_intention(
+    replica: &Replica,
+    request: RequestId,
+    wanted: ChangeIntention,
+) -> Result<(), RpcError> {
+    let ChangeIntention(change) = wanted;
+    replica.ready_soon().await?;
+    let failed = |refusal| RpcError::InvalidRequest(format!("{refusal}"));
+    for attempt in 0..ATTEMPTS {
+        // Each attempt may be another command, so each needs an id of its own.
+        let RequestId(high, low) = request;
+        let id = RequestId(high, low.wrapping_add(u64::from(attempt)));
+        if replica.has_done(id)? {
+            return Ok(());
         }
-        Err(RpcError::Conflict("others keep writing these intentions; try again".to_owned()))
+        let store = replica.store();
+        let destination = destination(&change, &store).map_err(failed)?;
+        let old = entry_of(&store, &destination);
+        let old = old.as_deref().and_then(ServiceIntentions::of);
+        let Some(new) = change.apply(old, replica.now()).map_err(failed)? else { return Ok(()) };
+        let cas = Some(old.map_or(0, |old| old.modify_index));
+        let Service { name, tenancy } = destination;
+        let command = match new.sources.is_empty() {
+            true => {
+                Command::ConfigDelete { tenancy, kind: ServiceIntentions::KIND.into(), name, cas }
+            }
+            false => {
+                let entry = ConfigEntry::ServiceIntentions(new);
+                Command::ConfigPut { tenancy, entry, cas }
+            }
+        };
+        if replica.commit(id, command).await?.is_done() {
+            return Ok(());
+        }
     }
+    Err(RpcError::Conflict("others keep writing these intentions; try again".to_owned()))
 }
 
 /// Whose entry the change is about. An intention that is named by its UUID is looked for.

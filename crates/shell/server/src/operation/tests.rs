@@ -1,9 +1,9 @@
 //! A request that is sent again, because its answer was lost on the way, is done once.
 
-use std::{net::Ipv4Addr, time::Duration};
+use std::{collections::BTreeMap, net::Ipv4Addr, time::Duration};
 
 use model::{
-    ConfigEntry, Secret,
+    ConfigEntry, PeeringToken, Secret,
     connect::CaSettings,
     intention::{IntentionChange, Service},
     peering::PeeringSwitch,
@@ -12,7 +12,7 @@ use model::{
 use serde_json::json;
 
 use super::*;
-use crate::{ServerOptions, rt};
+use crate::{Server, ServerOptions, rt};
 
 async fn server() -> Server {
     let server = Server::open(ServerOptions {
@@ -56,7 +56,7 @@ async fn token(server: &Server, request: RequestId) -> String {
         meta: BTreeMap::new(),
         server_external_addresses: vec!["10.0.0.1:8503".to_owned()],
     };
-    let outcome = server.operate(request, wanted.into()).await.unwrap();
+    let outcome = server.door().backend().operations.operate(request, wanted.into()).await.unwrap();
     GenerateToken::outcome(outcome).unwrap().token.expose().clone()
 }
 
@@ -86,7 +86,7 @@ async fn an_intention_that_is_created_twice_by_one_request_is_there_once() {
     let wanted = ChangeIntention(change);
     let request = rt::request_id();
     for _ in 0..2 {
-        server.operate(request, wanted.clone().into()).await.unwrap();
+        server.door().backend().operations.operate(request, wanted.clone().into()).await.unwrap();
     }
     server.shutdown().await;
 }

@@ -10,9 +10,24 @@ use model::{
 use peering::{LinkStatus, ServiceName, StreamRecord, Verified, reported_state};
 use state::Answer;
 
-use crate::{Server, streams::DialFailure};
+use super::{
+    Seen,
+    streams::{DialFailure, Registry},
+};
+use crate::replica::Replica;
 
-impl Server {
+/// Merges the status of running streams into stored peering rows.
+#[derive(Clone, Debug)]
+pub(crate) struct StreamOverlay {
+    replica: Replica,
+    streams: Arc<Registry>,
+}
+
+impl StreamOverlay {
+    pub(super) const fn new(replica: Replica, streams: Arc<Registry>) -> Self {
+        Self { replica, streams }
+    }
+
     /// The answer with the states and times of running streams.
     pub(crate) fn with_live_streams(&self, answer: Answer) -> Answer {
         match answer {
@@ -28,7 +43,7 @@ impl Server {
         let (mut row, link) = self.live_state(row);
         if let Some(link) = &link {
             let is_live = row.peering.state.is_live();
-            row.peering.stream_status = stream_status(link, is_live, self.clock().behind());
+            row.peering.stream_status = stream_status(link, is_live, self.replica.clock().behind());
         }
         // Until the peer has sent its list, and after its end until all is removed, what is stored
         // counts.
@@ -42,7 +57,7 @@ impl Server {
     /// imported rows asks for it, so it must not cost more for a peer with more services.
     pub(crate) fn live_state(&self, row: &StoredPeering) -> (StoredPeering, Option<LinkStatus>) {
         let mut row = row.clone();
-        let (store, streams) = (self.store(), self.streams());
+        let (store, streams) = (self.replica.store(), &self.streams);
         let had_stream = store.had_stream(&row.peering);
         let record = match streams.record(&row.peering.id) {
             Some(record) => record,
@@ -50,7 +65,7 @@ impl Server {
             None => return (row, None),
         };
         let dial_failure = streams.dial_failures(&row.peering.id).pop();
-        let (now, behind) = (self.clock().millis(), self.clock().behind());
+        let (now, behind) = (self.replica.clock().millis(), self.replica.clock().behind());
         row.peering.state = reported_state(row.peering.state, &record, had_stream, now);
         // A peering that is over has no imported data left that could be fresh.
         let is_live = row.peering.state.is_live();
@@ -69,11 +84,16 @@ impl Server {
     /// What is stored of the peer's services, as its list would name them.
     fn stored_services(&self, row: &StoredPeering) -> Vec<Str> {
         let Peering { partition, name, remote, .. } = &row.peering;
-        let names = self.store().imported_from(partition, name).into_iter();
+        let names = self.replica.store().imported_from(partition, name).into_iter();
         let named = |QualifiedName { namespace, name }| {
             ServiceName { partition: remote.partition.clone(), namespace, name }.to_string().into()
         };
         names.map(named).collect()
+    }
+
+    /// Marks the current status, so that a cached result can tell when it is outdated.
+    pub(crate) fn seen(&self) -> Seen {
+        self.streams.seen()
     }
 }
 

@@ -14,14 +14,17 @@ use state::exports::Affected;
 use tonic::{Code, Status, Streaming};
 use wire::peerstream::ReplicationMessage;
 
+use super::{PeeringManager, streams::Control};
 use crate::{
-    RpcError, Server,
+    RpcError,
     rt::{
         self, Instant,
         channel::mpsc::{self, error::TrySendError},
     },
-    streams::Control,
 };
+
+/// Capacity of the queue of frames that wait for the transport.
+pub(crate) const OUTBOUND_FRAMES: usize = 16;
 
 /// How a stream ended.
 #[derive(Debug)]
@@ -48,7 +51,7 @@ type Commit = Pin<Box<dyn Future<Output = Result<(), WriteError>> + Send>>;
 
 /// One running stream.
 pub(crate) struct Pump {
-    pub(crate) server: Server,
+    pub(crate) peerings: PeeringManager,
     pub(crate) link: Link,
     /// Our id of the peering.
     pub(crate) id: Str,
@@ -65,17 +68,17 @@ pub(crate) struct Pump {
 impl Pump {
     /// Pumps until the stream ends, and records how.
     pub(crate) async fn run(mut self) -> End {
-        let (server, id, epoch) = (self.server.clone(), self.id.clone(), self.epoch);
+        let (peerings, id, epoch) = (self.peerings.clone(), self.id.clone(), self.epoch);
         let end = self.pump().await;
         let error = match &end {
             End::Broken { status } => Some(status.message().to_owned()),
             End::Done { .. } | End::Replaced => None,
         };
         // The end of a peering that is over is no news.
-        if let Some(error) = error.as_ref().filter(|_| server.is_live(&id)) {
+        if let Some(error) = error.as_ref().filter(|_| peerings.is_live(&id)) {
             tracing::warn!(peer_name = %self.peer_name, peering_id = %id, %error, "stream with peer broke");
         }
-        server.streams().end(&id, epoch, error, server.clock().millis());
+        peerings.streams.end(&id, epoch, error, peerings.replica.clock().millis());
         end
     }
 
@@ -84,7 +87,7 @@ impl Pump {
         let mut commit: Option<Commit> = None;
         let mut peer_open = true;
         // Changes from here on are told one by one.
-        let index = self.server.store().index();
+        let index = self.peerings.replica.store().index();
         self.handle(Event::ExportsChanged(ExportsChanged { index, ..ExportsChanged::default() }));
         loop {
             let blocked = match self.settle_beside(&mut writer, &mut commit).await {
@@ -98,7 +101,8 @@ impl Pump {
                 Ok(false) => {}
                 Err(end) => return end,
             }
-            let timeout = self.link.next_timeout().map(|at| self.server.clock().instant_of(at));
+            let timeout =
+                self.link.next_timeout().map(|at| self.peerings.replica.clock().instant_of(at));
             let read = peer_open && self.link.is_ready();
             let event = tokio::select! {
                 frame = self.inbound.message(), if read => match frame {
@@ -124,7 +128,7 @@ impl Pump {
                 },
                 result = pending(&mut commit) => {
                     commit = None;
-                    writer.written(result, &self.server.store());
+                    writer.written(result, &self.peerings.replica.store());
                     continue;
                 }
                 control = self.control.recv() => match control {
@@ -134,7 +138,7 @@ impl Pump {
                 },
                 () = sleep_until(timeout) => Event::Timer,
                 () = room(self.outbound.as_ref()), if blocked => continue,
-                () = self.server.stopping() => return End::Replaced,
+                () = self.peerings.tasks.stopping() => return End::Replaced,
             };
             self.handle(event);
         }
@@ -151,7 +155,7 @@ impl Pump {
     }
 
     fn handle(&mut self, event: Event) {
-        self.link.handle(event, self.server.clock().millis());
+        self.link.handle(event, self.peerings.replica.clock().millis());
     }
 
     /// Takes the writer's steps, until it waits for a commit or has nothing to do; whether the link
@@ -162,11 +166,11 @@ impl Pump {
         commit: &mut Option<Commit>,
     ) -> Result<bool, End> {
         let mut told = false;
-        let store = self.server.store();
+        let store = self.peerings.replica.store();
         while let Some(step) = writer.next_step(&store) {
             match step {
                 ImportStep::Write(attempt) => {
-                    *commit = Some(Box::pin(committed(self.server.clone(), *attempt)));
+                    *commit = Some(Box::pin(committed(self.peerings.clone(), *attempt)));
                 }
                 ImportStep::Tell(event) => {
                     if let Event::Imported { result: Err(error), .. } = &event {
@@ -200,7 +204,7 @@ impl Pump {
             }
         };
         *commit = None;
-        writer.written(written, &self.server.store());
+        writer.written(written, &self.peerings.replica.store());
         settled
     }
 
@@ -211,7 +215,7 @@ impl Pump {
                 self.carry_out(effect, writer).await?;
             }
             let (sent, blocked) = self.transmit()?;
-            let arrival = self.server.streams().update(&self.id, self.epoch, self.link.status());
+            let arrival = self.peerings.streams.update(&self.id, self.epoch, self.link.status());
             self.announce(arrival);
             if blocked || !sent {
                 return Ok(blocked);
@@ -221,7 +225,7 @@ impl Pump {
 
     fn announce(&self, arrival: Option<Arrival>) {
         let peer = &self.peer_name;
-        match arrival.filter(|_| self.server.is_live(&self.id)) {
+        match arrival.filter(|_| self.peerings.is_live(&self.id)) {
             None => {}
             Some(Arrival::Connected) => tracing::info!("peer {peer} is connected"),
             Some(Arrival::Back { after }) => {
@@ -251,8 +255,8 @@ impl Pump {
         let mut termination = Termination::new(self.id.clone(), self.epoch);
         loop {
             let result = tokio::select! {
-                result = committed(self.server.clone(), termination.next_write()) => result,
-                () = self.server.stopping() => return Err(End::Replaced),
+                result = committed(self.peerings.clone(), termination.next_write()) => result,
+                () = self.peerings.tasks.stopping() => return Err(End::Replaced),
             };
             let error = result.as_ref().err().map(ToString::to_string);
             match termination.written(result) {
@@ -279,8 +283,8 @@ impl Pump {
                 // The transport is gone; reading tells why.
                 Err(TrySendError::Closed(())) => return Ok((false, false)),
             };
-            let exports = self.server.exports_to(&self.partition, &self.peer_name);
-            match self.link.poll_transmit(self.server.clock().millis(), &exports) {
+            let exports = self.peerings.exports_to(&self.partition, &self.peer_name);
+            match self.link.poll_transmit(self.peerings.replica.clock().millis(), &exports) {
                 Some(frame) => permit.send(Ok(frame)),
                 None => return Ok((sent, false)),
             }
@@ -296,9 +300,11 @@ impl Pump {
                 batch.store.index(),
                 Affected::by(&batch.store, &self.partition, &batch.touched),
             ),
-            Change::Rescan => {
-                ExportsChanged::everything(&self.server.store(), &self.partition, &self.peer_name)
-            }
+            Change::Rescan => ExportsChanged::everything(
+                &self.peerings.replica.store(),
+                &self.partition,
+                &self.peer_name,
+            ),
         })
     }
 
@@ -317,11 +323,11 @@ impl Pump {
 }
 
 /// Commits a command when its time has come.
-async fn committed(server: Server, attempt: WriteAttempt) -> Result<(), WriteError> {
+async fn committed(peerings: PeeringManager, attempt: WriteAttempt) -> Result<(), WriteError> {
     if !attempt.wait.is_zero() {
         rt::sleep(attempt.wait).await;
     }
-    match server.command(attempt.command).await {
+    match peerings.replica.command(attempt.command).await {
         Ok(_) => Ok(()),
         Err(RpcError::Rejected(refusal)) => Err(WriteError::Refused(refusal)),
         Err(RpcError::TooLarge(text)) => Err(WriteError::TooLarge(text)),

@@ -1,3 +1,3 @@
 //! The server from the outside.
 
-mod duties;
+mod leader_tasks;

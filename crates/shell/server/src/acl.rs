@@ -1,0 +1,48 @@
+//! Access control on the server: resolving tokens, and writing ACL objects.
+//!
+//! [`AclResolver`] is on the path of every request and only reads. The writers run on the leader, as
+//! operations, because they draw IDs and secrets or call identity providers, none of which the
+//! deterministic state store may do:
+//!
+//! - [`TokenWriter`] creates, updates and clones tokens, and bootstraps the first one.
+//! - [`AclObjectWriter`] validates and writes policies, roles, auth methods and binding rules.
+//! - [`LoginManager`] verifies a credential with its auth method and issues a token for it.
+//! - [`maintenance`] is the leader task that writes built-in objects and deletes expired tokens.
+//!
+//! Nothing invalidates the resolver explicitly: it watches the rows that the writers commit.
+
+mod identities;
+mod identity;
+mod login;
+pub(crate) mod maintenance;
+mod objects;
+mod provider_keys;
+mod resolver;
+mod rule_cache;
+mod tokens;
+
+use crate::{RpcError, replica::uuid_of};
+use model::{Str, acl::is_uuid};
+use state::RequestId;
+
+pub use identity::Identity;
+pub(crate) use login::LoginManager;
+pub use login::{BeginOidc, LogIn, Proof};
+pub(crate) use objects::AclObjectWriter;
+pub use objects::{AclObject, SetAclObject};
+pub(crate) use resolver::AclResolver;
+pub(crate) use tokens::TokenWriter;
+pub use tokens::{BootstrapAcl, SetToken};
+
+/// The ID of an object, and whether it is new: then its ID is made of that of the request, so that
+/// a request that is sent again finds what it has made.
+fn drawn(id: &Str, request: RequestId, refusal: &str) -> Result<(Str, bool), RpcError> {
+    if id.is_empty() {
+        return Ok((uuid_of(request), true));
+    }
+    if is_uuid(id) {
+        Ok((id.clone(), false))
+    } else {
+        Err(RpcError::InvalidRequest(refusal.to_owned()))
+    }
+}

@@ -1,0 +1,213 @@
+//! Log in: somebody whom an auth method vouches for gets a token with the rights that binding rules
+//! give them.
+//!
+//! A login verifies the credential (`providers`, `oidc`), evaluates the method's binding rules
+//! against the verified claims, and commits a token with the resulting roles and identities. The
+//! only state is a cache of the providers' public keys. A pending OIDC login travels in its signed
+//! `state` parameter, so it survives a change of leader.
+
+mod oidc;
+mod providers;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use model::{
+    Secret, Str, Tenancy,
+    acl::{
+        AuthMethod, BindingRule, Token,
+        login::{Attributes, Binding, Method, bind, check_binding_rule, token_name},
+    },
+};
+use serde::{Deserialize, Serialize};
+use state::{AclCommand, AclQuery, Answer, Query, RequestId};
+
+use super::{TokenWriter, drawn, provider_keys::ProviderKeys};
+use crate::{RpcError, error::invalid, replica::Replica};
+
+pub use self::oidc::BeginOidc;
+
+/// What somebody shows to get a token.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LogIn {
+    /// Where the method is.
+    pub tenancy: Tenancy,
+    /// Its name.
+    pub method: Str,
+    /// What proves it.
+    pub proof: Proof,
+}
+
+/// What proves who somebody is.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Proof {
+    /// A text that they have.
+    Bearer {
+        /// The text.
+        text: Secret<String>,
+        /// For people: what the token is for.
+        meta: BTreeMap<Str, Str>,
+    },
+    /// What their browser has brought back from an OpenID provider.
+    Code {
+        /// The provider's code.
+        code: Secret<String>,
+        /// Which login it ends.
+        state: String,
+        /// What whoever began the login has drawn.
+        nonce: Secret<String>,
+    },
+}
+
+/// Exchanges credentials of auth methods for tokens.
+#[derive(Debug)]
+pub(crate) struct LoginManager {
+    replica: Replica,
+    tokens: TokenWriter,
+    provider_keys: ProviderKeys,
+}
+
+impl LoginManager {
+    pub(crate) fn new(replica: Replica, tokens: TokenWriter) -> Self {
+        Self { provider_keys: ProviderKeys::default(), replica, tokens }
+    }
+
+    /// Makes the token of a login.
+    ///
+    /// # Errors
+    /// When the method does not vouch for the caller, or no rule gives them anything.
+    pub(crate) async fn log_in(
+        &self,
+        request: RequestId,
+        wanted: LogIn,
+    ) -> Result<Arc<Token>, RpcError> {
+        self.replica.ready_soon().await?;
+        let LogIn { tenancy, method, proof } = wanted;
+        let (method, provider) = self.provider(&tenancy, &method)?;
+        let (caller, meta) = match proof {
+            Proof::Bearer { text, meta } => {
+                let caller =
+                    providers::identify(&provider, &self.provider_keys, text.expose()).await;
+                (caller.map_err(RpcError::InvalidRequest)?, meta)
+            }
+            Proof::Code { code, state, nonce } => {
+                let settings = oidc::settings(&method, &provider)?;
+                let login = settings.login(&method.name, &state, nonce.expose(), providers::now());
+                let Some(login) = login else { return Err(oidc::unknown_state()) };
+                let kept = &self.provider_keys;
+                let caller = oidc::redeem(settings, kept, &login, &state, code.expose()).await;
+                (caller.map_err(RpcError::InvalidRequest)?, login.meta)
+            }
+        };
+        self.token_for(request, &method, &caller, &meta).await
+    }
+
+    fn provider(&self, place: &Tenancy, name: &Str) -> Result<(Arc<AuthMethod>, Method), RpcError> {
+        let Some(method) = self.auth_method(place, name) else {
+            let text = format!("ACL not found: auth method {name:?} not found");
+            return Err(RpcError::PermissionDenied(text));
+        };
+        let provider = Method::of(&method).map_err(invalid)?;
+        Ok((method, provider))
+    }
+
+    async fn token_for(
+        &self,
+        request: RequestId,
+        method: &AuthMethod,
+        caller: &Attributes,
+        meta: &BTreeMap<Str, Str>,
+    ) -> Result<Arc<Token>, RpcError> {
+        let tenancy = method.tenancy();
+        let rules =
+            AclQuery::BindingRules { tenancy: tenancy.clone(), method: method.name.clone() };
+        let rules = match self.replica.store().answer(&Query::Acl(rules)).0 {
+            Answer::AclBindingRules(rules) => rules,
+            _ => Vec::new(),
+        };
+        let rules = rules.iter().map(|rule| &**rule);
+        let Binding { grants, roles } =
+            bind(rules, caller, &self.replica.options().datacenter).map_err(invalid)?;
+        let mut token = Token::new(&tenancy, "".into(), Secret::default());
+        token.name = token_name(method, caller).map_err(invalid)?;
+        token.description = description(meta).into();
+        token.local = &*method.token_locality != "global";
+        token.auth_method = method.name.clone();
+        (token.grants, token.roles) = (grants, roles);
+        let token = self.tokens.new_token(request, token, method.max_token_ttl.0)?;
+        self.tokens.write_token(request, token, true).await
+    }
+
+    fn auth_method(&self, place: &Tenancy, name: &Str) -> Option<Arc<AuthMethod>> {
+        let query = AclQuery::AuthMethod(place.clone(), name.clone());
+        match self.replica.store().answer(&Query::Acl(query)).0 {
+            Answer::AclAuthMethods(found) => found.into_iter().next(),
+            _ => None,
+        }
+    }
+
+    /// Checks an auth method, also that its provider can be asked.
+    pub(super) async fn auth_method_command(
+        &self,
+        mut method: AuthMethod,
+    ) -> Result<AclCommand, RpcError> {
+        method.validate().map_err(invalid)?;
+        if let Some(stored) = self.auth_method(&method.tenancy(), &method.name) {
+            if method.kind.is_empty() {
+                method.kind = stored.kind.clone();
+            } else if method.kind != stored.kind {
+                let text = "the Type field of an Auth Method is immutable";
+                return Err(RpcError::InvalidRequest(text.to_owned()));
+            }
+        }
+        let provider = Method::validated(&method).map_err(invalid)?;
+        let unusable = |reason| RpcError::InvalidRequest(format!("Invalid Auth Method: {reason}"));
+        providers::try_provider(&provider, &self.provider_keys).await.map_err(unusable)?;
+        Ok(AclCommand::AuthMethodPut(method))
+    }
+
+    /// Checks a binding rule against what its method can know.
+    pub(super) fn binding_rule_command(
+        &self,
+        request: RequestId,
+        rule: &BindingRule,
+    ) -> Result<(AclCommand, AclQuery), RpcError> {
+        let (id, create) = drawn(&rule.id, request, "Binding Rule ID invalid UUID")?;
+        let mut rule = BindingRule { id, ..rule.clone() };
+        let query = AclQuery::BindingRule(rule.tenancy(), rule.id.clone());
+        if !create && rule.auth_method.is_empty() {
+            let stored = match self.replica.store().answer(&Query::Acl(query.clone())).0 {
+                Answer::AclBindingRules(found) => found.into_iter().next(),
+                _ => None,
+            };
+            rule.auth_method = stored.map(|stored| stored.auth_method.clone()).unwrap_or_default();
+        }
+        let refused = |text: String| Err(RpcError::InvalidRequest(text));
+        if rule.auth_method.is_empty() {
+            return refused("Invalid Binding Rule: no AuthMethod is set".to_owned());
+        }
+        let Some(method) = self.auth_method(&rule.tenancy(), &rule.auth_method) else {
+            return refused(format!("cannot find auth method with name {:?}", rule.auth_method));
+        };
+        let provider = Method::of(&method).map_err(invalid)?;
+        check_binding_rule(&rule, provider.blank()).map_err(invalid)?;
+        Ok((AclCommand::BindingRulePut { rule, create }, query))
+    }
+
+    /// Where a browser can log in.
+    ///
+    /// # Errors
+    /// When the method is of another type, or the browser may not come back to where it should.
+    pub(crate) async fn begin_oidc(&self, wanted: BeginOidc) -> Result<String, RpcError> {
+        self.replica.ready_soon().await?;
+        let (method, provider) = self.provider(&wanted.tenancy, &wanted.method)?;
+        oidc::login_url(&method, &provider, wanted).await
+    }
+}
+
+fn description(meta: &BTreeMap<Str, Str>) -> String {
+    const TEXT: &str = "token created via login";
+    match serde_json::to_string(meta) {
+        Ok(json) if !meta.is_empty() => format!("{TEXT}: {json}"),
+        _ => TEXT.to_owned(),
+    }
+}

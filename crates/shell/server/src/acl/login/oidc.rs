@@ -1,0 +1,171 @@
+//! Logging in at an OpenID provider with a browser.
+
+use std::collections::BTreeMap;
+
+use http::Method as Verb;
+use model::{
+    Secret, Str, Tenancy,
+    acl::{
+        AuthMethod,
+        login::{Attributes, ClientAuth, Jwt, Method, OidcLogin, OidcSettings},
+    },
+};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::providers::{check_signature, endpoint, facts, fetch_ok, json_of, now};
+use crate::{
+    RpcError,
+    acl::provider_keys::ProviderKeys,
+    error::invalid,
+    fetch::{Fetch, Retry, shown_url},
+    rt,
+};
+
+/// A wish to log in with a browser.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct BeginOidc {
+    /// Where the method is.
+    pub tenancy: Tenancy,
+    /// Its name.
+    pub method: Str,
+    /// Where the provider sends the browser to.
+    pub redirect: Str,
+    /// Random: whoever ends the login must know it.
+    pub nonce: Secret<String>,
+    /// For people: what the token is for.
+    pub meta: BTreeMap<Str, Str>,
+}
+
+/// Builds the provider's authorization URL, with a signed `state` that carries the login.
+pub(super) async fn login_url(
+    method: &AuthMethod,
+    provider: &Method,
+    wanted: BeginOidc,
+) -> Result<String, RpcError> {
+    let BeginOidc { redirect, nonce, meta, .. } = wanted;
+    let settings = settings(method, provider)?;
+    settings.check_redirect(&redirect).map_err(invalid)?;
+    let discovery = facts(&settings.provider, &settings.ca).await;
+    let endpoint = discovery.and_then(|found| endpoint(&found, "authorization_endpoint"));
+    let endpoint = endpoint.map_err(RpcError::InvalidRequest)?;
+    let login = OidcLogin { redirect, meta, began: now(), salt: (rt::random(), rt::random()) };
+    let state = settings.state(&method.name, &login, nonce.expose());
+    Ok(settings.login_url(&endpoint, &login, &state))
+}
+
+pub(super) fn settings<'m>(
+    method: &AuthMethod,
+    provider: &'m Method,
+) -> Result<&'m OidcSettings, RpcError> {
+    let Method::Oidc(settings) = provider else {
+        let AuthMethod { name, kind, .. } = method;
+        let text = format!("auth method {name:?} is of type {kind:?}, and not \"oidc\"");
+        return Err(RpcError::InvalidRequest(text));
+    };
+    Ok(settings)
+}
+
+pub(super) fn unknown_state() -> RpcError {
+    RpcError::InvalidRequest("Provider login failed: Expired or missing OAuth state.".to_owned())
+}
+
+/// Finds out who has logged in, with the provider's code.
+pub(super) async fn redeem(
+    settings: &OidcSettings,
+    kept: &ProviderKeys,
+    login: &OidcLogin,
+    state: &str,
+    code: &str,
+) -> Result<Attributes, String> {
+    let failed = |reason: String| format!("Provider login failed: {reason}");
+    if code.is_empty() {
+        return Err(failed("OAuth code parameter not provided".to_owned()));
+    }
+    let discovery = facts(&settings.provider, &settings.ca).await.map_err(failed)?;
+    let answer = exchange(settings, &discovery, login, state, code).await;
+    let answer = answer.map_err(|error| failed(format!("Error exchanging oidc code: {error}")))?;
+    let unverified = |reason: String| format!("Token verification failed: {reason}");
+    let Some(token) = answer["id_token"].as_str() else {
+        return Err(unverified("No id_token found in response.".to_owned()));
+    };
+    let jwt = Jwt::parse(token).map_err(|reason| unverified(reason.to_owned()))?;
+    check_signature(&settings.tokens, kept, &jwt).await.map_err(unverified)?;
+    let checked = settings.check(&jwt, state, now());
+    checked.map_err(|error| unverified(error.to_string()))?;
+    // Few methods need these claims, so the login goes on without them, as in Consul.
+    let more = userinfo(settings, kept, &discovery, &answer).await.unwrap_or_else(|error| {
+        tracing::warn!(error, "failed to read an OIDC provider's userinfo; its claims are absent");
+        Value::Null
+    });
+    settings.identify(jwt.claims, more).map_err(|error| unverified(error.to_string()))
+}
+
+/// The ways to authenticate the token request, in the order in which they are tried.
+fn client_auths(settings: &OidcSettings) -> Result<Vec<ClientAuth>, String> {
+    let Some(assertion) = &settings.assertion else {
+        return Ok(vec![ClientAuth::Basic, ClientAuth::Form]);
+    };
+    let id = format!("{:016x}{:016x}", rt::random(), rt::random());
+    let jwt = assertion.jwt(&settings.client, &id, now(), pki::sign_rs256);
+    let jwt = jwt.ok_or("the key of OIDCClientAssertion cannot sign; it must be an RSA key")?;
+    Ok(vec![ClientAuth::Assertion(Secret::new(jwt))])
+}
+
+/// Redeems the code at the token endpoint. The error has the reasons of all attempts, because only
+/// the one with the authentication that the provider expects names the cause.
+async fn exchange(
+    settings: &OidcSettings,
+    discovery: &Value,
+    login: &OidcLogin,
+    state: &str,
+    code: &str,
+) -> Result<Value, String> {
+    let url = endpoint(discovery, "token_endpoint")?;
+    let shown = shown_url(&url);
+    let mut reasons = Vec::new();
+    for auth in client_auths(settings)? {
+        let (body, authorization) = settings.exchange(login, state, code, &auth);
+        let kind = "application/x-www-form-urlencoded".to_owned();
+        let mut headers = vec![
+            ("Content-Type".to_owned(), kind),
+            ("Accept".to_owned(), "application/json".to_owned()),
+        ];
+        headers.extend(authorization.map(|value| ("Authorization".to_owned(), value)));
+        let fetch = Fetch { method: Verb::POST, url: &url, ca: &settings.ca, headers, body };
+        let response = fetch.send(Retry::Never).await;
+        let response = response.map_err(|error| format!("{shown}: {error}"))?;
+        if response.status.is_success() {
+            return json_of(&response, &url);
+        }
+        reasons.push(match settings.error_of(&response.body, &auth) {
+            Some(error) => format!("{} ({error})", response.status),
+            None => response.status.to_string(),
+        });
+    }
+    reasons.dedup();
+    Err(format!("{shown} answered {}", reasons.join(", then ")))
+}
+
+/// The claims from the provider's userinfo endpoint; null if it has none.
+async fn userinfo(
+    settings: &OidcSettings,
+    kept: &ProviderKeys,
+    discovery: &Value,
+    tokens: &Value,
+) -> Result<Value, String> {
+    let (Some(url), Some(access)) =
+        (discovery["userinfo_endpoint"].as_str(), tokens["access_token"].as_str())
+    else {
+        return Ok(Value::Null);
+    };
+    let headers = vec![("Authorization".to_owned(), format!("Bearer {access}"))];
+    let fetch = Fetch { headers, ..Fetch::get(url, &settings.ca) };
+    let response = fetch_ok(&fetch, Retry::Never).await?;
+    if !response.is_of_type("application/jwt") {
+        return json_of(&response, url);
+    }
+    let jwt = Jwt::parse(&String::from_utf8_lossy(&response.body))?;
+    check_signature(&settings.tokens, kept, &jwt).await?;
+    Ok(jwt.claims)
+}

@@ -1,0 +1,256 @@
+//! Asking those who vouch for callers: whoever signed their token, Kubernetes, or AWS.
+
+use http::{Method as Verb, StatusCode};
+use model::acl::login::{
+    Attributes, AwsIamSettings, Jwt, JwtSettings, KeySet, KeySource, KubernetesSettings, Method,
+    ServiceAccount, SignedRequest, aws_error,
+};
+use serde_json::Value;
+
+use crate::{
+    acl::provider_keys::ProviderKeys,
+    fetch::{Fetch, Fetched, Retry, shown_url},
+    rt,
+};
+
+/// Where OpenID providers say what they offer.
+const DISCOVERY: &str = "/.well-known/openid-configuration";
+
+/// Finds out who shows a bearer token.
+///
+/// # Errors
+/// Why nobody vouches for them. The token is never in it.
+pub(super) async fn identify(
+    method: &Method,
+    kept: &ProviderKeys,
+    bearer: &str,
+) -> Result<Attributes, String> {
+    match method {
+        Method::Jwt(settings) => signed_by_others(settings, kept, bearer).await,
+        Method::Kubernetes(settings) => service_account(settings, bearer).await,
+        Method::AwsIam(settings) => aws_identity(settings, bearer).await,
+        Method::Oidc(_) => {
+            Err("the method is of type \"oidc\": log in there with a browser".to_owned())
+        }
+    }
+}
+
+/// Checks that a method's keys can be read and its URLs answer, as far as this can be known
+/// without a caller.
+pub(super) async fn try_provider(method: &Method, kept: &ProviderKeys) -> Result<(), String> {
+    let settings = match method {
+        Method::Jwt(settings) => settings,
+        Method::Oidc(settings) => {
+            let key = settings.assertion.as_ref().map(|assertion| assertion.key.expose());
+            if key.is_some_and(|key| pki::sign_rs256(key, b"").is_none()) {
+                return Err("OIDCClientAssertion.PrivateKey.PemKey must be an unencrypted RSA \
+                            private key of at least 2048 bits in PEM"
+                    .to_owned());
+            }
+            &settings.tokens
+        }
+        Method::Kubernetes(settings) => return check_ca("CACert", &settings.ca),
+        Method::AwsIam(_) => return Ok(()),
+    };
+    // Writing a method again is how an operator gets rid of a withdrawn key at once.
+    kept.forget(&settings.source, rt::now());
+    match &settings.source {
+        KeySource::Static(keys) => {
+            let unreadable = keys.iter().position(|key| pki::read_signing_key(key).is_none());
+            unreadable.map_or(Ok(()), |at| {
+                Err(format!(
+                    "error parsing public key JWTValidationPubKeys[{at}]: data does not contain any valid RSA, ECDSA, or ED25519 public keys"
+                ))
+            })
+        }
+        KeySource::KeySet { url, ca } => {
+            check_ca("JWKSCACert", ca)?;
+            let keys = key_set(url, ca).await;
+            keys.map(drop).map_err(|error| format!("error checking JWKSURL: {error}"))
+        }
+        KeySource::Discovery { url, ca } => {
+            check_ca("OIDCDiscoveryCACert", ca)?;
+            let found = facts(url, ca).await.and_then(|found| endpoint(&found, "jwks_uri"));
+            found.map(drop).map_err(|error| format!("error checking OIDCDiscoveryURL: {error}"))
+        }
+    }
+}
+
+/// Checks that the setting `name`, unless it is empty, holds a certificate.
+fn check_ca(name: &str, pem: &str) -> Result<(), String> {
+    if pem.is_empty() || pki::https_client(pem, Vec::new).is_ok() {
+        return Ok(());
+    }
+    Err(format!("error checking {name}: it holds no valid certificate in PEM"))
+}
+
+async fn signed_by_others(
+    settings: &JwtSettings,
+    kept: &ProviderKeys,
+    bearer: &str,
+) -> Result<Attributes, String> {
+    if bearer.is_empty() {
+        return Err("missing jwt".to_owned());
+    }
+    let jwt = Jwt::parse(bearer).map_err(|reason| format!("error parsing token: {reason}"))?;
+    check_signature(settings, kept, &jwt).await?;
+    settings.identify(&jwt, now()).map_err(|error| error.to_string())
+}
+
+/// Seconds since the Unix epoch.
+pub(super) fn now() -> i64 {
+    i64::try_from(rt::unix_millis() / 1_000).unwrap_or(i64::MAX)
+}
+
+/// Checks that a token was signed by whom the method trusts.
+pub(super) async fn check_signature(
+    settings: &JwtSettings,
+    kept: &ProviderKeys,
+    jwt: &Jwt,
+) -> Result<(), String> {
+    match &settings.source {
+        KeySource::Static(keys) => {
+            let mut keys = keys.iter().filter_map(|key| pki::read_signing_key(key));
+            match keys.any(|key| pki::is_signed_by(jwt, &key)) {
+                true => Ok(()),
+                false => Err("no known key successfully validated the token signature".to_owned()),
+            }
+        }
+        KeySource::KeySet { url, ca } => {
+            let verified = verify(jwt, settings, kept, Box::pin(key_set(url, ca))).await;
+            verified.map_err(|error| format!("error verifying token: {error}"))
+        }
+        KeySource::Discovery { url, ca } => {
+            let published = async {
+                let discovery = facts(url, ca).await?;
+                let keys = key_set(&endpoint(&discovery, "jwks_uri")?, ca).await?;
+                Ok(keys.announced_by(&discovery))
+            };
+            let verified = verify(jwt, settings, kept, Box::pin(published)).await;
+            verified.map_err(|error| format!("error validating signature: {error}"))
+        }
+    }
+}
+
+/// The URL called `name` in a discovery document.
+pub(super) fn endpoint(discovery: &Value, name: &str) -> Result<String, String> {
+    let url = discovery[name].as_str().map(str::to_owned);
+    url.ok_or_else(|| format!("the provider names no {name}"))
+}
+
+/// What an OpenID provider says of itself.
+pub(super) async fn facts(url: &str, ca: &str) -> Result<Value, String> {
+    let page = format!("{}{DISCOVERY}", url.trim_end_matches('/'));
+    let facts = fetch_json(Fetch::get(&page, ca), Retry::Never).await?;
+    let issuer = facts["issuer"].as_str().unwrap_or_default();
+    if issuer != url {
+        return Err(format!("the provider at {url:?} calls itself {issuer:?}"));
+    }
+    Ok(facts)
+}
+
+async fn key_set(url: &str, ca: &str) -> Result<KeySet, String> {
+    Ok(KeySet::read(&fetch_json(Fetch::get(url, ca), Retry::Never).await?))
+}
+
+/// Verifies a token's signature and algorithm against the cached or the `published` keys.
+async fn verify(
+    jwt: &Jwt,
+    settings: &JwtSettings,
+    kept: &ProviderKeys,
+    published: impl Future<Output = Result<KeySet, String>>,
+) -> Result<(), String> {
+    let fits = |keys: &KeySet| keys.candidates(jwt).any(|key| pki::is_signed_by(jwt, key));
+    let keys = kept.fitting(&settings.source, fits, published).await?;
+    let keys = keys.ok_or("failed to verify id token signature")?;
+    if settings.allows_algorithm(&jwt.algorithm, &keys.algorithms) {
+        return Ok(());
+    }
+    Err(format!(
+        "the token is signed with an unsupported algorithm: add {} to JWTSupportedAlgs",
+        jwt.algorithm
+    ))
+}
+
+async fn service_account(
+    settings: &KubernetesSettings,
+    bearer: &str,
+) -> Result<Attributes, String> {
+    Jwt::parse(bearer).map_err(|reason| format!("failed to parse and validate JWT: {reason}"))?;
+    let host = settings.host.trim_end_matches('/');
+    let headers = || {
+        vec![
+            ("Authorization".to_owned(), format!("Bearer {}", settings.token.expose())),
+            ("Accept".to_owned(), "application/json".to_owned()),
+            ("Content-Type".to_owned(), "application/json".to_owned()),
+        ]
+    };
+    let review = Fetch {
+        method: Verb::POST,
+        url: &format!("{host}/apis/authentication.k8s.io/v1/tokenreviews"),
+        ca: &settings.ca,
+        headers: headers(),
+        body: ServiceAccount::review(bearer).to_string(),
+    };
+    let review = fetch_json(review, Retry::WhenAsked).await;
+    let review = review.map_err(|error| format!("lookup failed: {error}"))?;
+    let account = ServiceAccount::of_review(&review).map_err(|error| error.to_string())?;
+    let ServiceAccount { namespace, name, .. } = &account;
+    let url = format!("{host}/api/v1/namespaces/{namespace}/serviceaccounts/{name}");
+    let lookup = Fetch { headers: headers(), ..Fetch::get(&url, &settings.ca) };
+    let found = fetch_json(lookup, Retry::WhenAsked).await;
+    let found = found.map_err(|error| format!("annotation lookup failed: {error}"))?;
+    Ok(account.renamed_by(&found).into())
+}
+
+async fn aws_identity(settings: &AwsIamSettings, bearer: &str) -> Result<Attributes, String> {
+    let (identity, details) = settings.requests(bearer).map_err(|error| error.to_string())?;
+    let retry = Retry::Times(settings.max_retries);
+    let identity = pass_on(identity, retry).await?;
+    let details = match details {
+        Some(request) => Some(pass_on(request, retry).await?),
+        None => None,
+    };
+    if let Some(arn) = settings.ineffective_principal() {
+        tracing::warn!(
+            arn,
+            "an entry of BoundIAMPrincipalARNs matches nothing: a wildcard is allowed only at the end"
+        );
+    }
+    settings.identify(&identity, details.as_deref()).map_err(|error| error.to_string())
+}
+
+async fn pass_on(request: SignedRequest, retry: Retry) -> Result<String, String> {
+    let SignedRequest { url, headers, body } = request;
+    let failed = |reason: String| format!("error making upstream request: {reason}");
+    let fetch = Fetch { method: Verb::POST, url: &url, ca: "", headers, body };
+    let response = fetch.send(retry).await.map_err(failed)?;
+    let text = str::from_utf8(&response.body);
+    if response.status != StatusCode::OK {
+        let code = text.ok().and_then(aws_error).map(|code| format!(" ({code})"));
+        let (status, code) = (response.status, code.unwrap_or_default());
+        return Err(failed(format!("AWS answered {status}{code}")));
+    }
+    let xml = text.ok().filter(|_| response.is_of_type("text/xml"));
+    xml.map(str::to_owned).ok_or_else(|| failed("the response of AWS is not text/xml".to_owned()))
+}
+
+/// Sends a request; a status other than 2xx is an error.
+pub(super) async fn fetch_ok(fetch: &Fetch<'_>, retry: Retry) -> Result<Fetched, String> {
+    let url = shown_url(fetch.url);
+    let response = fetch.send(retry).await.map_err(|error| format!("{url}: {error}"))?;
+    match response.status.is_success() {
+        true => Ok(response),
+        false => Err(format!("{url} answered {}", response.status)),
+    }
+}
+
+async fn fetch_json(fetch: Fetch<'_>, retry: Retry) -> Result<Value, String> {
+    json_of(&fetch_ok(&fetch, retry).await?, fetch.url)
+}
+
+/// The body of a response from `url`.
+pub(super) fn json_of(response: &Fetched, url: &str) -> Result<Value, String> {
+    serde_json::from_slice(&response.body)
+        .map_err(|_| format!("{} did not answer with JSON", shown_url(url)))
+}

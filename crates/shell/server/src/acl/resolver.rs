@@ -1,0 +1,107 @@
+//! Finding out who asks: from a secret to the rights of its token.
+//!
+//! A secret is hashed and looked up in [`Identities`]. On a miss the token, its roles and their
+//! policies are read from one version of the store, and a watch is registered on exactly those rows.
+//! The resulting [`Identity`] is valid until that watch fires or the token expires. There is no TTL:
+//! a revocation applies to the next request, and wakes the token's blocking queries through
+//! [`Identity::changed`]. Compiled rules are cached separately, by content, so tokens with the same
+//! policies share one authorizer.
+//!
+//! Unknown secrets are not cached. With ACLs disabled, every caller gets one unrestricted identity.
+
+use std::sync::Arc;
+
+use model::{
+    Caller, Str,
+    acl::{ANONYMOUS_SECRET, Policy, Token, fingerprint},
+};
+use state::{AclQuery, Answer, Query, Reader};
+
+use super::{
+    identities::Identities,
+    identity::{Identity, end_of},
+};
+use crate::{RpcError, replica::Replica, rt};
+
+/// Secrets that were words of the old access control. No token has one of them.
+const WORDS: [&str; 3] = ["allow", "deny", "manage"];
+
+/// Resolves callers to their permissions, through a cache.
+#[derive(Debug)]
+pub(crate) struct AclResolver {
+    replica: Replica,
+    identities: Identities,
+}
+
+impl AclResolver {
+    pub(crate) fn new(replica: Replica) -> Self {
+        Self { identities: Identities::new(replica.options()), replica }
+    }
+
+    /// Finds out who a caller is.
+    ///
+    /// # Errors
+    /// [`RpcError::TokenNotFound`] when there is no such token, or its time is over.
+    pub(crate) fn resolve(&self, caller: &Caller) -> Result<Arc<Identity>, RpcError> {
+        let identities = &self.identities;
+        if !self.replica.options().acl.enabled {
+            return Ok(identities.unlimited.clone());
+        }
+        let secret = match caller {
+            Caller::Agent | Caller::Server => return Ok(identities.unlimited.clone()),
+            Caller::Recovery => return Ok(identities.recovery.clone()),
+            Caller::Client(secret) => secret.as_ref().map(|secret| secret.expose().as_str()),
+        };
+        if secret.is_some_and(|secret| WORDS.contains(&secret)) {
+            return Err(RpcError::InvalidRequest("Cannot resolve root ACL".into()));
+        }
+        let key = fingerprint(secret.unwrap_or(ANONYMOUS_SECRET));
+        if let Some(known) = identities.find(&key) {
+            self.replica.metrics().count("acl.token.cache_hit");
+            return Ok(known);
+        }
+        self.replica.metrics().count("acl.token.cache_miss");
+        let began = rt::now();
+        let found = self.look_up(&key);
+        let took = rt::now().saturating_duration_since(began);
+        self.replica.metrics().measure("acl.ResolveToken", took);
+        let found = Arc::new(found?);
+        identities.remember(key, found.clone());
+        Ok(found)
+    }
+
+    /// Reads a token and all that it links to, and watches them.
+    fn look_up(&self, secret: &Str) -> Result<Identity, RpcError> {
+        // Whoever sends its secret is nobody else than who sends none.
+        let is_anonymous = *secret == fingerprint(ANONYMOUS_SECRET);
+        let now = self.replica.now();
+        let (found, index, registration) = self.replica.watched(|reader| {
+            let token = token_of(reader, secret).filter(|token| !token.is_expired(now))?;
+            Some((policies_of(reader, &token), token))
+        });
+        if found.is_none() && !is_anonymous {
+            let is_bootstrapped = self.replica.store().acl_is_bootstrapped();
+            return Err(RpcError::TokenNotFound { is_bootstrapped });
+        }
+        let (policies, found) = found.unzip();
+        let rights = self.identities.rules.authorizer(&policies.unwrap_or_default())?;
+        let end = found.as_ref().and_then(|token| end_of(token, self.replica.now()));
+        let token = found.filter(|_| !is_anonymous);
+        Ok(Identity::stored(token, rights, index, end, registration))
+    }
+}
+
+fn token_of(reader: &Reader<'_>, secret: &Str) -> Option<Arc<Token>> {
+    match reader.answer(&Query::Acl(AclQuery::OwnToken(secret.clone()))) {
+        Answer::AclTokens(mut tokens) => tokens.pop(),
+        _ => None,
+    }
+}
+
+fn policies_of(reader: &Reader<'_>, token: &Token) -> Vec<Arc<Policy>> {
+    let expanded = AclQuery::ExpandedToken(token.tenancy(), token.accessor_id.clone());
+    match reader.answer(&Query::Acl(expanded)) {
+        Answer::AclExpandedToken(Some(expanded)) => expanded.policies,
+        _ => Vec::new(),
+    }
+}

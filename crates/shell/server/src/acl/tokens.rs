@@ -1,0 +1,333 @@
+//! Make, change and copy tokens, and make the first one.
+
+use std::{io, path::PathBuf, sync::Arc};
+
+use model::{
+    Secret, Str, Tenancy,
+    acl::{Link, Token, is_uuid},
+    rights::{Access::Write, Required, Resource, Right},
+};
+use serde::{Deserialize, Serialize};
+use state::{AclCommand, AclQuery, AclRefusal, Answer, Command, Query, Refusal, RequestId};
+
+use crate::{
+    RpcError,
+    error::invalid,
+    replica::{Replica, uuid_of},
+    rt,
+};
+
+/// In this file of the data directory an operator who has lost all tokens writes the index of the
+/// last bootstrap.
+const RESET_FILE: &str = "acl-bootstrap-reset";
+
+/// A token to be written.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum SetToken {
+    /// A new one. Without accessor or secret it gets one.
+    Create {
+        /// The token.
+        token: Token,
+        /// For how long it is good, in nanoseconds; for ever if zero, unless it says when it ends.
+        ttl: i64,
+    },
+    /// One that is there, found by its accessor. All that can be changed is replaced.
+    Update {
+        /// The token. What cannot be changed must be as it is, or absent.
+        token: Token,
+        /// As with a new one; refused unless zero.
+        ttl: i64,
+    },
+    /// A new one with the rights of another.
+    Clone {
+        /// Where both are.
+        tenancy: Tenancy,
+        /// The accessor of the other.
+        accessor: Str,
+        /// For people; if empty, that of the other.
+        description: Str,
+    },
+}
+
+/// A request for the first token with all rights.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct BootstrapAcl {
+    /// The secret that it is to have.
+    pub secret: Option<Secret<String>>,
+}
+
+impl SetToken {
+    pub(crate) fn requires(&self) -> Required {
+        let tenancy = match self {
+            Self::Create { token, .. } | Self::Update { token, .. } => &token.tenancy(),
+            Self::Clone { tenancy, .. } => tenancy,
+        };
+        Right::to_all(Resource::Acl, Write, tenancy)
+    }
+}
+
+/// Completes, validates and commits ACL tokens.
+#[derive(Clone, Debug)]
+pub(crate) struct TokenWriter {
+    replica: Replica,
+}
+
+impl TokenWriter {
+    pub(crate) const fn new(replica: Replica) -> Self {
+        Self { replica }
+    }
+
+    /// Writes a token and returns it as it is stored.
+    ///
+    /// # Errors
+    /// When it cannot be, or contradicts others.
+    pub(crate) async fn set_token(
+        &self,
+        request: RequestId,
+        wanted: SetToken,
+    ) -> Result<Arc<Token>, RpcError> {
+        self.replica.ready_soon().await?;
+        let (token, create) = match wanted {
+            SetToken::Create { token, ttl } => {
+                if !token.auth_method.is_empty() {
+                    let text = "AuthMethod field is disallowed outside of login";
+                    return Err(RpcError::InvalidRequest(text.to_owned()));
+                }
+                (self.new_token(request, token, ttl)?, true)
+            }
+            SetToken::Update { token, ttl } => (self.changed_token(token, ttl)?, false),
+            SetToken::Clone { tenancy, accessor, description } => {
+                let token = self.copied_token(&tenancy, &accessor, &description)?;
+                (self.new_token(request, token, 0)?, true)
+            }
+        };
+        self.write_token(request, token, create).await
+    }
+
+    /// Writes a token that is complete.
+    pub(super) async fn write_token(
+        &self,
+        request: RequestId,
+        token: Token,
+        create: bool,
+    ) -> Result<Arc<Token>, RpcError> {
+        let token = token.normalised().map_err(invalid)?;
+        let (place, accessor) = (token.tenancy(), token.accessor_id.clone());
+        self.replica.commit(request, Command::Acl(AclCommand::TokenPut { token, create })).await?;
+        self.stored_token(&place, &accessor)
+    }
+
+    /// Draws what a new token lacks.
+    pub(super) fn new_token(
+        &self,
+        request: RequestId,
+        mut token: Token,
+        ttl: i64,
+    ) -> Result<Token, RpcError> {
+        match &*token.accessor_id {
+            "" => token.accessor_id = uuid_of(request),
+            id => Token::check_id("AccessorID", id).map_err(invalid)?,
+        }
+        match &**token.secret_id.expose() {
+            "" => token.secret_id = new_secret(),
+            id => Token::check_id("SecretID", id).map_err(invalid)?,
+        }
+        token.create_time = self.replica.now();
+        let end = token.expiration_time.take();
+        token.expiring(ttl, end).map_err(invalid)
+    }
+
+    fn changed_token(&self, token: Token, ttl: i64) -> Result<Token, RpcError> {
+        let refused = |text: String| Err(RpcError::InvalidRequest(text));
+        let accessor = &token.accessor_id;
+        if !is_uuid(accessor) {
+            return refused("AccessorID is not a valid UUID".to_owned());
+        }
+        let stored = self.replica.store().acl_token_by_accessor(accessor, self.replica.now());
+        let stored = stored.filter(|stored| stored.tenancy() == token.tenancy());
+        let Some(stored) = stored else {
+            return refused(format!("Cannot find token {accessor:?}"));
+        };
+        let secret = token.secret_id.expose();
+        if !secret.is_empty() && !stored.secret_id.matches(&token.secret_id) {
+            return refused("Changing a token's SecretID is not permitted".to_owned());
+        }
+        if token.local != stored.local {
+            return refused(format!("Cannot toggle local mode of {accessor}"));
+        }
+        if !token.auth_method.is_empty()
+            && !token.auth_method.eq_ignore_ascii_case(&stored.auth_method)
+        {
+            return refused(format!("Cannot change AuthMethod of {accessor}"));
+        }
+        let same_end = token.expiration_time.is_none_or(|end| Some(end) == stored.expiration_time);
+        if ttl != 0 || !same_end {
+            return refused(format!("Cannot change expiration time of {accessor}"));
+        }
+        let Token { name, description, grants, roles, .. } = token;
+        Ok(Token { name, description, grants, roles, ..Token::clone(&stored) })
+    }
+
+    fn copied_token(
+        &self,
+        place: &Tenancy,
+        accessor: &str,
+        description: &Str,
+    ) -> Result<Token, RpcError> {
+        let stored = self.stored_token(place, accessor)?;
+        if stored.is_expired(self.replica.now()) {
+            return Err(no_token());
+        }
+        if !stored.auth_method.is_empty() {
+            let text = "Cannot clone a token created from an auth method";
+            return Err(RpcError::InvalidRequest(text.to_owned()));
+        }
+        let description = if description.is_empty() { &stored.description } else { description };
+        Ok(Token {
+            accessor_id: "".into(),
+            secret_id: Secret::default(),
+            description: description.clone(),
+            ..Token::clone(&stored)
+        })
+    }
+
+    fn stored_token(&self, place: &Tenancy, accessor: &str) -> Result<Arc<Token>, RpcError> {
+        let query = AclQuery::Token(place.clone(), accessor.into());
+        match self.replica.store().answer(&Query::Acl(query)).0 {
+            Answer::AclTokens(tokens) => tokens.into_iter().next().ok_or_else(no_token),
+            _ => Err(no_token()),
+        }
+    }
+
+    /// Makes the first token with all rights; later ones only for an operator who can write into
+    /// the leader's data directory.
+    ///
+    /// # Errors
+    /// When there was a bootstrap, with the index that the operator must write.
+    pub(crate) async fn bootstrap_acl(
+        &self,
+        request: RequestId,
+        wanted: BootstrapAcl,
+    ) -> Result<Arc<Token>, RpcError> {
+        self.replica.ready_soon().await?;
+        if self.replica.options().acl.initial_management.is_some()
+            && !self.replica.store().acl_is_bootstrapped()
+        {
+            // The leader is about to write it. Nobody may be faster.
+            let text = "Permission denied: the first token is that of acl.tokens.initial_management; use it";
+            return Err(RpcError::PermissionDenied(text.to_owned()));
+        }
+        let secret = match wanted.secret {
+            None => new_secret(),
+            Some(secret) => {
+                let text = secret.expose();
+                if !is_uuid(text) {
+                    return Err(RpcError::InvalidRequest("uuid string is wrong length".to_owned()));
+                }
+                let is_taken = self.replica.store().acl_token(text, self.replica.now()).is_some();
+                if is_taken || text.starts_with(model::acl::RESERVED_IDS) {
+                    let text = "Provided token cannot be used because a token with that secret already exists.";
+                    return Err(RpcError::InvalidRequest(text.to_owned()));
+                }
+                secret
+            }
+        };
+        let mut token = Token::new(&Tenancy::default(), uuid_of(request), secret);
+        token.description = "Bootstrap Token (Global Management)".into();
+        token.grants.policies = vec![management()];
+        token.create_time = self.replica.now();
+        let accessor = token.accessor_id.clone();
+        self.management_policy().await?;
+        let reset = self.reset_index().await?;
+        self.replica.commit(request, Command::Acl(AclCommand::Bootstrap { token, reset })).await?;
+        tracing::info!(accessor = %accessor, "ACL bootstrap completed");
+        self.stored_token(&Tenancy::default(), &accessor)
+    }
+
+    /// Waits for the policy with all rights, which a new leader writes first of all.
+    async fn management_policy(&self) -> Result<(), RpcError> {
+        let mut changes = self.replica.consensus().subscribe();
+        let deadline = rt::now() + self.replica.options().hold;
+        let query = Query::Acl(AclQuery::Policy(Tenancy::default(), management().id));
+        let is_there = || match self.replica.store().answer(&query).0 {
+            Answer::AclPolicies(found) => !found.is_empty(),
+            _ => false,
+        };
+        while !is_there() {
+            if !matches!(rt::timeout_at(deadline, changes.next()).await, Ok(Some(_))) {
+                let text = "the built-in policies are not written yet; try again";
+                return Err(RpcError::Unavailable(text.to_owned()));
+            }
+        }
+        Ok(())
+    }
+
+    /// The index of the last bootstrap if an operator has written it into the data directory. The
+    /// file is gone before the token is there, so that a restored snapshot opens nothing.
+    async fn reset_index(&self) -> Result<Option<u64>, RpcError> {
+        let (Some(last), Some(directory)) =
+            (self.replica.store().acl_bootstrap_index(), self.replica.options().data_dir.clone())
+        else {
+            return Ok(None);
+        };
+        let read = rt::blocking(move || take_reset(directory.join(RESET_FILE), last)).await;
+        read.map_err(|error| RpcError::internal(&error))?
+    }
+}
+
+fn take_reset(path: PathBuf, last: u64) -> Result<Option<u64>, RpcError> {
+    let failed = |error: io::Error| RpcError::Internal(format!("{}: {error}", path.display()));
+    let text = match std::fs::read_to_string(&path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(failed(error)),
+    };
+    let Ok(written) = text.trim().parse::<u64>() else {
+        return Err(RpcError::InvalidRequest(format!(
+            "{} must hold the number {last} and nothing else",
+            path.display()
+        )));
+    };
+    if written != last {
+        return Err(RpcError::InvalidRequest(format!(
+            "Invalid bootstrap reset index (specified {written}, reset index: {last})"
+        )));
+    }
+    std::fs::remove_file(&path).map_err(failed)?;
+    Ok(Some(written))
+}
+
+/// The link to the policy with all rights.
+pub(super) fn management() -> Link {
+    let [policy, _] = model::acl::builtin_policies();
+    Link { id: policy.id, name: "".into() }
+}
+
+fn new_secret() -> Secret<String> {
+    Secret::new(uuid::Uuid::new_v4().to_string())
+}
+
+fn no_token() -> RpcError {
+    RpcError::Rejected(Refusal::Acl(AclRefusal::NotFound))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// acl/A-44
+    #[test]
+    fn the_number_of_the_last_bootstrap_is_taken_once() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(RESET_FILE);
+        let take = || take_reset(path.clone(), 7).map_err(|error| error.to_string());
+        assert_eq!(take(), Ok(None));
+        for (text, words) in [("6", "(specified 6, reset index: 7)"), ("x", "the number 7")] {
+            std::fs::write(&path, text).unwrap();
+            assert!(take().unwrap_err().contains(words));
+            assert!(path.exists(), "what is wrong can be mended");
+        }
+        std::fs::write(&path, "7\n").unwrap();
+        assert_eq!((take(), path.exists()), (Ok(Some(7)), false));
+    }
+}

@@ -1,0 +1,137 @@
+//! Change the CA's settings, and its root if they ask for another one.
+
+use model::connect::{CaSettings, CaState, KEPT_KEY};
+use pki::NewRoot;
+use serde::{Deserialize, Serialize};
+
+use crate::RpcError;
+
+/// A request to change the CA.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SetCa {
+    /// The new settings.
+    pub settings: CaSettings,
+    /// Whether the root may change even if the old one cannot sign the new one.
+    pub without_cross_signing: bool,
+    /// If set, the CA is changed only if this is the index of its last change.
+    pub index: Option<u64>,
+}
+
+/// Replaces the log's advice to make the write smaller, which the caller cannot follow.
+pub(super) fn with_advice(error: RpcError, roots: usize) -> RpcError {
+    match error {
+        RpcError::TooLarge(_) => RpcError::TooLarge(format!(
+            "the CA with its {roots} roots is too large for one Raft entry; old roots are removed two LeafCertTTL after their rotation: wait for that, lower LeafCertTTL, or use a smaller RootCert"
+        )),
+        other => other,
+    }
+}
+
+/// The CA with the changes of `request`; `None` if it has them already.
+pub(super) fn changed(ca: &CaState, request: SetCa, now: u64) -> Result<Option<CaState>, RpcError> {
+    let SetCa { settings, without_cross_signing, .. } = request;
+    let next = wanted_root(ca, &settings, now / 1_000)?;
+    if next.is_none() && says_the_same(ca, &settings) {
+        return Ok(None);
+    }
+    let mut changed = CaState { config: settings.config, ..ca.clone() };
+    if let Some(next) = next {
+        replace_root(&mut changed, next, without_cross_signing, now)?;
+    }
+    Ok(Some(changed))
+}
+
+/// Whether the settings are those that the CA has, though one may name a default that the other
+/// leaves out.
+fn says_the_same(ca: &CaState, settings: &CaSettings) -> bool {
+    let key = ca.active().map_or(("", 0), |root| (&*root.private_key_type, root.private_key_bits));
+    settings.in_force(key) == ca.settings().in_force(key)
+}
+
+/// The root that the settings ask for; `None` if it is the active one.
+fn wanted_root(ca: &CaState, settings: &CaSettings, now: u64) -> Result<Option<NewRoot>, RpcError> {
+    let active = ca.active().ok_or_else(|| RpcError::Internal("no CA root is active".into()))?;
+    let had_own_key = ca.config.get("PrivateKey").is_some_and(|key| key == KEPT_KEY);
+    let mut settings = settings.clone();
+    match settings.private_key.take() {
+        None => {
+            let kind = (active.private_key_type.as_str(), active.private_key_bits);
+            if !had_own_key && kind == settings.key_kind.describe() {
+                return Ok(None);
+            }
+        }
+        Some(key) => {
+            let is_kept = key.expose() == KEPT_KEY;
+            if is_kept && !had_own_key {
+                let text =
+                    format!("PrivateKey is {KEPT_KEY:?}, but the CA has no key of yours to keep");
+                return Err(RpcError::InvalidRequest(text));
+            }
+            let key = if is_kept { ca.private_key.clone() } else { key };
+            if settings.root_cert.is_none() && pki::is_key_of(&key, active) {
+                return Ok(None);
+            }
+            settings.private_key = Some(key);
+        }
+    }
+    let next = pki::new_root(&ca.cluster_id, &settings, now)
+        .map_err(|error| RpcError::InvalidRequest(error.to_string()))?;
+    Ok((next.root.id != active.id).then_some(next))
+}
+
+fn replace_root(
+    ca: &mut CaState,
+    mut next: NewRoot,
+    without_cross_signing: bool,
+    now: u64,
+) -> Result<(), RpcError> {
+    if let Some(active) = ca.active().filter(|_| !without_cross_signing) {
+        pki::vouch(active, &ca.private_key, &mut next.root, now / 1_000).map_err(|error| {
+            let text = format!("the old root cannot vouch for the new one, and ForceWithoutCrossSigning is not set: {error}");
+            RpcError::InvalidRequest(text)
+        })?;
+    }
+    // The new root may be one that was replaced earlier.
+    ca.roots.retain(|root| root.id != next.root.id);
+    ca.retired.remove(&next.root.id);
+    for root in ca.roots.iter_mut().filter(|root| root.active) {
+        root.active = false;
+        ca.retired.insert(root.id.clone(), model::Timestamp::from_millis(now));
+    }
+    // Cross-signed certificates only accompany new leaves, and those come from the active root.
+    ca.roots.iter_mut().for_each(|root| root.intermediate_certs.clear());
+    ca.roots.push(next.root);
+    ca.private_key = next.private_key;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rotations_keep_a_bounded_chain_in_the_active_root_only() {
+        let root = || pki::new_root("5090d317", &CaSettings::default(), 1_000).unwrap();
+        let first = root();
+        let mut ca = CaState {
+            cluster_id: "5090d317".to_owned(),
+            roots: vec![first.root],
+            private_key: first.private_key,
+            config: CaSettings::default().config,
+            retired: Default::default(),
+            create_index: 0,
+        };
+        for _ in 0..40 {
+            replace_root(&mut ca, root(), false, 1_000_000).unwrap();
+        }
+        let chains: Vec<usize> =
+            ca.roots.iter().map(|root| root.intermediate_certs.len()).collect();
+        assert_eq!(chains, [vec![0; 40], vec![6]].concat());
+    }
+
+    #[test]
+    fn a_ca_that_is_too_large_is_refused_with_a_remedy() {
+        let error = with_advice(RpcError::TooLarge("make it smaller".into()), 500).to_string();
+        assert!(error.contains("500 roots") && error.contains("lower LeafCertTTL"), "{error}");
+    }
+}

@@ -1,0 +1,89 @@
+//! What every cluster has before its leader is reported. Scripts and service managers take a leader
+//! to mean that the management token, the autopilot settings and the CA can be used.
+
+use std::sync::Arc;
+
+use model::acl::ANONYMOUS_ACCESSOR;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    acl::maintenance::write_builtin_acl,
+    autopilot::{has_autopilot, write_autopilot},
+    ca::CaManager,
+    membership::Membership,
+    replica::Replica,
+};
+
+/// Writes the rows that a new or restored cluster needs, and reports when they exist.
+#[derive(Debug)]
+pub(crate) struct InitialState {
+    replica: Replica,
+    membership: Membership,
+    ca: Arc<CaManager>,
+    /// Cancelled once the first leader has tried to write what every cluster has.
+    initialised: CancellationToken,
+}
+
+impl InitialState {
+    pub(crate) fn new(replica: Replica, membership: Membership, ca: Arc<CaManager>) -> Self {
+        Self { initialised: CancellationToken::new(), replica, membership, ca }
+    }
+
+    /// Waits until the first leader has written the initial state, or has logged why it could not.
+    pub(crate) async fn initialised(&self) {
+        self.initialised.cancelled().await;
+    }
+
+    /// Whether the leader may be reported. After a failed attempt it may: an unusable CA
+    /// configuration must not make the rest of the server look unavailable.
+    pub(crate) fn is_initialised(&self) -> bool {
+        // The store is asked too, so that a client that has seen the CA also sees a leader.
+        self.initialised.is_cancelled() || self.has_initial_state()
+    }
+
+    /// Makes one attempt; the leader's tasks retry what fails. Returns the result of
+    /// [`Self::settle`].
+    pub(crate) async fn write_initial_state(&self) -> bool {
+        if self.replica.options().acl.enabled
+            && let Err(error) = write_builtin_acl(&self.replica).await
+        {
+            tracing::warn!(%error, "failed to write the built-in ACL policies and tokens; retrying");
+        }
+        write_autopilot(&self.replica).await;
+        let is_settled = self.settle().await;
+        self.initialised.cancel();
+        is_settled
+    }
+
+    fn has_initial_state(&self) -> bool {
+        let (options, store, now) =
+            (self.replica.options(), self.replica.store(), self.replica.now());
+        let management = options.acl.initial_management.as_ref();
+        let has_tokens = || {
+            store.acl_token_by_accessor(ANONYMOUS_ACCESSOR, now).is_some()
+                && management.is_none_or(|secret| store.acl_token(secret.expose(), now).is_some())
+        };
+        (!options.acl.enabled || has_tokens())
+            && (!options.connect || store.ca_state().is_some())
+            && has_autopilot(&self.replica)
+            && self.membership.is_registered()
+    }
+
+    /// Registers this server and makes the CA. True if both worked.
+    pub(crate) async fn settle(&self) -> bool {
+        // Before the CA: once there are roots, a client may ask for a token, which names this
+        // server's registered address.
+        let registered = self.membership.register_self().await;
+        if let Err(error) = &registered {
+            tracing::error!(%error, "failed to register this server in the catalog; it is tried again");
+        }
+        if !self.replica.options().connect {
+            return registered.is_ok();
+        }
+        let initialised = self.ca.initialise_ca().await;
+        if let Err(error) = &initialised {
+            tracing::error!(%error, "failed to initialise the CA; peering is not possible until it works");
+        }
+        registered.is_ok() && initialised.is_ok()
+    }
+}

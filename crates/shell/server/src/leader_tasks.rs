@@ -1,0 +1,127 @@
+//! What the leader does by itself: it keeps the CA and the server's certificate, registers the
+//! server in the catalog, ends sessions that nobody renews, dials peers, and removes what deleted
+//! peerings, partitions and namespaces left behind, and restored nodes whose agents do not join.
+//!
+//! [`LeaderTasks`] follows Raft's leadership signal. When this server has won an election and
+//! applied all earlier entries, it writes the initial state and starts every task with a new
+//! [`Term`]. Losing leadership ends that term. Tasks hand nothing over to the next leader: each
+//! derives its work from the store, so it can be interrupted at any point.
+//!
+//! Tasks of a component are methods of that component; those without state are modules below.
+
+mod acl_warnings;
+mod awaited_nodes;
+mod chain_warnings;
+mod tenancy;
+mod tombstones;
+
+use std::sync::Arc;
+
+use crate::{
+    acl::maintenance::keep_acl,
+    archives::SnapshotRestorer,
+    autopilot::keep_autopilot,
+    ca::CaManager,
+    initial_state::InitialState,
+    membership::Membership,
+    peers::PeeringManager,
+    replica::Replica,
+    rt,
+    sessions::SessionManager,
+    tasks::{RETRY, Tasks, Term},
+};
+use acl_warnings::log_acl_warnings;
+use awaited_nodes::expire_awaited_nodes;
+use chain_warnings::log_chain_warnings;
+use tenancy::empty_deleted_tenancies;
+use tombstones::reap_tombstones;
+
+/// Starts the background work of the leader at the beginning of each term.
+#[derive(Debug)]
+pub(crate) struct LeaderTasks {
+    pub(crate) replica: Replica,
+    pub(crate) tasks: Tasks,
+    pub(crate) initial_state: Arc<InitialState>,
+    pub(crate) membership: Membership,
+    pub(crate) sessions: Arc<SessionManager>,
+    pub(crate) ca: Arc<CaManager>,
+    pub(crate) peerings: PeeringManager,
+    pub(crate) restorer: Arc<SnapshotRestorer>,
+}
+
+impl LeaderTasks {
+    /// Follows leadership in the background until the server stops.
+    pub(crate) fn start(self) {
+        self.tasks.clone().spawn(Arc::new(self).follow_leadership());
+    }
+
+    async fn follow_leadership(self: Arc<Self>) {
+        let mut leadership = self.replica.consensus().leadership();
+        loop {
+            let leads = leadership.borrow_and_update().is_leader;
+            let (term, _end_of_term) = Term::begin(&self.tasks);
+            if leads && self.replica.ready_soon().await.is_ok() {
+                tracing::info!("cluster leadership acquired");
+                self.replica.leads_from_now();
+                self.lead(&term).await;
+            }
+            tokio::select! {
+                changed = leadership.changed() => if changed.is_err() { return },
+                () = self.tasks.stopping() => return,
+            }
+        }
+    }
+
+    async fn lead(self: &Arc<Self>, term: &Term) {
+        if !self.initial_state.write_initial_state().await {
+            let (initial_state, term) = (Arc::clone(&self.initial_state), term.clone());
+            self.tasks.spawn(async move {
+                while term.sleep(RETRY).await && !initial_state.settle().await {}
+            });
+        }
+        self.peerings.warn_of_unset_peering();
+        self.run(term, |this, _| async move { this.restorer.forget_broken_restore().await });
+        self.run(term, |this, term| async move { keep_autopilot(&this.replica, &term).await });
+        self.run(term, |this, term| async move { this.membership.keep_registered(&term).await });
+        self.run(term, |this, term| async move { this.sessions.expire_sessions(&term).await });
+        self.run(
+            term,
+            |this, term| async move { expire_awaited_nodes(&this.replica, &term).await },
+        );
+        self.run(term, |this, term| async move { this.peerings.reconcile(&term).await });
+        if self.replica.options().connect {
+            self.run(term, |this, term| async move { this.ca.keep_certificate(&term).await });
+        }
+        if self.replica.options().acl.enabled {
+            self.run(term, |this, term| async move { keep_acl(&this.replica, &term).await });
+            self.run(term, |this, _| async move { log_acl_warnings(&this.replica).await });
+        }
+        self.run(term, |this, _| async move { log_chain_warnings(&this.replica).await });
+        self.run(term, |this, term| async move { reap_tombstones(&this.replica, &term).await });
+        self.run(
+            term,
+            |this, term| async move { empty_deleted_tenancies(&this.replica, &term).await },
+        );
+        self.run(
+            term,
+            |this, term| async move { this.membership.keep_node_in_partition(&term).await },
+        );
+    }
+
+    /// Runs a task for one term. A task that panics is restarted, because its absence would go
+    /// unnoticed until, say, a certificate expires.
+    fn run<F>(self: &Arc<Self>, term: &Term, task: impl Fn(Arc<Self>, Term) -> F + Send + 'static)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let (this, term) = (Arc::clone(self), term.clone());
+        self.tasks.spawn(async move {
+            while rt::spawn(task(Arc::clone(&this), term.clone())).await.is_err() {
+                tracing::error!("a duty of the leader broke; it is started again. This is a bug");
+                if !term.sleep(RETRY).await {
+                    return;
+                }
+            }
+        });
+    }
+}

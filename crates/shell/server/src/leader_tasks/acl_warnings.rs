@@ -1,0 +1,11 @@
+//! Names stored ACL objects that do not grant what they seem to, once per term of leadership.
+
+use crate::{replica::Replica, rt};
+
+pub(super) async fn log_acl_warnings(replica: &Replica) {
+    let store = replica.store();
+    // The task fails only when the server is stopping.
+    for warning in rt::blocking(move || store.acl_warnings()).await.unwrap_or_default() {
+        tracing::warn!("ACL check: {warning}");
+    }
+}

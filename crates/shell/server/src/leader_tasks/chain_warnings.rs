@@ -1,0 +1,11 @@
+//! Names stored discovery chains that do not compile, once per term of leadership.
+
+use crate::{replica::Replica, rt};
+
+pub(super) async fn log_chain_warnings(replica: &Replica) {
+    let store = replica.store();
+    // The task fails only when the server is stopping.
+    for warning in rt::blocking(move || store.chain_warnings()).await.unwrap_or_default() {
+        tracing::warn!("{warning}");
+    }
+}

@@ -1,0 +1,42 @@
+//! Removes the content of deleted partitions and namespaces, step by step.
+
+use model::{Str, Tenancy};
+use state::{Accepted, Command, TableId};
+
+use crate::{RpcError, replica::Replica, tasks::Term};
+
+/// What may call for this duty. Peerings do, because a partition can go only after its last
+/// peering.
+const CONCERNED: [TableId; 3] = [TableId::Partitions, TableId::Namespaces, TableId::Peerings];
+
+/// Runs for as long as this server leads.
+pub(super) async fn empty_deleted_tenancies(replica: &Replica, term: &Term) {
+    let mut changes = replica.consensus().subscribe_to(&CONCERNED);
+    loop {
+        let emptied = empty_marked(replica).await;
+        if let Err(error) = &emptied {
+            tracing::warn!(%error, "emptying a deleted partition or namespace failed; it is tried again");
+        }
+        if !term.next_change(&mut changes, emptied.is_err()).await {
+            return;
+        }
+    }
+}
+
+async fn empty_marked(replica: &Replica) -> Result<(), RpcError> {
+    let store = replica.store();
+    for Tenancy { partition, namespace } in store.marked_namespaces() {
+        empty(replica, partition, Some(namespace)).await?;
+    }
+    for partition in store.marked_partitions() {
+        empty(replica, partition, None).await?;
+    }
+    Ok(())
+}
+
+async fn empty(replica: &Replica, partition: Str, namespace: Option<Str>) -> Result<(), RpcError> {
+    let command =
+        || Command::TenancyCleanup { partition: partition.clone(), namespace: namespace.clone() };
+    while replica.command(command()).await? == Accepted::Bool(true) {}
+    Ok(())
+}

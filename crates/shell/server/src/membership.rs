@@ -1,0 +1,192 @@
+//! The server's own rows: its node, the service `consul`, and the check `serfHealth`. Official
+//! clients expect them, and tokens take the server's address from them. They are in the default
+//! partition; an agent of another partition has its node and that check there, too.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use model::{
+    CheckStatus, HealthCheck, Node, NodeService, Scope, Str,
+    catalog::{CONSUL, Deregistration, Registration, SERF_HEALTH},
+    tenancy::DEFAULT,
+};
+use state::{Answer, Command, Query, TableId};
+
+use crate::{RpcError, replica::Replica, tasks::Term};
+
+/// Time between two looks whether the rows are still there.
+const EVERY: Duration = Duration::from_secs(60);
+
+/// Keeps this server's node, service and health check in the catalog.
+#[derive(Clone, Debug)]
+pub(crate) struct Membership {
+    replica: Replica,
+}
+
+impl Membership {
+    pub(crate) const fn new(replica: Replica) -> Self {
+        Self { replica }
+    }
+
+    pub(crate) async fn register_self(&self) -> Result<(), RpcError> {
+        self.replica.command(Command::Register(self.own_registration())).await?;
+        self.remove_former_names(Scope::default()).await
+    }
+
+    /// Deregisters nodes that have this server's ID under another name. A rename removes them by
+    /// itself, but not one that was applied before the upgrade to this release was complete.
+    async fn remove_former_names(&self, scope: Scope) -> Result<(), RpcError> {
+        let former = self.replica.store().other_nodes_with_id(&scope, &self.own_node());
+        for node in former {
+            tracing::info!(node = %node.node, "deregistering a former name of this node");
+            let deregistration = Deregistration {
+                scope: scope.clone(),
+                node: node.node.clone(),
+                namespace: model::tenancy::default_name(),
+                service_id: "".into(),
+                check_id: "".into(),
+            };
+            self.replica.command(Command::Deregister(deregistration)).await?;
+        }
+        Ok(())
+    }
+
+    fn warn_of_duplicate_node_ids(&self) {
+        for ((partition, id), names) in self.replica.store().duplicate_node_ids() {
+            let nodes = names.join(", ");
+            tracing::warn!(%partition, %id, ?nodes, "several nodes have one ID, and registering it under another name deletes them all; deregister the stale ones, or give each its own ID");
+        }
+    }
+
+    /// This server's rows in the catalog.
+    pub(crate) fn own_registration(&self) -> Registration {
+        Registration {
+            scope: Scope::default(),
+            node: self.own_node(),
+            skip_node_update: false,
+            service: Some(self.own_service()),
+            checks: vec![self.own_check()],
+        }
+    }
+
+    /// Registers the server again if somebody removes it from the catalog. Otherwise tokens would
+    /// name no address.
+    pub(crate) async fn keep_registered(&self, term: &Term) {
+        self.warn_of_duplicate_node_ids();
+        while term.sleep(EVERY).await {
+            if !self.is_registered()
+                && let Err(error) = self.register_self().await
+            {
+                tracing::warn!(%error, "failed to bring this server back into the catalog; it is tried again");
+            }
+        }
+    }
+
+    pub(crate) fn is_registered(&self) -> bool {
+        let (scope, node) = (Scope::default(), self.replica.options().node_name.clone());
+        let namespace = model::tenancy::default_name();
+        let rows =
+            Query::Node { scope: scope.clone(), namespace: namespace.clone(), node: node.clone() };
+        let checks = Query::ChecksOfNode { scope, namespace, node };
+        let store = self.replica.store();
+        let (Answer::Node(Some((_, services))), Answer::Checks(checks)) =
+            (store.answer(&rows).0, store.answer(&checks).0)
+        else {
+            return false;
+        };
+        services.iter().any(|service| &*service.id == CONSUL)
+            && checks.iter().any(|check| &*check.check_id == SERF_HEALTH)
+    }
+
+    /// Registers the node in the agent's partition, unless that is the default one, each time the
+    /// partition comes into being. Runs as long as this server leads.
+    pub(crate) async fn keep_node_in_partition(&self, term: &Term) {
+        let partition = &self.replica.options().partition;
+        if **partition == *DEFAULT {
+            return;
+        }
+        let mut changes = self.replica.consensus().subscribe_to(&[TableId::Partitions]);
+        loop {
+            let mut has_failed = false;
+            if self.replica.store().require_partition(partition).is_ok()
+                && let Err(error) = self.register_node_in(partition).await
+            {
+                tracing::warn!(%error, %partition, "failed to register this node in its partition; it is tried again");
+                has_failed = true;
+            }
+            if !term.next_change(&mut changes, has_failed).await {
+                return;
+            }
+        }
+    }
+
+    async fn register_node_in(&self, partition: &Str) -> Result<(), RpcError> {
+        self.replica
+            .command(Command::Register(Registration {
+                scope: Scope::local(partition),
+                node: self.own_node(),
+                skip_node_update: false,
+                service: None,
+                checks: vec![self.own_check()],
+            }))
+            .await?;
+        self.remove_former_names(Scope::local(partition)).await
+    }
+
+    /// This server's node as the catalog has it.
+    pub(crate) fn own_node(&self) -> Node {
+        let options = self.replica.options();
+        let mut meta = options.node_meta.clone();
+        meta.insert("consul-network-segment".into(), "".into());
+        meta.insert("consul-version".into(), options.version.into());
+        Node {
+            id: options.node_id.clone(),
+            node: options.node_name.clone(),
+            address: options.advertise.to_string().into(),
+            datacenter: options.datacenter.clone(),
+            partition: model::tenancy::default_name(),
+            peer_name: "".into(),
+            tagged_addresses: options.tagged_addresses.clone().into(),
+            meta: meta.into(),
+            locality: None,
+            create_index: 0,
+            modify_index: 0,
+        }
+    }
+
+    fn own_service(&self) -> NodeService {
+        let options = self.replica.options();
+        let mut meta: BTreeMap<Str, Str> = [
+            ("non_voter", "false"),
+            ("read_replica", "false"),
+            ("raft_version", "3"),
+            ("serf_protocol_current", "2"),
+            ("serf_protocol_min", "1"),
+            ("serf_protocol_max", "5"),
+            ("version", options.version),
+        ]
+        .into_iter()
+        .map(|(key, value)| (key.into(), value.into()))
+        .collect();
+        for (key, port) in
+            [("grpc_port", options.grpc_port), ("grpc_tls_port", options.grpc_tls_port)]
+        {
+            if let Some(port) = port {
+                meta.insert(key.into(), port.to_string().into());
+            }
+        }
+        NodeService {
+            port: options.server_port,
+            meta: meta.into(),
+            ..NodeService::new(CONSUL.into(), CONSUL.into())
+        }
+    }
+
+    fn own_check(&self) -> HealthCheck {
+        HealthCheck {
+            name: "Serf Health Status".into(),
+            status: CheckStatus::Passing.as_str().into(),
+            output: "Agent alive and reachable".into(),
+            ..HealthCheck::new(self.replica.options().node_name.clone(), SERF_HEALTH.into())
+        }
+    }
+}

@@ -1,0 +1,300 @@
+//! The acceptor's end: the exchange of secrets and the opening of a stream
+//! (docs/internals/peering-protocol.md, "Secrets" and "Opening a stream").
+
+use std::{pin::Pin, time::Duration};
+
+use futures_util::{Stream, stream};
+use model::{
+    Secret,
+    peering::{RemoteInfo, StoredPeering},
+};
+use peering::{Link, LinkOptions, Role};
+use state::{Command, Refusal};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+use uuid::Uuid;
+use wire::peerstream::{
+    ExchangeSecretRequest, ExchangeSecretResponse, ReplicationMessage,
+    replication_message::{Open, Payload, Terminated},
+};
+use wire_grpc::PeerStreamService;
+
+use super::{
+    PeeringManager,
+    pump::{OUTBOUND_FRAMES, Pump},
+};
+use crate::{
+    RpcError,
+    rt::{self, channel::mpsc},
+};
+
+/// Longest wait for the first message of a stream.
+const OPEN_WITHIN: Duration = Duration::from_secs(10);
+/// Wait before a refused Open is answered: official dialers may retry without any wait
+/// (`peering/T-19`).
+const TARPIT: Duration = Duration::from_millis(250);
+
+type Frames = Pin<Box<dyn Stream<Item = Result<ReplicationMessage, Status>> + Send>>;
+
+pub(crate) struct PeerStreamHandler {
+    peerings: PeeringManager,
+}
+
+impl PeerStreamHandler {
+    pub(crate) const fn new(peerings: PeeringManager) -> Self {
+        Self { peerings }
+    }
+}
+
+#[tonic::async_trait]
+impl PeerStreamService for PeerStreamHandler {
+    type StreamResourcesStream = Frames;
+
+    async fn exchange_secret(
+        &self,
+        request: Request<ExchangeSecretRequest>,
+    ) -> Result<Response<ExchangeSecretResponse>, Status> {
+        let ExchangeSecretRequest { peer_id, establishment_secret } = request.into_inner();
+        self.require_peering()?;
+        let presented = Secret::new(establishment_secret);
+        self.refuse_stranger(&peer_id, &presented).await?;
+        let pending = Secret::new(Uuid::new_v4().to_string());
+        let command = Command::PeeringExchange {
+            id: peer_id.into(),
+            establishment: presented,
+            pending: pending.clone(),
+        };
+        match self.peerings.replica.command(command).await {
+            Ok(_) => Ok(Response::new(ExchangeSecretResponse {
+                stream_secret: pending.expose().clone(),
+            })),
+            Err(RpcError::Rejected(Refusal::EstablishmentSecret)) => {
+                Err(Status::permission_denied("invalid peering establishment secret"))
+            }
+            Err(error) => {
+                Err(Status::internal(format!("failed to persist peering secret: {error}")))
+            }
+        }
+    }
+
+    async fn stream_resources(
+        &self,
+        request: Request<Streaming<ReplicationMessage>>,
+    ) -> Result<Response<Frames>, Status> {
+        let answered = async {
+            match self.accept(request.into_inner()).await {
+                Ok(frames) => Ok(Response::new(frames)),
+                Err(status) => {
+                    rt::sleep(TARPIT).await;
+                    Err(status)
+                }
+            }
+        };
+        // A call that is held open by a client that says nothing is not to hold up our end.
+        tokio::select! {
+            answer = answered => answer,
+            () = self.peerings.tasks.stopping() => Err(Status::unavailable("this server is stopping")),
+        }
+    }
+}
+
+impl PeerStreamHandler {
+    /// Refuses a secret that is not stored before anything is written to the log, and after a wait
+    /// that slows guessing down.
+    async fn refuse_stranger(&self, id: &str, presented: &Secret<String>) -> Result<(), Status> {
+        let ready = self.peerings.replica.ready_soon().await;
+        ready
+            .map_err(|error| Status::internal(format!("failed to read peering secret: {error}")))?;
+        let secrets = self.peerings.replica.store().peering_secrets(id);
+        let stored = secrets.as_ref().and_then(|secrets| secrets.establishment.as_ref());
+        if !presented.expose().is_empty() && stored.is_some_and(|stored| stored.matches(presented))
+        {
+            return Ok(());
+        }
+        rt::sleep(TARPIT).await;
+        Err(match Uuid::parse_str(id) {
+            Ok(_) => Status::permission_denied("invalid peering establishment secret"),
+            Err(_) => Status::internal("failed to read peering secret: the PeerID is no UUID"),
+        })
+    }
+
+    fn require_peering(&self) -> Result<(), Status> {
+        self.peerings
+            .require_peering()
+            .map_err(|error| Status::failed_precondition(error.to_string()))
+    }
+
+    async fn accept(&self, mut inbound: Streaming<ReplicationMessage>) -> Result<Frames, Status> {
+        self.require_peering()?;
+        if !self.peerings.replica.is_leader() {
+            return Err(Status::failed_precondition(
+                "cannot establish a peering stream on a follower node",
+            ));
+        }
+        let open = first_message(&mut inbound).await?;
+        if self.is_over(&open.peer_id) {
+            rt::sleep(TARPIT).await;
+            return Ok(goodbye(&open.peer_id));
+        }
+        let row = self.peering_of(&open)?;
+        if let Err(refused) = self.authorise(&row, &open).await {
+            // A deletion takes the secrets along: the dialer is to hear of that, or it would dial
+            // for ever.
+            return self.farewell(&row.peering.id).ok_or(refused);
+        }
+        if row.is_dialer() {
+            return Err(Status::invalid_argument(
+                "expected PeerID to be empty; the wrong end of peering is being dialed",
+            ));
+        }
+        if self.peerings.replica.options().connect
+            && self.peerings.replica.store().ca_state().is_none()
+        {
+            return Err(Status::unavailable("Connect CA is not yet initialized"));
+        }
+        self.start(&row, inbound).await
+    }
+
+    fn peering_of(&self, open: &Open) -> Result<StoredPeering, Status> {
+        let id = &open.peer_id;
+        if id.is_empty() {
+            return Err(Status::invalid_argument(
+                "initial subscription request must specify a PeerID",
+            ));
+        }
+        if Uuid::parse_str(id).is_err() {
+            let shown: String = id.chars().take(64).collect();
+            return Err(Status::internal(format!("failed to find PeerID: {shown}")));
+        }
+        let row = self.peerings.replica.store().peering_with_id(id);
+        row.map(|row| StoredPeering::clone(&row)).ok_or_else(|| {
+            Status::invalid_argument(format!("initial subscription for unknown PeerID: {id}"))
+        })
+    }
+
+    /// The active secret opens; the pending one does too and becomes active.
+    async fn authorise(&self, row: &StoredPeering, open: &Open) -> Result<(), Status> {
+        let id = &row.peering.id;
+        let secrets = self.peerings.replica.store().peering_secrets(id).ok_or_else(|| {
+            Status::internal("unable to authorize connection, peering must be re-established")
+        })?;
+        let presented = Secret::new(open.stream_secret_id.clone());
+        let is = |stored: &Option<Secret<String>>| {
+            stored.as_ref().is_some_and(|stored| stored.matches(&presented))
+        };
+        if presented.expose().is_empty() || !(is(&secrets.active) || is(&secrets.pending)) {
+            return Err(Status::permission_denied("invalid peering stream secret"));
+        }
+        if is(&secrets.active) {
+            return Ok(());
+        }
+        let remote = open.remote.clone().unwrap_or_default();
+        let command = Command::PeeringPromote {
+            id: id.clone(),
+            pending: presented.clone(),
+            remote: RemoteInfo {
+                partition: remote.partition.into(),
+                datacenter: remote.datacenter.into(),
+            },
+        };
+        match self.peerings.replica.command(command).await {
+            Ok(_) => {
+                // Whoever used this token need not be the cluster that was here before.
+                self.peerings.streams.forget_proof(id);
+                Ok(())
+            }
+            // Another stream with this secret may have been faster; then it is the active one.
+            Err(RpcError::Rejected(Refusal::StreamSecret)) if self.is_active(id, &presented) => {
+                Ok(())
+            }
+            Err(RpcError::Rejected(Refusal::StreamSecret)) => {
+                Err(Status::permission_denied("invalid peering stream secret"))
+            }
+            Err(error) => Err(Status::internal(format!("failed to persist peering: {error}"))),
+        }
+    }
+
+    fn is_active(&self, id: &str, presented: &Secret<String>) -> bool {
+        let secrets = self.peerings.replica.store().peering_secrets(id);
+        let active = secrets.as_ref().and_then(|secrets| secrets.active.as_ref());
+        active.is_some_and(|active| active.matches(presented))
+    }
+
+    /// Whether the peering was deleted, here or by its dialer. A row that was deleted is remembered
+    /// for dialers that were away.
+    fn is_over(&self, id: &str) -> bool {
+        let store = self.peerings.replica.store();
+        match store.peering_with_id(id) {
+            Some(row) => !row.peering.state.is_live(),
+            None => store.farewell(id).is_some(),
+        }
+    }
+
+    /// What a dialer is told when its peering was deleted here while its stream opened.
+    fn farewell(&self, id: &str) -> Option<Frames> {
+        let is_gone = self.peerings.replica.store().peering_with_id(id).is_none();
+        (is_gone || self.is_over(id)).then(|| goodbye(id))
+    }
+
+    async fn start(
+        &self,
+        row: &StoredPeering,
+        inbound: Streaming<ReplicationMessage>,
+    ) -> Result<Frames, Status> {
+        let StoredPeering { peering, .. } = row;
+        let (id, peer_name) = (peering.id.clone(), peering.name.clone());
+        let partition = peering.partition.clone();
+        let changes = self.peerings.replica.consensus().subscribe();
+        let epoch = match self.peerings.begin_import(&id, None).await {
+            Ok(epoch) => epoch,
+            Err(error) => {
+                let refused = Status::internal(format!("failed to register stream: {error}"));
+                return self.farewell(&id).ok_or(refused);
+            }
+        };
+        let (outbound, frames) = mpsc::channel(OUTBOUND_FRAMES);
+        let options = LinkOptions {
+            role: Role::Acceptor,
+            peer_name: peer_name.clone(),
+            partition: partition.clone(),
+        };
+        let pump = Pump {
+            control: self.peerings.streams.begin(&id, epoch),
+            link: Link::new(options, self.peerings.replica.clock().millis()),
+            peerings: self.peerings.clone(),
+            id,
+            partition,
+            peer_name,
+            epoch,
+            inbound,
+            outbound: Some(outbound),
+            changes,
+        };
+        self.peerings.tasks.spawn(async move {
+            pump.run().await;
+        });
+        Ok(Box::pin(ReceiverStream::new(frames)))
+    }
+}
+
+async fn first_message(inbound: &mut Streaming<ReplicationMessage>) -> Result<Open, Status> {
+    let first = rt::timeout_at(rt::now() + OPEN_WITHIN, inbound.message()).await.map_err(|_| {
+        Status::deadline_exceeded("no message came within 10 s of opening the stream")
+    })?;
+    let Some(first) = first? else {
+        // The client has closed its half without a word.
+        return Err(Status::unknown("EOF"));
+    };
+    match first.payload {
+        Some(Payload::Open(open)) => Ok(open),
+        _ => Err(Status::invalid_argument("first message when initiating a peering must be: Open")),
+    }
+}
+
+/// Tells a dialer that its peering is over. Whoever deleted it itself knows, and is not harmed; but
+/// another cluster may have done so, which a later token let into the place of this one.
+fn goodbye(id: &str) -> Frames {
+    let terminated = ReplicationMessage { payload: Some(Payload::Terminated(Terminated {})) };
+    let aborted = Status::aborted(format!("peering is marked as deleted: {id}"));
+    Box::pin(stream::iter([Ok(terminated), Err(aborted)]))
+}

@@ -1,0 +1,379 @@
+//! The dialer's end: opens the stream of one peering and opens it again when it breaks
+//! (docs/internals/peering-protocol.md, "Connections").
+
+use std::{collections::BTreeMap, time::Duration};
+
+use model::{
+    Secret, Str,
+    peering::{Farewell, Finding, StoredPeering},
+};
+use peering::{Backoff, Event, Link, LinkOptions, Role, examination::refusal, link::DRAIN_MS};
+use state::{Command, Store};
+use tokio_stream::{StreamExt, wrappers::ReceiverStream};
+use tokio_util::sync::CancellationToken;
+use tonic::{Code, Status, Streaming, transport::Channel};
+use wire::peerstream::ReplicationMessage;
+use wire_grpc::PeerStreamServiceClient;
+
+use super::{
+    PeeringManager,
+    channel::{self, Target},
+    pump::{End, OUTBOUND_FRAMES, Outbound, Pump},
+    streams::DialFailure,
+};
+use crate::rt::{self, channel::mpsc};
+
+/// Wait before the first dial, so that the client who established can read `ESTABLISHING`, as with
+/// official builds.
+const FIRST_DIAL: Duration = Duration::from_millis(100);
+
+/// Longest time for the connection, the handshake and the acceptor's first word together.
+const OPEN_WITHIN: Duration = Duration::from_secs(10);
+/// A stream that lived for this long was no failed attempt: the next failure is a first one again.
+const LIVED: Duration = Duration::from_secs(10);
+
+/// What one peering is dialed with. A change of any of it restarts a loop that waits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Dial {
+    id: Str,
+    remote_id: Str,
+    peer_name: Str,
+    partition: Str,
+    addresses: Vec<Str>,
+    server_name: Str,
+    ca_pems: Vec<String>,
+    secret: Secret<String>,
+    /// The peering was deleted here, and the acceptor has to hear of it.
+    is_over: bool,
+}
+
+impl Dial {
+    /// Everything that is to be dialed.
+    pub(super) fn all(store: &Store) -> BTreeMap<Str, Self> {
+        let rows = store.all_peerings();
+        let live = rows.iter().filter_map(|row| Self::of_row(store, row));
+        let over = store.farewells().filter_map(Self::of_farewell);
+        over.chain(live).map(|dial| (dial.id.clone(), dial)).collect()
+    }
+
+    /// What to dial the peering of this id with; `None` if it is not dialed any more.
+    fn newest(store: &Store, id: &str) -> Option<Self> {
+        let row = store.peering_with_id(id);
+        row.and_then(|row| Self::of_row(store, &row))
+            .or_else(|| store.farewell(id).and_then(Self::of_farewell))
+    }
+
+    fn of_row(store: &Store, row: &StoredPeering) -> Option<Self> {
+        if !row.peering.state.is_live() || !row.is_dialer() {
+            return None;
+        }
+        let secret = store.peering_secrets(&row.peering.id)?.active.clone()?;
+        Some(Self::new(row, secret, false))
+    }
+
+    fn of_farewell(farewell: &Farewell) -> Option<Self> {
+        Some(Self::new(&farewell.row, farewell.secret.clone()?, true))
+    }
+
+    fn new(row: &StoredPeering, secret: Secret<String>, is_over: bool) -> Self {
+        let peering = &row.peering;
+        Self {
+            id: peering.id.clone(),
+            remote_id: peering.peer_id.clone(),
+            peer_name: peering.name.clone(),
+            partition: peering.partition.clone(),
+            addresses: row.dial_addresses().to_vec(),
+            server_name: peering.peer_server_name.clone(),
+            ca_pems: peering.peer_ca_pems.clone(),
+            secret,
+            is_over,
+        }
+    }
+}
+
+/// An attempt that brought no stream, or a stream that broke.
+struct Failed {
+    status: Status,
+    finding: Finding,
+}
+
+impl Failed {
+    /// The peer's own refusal, or a transport that was lost.
+    fn answered(address: &str, status: Status) -> Self {
+        let is_lost = matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Cancelled);
+        if is_lost {
+            Self::lost(address, status)
+        } else {
+            let finding = refusal(address, status.message());
+            Self { status, finding }
+        }
+    }
+
+    fn lost(address: &str, status: Status) -> Self {
+        let reason = status.message().to_owned();
+        Self { status, finding: Finding::Lost { address: address.into(), reason } }
+    }
+}
+
+/// How a wait before the next attempt ended.
+enum Waited {
+    /// The time has come.
+    Through,
+    /// Somebody wants to know now.
+    Called,
+    /// The stream is not wanted any more.
+    Stopped,
+}
+
+/// Dials until the peering is over or `stop` is cancelled.
+pub(super) async fn keep_dialing(
+    peerings: &PeeringManager,
+    mut dial: Dial,
+    stop: &CancellationToken,
+) {
+    let mut backoff = Backoff::default();
+    let mut wait = FIRST_DIAL;
+    // Attempts that follow each other at once, because somebody has called for them.
+    let mut called_for = 0;
+    // The last failure at each address.
+    let mut said: BTreeMap<Str, String> = BTreeMap::new();
+    for attempt in 0.. {
+        match wait_to_dial(peerings, &dial.id, wait, stop).await {
+            Waited::Through => {}
+            Waited::Called => {
+                backoff.succeeded();
+                called_for = dial.addresses.len();
+            }
+            Waited::Stopped => return,
+        }
+        // The row may have learned new roots and addresses from the last stream
+        // (`peering/T-14`).
+        let Some(newest) = Dial::newest(&peerings.replica.store(), &dial.id) else { return };
+        dial = newest;
+        let address = dial.addresses[attempt % dial.addresses.len()].clone();
+        // Cancellable until the epoch is asked for, and not through that: a proposal may commit
+        // after its caller has gone, and would make the epoch of a newer stream stale.
+        let Some(opened) = opened(peerings, &dial, &address, stop).await else { return };
+        let (started, is_open) = (rt::now(), opened.is_ok());
+        let end = match opened {
+            Ok(opened) => {
+                let end = match dial.is_over {
+                    true => say_goodbye(peerings, &dial, opened).await,
+                    false => pump_dialed(peerings, &dial, opened).await,
+                };
+                end.map_err(|status| Failed::lost(&address, status))
+            }
+            Err(failed) => Err(failed),
+        };
+        let failed = match end {
+            Ok(End::Done { heard }) => return ended(peerings, &dial, heard).await,
+            Ok(End::Replaced) => return,
+            Ok(End::Broken { status }) => {
+                if rt::now().duration_since(started) >= LIVED {
+                    backoff.succeeded();
+                    said.clear();
+                }
+                Failed::answered(&address, status)
+            }
+            Err(failed) => failed,
+        };
+        if dial.is_over && is_known(&failed.status) {
+            return ended(peerings, &dial, true).await;
+        }
+        if stop.is_cancelled() {
+            return;
+        }
+        let pause = Duration::from_millis(backoff.failed(Some(failed.status.code() as i32)));
+        called_for = called_for.saturating_sub(1);
+        wait = if called_for > 0 { Duration::ZERO } else { pause };
+        let text = failed.status.message().to_owned();
+        if dial.is_over {
+            tracing::info!(
+                peer_name = %dial.peer_name, %address, error = text, retry_in = ?wait,
+                "a peer has not heard yet that its peering was deleted"
+            );
+            continue;
+        }
+        // The same reason again is no news, and a broken stream has said why itself.
+        let known = said.insert(address.clone(), text.clone());
+        if !is_open && known.as_ref() != Some(&text) {
+            tracing::warn!(
+                peer_name = %dial.peer_name, %address, error = text, retry_in = ?wait,
+                "no stream with peer"
+            );
+        } else {
+            tracing::debug!(
+                peer_name = %dial.peer_name, %address, error = text, retry_in = ?wait,
+                "still no stream with peer"
+            );
+        }
+        let failure = DialFailure { address, text, finding: failed.finding };
+        peerings.streams.dial_failed(&dial.id, failure, peerings.replica.clock().millis());
+    }
+}
+
+async fn wait_to_dial(
+    peerings: &PeeringManager,
+    id: &Str,
+    wait: Duration,
+    stop: &CancellationToken,
+) -> Waited {
+    let called = peerings.streams.redial(id);
+    tokio::select! {
+        () = rt::sleep(wait) => Waited::Through,
+        () = called.notified() => Waited::Called,
+        () = stop.cancelled() => Waited::Stopped,
+        () = peerings.tasks.stopping() => Waited::Stopped,
+    }
+}
+
+/// Opens the stream; `None` when it is no longer wanted.
+async fn opened(
+    peerings: &PeeringManager,
+    dial: &Dial,
+    address: &str,
+    stop: &CancellationToken,
+) -> Option<Result<Opened, Failed>> {
+    let opening = rt::timeout_at(rt::now() + OPEN_WITHIN, open_stream(peerings, dial, address));
+    let opened = tokio::select! {
+        opened = opening => opened,
+        () = peerings.tasks.stopping() => return None,
+        () = stop.cancelled() => return None,
+    };
+    Some(opened.unwrap_or_else(|_| {
+        Err(Failed {
+            status: Status::deadline_exceeded("no answer in time"),
+            finding: Finding::NoAnswer { address: address.into() },
+        })
+    }))
+}
+
+/// A stream has ended well. If the peering was deleted here, and the other side has `heard` of
+/// it, nothing is left to say. A failure to write that down costs one more call.
+async fn ended(peerings: &PeeringManager, dial: &Dial, heard: bool) {
+    if heard && peerings.replica.store().farewell(&dial.id).is_some() {
+        let known = Command::PeeringTerminate { id: dial.id.clone(), epoch: None };
+        if let Err(error) = peerings.replica.command(known).await {
+            tracing::debug!(%error, peer_name = %dial.peer_name, "the farewell is kept");
+        }
+    }
+}
+
+/// Connects and opens the stream; the acceptor has then accepted it.
+async fn open_stream(
+    peerings: &PeeringManager,
+    dial: &Dial,
+    address: &str,
+) -> Result<Opened, Failed> {
+    let target = Target {
+        address: address.to_owned(),
+        server_name: dial.server_name.to_string(),
+        ca_pems: dial.ca_pems.clone(),
+    };
+    let client = channel::connect(&target).await.map_err(|error| Failed {
+        status: Status::unavailable(error.to_string()),
+        finding: error.finding,
+    })?;
+    let opened = open_on(peerings, client, dial).await;
+    opened.map_err(|status| Failed::answered(address, status))
+}
+
+async fn open_on(
+    peerings: &PeeringManager,
+    mut client: PeerStreamServiceClient<Channel>,
+    dial: &Dial,
+) -> Result<Opened, Status> {
+    let mut link = Link::new(
+        LinkOptions {
+            role: Role::Dialer {
+                remote_id: dial.remote_id.clone(),
+                secret: dial.secret.clone(),
+                datacenter: peerings.replica.options().datacenter.clone(),
+            },
+            peer_name: dial.peer_name.clone(),
+            partition: dial.partition.clone(),
+        },
+        peerings.replica.clock().millis(),
+    );
+    let (outbound, frames) = mpsc::channel(OUTBOUND_FRAMES);
+    // The acceptor answers nothing, not even headers, before it has seen Open (`peering/T-4`).
+    let source = peerings.exports_to(&dial.partition, &dial.peer_name);
+    let open = link.poll_transmit(peerings.replica.clock().millis(), &source);
+    let open = open.ok_or_else(|| Status::internal("the stream has no first frame"))?;
+    outbound.try_send(Ok(open)).map_err(|_| Status::internal("no room for the first frame"))?;
+    let requests = ReceiverStream::new(frames).filter_map(Result::ok);
+    let inbound = client.stream_resources(requests).await?.into_inner();
+    Ok(Opened { link, inbound, outbound })
+}
+
+async fn pump_dialed(
+    peerings: &PeeringManager,
+    dial: &Dial,
+    opened: Opened,
+) -> Result<End, Status> {
+    let changes = peerings.replica.consensus().subscribe();
+    let epoch = match peerings.begin_import(&dial.id, Some(&dial.remote_id)).await {
+        Ok(epoch) => epoch,
+        Err(_) if !peerings.is_live(&dial.id) => return say_goodbye(peerings, dial, opened).await,
+        Err(error) => return Err(Status::aborted(error.to_string())),
+    };
+    let Opened { link, inbound, outbound } = opened;
+    let pump = Pump {
+        control: peerings.streams.begin(&dial.id, epoch),
+        link,
+        peerings: peerings.clone(),
+        id: dial.id.clone(),
+        partition: dial.partition.clone(),
+        peer_name: dial.peer_name.clone(),
+        epoch,
+        inbound,
+        outbound: Some(outbound),
+        changes,
+    };
+    Ok(pump.run().await)
+}
+
+/// The peering was deleted here: the acceptor hears of it, or it would wait for us for ever.
+async fn say_goodbye(
+    peerings: &PeeringManager,
+    dial: &Dial,
+    opened: Opened,
+) -> Result<End, Status> {
+    let Opened { mut link, mut inbound, outbound } = opened;
+    link.handle(Event::LocalDelete, peerings.replica.clock().millis());
+    let exports = peerings.exports_to(&dial.partition, &dial.peer_name);
+    let mut is_sent = true;
+    while let Some(frame) = link.poll_transmit(peerings.replica.clock().millis(), &exports) {
+        // There is room: nothing but the Open was sent before.
+        is_sent &= outbound.try_send(Ok(frame)).is_ok();
+    }
+    drop(outbound);
+    let drained = async {
+        // Read even if nothing could be sent: an acceptor that has deleted the peering too says
+        // so and hangs up.
+        while inbound.message().await?.is_some() {}
+        match is_sent {
+            true => Ok(End::Done { heard: true }),
+            false => Err(Status::unavailable("the stream ended before the last message")),
+        }
+    };
+    tokio::select! {
+        end = rt::timeout_at(rt::now() + Duration::from_millis(DRAIN_MS), drained) => {
+            end.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")))
+        }
+        () = peerings.tasks.stopping() => Ok(End::Replaced),
+    }
+}
+
+/// Whether an acceptor that answers so has nothing left that a deletion could end: it knows of it,
+/// or it has no such peering, or another cluster has taken our place.
+fn is_known(answer: &Status) -> bool {
+    matches!(answer.code(), Code::Aborted | Code::InvalidArgument | Code::PermissionDenied)
+}
+
+/// A stream that the acceptor has accepted.
+struct Opened {
+    link: Link,
+    inbound: Streaming<ReplicationMessage>,
+    outbound: Outbound,
+}

@@ -1,0 +1,22 @@
+//! The operations on peerings. They run on the leader, after the caller has been authorized.
+
+mod delete;
+mod establish;
+mod examine;
+mod exchange;
+mod generate;
+mod proof;
+mod retry;
+
+pub use delete::DeletePeering;
+pub(crate) use delete::delete_peering;
+pub use establish::Establish;
+pub(crate) use establish::establish;
+pub use examine::ExaminePeerings;
+pub(crate) use examine::examine_peerings;
+pub(crate) use generate::generate_token;
+pub use generate::{GenerateToken, GeneratedToken};
+pub use proof::AskForProof;
+pub(crate) use proof::ask_for_proof;
+pub use retry::RetryPeering;
+pub(crate) use retry::retry_peering;

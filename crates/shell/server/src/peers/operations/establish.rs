@@ -1,0 +1,169 @@
+//! Use a token: exchange its secret, then write the dialer's row. It is written once, after the
+//! exchange, so a failed establish leaves nothing behind.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use model::{
+    PeeringState, PeeringToken, Secret, Str,
+    peering::{Peering, RemoteInfo, StoredPeering, StreamStatus},
+};
+use serde::{Deserialize, Serialize};
+use state::{Answer, Command, Query, Refusal, RequestId};
+use uuid::Uuid;
+
+use super::exchange::exchange_secret;
+use crate::{
+    RpcError,
+    peers::{PeeringManager, streams::Control},
+};
+
+/// A request to peer with the cluster that made a token.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Establish {
+    /// Our name for the cluster that made the token.
+    pub peer_name: Str,
+    /// Our partition.
+    pub partition: Str,
+    /// The text of the token.
+    pub peering_token: Secret<String>,
+    /// Free pairs.
+    pub meta: BTreeMap<Str, Str>,
+}
+
+/// Establishes a peering. The stream to the peer is opened soon after this returns.
+///
+/// # Errors
+/// The first problem, looked for in the official order: the request, the token, this cluster's
+/// state, and the exchange with the peer.
+pub(crate) async fn establish(
+    peerings: &PeeringManager,
+    request: RequestId,
+    wanted: Establish,
+) -> Result<(), RpcError> {
+    let Establish { peer_name, partition, peering_token, meta } = wanted;
+    peerings.check_peering_request(&partition, &peer_name, &meta)?;
+    let token = checked_token(peering_token.expose())?;
+    peerings.replica.ready_soon().await?;
+    if peerings.replica.has_done(request)? {
+        return Ok(());
+    }
+    refuse_own_token(peerings, &token).await?;
+    refuse_name(peerings, &partition, &peer_name)?;
+    // The exchange uses up the token, which would be wasted if the row cannot be written.
+    if let Some(reason) = peerings.replica.consensus().health().borrow().refusal() {
+        return Err(RpcError::Unavailable(reason.to_string()));
+    }
+    Box::pin(clear_ended(peerings, &partition, &peer_name)).await?;
+    let active = Box::pin(exchange_secret(peerings, &token)).await?;
+    let before = stored(peerings, &partition, &peer_name);
+    let peering = row_of(peer_name, partition, meta, token);
+    let peer_id = peering.peering.peer_id.clone();
+    let name = peering.peering.name.clone();
+    peerings.replica.commit(request, Command::PeeringEstablish { peering, active }).await?;
+    tracing::info!("the peering with {name} was established with its token");
+    if let Some(before) = before.filter(|before| before.peering.peer_id != peer_id) {
+        peerings.streams.forget_proof(&before.peering.id);
+        // The old stream may stay open for its peer's last message. That message would end the
+        // new peering, which would not be dialed until then.
+        peerings.streams.tell(&before.peering.id, Control::Replaced);
+    }
+    Ok(())
+}
+
+async fn refuse_own_token(peerings: &PeeringManager, token: &PeeringToken) -> Result<(), RpcError> {
+    let ca = peerings.ca.ca_soon().await?;
+    let ours = pki::peering_server_name(&peerings.replica.options().datacenter, &ca.trust_domain());
+    if token.server_name != ours {
+        return Ok(());
+    }
+    Err(RpcError::InvalidRequest(format!(
+        "cannot create a peering within the same cluster {ours:?}. Refer to the `exported-services` documentation if you want to export between partitions without peering"
+    )))
+}
+
+fn stored(peerings: &PeeringManager, partition: &Str, name: &Str) -> Option<Arc<StoredPeering>> {
+    let query = Query::Peering { partition: partition.clone(), name: name.clone() };
+    match peerings.replica.store().answer(&query).0 {
+        Answer::Peering(stored) => stored,
+        _ => None,
+    }
+}
+
+/// Refuses a name that the store would refuse after the exchange, because the exchange uses up
+/// the token.
+fn refuse_name(peerings: &PeeringManager, partition: &Str, name: &Str) -> Result<(), RpcError> {
+    let store = peerings.replica.store();
+    let refusal = match store.may_establish(partition, name) {
+        Ok(()) => return Ok(()),
+        Err(refusal) => refusal,
+    };
+    let stored = stored(peerings, partition, name);
+    let secrets = stored.and_then(|stored| store.peering_secrets(&stored.peering.id));
+    let is_unused = secrets.is_some_and(|secrets| {
+        secrets.establishment.is_some() && secrets.active.is_none() && secrets.pending.is_none()
+    });
+    match refusal {
+        Refusal::IsAcceptor(_) if is_unused => Err(RpcError::InvalidRequest(format!(
+            "{refusal}: {name} has an unused token here; use that token in the other cluster, or delete it with {}",
+            peering::peering_command(&store, "delete", partition, name)
+        ))),
+        refusal => Err(refusal.into()),
+    }
+}
+
+/// Removes what a peering that the peer has ended left under this name, before another one
+/// takes the name.
+pub(super) async fn clear_ended(
+    peerings: &PeeringManager,
+    partition: &Str,
+    name: &Str,
+) -> Result<(), RpcError> {
+    match stored(peerings, partition, name) {
+        Some(stored) if stored.peering.state == PeeringState::Terminated => {
+            peerings.remove_imported(&stored.peering.id).await
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Reads a token and checks its content, including the CA certificates.
+fn checked_token(text: &str) -> Result<PeeringToken, RpcError> {
+    let invalid = |text: String| RpcError::InvalidRequest(text);
+    let token = PeeringToken::decode(text).map_err(|error| invalid(error.to_string()))?;
+    pki::check_ca_pems(&token.ca).map_err(|error| invalid(error.to_string()))?;
+    token.validate().map_err(|error| invalid(error.to_string()))?;
+    Ok(token)
+}
+
+fn row_of(
+    name: Str,
+    partition: Str,
+    meta: BTreeMap<Str, Str>,
+    token: PeeringToken,
+) -> StoredPeering {
+    let shared = |list: Vec<String>| list.into_iter().map(Str::from).collect();
+    let remote = token.remote.unwrap_or_default();
+    StoredPeering {
+        peering: Peering {
+            id: Uuid::new_v4().to_string().into(),
+            name,
+            partition,
+            deleted_at: None,
+            meta,
+            state: PeeringState::Establishing,
+            peer_id: token.peer_id.into(),
+            peer_ca_pems: token.ca,
+            peer_server_name: token.server_name.into(),
+            peer_server_addresses: shared(token.server_addresses),
+            stream_status: StreamStatus::default(),
+            create_index: 0,
+            modify_index: 0,
+            remote: RemoteInfo {
+                partition: remote.partition.into(),
+                datacenter: remote.datacenter.into(),
+            },
+        },
+        manual_addresses: shared(token.manual_server_addresses),
+        live: None,
+    }
+}

@@ -1,0 +1,142 @@
+//! Find out why peerings are not well: dial those that have no stream, ask those that have one, and
+//! examine what was found.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use futures_util::future::join_all;
+use model::{
+    Str, Tenancy,
+    peering::{Diagnosis, StoredPeering},
+    rights::{Access::Read, Required, Resource, Right},
+};
+use peering::{Facts, Line, examine, unused_name};
+use serde::{Deserialize, Serialize};
+use state::{Answer, Query};
+
+use crate::{
+    RpcError,
+    peers::{
+        PeeringManager,
+        addresses::{peering_addresses, unreachable_addresses},
+        probe::{dial_now, is_answered, knock},
+    },
+};
+
+/// Number of peerings that are looked at together.
+const AT_ONCE: usize = 32;
+
+/// A request to examine peerings.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ExaminePeerings {
+    /// Our partition.
+    pub partition: Str,
+    /// Our name for one of them; empty for all.
+    pub name: Str,
+    /// The domain of DNS at the agent that asks, without a dot at its end.
+    pub domain: Str,
+    /// Whether calls are allowed there that no intention speaks of.
+    pub calls_are_open: bool,
+}
+
+impl ExaminePeerings {
+    /// The answer tells of exports, intentions and the health of services too.
+    pub(crate) fn requires(&self) -> Required {
+        let tenancy = Tenancy::of_partition(&self.partition);
+        let all = |resource| Right::below(resource, Read, &tenancy, &Str::default());
+        Required::All(vec![
+            Right::to_all(Resource::Peering, Read, &tenancy),
+            Right::to_all(Resource::Mesh, Read, &tenancy),
+            all(Resource::Service),
+            all(Resource::Node),
+        ])
+    }
+}
+
+/// Examines peerings, and names that services are exported to though no peering has them. Of
+/// one that is asked for by its name there is always an answer.
+///
+/// # Errors
+/// When peering is off, or there is no leader.
+pub(crate) async fn examine_peerings(
+    peerings: &PeeringManager,
+    wanted: ExaminePeerings,
+) -> Result<Vec<Diagnosis>, RpcError> {
+    peerings.require_peering()?;
+    peerings.replica.ready_soon().await?;
+    let query = Query::Peerings { partition: wanted.partition.clone() };
+    let (Answer::Peerings(mut rows), ..) = peerings.replica.store().answer(&query) else {
+        return Err(RpcError::Internal("the peerings cannot be read".into()));
+    };
+    let names: Vec<Str> = rows.iter().map(|row| row.peering.name.clone()).collect();
+    let mut unused = unused_names(peerings, &wanted.partition, &names);
+    if !wanted.name.is_empty() {
+        rows.retain(|row| row.peering.name.eq_ignore_ascii_case(&wanted.name));
+        unused = rows.is_empty().then(|| wanted.name.clone()).into_iter().collect();
+    }
+    let mut all = Vec::new();
+    for some in rows.chunks(AT_ONCE) {
+        all.extend(join_all(some.iter().map(|row| examined(peerings, &wanted, row))).await);
+    }
+    let store = peerings.replica.store();
+    all.extend(unused.iter().map(|name| unused_name(&store, &wanted.partition, name, &names)));
+    Ok(all)
+}
+
+/// Names that services are exported to, though no peering has them.
+fn unused_names(peerings: &PeeringManager, partition: &Str, names: &[Str]) -> BTreeSet<Str> {
+    let query = Query::Exported { partition: partition.clone() };
+    let (Answer::Exported(rows), ..) = peerings.replica.store().answer(&query) else {
+        return BTreeSet::new();
+    };
+    let peers = rows.into_iter().flat_map(|row| row.consumers.peers);
+    peers.filter(|peer| !names.contains(peer)).collect()
+}
+
+async fn examined(
+    peerings: &PeeringManager,
+    wanted: &ExaminePeerings,
+    row: &Arc<StoredPeering>,
+) -> Diagnosis {
+    let line = look_at_line(peerings, row).await;
+    let store = peerings.replica.store();
+    // Dialing may have changed it: the peer may have said that it is over.
+    let newest = store.peering_with_id(&row.peering.id);
+    let row = peerings.overlay().with_live_stream(newest.as_ref().unwrap_or(row));
+    let options = peerings.replica.options();
+    let addresses = peering_addresses(options)(&store);
+    examine(&Facts {
+        store: &store,
+        row: &row,
+        line,
+        own_addresses: unreachable_addresses(options, &addresses),
+        own_name: &options.datacenter,
+        domain: &wanted.domain,
+        calls_are_open: wanted.calls_are_open,
+        now: peerings.replica.now(),
+    })
+}
+
+/// Whether the peer answers now; if not, what stops the connection.
+async fn look_at_line(peerings: &PeeringManager, row: &StoredPeering) -> Line {
+    let id = &row.peering.id;
+    if !row.peering.state.is_live() {
+        return Line::Awaited;
+    }
+    let is_running = peerings.streams.is_running(id);
+    if is_running && is_answered(peerings, id).await {
+        return Line::Answers;
+    }
+    if !row.is_dialer() {
+        return if is_running { Line::Silent } else { Line::Awaited };
+    }
+    if is_running {
+        return Line::Stopped(knock(row).await);
+    }
+    match dial_now(peerings, row).await {
+        true => Line::Answers,
+        false => {
+            let failures = peerings.streams.dial_failures(id).into_iter();
+            Line::Stopped(failures.map(|failure| failure.finding).collect())
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! The dialer's half of the secret exchange.
+
+use std::time::Duration;
+
+use model::{PeeringToken, Secret, peering::Finding};
+use tonic::{Code, Status};
+use wire::peerstream::ExchangeSecretRequest;
+
+use crate::{
+    RpcError,
+    peers::{
+        PeeringManager,
+        addresses::is_own,
+        channel::{self, ConnectError, NO_ANSWER, Target},
+    },
+    rt::{self, Instant},
+};
+
+/// How long addresses are tried, all together.
+const TOTAL: Duration = Duration::from_secs(3);
+/// Number of characters of an address that an error repeats.
+const MAX_ADDRESS: usize = 255;
+/// How long a peer may take to answer once it is connected.
+const ANSWER: Duration = Duration::from_secs(2);
+/// What an address is that leads back here.
+const OWN: &str = "that is this very server, not the other cluster; generate a token there that names an address of its own, with -bind or -server-external-addresses";
+/// What follows where a machine answers and the port does not.
+const NOBODY: &str =
+    "; see whether that server runs, and what addresses.grpc_tls is in its configuration";
+/// Appended when an address does not answer: tutorials open only 8502, which is off by default.
+const BLOCKED: &str = " Either open the other cluster's ports.grpc_tls (8503 by default) in the firewall, or, if only 8502 is open, set ports.grpc = 8502 and a reachable addresses.grpc there and generate a new token";
+/// Pause between two attempts.
+const PACE: Duration = Duration::from_millis(150);
+
+/// The failure of an exchange at one address.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum ExchangeError {
+    #[error("{NO_ANSWER}")]
+    Timeout,
+    /// The peer rejected the establishment secret, so other addresses need not be tried.
+    #[error("{0}")]
+    Denied(String),
+    #[error("{0}")]
+    Other(String),
+}
+
+impl From<ConnectError> for ExchangeError {
+    fn from(error: ConnectError) -> Self {
+        match error.finding {
+            _ if error.is_deadline_exceeded => Self::Timeout,
+            Finding::NobodyListens { .. } => Self::Other(format!("{error}{NOBODY}")),
+            _ => Self::Other(error.to_string()),
+        }
+    }
+}
+
+impl From<Status> for ExchangeError {
+    fn from(status: Status) -> Self {
+        match status.code() {
+            Code::PermissionDenied => Self::Denied(status.message().to_owned()),
+            _ => Self::Other(status.message().to_owned()),
+        }
+    }
+}
+
+/// Trades the token's secret for a stream secret at the first address that answers.
+pub(super) async fn exchange_secret(
+    peerings: &PeeringManager,
+    token: &PeeringToken,
+) -> Result<Secret<String>, RpcError> {
+    let deadline = rt::now() + TOTAL;
+    // Each address gets its share of the time, so that one that never answers leaves time for
+    // the others.
+    let share = TOTAL / u32::try_from(token.dial_addresses().len().max(1)).unwrap_or(u32::MAX);
+    let mut failures: Vec<(&str, ExchangeError)> = Vec::new();
+    loop {
+        for address in token.dial_addresses() {
+            let target = Target {
+                address: address.clone(),
+                server_name: token.server_name.clone(),
+                ca_pems: token.ca.clone(),
+            };
+            let until = deadline.min(rt::now() + share);
+            let failure = match exchange(&target, token, until).await {
+                Ok(secret) => return Ok(secret),
+                Err(_) if is_own(peerings.replica.options(), address) => {
+                    ExchangeError::Other(OWN.to_owned())
+                }
+                Err(ExchangeError::Denied(reason)) => {
+                    return Err(RpcError::PermissionDenied(format!(
+                        "a new peering token must be generated: {reason}"
+                    )));
+                }
+                Err(error) => error,
+            };
+            // Lists each address once, with its last error. An attempt that was cut short does
+            // not replace an earlier error.
+            let is_known = failures.iter().any(|(failed, _)| failed == address);
+            if failure != ExchangeError::Timeout || !is_known {
+                failures.retain(|(failed, _)| failed != address);
+                failures.push((address, failure));
+            }
+            if rt::now() + PACE >= deadline {
+                return Err(RpcError::PeerUnreachable(list(&failures)));
+            }
+            rt::sleep(PACE).await;
+        }
+    }
+}
+
+/// Exchanges the secret at one address. Connecting may take until `until`. The request has a time
+/// limit of its own, because it uses up the token: if the answer is not awaited, the secret is
+/// lost.
+async fn exchange(
+    target: &Target,
+    token: &PeeringToken,
+    until: Instant,
+) -> Result<Secret<String>, ExchangeError> {
+    let connected = rt::timeout_at(until, channel::connect(target)).await;
+    let mut client = connected.map_err(|_| ExchangeError::Timeout)??;
+    let request = ExchangeSecretRequest {
+        peer_id: token.peer_id.clone(),
+        establishment_secret: token.establishment_secret.expose().clone(),
+    };
+    let reply = rt::timeout_at(rt::now() + ANSWER, client.exchange_secret(request)).await;
+    let reply = reply.map_err(|_| ExchangeError::Timeout)??.into_inner();
+    if reply.stream_secret.is_empty() {
+        return Err(ExchangeError::Other("the peer answered without a stream secret".to_owned()));
+    }
+    Ok(Secret::new(reply.stream_secret))
+}
+
+/// Lists several failures in the official build's format.
+fn list(failures: &[(&str, ExchangeError)]) -> String {
+    let plural = if failures.len() == 1 { "error" } else { "errors" };
+    let mut text = format!("{} {plural} occurred:", failures.len());
+    for (address, failure) in failures {
+        let address: String = address.chars().take(MAX_ADDRESS).collect();
+        text.push_str("\n\t* failed to exchange peering secret through address \"");
+        text.push_str(&format!("{address}\": {failure}"));
+        if *failure == ExchangeError::Timeout {
+            text.push_str(BLOCKED);
+        }
+    }
+    text.push_str("\n\n");
+    text
+}

@@ -1,0 +1,152 @@
+//! Generate a peering token.
+
+use std::collections::BTreeMap;
+
+use model::{
+    PeeringToken, Secret, Str,
+    peering::{
+        Peering, PeeringState, Remote, RemoteInfo, StoredPeering, StreamStatus, is_server_address,
+    },
+};
+use peering::identity::sent_name;
+use serde::{Deserialize, Serialize};
+use state::{Answer, Command, Query, RequestId};
+use uuid::Uuid;
+
+use super::establish::clear_ended;
+use crate::{
+    RpcError,
+    peers::{
+        PeeringManager,
+        addresses::{peering_addresses, unreachable_addresses},
+    },
+};
+
+/// A request for a token.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct GenerateToken {
+    /// Our name for the cluster that will use the token.
+    pub peer_name: Str,
+    /// Our partition.
+    pub partition: Str,
+    /// Free pairs; used only when the peering is new.
+    pub meta: BTreeMap<Str, Str>,
+    /// Addresses that the other cluster shall dial, instead of those that this server finds.
+    pub server_external_addresses: Vec<String>,
+}
+
+/// A token, and warnings for the operator who asked for it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct GeneratedToken {
+    /// The text for the other cluster. It is a secret.
+    pub token: Secret<String>,
+    /// Reasons why the token may not work at the other cluster, one line each.
+    pub warnings: Vec<String>,
+}
+
+/// Makes a token. Its secret replaces that of an earlier token. Nothing is written unless there
+/// is a token in the end (T-23).
+///
+/// # Errors
+/// The first problem, looked for in the official order: the request, the configuration, the CA,
+/// and the addresses.
+pub(crate) async fn generate_token(
+    peerings: &PeeringManager,
+    request: RequestId,
+    wanted: GenerateToken,
+) -> Result<GeneratedToken, RpcError> {
+    let GenerateToken { peer_name, partition, meta, server_external_addresses } = wanted;
+    peerings.check_peering_request(&partition, &peer_name, &meta)?;
+    // Refused here, where it was typed: the other cluster could only say that it is wrong.
+    if let Some(wrong) = server_external_addresses.iter().find(|a| !is_server_address(a)) {
+        let text = format!(
+            "{wrong:?} in ServerExternalAddresses is no host:port; the port is that of ports.grpc_tls, such as 8503, or of what leads there"
+        );
+        return Err(RpcError::InvalidRequest(text));
+    }
+    peerings.replica.ready_soon().await?;
+    let options = peerings.replica.options();
+    if !options.connect {
+        return Err(RpcError::InvalidRequest(
+            "connect.enabled must be set to true in the server's configuration when generating peering tokens"
+                .into(),
+        ));
+    }
+    if options.grpc_tls_port.is_none() && options.grpc_port.is_none() {
+        return Err(RpcError::InvalidRequest(
+            "TLS for gRPC must be enabled when generating peering tokens: set ports.grpc_tls"
+                .into(),
+        ));
+    }
+    let ca = peerings.ca.ca_soon().await?;
+    let server_addresses = peering_addresses(options)(&peerings.replica.store());
+    if server_addresses.is_empty() {
+        return Err(RpcError::InvalidRequest(
+            "a grpc bind port must be specified in the configuration for all servers".into(),
+        ));
+    }
+
+    // No warnings about addresses that the operator names: there may be a proxy that leads
+    // here.
+    let warnings = match server_external_addresses.is_empty() {
+        true => unreachable_addresses(options, &server_addresses),
+        false => Vec::new(),
+    };
+    Box::pin(clear_ended(peerings, &partition, &peer_name)).await?;
+    let command = Command::PeeringGenerate {
+        peering: new_row(&peer_name, &partition, meta),
+        establishment: Secret::new(Uuid::new_v4().to_string()),
+    };
+    peerings.replica.commit(request, command).await?;
+    tracing::info!("a token for a peering with {peer_name} was made");
+    // The peering may have existed before; then the token needs the id of the stored row.
+    let stored = Query::Peering { partition: partition.clone(), name: peer_name };
+    let (Answer::Peering(Some(stored)), ..) = peerings.replica.store().answer(&stored) else {
+        return Err(RpcError::Conflict("the peering was deleted meanwhile; try again".into()));
+    };
+    // The stored secret is the one that holds: that of a request's first attempt, if its answer
+    // got lost, or that of somebody who asked for a token at the same moment.
+    let secrets = peerings.replica.store().peering_secrets(&stored.peering.id);
+    let secret = secrets.and_then(|secrets| secrets.establishment.clone());
+    let secret = secret.ok_or_else(|| {
+        RpcError::Conflict("the token was used meanwhile; generate another".into())
+    })?;
+    let token = PeeringToken {
+        ca: ca.roots.iter().map(|root| root.root_cert.clone()).collect(),
+        manual_server_addresses: server_external_addresses,
+        server_addresses,
+        server_name: pki::peering_server_name(&options.datacenter, &ca.trust_domain()),
+        peer_id: stored.peering.id.to_string(),
+        establishment_secret: secret,
+        remote: Some(Remote {
+            // The default partition is sent without a name, as by official builds without
+            // partitions.
+            partition: sent_name(&partition),
+            datacenter: options.datacenter.to_string(),
+        }),
+    };
+    Ok(GeneratedToken { token: Secret::new(token.encode()), warnings })
+}
+
+fn new_row(name: &Str, partition: &Str, meta: BTreeMap<Str, Str>) -> StoredPeering {
+    StoredPeering {
+        peering: Peering {
+            id: Uuid::new_v4().to_string().into(),
+            name: name.clone(),
+            partition: partition.clone(),
+            deleted_at: None,
+            meta,
+            state: PeeringState::Pending,
+            peer_id: "".into(),
+            peer_ca_pems: Vec::new(),
+            peer_server_name: "".into(),
+            peer_server_addresses: Vec::new(),
+            stream_status: StreamStatus::default(),
+            create_index: 0,
+            modify_index: 0,
+            remote: RemoteInfo::default(),
+        },
+        manual_addresses: Vec::new(),
+        live: None,
+    }
+}

@@ -1,0 +1,84 @@
+//! Dial a peer now, not when the pause after the last failure is over.
+
+use std::time::Duration;
+
+use model::Str;
+use serde::{Deserialize, Serialize};
+use state::{Answer, Query};
+
+use crate::{
+    RpcError,
+    peers::{
+        PeeringManager,
+        probe::{dial_now, is_answered},
+        streams::Control,
+    },
+    rt,
+};
+
+/// How long a stream on which nothing comes may take to end.
+const LETTING_GO: Duration = Duration::from_secs(5);
+
+/// A request to dial a peer now.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RetryPeering {
+    /// Our partition.
+    pub partition: Str,
+    /// Our name for the peer.
+    pub name: Str,
+}
+
+/// Dials a peer at once, unless it answers on the stream that there is. False if there is no
+/// such peering.
+///
+/// # Errors
+/// Why there is no stream.
+pub(crate) async fn retry_peering(
+    peerings: &PeeringManager,
+    wanted: RetryPeering,
+) -> Result<bool, RpcError> {
+    peerings.require_peering()?;
+    peerings.replica.ready_soon().await?;
+    let RetryPeering { partition, name } = wanted;
+    let (Answer::Peering(Some(row)), ..) =
+        peerings.replica.store().answer(&Query::Peering { partition, name })
+    else {
+        return Ok(false);
+    };
+    let (id, name) = (&row.peering.id, &row.peering.name);
+    if !row.peering.state.is_live() {
+        let doctor = peering::peering_command(
+            &peerings.replica.store(),
+            "doctor",
+            &row.peering.partition,
+            name,
+        );
+        return Err(RpcError::InvalidRequest(format!("the peering {name} is over; see {doctor}")));
+    }
+    if peerings.streams.is_running(id) && is_answered(peerings, id).await {
+        return Ok(true);
+    }
+    if !row.is_dialer() {
+        return Err(RpcError::InvalidRequest(format!(
+            "{name} dials this cluster, which cannot dial it: run consul peering retry there"
+        )));
+    }
+    // A stream on which nothing comes is in the way of a new one.
+    peerings.streams.tell(id, Control::Replaced);
+    let deadline = rt::now() + LETTING_GO;
+    loop {
+        let seen = peerings.streams.seen();
+        if !peerings.streams.is_running(id)
+            || rt::timeout_at(deadline, seen.changed()).await.is_err()
+        {
+            break;
+        }
+    }
+    if dial_now(peerings, &row).await {
+        return Ok(true);
+    }
+    let failures = peerings.streams.dial_failures(id);
+    let reasons: Vec<String> =
+        failures.iter().map(|failure| format!("{}: {}", failure.address, failure.text)).collect();
+    Err(RpcError::PeerUnreachable(format!("no stream with {name}: {}", reasons.join("; "))))
+}

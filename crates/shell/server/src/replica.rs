@@ -1,0 +1,219 @@
+//! This server's copy of the replicated state, and the local path by which it is changed.
+//!
+//! [`Replica`] is the one dependency that every component of the server shares. It reads the newest
+//! store, waits for leadership, and commits commands through the local Raft node. It checks no ACLs
+//! and never forwards: a leader task or a peering stream that outlives its term must fail instead of
+//! writing through the next leader. Forwarding belongs in [`crate::Door`].
+//!
+//! A commit waits up to `rpc_hold_timeout` until this server leads and has applied all earlier
+//! entries, and again until the cluster has agreed on the command's version. The store remembers
+//! replies by request ID, so a command that is committed twice under one ID is applied once.
+
+use crate::{
+    RpcError, ServerOptions,
+    command_metrics::name_of,
+    rt::{self, Instant},
+    watch::Registration,
+};
+use metrics::Metrics;
+use model::{Str, Timestamp};
+use raft::{Consensus, OpenError, Storage, clock::Clock};
+use state::{Accepted, Command, Dependency, Reader, Reply, RequestId, Store};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
+/// A handle to the local Raft node and its store. Clones share them.
+#[derive(Clone, Debug)]
+pub(crate) struct Replica {
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    options: ServerOptions,
+    consensus: Consensus,
+    /// Since when this server leads; 0 before it has.
+    leads_since: AtomicU64,
+}
+
+impl Replica {
+    /// Opens the log and restores the store. Does not wait for an election.
+    pub(crate) async fn open(options: ServerOptions) -> Result<Self, OpenError> {
+        let storage = match &options.data_dir {
+            Some(directory) => Storage::Directory(directory.clone()),
+            None => Storage::Memory,
+        };
+        let address = options.server_address();
+        let mut consensus = raft::Options::new(storage, address);
+        // A command is more than a value, and values are not all that is written.
+        let largest = options.max_value_bytes.saturating_add(raft::ROOM_BESIDE_VALUE);
+        consensus.max_command_bytes = consensus.max_command_bytes.max(largest);
+        consensus.metrics = Arc::clone(&options.metrics);
+        let consensus = Consensus::open(consensus).await?;
+        Ok(Self {
+            shared: Arc::new(Shared { options, consensus, leads_since: AtomicU64::default() }),
+        })
+    }
+
+    /// Carries out a command on this server's own behalf, for a duty or a stream with a peer.
+    pub(crate) async fn command(&self, command: Command) -> Result<Accepted, RpcError> {
+        self.commit(rt::request_id(), command).await
+    }
+
+    /// Carries out one command through the log. When it returns, the change is on disk. If the same
+    /// request was carried out before, it only returns the earlier answer.
+    ///
+    /// # Errors
+    /// [`RpcError::Rejected`] when the store refuses the command, and others when the log could not
+    /// take it.
+    pub(crate) async fn commit(
+        &self,
+        request: RequestId,
+        command: Command,
+    ) -> Result<Accepted, RpcError> {
+        self.ready_soon().await?;
+        if command.since() > self.store().apply_version() {
+            Box::pin(self.agreed_soon(command.since())).await;
+        }
+        let (name, began) = (name_of(&command), rt::now());
+        // Boxed, because a command is large, and every duty and every door has this inside.
+        let reply = Box::pin(self.consensus().propose(request, command)).await;
+        let took = rt::now().saturating_duration_since(began);
+        if reply.is_ok() {
+            self.metrics().count("raft.apply");
+            self.metrics().measure("raft.commitTime", took);
+        }
+        if let Some(name) = name {
+            self.metrics().measure(name, took);
+        }
+        Ok(reply?.accepted()?)
+    }
+
+    /// Waits until the cluster has agreed on commands of this version, but not longer than the
+    /// configured `hold`. A new cluster does so a moment after it has a leader.
+    async fn agreed_soon(&self, version: u32) {
+        let mut changes = self.consensus().subscribe();
+        let agreed = async {
+            while self.store().apply_version() < version && changes.next().await.is_some() {}
+        };
+        // Without an agreement the command is refused, with both versions.
+        drop(rt::timeout_at(rt::now() + self.options().hold, agreed).await);
+    }
+
+    /// Waits until this server leads and has applied every write that was acknowledged before.
+    async fn ready(&self, deadline: Instant) -> Result<(), RpcError> {
+        Ok(self.consensus().ready(deadline).await?)
+    }
+
+    /// Waits until this server leads and has applied every write that was acknowledged before, but
+    /// not longer than the configured `hold`.
+    ///
+    /// # Errors
+    /// [`RpcError::NoLeader`] after [`crate::ServerOptions::hold`].
+    pub(crate) async fn ready_soon(&self) -> Result<(), RpcError> {
+        if self.consensus().is_ready() {
+            return Ok(());
+        }
+        // Boxed so that its memory is freed before the long wait for rows.
+        Box::pin(self.ready(rt::now() + self.options().hold)).await
+    }
+
+    /// The newest published version of the store.
+    pub(crate) fn store(&self) -> Arc<Store> {
+        self.consensus().store()
+    }
+
+    pub(crate) fn consensus(&self) -> &Consensus {
+        &self.shared.consensus
+    }
+
+    pub(crate) fn clock(&self) -> &Clock {
+        self.consensus().clock()
+    }
+
+    /// Wall time: it follows the machine's clock, also backwards.
+    pub(crate) fn now(&self) -> Timestamp {
+        self.clock().wall()
+    }
+
+    /// The options with which the server was started.
+    pub(crate) fn options(&self) -> &ServerOptions {
+        &self.shared.options
+    }
+
+    /// What this agent counts and measures.
+    pub(crate) fn metrics(&self) -> &Metrics {
+        &self.options().metrics
+    }
+
+    /// Whether this server leads.
+    pub(crate) fn is_leader(&self) -> bool {
+        self.consensus().leadership().borrow().is_leader
+    }
+
+    /// Remembers the time as that of this server's election.
+    pub(crate) fn leads_from_now(&self) {
+        self.metrics().count("raft.state.candidate");
+        self.metrics().count("raft.state.leader");
+        self.shared.leads_since.store(self.clock().millis(), Ordering::Relaxed);
+    }
+
+    /// When this server was elected last.
+    pub(crate) fn leads_since(&self) -> Timestamp {
+        match self.shared.leads_since.load(Ordering::Relaxed) {
+            0 => Timestamp(0),
+            since => Timestamp::from_millis(since.saturating_add_signed(self.clock().behind())),
+        }
+    }
+
+    /// Whether the command that ends this request has been applied.
+    ///
+    /// # Errors
+    /// The refusal, if the store refused the command.
+    pub(crate) fn has_done(&self, request: RequestId) -> Result<bool, RpcError> {
+        match self.store().reply_to(request).cloned().map(Reply::accepted) {
+            None => Ok(false),
+            Some(accepted) => Ok(accepted?.is_done()),
+        }
+    }
+
+    /// Reads from the store, and watches the rows that were read. Returns their index too.
+    ///
+    /// A change between the two would go unnoticed, so it reads again if the store has changed
+    /// meanwhile. If that takes other rows, the registration comes back fired: trying until the
+    /// store stands still would not end on a busy server.
+    pub(crate) fn watched<T>(&self, read: impl Fn(&Reader<'_>) -> T) -> (T, u64, Registration) {
+        let store = self.store();
+        let (found, index, dependencies) = tracked(&store, &read);
+        let registration = self.consensus().watchers().register(&dependencies);
+        let newest = self.store();
+        if Arc::ptr_eq(&store, &newest) {
+            return (found, index, registration);
+        }
+        drop(found);
+        let (found, index, read_now) = tracked(&newest, &read);
+        if read_now != dependencies {
+            registration.fire();
+        }
+        (found, index, registration)
+    }
+}
+
+/// What `read` finds, its index, and the rows on which it depends.
+pub(crate) fn tracked<T>(
+    store: &Store,
+    read: impl Fn(&Reader<'_>) -> T,
+) -> (T, u64, Vec<Dependency>) {
+    let reader = Reader::new(store);
+    let found = read(&reader);
+    let (index, dependencies) = reader.finish();
+    (found, index, dependencies)
+}
+
+/// A UUID that is as random as the request's ID.
+pub(crate) fn uuid_of(RequestId(high, low): RequestId) -> Str {
+    let bytes = ((u128::from(high) << 64) | u128::from(low)).to_be_bytes();
+    uuid::Builder::from_random_bytes(bytes).into_uuid().to_string().into()
+}

@@ -1,0 +1,199 @@
+//! Builds the components of a server, connects them, and shuts them down.
+
+use std::sync::Arc;
+
+use model::Node;
+use pki::PeeringCertificate;
+use raft::OpenError;
+use state::Store;
+use tonic::service::Routes;
+
+use crate::{
+    CachedAnswer, Door, Question, RpcError, ServerOptions,
+    acl::{AclObjectWriter, AclResolver, LoginManager, TokenWriter},
+    archives::{SnapshotRestorer, SnapshotSaver},
+    ca::CaManager,
+    door::LocalBackend,
+    grpc,
+    initial_state::InitialState,
+    leader_tasks::LeaderTasks,
+    membership::Membership,
+    operation::OperationRouter,
+    peers::PeeringManager,
+    read::QueryEngine,
+    replica::Replica,
+    sessions::SessionManager,
+    status::StatusReporter,
+    tasks::Tasks,
+};
+
+/// A running server. Clones share it.
+///
+/// Requests go through [`Self::door`]. The other methods concern this process only: its lifecycle,
+/// its listeners and its gauges.
+#[derive(Clone, Debug)]
+pub struct Server {
+    replica: Replica,
+    tasks: Tasks,
+    client: Door,
+    ca: Arc<CaManager>,
+    peerings: PeeringManager,
+    membership: Membership,
+    initial_state: Arc<InitialState>,
+    sessions: Arc<SessionManager>,
+    queries: Arc<QueryEngine>,
+}
+
+impl Server {
+    /// Opens the store and starts the leader tasks. Returns before the first election is over.
+    ///
+    /// # Errors
+    /// When the data directory is in use, damaged, or cannot be written.
+    pub async fn open(options: ServerOptions) -> Result<Self, OpenError> {
+        let replica = Replica::open(options).await?;
+        let tasks = Tasks::default();
+        let ca = Arc::new(CaManager::new(replica.clone()));
+        let peerings = PeeringManager::new(replica.clone(), ca.clone(), tasks.clone());
+        let sessions = Arc::new(SessionManager::new(replica.clone()));
+        let queries = Arc::new(QueryEngine::new(replica.clone(), peerings.overlay()));
+        let tokens = TokenWriter::new(replica.clone());
+        let logins = Arc::new(LoginManager::new(replica.clone(), tokens.clone()));
+        let membership = Membership::new(replica.clone());
+        let initial_state =
+            Arc::new(InitialState::new(replica.clone(), membership.clone(), ca.clone()));
+        let status = StatusReporter::new(
+            replica.clone(),
+            initial_state.clone(),
+            membership.clone(),
+            peerings.clone(),
+        );
+        let restorer = Arc::new(SnapshotRestorer::new(
+            replica.clone(),
+            tasks.clone(),
+            membership.clone(),
+            initial_state.clone(),
+            peerings.clone(),
+        ));
+        let operations = OperationRouter {
+            replica: replica.clone(),
+            acl_objects: AclObjectWriter::new(replica.clone(), logins.clone()),
+            tokens,
+            logins,
+            ca: ca.clone(),
+            peerings: peerings.clone(),
+            sessions: sessions.clone(),
+            status: status.clone(),
+        };
+        let client = Door::local(LocalBackend {
+            replica: replica.clone(),
+            acl: AclResolver::new(replica.clone()),
+            queries: queries.clone(),
+            operations,
+            status,
+            peerings: peerings.clone(),
+            saver: SnapshotSaver::new(replica.clone()),
+            restorer: restorer.clone(),
+        });
+        let leader_tasks = LeaderTasks {
+            replica: replica.clone(),
+            tasks: tasks.clone(),
+            initial_state: initial_state.clone(),
+            membership: membership.clone(),
+            sessions: sessions.clone(),
+            ca: ca.clone(),
+            peerings: peerings.clone(),
+            restorer,
+        };
+        leader_tasks.start();
+        Ok(Self {
+            replica,
+            tasks,
+            client,
+            ca,
+            peerings,
+            membership,
+            initial_state,
+            sessions,
+            queries,
+        })
+    }
+
+    /// A client that sends its requests to this server.
+    pub fn door(&self) -> Door {
+        self.client.clone()
+    }
+
+    /// The services for the gRPC ports. The listener may be plain or TLS.
+    pub fn grpc_routes(&self) -> Routes {
+        grpc::routes(&self.peerings)
+    }
+
+    /// The certificate that the gRPC listener presents. It is empty until there is a CA.
+    pub fn certificate(&self) -> &Arc<PeeringCertificate> {
+        self.ca.certificate()
+    }
+
+    /// The options with which the server was started.
+    pub fn options(&self) -> &ServerOptions {
+        self.replica.options()
+    }
+
+    /// This server's node as the catalog has it.
+    pub fn own_node(&self) -> Node {
+        self.membership.own_node()
+    }
+
+    /// The newest published version of the store.
+    pub fn store(&self) -> Arc<Store> {
+        self.replica.store()
+    }
+
+    /// True if this start found no Raft log and created one.
+    pub fn has_new_log(&self) -> bool {
+        self.replica.consensus().has_new_log()
+    }
+
+    /// Waits until this server leads and has applied every acknowledged write.
+    ///
+    /// # Errors
+    /// [`RpcError::NoLeader`] after [`ServerOptions::hold`].
+    pub async fn ready_soon(&self) -> Result<(), RpcError> {
+        self.replica.ready_soon().await
+    }
+
+    /// Waits until the first leader has written the initial state, or has logged why it could not.
+    pub async fn initialised(&self) {
+        self.initial_state.initialised().await;
+    }
+
+    /// The number of sessions with a running TTL timer.
+    pub fn sessions_with_an_end(&self) -> usize {
+        self.sessions.sessions_with_an_end()
+    }
+
+    /// The number of blocking queries that are waiting for a change.
+    pub fn waiting_readers(&self) -> u64 {
+        self.queries.waiting_readers()
+    }
+
+    /// The number of distinct rows and ranges that are watched.
+    pub fn watched_keys(&self) -> usize {
+        self.queries.watched_keys()
+    }
+
+    /// The current shared result of a query, without ACL checks.
+    pub fn newest(&self, question: &Question) -> Arc<CachedAnswer> {
+        self.queries.newest(question)
+    }
+
+    /// Ends streams with peers, so that listeners can drain.
+    pub fn stop_streams(&self) {
+        self.tasks.stop();
+    }
+
+    /// Ends streams and leader tasks, then closes the log.
+    pub async fn shutdown(&self) {
+        self.tasks.shutdown().await;
+        self.replica.consensus().shutdown().await;
+    }
+}

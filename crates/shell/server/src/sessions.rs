@@ -1,0 +1,172 @@
+//! Begin a session, and renew one. Both need the leader: it knows the shortest time to live, and
+//! its clock says when a session ends.
+//!
+//! Sessions are replicated, but their TTL timers live only in the leader's memory, so a renewal
+//! writes nothing to the log. The leader task follows the session table, and commits the expiry of
+//! overdue sessions in batches. A new leader restarts every timer: an election can extend a
+//! session, but never shorten it.
+
+mod timers;
+
+use std::sync::Arc;
+
+use model::{
+    Session, Str, Tenancy,
+    rights::{Access::Write, Required, Resource, Right},
+};
+use raft::Change;
+use serde::{Deserialize, Serialize};
+use state::{Command, RequestId, Store, TableId};
+
+use crate::{
+    RpcError,
+    replica::{Replica, uuid_of},
+    rt,
+    tasks::{RETRY, Term},
+};
+use timers::SessionTimers;
+
+/// Number of sessions that one command ends, so that other writes find their way between them even
+/// if thousands end together.
+const BATCH: usize = 64;
+
+/// A request to begin a session. Its id and its indexes are ignored.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CreateSession(pub Session);
+
+/// A request to give a session its whole time to live again.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RenewSession {
+    /// Where it is.
+    pub tenancy: Tenancy,
+    /// Its id.
+    pub id: Str,
+}
+
+impl CreateSession {
+    pub(crate) fn requires(&self) -> Required {
+        let Self(session) = self;
+        Right::to(Resource::Session, Write, &session.tenancy(), &session.node)
+    }
+}
+
+impl RenewSession {
+    /// Everybody may hear that there is no such session.
+    pub(crate) fn requires(&self, store: &Store) -> Required {
+        store.session(&self.tenancy, &self.id).map_or(Required::Nothing, |session| {
+            Right::to(Resource::Session, Write, &self.tenancy, &session.node)
+        })
+    }
+}
+
+/// Creates, renews and expires sessions.
+#[derive(Debug)]
+pub(crate) struct SessionManager {
+    replica: Replica,
+    timers: SessionTimers,
+}
+
+impl SessionManager {
+    pub(crate) fn new(replica: Replica) -> Self {
+        Self { timers: SessionTimers::default(), replica }
+    }
+
+    /// Begins a session; its id.
+    ///
+    /// # Errors
+    /// When its node or one of its checks is not there or not well, or its time to live is out of
+    /// bounds.
+    pub(crate) async fn create_session(
+        &self,
+        request: RequestId,
+        CreateSession(wanted): CreateSession,
+    ) -> Result<Str, RpcError> {
+        let invalid = |text: String| RpcError::InvalidRequest(text);
+        if wanted.node.is_empty() {
+            return Err(invalid("Must provide Node".into()));
+        }
+        let shortest = self.replica.options().session_ttl_min;
+        wanted.check_ttl(shortest).map_err(|error| invalid(error.to_string()))?;
+        let id = uuid_of(request);
+        let session = Session { id: id.clone(), ..wanted };
+        let key = Store::session_key(&session.tenancy(), &id);
+        self.replica.commit(request, Command::SessionCreate(session.clone())).await?;
+        self.timers.renew(&key, &session, rt::now());
+        Ok(id)
+    }
+
+    /// Renews a session; `None` if it is not there, or is just ending.
+    ///
+    /// # Errors
+    /// [`RpcError::NoLeader`].
+    pub(crate) async fn renew_session(
+        &self,
+        RenewSession { tenancy, id }: RenewSession,
+    ) -> Result<Option<Arc<Session>>, RpcError> {
+        let began = rt::now();
+        self.replica.ready_soon().await?;
+        let key = Store::session_key(&tenancy, &id);
+        let session = self.replica.store().session_at(&key).cloned();
+        let now = rt::now();
+        let renewed = session.filter(|session| self.timers.renew(&key, session, now));
+        self.replica.metrics().measure("session.renew", now.saturating_duration_since(began));
+        Ok(renewed)
+    }
+
+    /// Runs for as long as this server leads.
+    pub(crate) async fn expire_sessions(&self, term: &Term) {
+        let mut changes = self.replica.consensus().subscribe_to(&[TableId::Sessions]);
+        self.timers.restart(&self.replica.store(), rt::now());
+        loop {
+            let next = self.timers.next();
+            tokio::select! {
+                change = changes.next() => match change {
+                    Some(Change::Batch(batch)) => {
+                        self.timers.follow(&batch.store, &batch.touched, rt::now());
+                    }
+                    Some(Change::Rescan) => {
+                        self.timers.rescan(&self.replica.store(), rt::now());
+                    }
+                    None => return,
+                },
+                () = rt::sleep_until(next.unwrap_or_else(rt::now)), if next.is_some() => {
+                    self.end_overdue_sessions().await;
+                }
+                () = term.ended() => return,
+            }
+        }
+    }
+
+    async fn end_overdue_sessions(&self) {
+        let over = self.timers.take_over(BATCH, rt::now());
+        let store = self.replica.store();
+        let sessions: Vec<(Tenancy, Str)> = over
+            .iter()
+            .filter_map(|key| store.session_at(key))
+            .map(|session| (session.tenancy(), session.id.clone()))
+            .collect();
+        let (count, first) = (sessions.len(), sessions.first().map(|(_, id)| id.clone()));
+        let ended = match first {
+            Some(_) => self.replica.command(Command::SessionsExpire { sessions }).await.map(drop),
+            None => Ok(()),
+        };
+        let again = match ended {
+            Ok(()) => {
+                if let Some(first) = first {
+                    tracing::info!(count, %first, "sessions have ended: nobody renewed them");
+                }
+                None
+            }
+            Err(error) => {
+                tracing::warn!(%error, "ending sessions that nobody renewed failed; it is tried again");
+                Some(rt::now() + RETRY)
+            }
+        };
+        self.timers.ended(&over, again);
+    }
+
+    /// How many sessions end if nobody renews them.
+    pub(crate) fn sessions_with_an_end(&self) -> usize {
+        self.timers.count()
+    }
+}

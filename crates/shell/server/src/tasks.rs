@@ -1,0 +1,89 @@
+//! Lifetimes of background work: the whole server's, and one term of leadership.
+
+use crate::rt;
+use raft::Subscription;
+use std::time::Duration;
+use tokio_util::{
+    sync::{CancellationToken, DropGuard},
+    task::TaskTracker,
+};
+
+/// Pause after a failed duty, unless a change calls for it earlier.
+pub(crate) const RETRY: Duration = Duration::from_secs(15);
+
+/// The background tasks of a server, and the signal that stops them. Clones share both.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Tasks {
+    tracker: TaskTracker,
+    stopping: CancellationToken,
+}
+
+impl Tasks {
+    /// Runs a task that [`Self::shutdown`] waits for. The task must watch [`Self::stopping`].
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        rt::spawn(self.tracker.track_future(task));
+    }
+
+    /// Resolves when the server stops.
+    pub(crate) async fn stopping(&self) {
+        self.stopping.cancelled().await;
+    }
+
+    /// Signals all tasks to stop, without waiting for them.
+    pub(crate) fn stop(&self) {
+        self.stopping.cancel();
+    }
+
+    /// Stops all tasks and waits until they have returned.
+    pub(crate) async fn shutdown(&self) {
+        self.stop();
+        self.tracker.close();
+        self.tracker.wait().await;
+    }
+}
+
+/// One uninterrupted period of leadership. It also ends when the server stops.
+#[derive(Clone, Debug)]
+pub(crate) struct Term {
+    token: CancellationToken,
+    tasks: Tasks,
+}
+
+impl Term {
+    /// Begins a term that lasts until the guard is dropped.
+    pub(crate) fn begin(tasks: &Tasks) -> (Self, DropGuard) {
+        let token = CancellationToken::new();
+        (Self { token: token.clone(), tasks: tasks.clone() }, token.drop_guard())
+    }
+
+    /// A token that is cancelled with the loss of leadership, and can be cancelled earlier.
+    pub(crate) fn child_token(&self) -> CancellationToken {
+        self.token.child_token()
+    }
+
+    pub(crate) async fn ended(&self) {
+        tokio::select! {
+            () = self.token.cancelled() => {}
+            () = self.tasks.stopping() => {}
+        }
+    }
+
+    /// Sleeps for `span`. Returns false if the term ends first.
+    pub(crate) async fn sleep(&self, span: Duration) -> bool {
+        tokio::select! {
+            () = rt::sleep(span) => true,
+            () = self.ended() => false,
+        }
+    }
+
+    /// Waits for the next change or, if the task `has_failed`, at most for the retry interval.
+    /// Returns false if the term ends first.
+    pub(crate) async fn next_change(&self, changes: &mut Subscription, has_failed: bool) -> bool {
+        let again = rt::now() + RETRY;
+        tokio::select! {
+            change = changes.next() => change.is_some(),
+            () = rt::sleep_until(again), if has_failed => true,
+            () = self.ended() => false,
+        }
+    }
+}
