@@ -6,13 +6,14 @@ pub(crate) mod https;
 use std::{
     net::SocketAddr,
     path::Path,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
 use config::{AgentArgs, AgentConfig, FileDefinitions, ListenAddr};
 use metrics::Metrics;
 use model::{ConfigEntry, Node, Timestamp, release::COMPATIBLE_VERSION};
+use parking_lot::Mutex;
 use pki::ListenerTls;
 use server::{Door, Server, ServerOptions};
 use tokio::sync::{Mutex as AsyncMutex, watch};
@@ -120,8 +121,7 @@ impl Agent {
         settled.warn_of_missing_files(server.has_new_log(), data_dir.as_deref());
         match Self::start_around(&server, args, config, node_id, held, dns, tls).await {
             Ok((agent, services)) => {
-                *agent.shared.socket_files.lock().unwrap_or_else(PoisonError::into_inner) =
-                    Some(socket_files);
+                *agent.shared.socket_files.lock() = Some(socket_files);
                 for listener in grpc {
                     services.serve(listener, false);
                 }
@@ -259,7 +259,7 @@ impl Agent {
     /// reload that still wait are given up.
     fn write_entries(&self, entries: Vec<ConfigEntry>) {
         let stop = self.stopping().child_token();
-        let mut earlier = self.shared.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut earlier = self.shared.entries.lock();
         std::mem::replace(&mut *earlier, stop.clone()).cancel();
         let agent = self.clone();
         self.spawn(async move {
@@ -507,14 +507,14 @@ impl Agent {
     /// Ends listeners, checks and the server, in this order.
     pub async fn shutdown(&self) {
         // First: as long as somebody listens, the files are not another agent's.
-        drop(self.shared.socket_files.lock().unwrap_or_else(PoisonError::into_inner).take());
+        drop(self.shared.socket_files.lock().take());
         self.shared.stopping.cancel();
         self.shared.server.stop_streams();
         self.shared.tasks.close();
         self.shared.tasks.wait().await;
         self.shared.audit.close().await;
         self.shared.server.shutdown().await;
-        *self.shared.data_dir.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.shared.data_dir.lock() = None;
     }
 }
 

@@ -7,11 +7,12 @@ mod file;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::{Arc, PoisonError, RwLock, RwLockReadGuard},
+    sync::Arc,
 };
 
 use config::{OwnToken, OwnTokens as Configured};
 use model::{Caller, Secret};
+use parking_lot::{RwLock, RwLockReadGuard};
 
 use crate::{StartError, storage::small_file};
 
@@ -63,7 +64,7 @@ impl OwnTokens {
     /// Takes over the tokens of another configuration. Those that the API has set stay only if they
     /// are kept: the file says what is to hold.
     pub(crate) fn reload(&self, configured: &Configured) {
-        let mut tokens = self.shared.tokens.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tokens = self.shared.tokens.write();
         tokens.configured.clone_from(&configured.secrets);
         if self.shared.file.is_none() {
             tokens.set.clear();
@@ -76,7 +77,7 @@ impl OwnTokens {
     /// # Errors
     /// When it cannot be written to disk. Then nothing has changed.
     pub fn set(&self, token: OwnToken, secret: Secret<String>) -> Result<(), StartError> {
-        let mut tokens = self.shared.tokens.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tokens = self.shared.tokens.write();
         let mut set = tokens.set.clone();
         set.insert(token, secret);
         if let Some(path) = &self.shared.file {
@@ -87,7 +88,7 @@ impl OwnTokens {
     }
 
     fn tokens(&self) -> RwLockReadGuard<'_, Tokens> {
-        self.shared.tokens.read().unwrap_or_else(PoisonError::into_inner)
+        self.shared.tokens.read()
     }
 
     /// Who sends a request with this token, or without one: then the agent's own default token

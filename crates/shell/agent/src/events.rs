@@ -1,11 +1,9 @@
 //! The events that users have fired lately, as far as they are for this agent. They end with it.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use model::event::{REMEMBERED, UserEvent};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// What an event's number begins with. The first one is that of the leader, who announces itself.
@@ -34,7 +32,7 @@ impl Default for Events {
 impl Events {
     /// The last events, the newest at the end.
     pub fn recent(&self) -> Vec<Arc<UserEvent>> {
-        let recent = self.shared.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = self.shared.recent.lock();
         recent.iter().cloned().collect()
     }
 
@@ -45,7 +43,7 @@ impl Events {
 
     /// Gives an event its number, and remembers it if it `is_ours`.
     pub(crate) fn take(&self, event: UserEvent, is_ours: bool) {
-        let mut recent = self.shared.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.shared.recent.lock();
         self.shared.clock.send_modify(|clock| {
             if is_ours {
                 recent.push_back(Arc::new(UserEvent { l_time: *clock, ..event }));

@@ -7,7 +7,7 @@ mod renewal;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -18,6 +18,7 @@ use model::{
     intention::Service,
     rights::{Access::Write, Resource, Right},
 };
+use parking_lot::{Mutex, MutexGuard};
 use server::{Answer, Door, ReadOptions, RpcError, SignLeaf};
 use state::{Answer as Rows, Query};
 use tokio::{
@@ -152,12 +153,12 @@ impl Leaves {
     fn slot(&self, service: &Service) -> Arc<Slot> {
         let mut slots = self.slots();
         let slot = slots.entry(service.clone()).or_insert_with(|| Arc::new(Slot::new(service)));
-        *slot.used.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        *slot.used.lock() = Instant::now();
         Arc::clone(slot)
     }
 
     fn slots(&self) -> MutexGuard<'_, BTreeMap<Service, Arc<Slot>>> {
-        self.shared.slots.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.slots.lock()
     }
 }
 
@@ -178,7 +179,7 @@ impl Slot {
     /// Time since somebody last wanted it. Whoever waits for a change wants it now.
     fn idle(&self) -> Duration {
         match self.newest.receiver_count() {
-            0 => self.used.lock().unwrap_or_else(PoisonError::into_inner).elapsed(),
+            0 => self.used.lock().elapsed(),
             _ => Duration::ZERO,
         }
     }

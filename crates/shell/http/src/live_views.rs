@@ -5,9 +5,10 @@ pub(crate) mod stream_quota;
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, OnceLock, PoisonError, Weak},
+    sync::{Arc, OnceLock, Weak},
 };
 
+use parking_lot::Mutex;
 use server::{Answer, CachedAnswer};
 use ui::{Parts, Shell};
 
@@ -47,7 +48,7 @@ impl Views {
     /// The view of an answer. `name` tells pages apart.
     pub(crate) fn view(&self, name: &str, answer: &Arc<CachedAnswer>) -> Arc<View> {
         // A panic while the lock was held leaves the map usable.
-        let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shown = self.shown.lock();
         // A live view owns its answer, so no other answer can have that address.
         let key = (name.to_owned(), Arc::as_ptr(answer).addr());
         if let Some(view) = shown.get(&key).and_then(Weak::upgrade) {

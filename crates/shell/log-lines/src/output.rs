@@ -1,11 +1,8 @@
 //! Where lines are written to.
 
-use std::{
-    fmt,
-    io::Write,
-    sync::{Mutex, PoisonError},
-};
+use std::{fmt, io::Write};
 
+use parking_lot::Mutex;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::{Layer, layer::Context};
 
@@ -34,7 +31,7 @@ impl<S: Subscriber> Layer<S> for Output {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let line = line_of(event);
         let line = if self.json { line.json() } else { line.text() };
-        for place in self.places.lock().unwrap_or_else(PoisonError::into_inner).iter_mut() {
+        for place in self.places.lock().iter_mut() {
             // A full disk or a closed pipe is no reason to end, and there is nobody else to tell.
             let _ = place.write_all(line.as_bytes()).and_then(|()| place.flush());
         }
@@ -54,7 +51,7 @@ mod tests {
 
     impl Write for Page {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0.lock().unwrap().write(bytes)
+            self.0.lock().write(bytes)
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -81,7 +78,7 @@ mod tests {
         tracing::subscriber::with_default(tracing_subscriber::registry().with(output), || {
             tracing::warn!(target: "agent::net::dns", count = 3, name = %"x", "said {}", 1);
         });
-        let text = String::from_utf8(page.0.lock().unwrap().clone()).unwrap();
+        let text = String::from_utf8(page.0.lock().clone()).unwrap();
         let line: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert_eq!((&line["@message"], &line["@level"]), (&"said 1".into(), &"warn".into()));
         assert_eq!((&line["@module"], &line["count"]), (&"agent.dns".into(), &3.into()));

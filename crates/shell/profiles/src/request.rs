@@ -1,12 +1,8 @@
 //! The agent's side: it starts an observer, and passes on what that has seen.
 
-use std::{
-    io,
-    process::Stdio,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{io, process::Stdio, time::Duration};
 
+use parking_lot::Mutex;
 use rustix::process::{PTracer, Pid, set_ptracer};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -59,7 +55,7 @@ struct Leave(Option<Pid>);
 impl Leave {
     fn new(observer: &Child) -> Self {
         let observer = observer.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-        let mut observers = OBSERVERS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut observers = OBSERVERS.lock();
         observers.extend(observer);
         give(&observers);
         Self(observer)
@@ -68,7 +64,7 @@ impl Leave {
 
 impl Drop for Leave {
     fn drop(&mut self) {
-        let mut observers = OBSERVERS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut observers = OBSERVERS.lock();
         observers.retain(|observer| Some(*observer) != self.0);
         give(&observers);
     }

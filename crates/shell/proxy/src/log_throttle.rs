@@ -2,9 +2,10 @@
 
 use std::{
     fmt,
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
+
+use parking_lot::Mutex;
 
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -32,7 +33,7 @@ impl Remark {
 
     /// How many were left out since the last one, if it is time for another.
     fn due(&self) -> Option<u64> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         if state.last.is_some_and(|last| last.elapsed() < PAUSE) {
             state.unsaid += 1;
             return None;
@@ -51,7 +52,7 @@ mod tests {
         let remark = Remark::default();
         assert_eq!(remark.due(), Some(0));
         assert!((0..100).all(|_| remark.due().is_none()));
-        remark.state.lock().unwrap().last = None;
+        remark.state.lock().last = None;
         assert_eq!(remark.due(), Some(100));
     }
 }

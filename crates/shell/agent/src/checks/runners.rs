@@ -1,12 +1,9 @@
 //! Repeating the probes: one task for each check, stopped and drained as one set.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use model::{CheckStatus, agent::RowId};
+use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -67,7 +64,7 @@ impl Runners {
     }
 
     fn put(&self, id: &RowId, token: Option<CancellationToken>) {
-        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.running.lock();
         let earlier = match token {
             Some(token) => running.insert(id.clone(), token),
             None => running.remove(id),

@@ -1,15 +1,13 @@
 //! The handle to the local registry, and who may touch what.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use model::{
     HealthCheck, Node, NodeService,
     agent::{AgentService, RowId},
     tenancy::covers,
 };
+use parking_lot::Mutex;
 use tokio::{
     sync::{Mutex as AsyncMutex, Notify, watch},
     time::Instant,
@@ -74,7 +72,7 @@ impl Shared {
 
     /// Reads or changes the rows, and tells whoever waits for a change.
     pub(super) fn with<T>(&self, work: impl FnOnce(&mut Registry) -> T) -> T {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let result = work(&mut state);
         let version = state.version();
         // Sent under the lock, so that versions arrive in order.

@@ -2,13 +2,14 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     time::SystemTime,
 };
 
 use log_lines::Line;
+use parking_lot::Mutex;
 use tokio::sync::broadcast;
 use tracing::{Level, level_filters::LevelFilter};
 
@@ -72,7 +73,7 @@ impl LogFeed {
 
     fn count(&self, level: Level, change: impl Fn(usize) -> usize) {
         let changed = {
-            let mut readers = self.shared.readers.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut readers = self.shared.readers.lock();
             for (count, each) in readers.iter_mut().zip(LEVELS) {
                 *count = if each == level { change(*count) } else { *count };
             }

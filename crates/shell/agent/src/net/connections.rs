@@ -1,12 +1,8 @@
 //! How many connections each client address has open, and what for.
 
-use std::{
-    collections::BTreeMap,
-    net::IpAddr,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Length of the longest part of a [`Use`] that is remembered, in bytes.
@@ -53,7 +49,7 @@ impl Connections {
     pub fn take(&self, address: IpAddr, limit: usize) -> Option<Seat> {
         let address = address.to_canonical();
         // A panic while the lock was held leaves the numbers usable.
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         if clients.get(&address).map_or(0, |client| client.seats.len()) >= limit {
             return None;
         }
@@ -66,23 +62,23 @@ impl Connections {
 
     /// What each open connection of an address was last used for.
     pub fn uses(&self, address: IpAddr) -> Vec<Use> {
-        let clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let clients = self.clients.lock();
         let seats =
             clients.get(&address.to_canonical()).into_iter().flat_map(|it| it.seats.values());
-        seats.map(|used| used.lock().unwrap_or_else(PoisonError::into_inner).clone()).collect()
+        seats.map(|used| used.lock().clone()).collect()
     }
 
     /// What each open connection was last used for, whoever has it.
     pub fn all_uses(&self) -> Vec<Use> {
-        let clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let clients = self.clients.lock();
         let seats = clients.values().flat_map(|client| client.seats.values());
-        seats.map(|used| used.lock().unwrap_or_else(PoisonError::into_inner).clone()).collect()
+        seats.map(|used| used.lock().clone()).collect()
     }
 
     /// Whether to tell the operator of an address that has connections open: at most once in
     /// `pause`.
     pub fn may_tell(&self, address: IpAddr, now: Instant, pause: Duration) -> bool {
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         let Some(client) = clients.get_mut(&address.to_canonical()) else { return false };
         let may = client.told.is_none_or(|told| now.saturating_duration_since(told) >= pause);
         client.told = if may { Some(now) } else { client.told };
@@ -93,7 +89,7 @@ impl Connections {
 impl Seat {
     /// Remembers a request, in place of the one before.
     pub fn used_for(&self, method: &str, path: &str, program: &str) {
-        let mut used = self.used_for.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut used = self.used_for.lock();
         remember(&mut used.method, method);
         remember(&mut used.path, path);
         remember(&mut used.program, program);
@@ -108,7 +104,7 @@ fn remember(to: &mut String, from: &str) {
 
 impl Drop for Seat {
     fn drop(&mut self) {
-        let mut clients = self.connections.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.connections.clients.lock();
         if let Some(client) = clients.get_mut(&self.address) {
             client.seats.remove(&self.number);
             if client.seats.is_empty() {
@@ -142,7 +138,7 @@ mod tests {
         let a = [10, 0, 0, 1].into();
         drop(connections.take(a, 1));
         assert!(connections.take(a, 0).is_none());
-        assert!(connections.clients.lock().unwrap().is_empty());
+        assert!(connections.clients.lock().is_empty());
     }
 
     #[test]

@@ -14,7 +14,7 @@ use std::{
     cell::{Cell, OnceCell},
     fmt, io,
     net::IpAddr,
-    sync::{Arc, PoisonError, RwLock},
+    sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -22,6 +22,7 @@ use config::DnsConfig;
 use dns::{InvalidDomain, Moment, Resolved, Responder, Step, Transport, Unfinished, Wanted, Zone};
 use metrics::Metrics;
 use model::{Caller, Str};
+use parking_lot::RwLock;
 use server::Door;
 use state::{Answer, Executed, Execution, NoQuery, Query};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -191,14 +192,14 @@ impl Dns {
     /// [`InvalidDomain`]; the old configuration stays.
     pub(crate) fn reload(&self, settings: Settings) -> Result<(), InvalidDomain> {
         let next = Arc::new(zone(settings)?);
-        *self.shared.zone.write().unwrap_or_else(PoisonError::into_inner) = next;
+        *self.shared.zone.write() = next;
         Ok(())
     }
 }
 
 impl Shared {
     fn zone(&self) -> Arc<Zone> {
-        self.zone.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.zone.read().clone()
     }
 
     /// Permission to ask recursors, unless too many questions wait for them.

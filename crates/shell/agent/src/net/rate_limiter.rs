@@ -2,12 +2,13 @@
 //! writes. The agent's own work, such as anti-entropy, is never limited.
 
 use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError,
+    Arc,
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use config::{RequestLimitMode, RequestLimits};
 use metrics::{Metrics, Series};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// A bucket holds the tokens of this many seconds, as in Consul.
@@ -133,7 +134,7 @@ impl RateLimiter {
 
     fn state(&self) -> MutexGuard<'_, State> {
         // A panic while the lock was held leaves the numbers usable.
-        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.state.lock()
     }
 }
 

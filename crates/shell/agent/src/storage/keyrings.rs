@@ -5,11 +5,12 @@ use std::{
     fs::DirBuilder,
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use config::GossipKeys;
 use model::{GossipKey, Keyring, keyring::KeyError};
+use parking_lot::Mutex;
 
 use crate::{StartError, storage::small_file};
 
@@ -74,7 +75,7 @@ impl Keyrings {
     /// The keys of each pool.
     pub fn list(&self) -> [(Pool, Result<Vec<GossipKey>, PoolError>); 2] {
         self.pools.each_ref().map(|kept| {
-            let keys = kept.keyring.lock().unwrap_or_else(PoisonError::into_inner).keys().to_vec();
+            let keys = kept.keyring.lock().keys().to_vec();
             let empty = "Keyring is empty (encryption not enabled)".to_owned();
             let found = if keys.is_empty() { Err(PoolError::Refused(empty)) } else { Ok(keys) };
             (kept.pool, found)
@@ -135,7 +136,7 @@ impl Kept {
             KeyError::Encoding(_) => PoolError::Unreadable(error),
             _ => PoolError::Refused(error.to_string()),
         })?;
-        let mut keyring = self.keyring.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keyring = self.keyring.lock();
         if keyring.keys().is_empty() {
             let off = "No keyring to modify (encryption not enabled)";
             return Err(PoolError::Refused(off.to_owned()));

@@ -1,12 +1,10 @@
 //! How long the operator's certificates last: said when they are read, and again every hour.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
 use config::TlsFile;
 use model::Timestamp;
+use parking_lot::Mutex;
 use pki::OperatorChain;
 use syntax::gotime;
 
@@ -61,19 +59,19 @@ impl Dated {
 impl Certificates {
     /// Replaces the certificates.
     pub(crate) fn replace(&self, certificates: Vec<Dated>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = certificates;
+        *self.0.lock() = certificates;
     }
 
     /// When the first of them ends.
     pub(crate) fn first_end(&self) -> Option<Timestamp> {
-        let certificates = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let certificates = self.0.lock();
         certificates.iter().map(|certificate| certificate.not_after).min()
     }
 
     /// Logs a warning for each certificate that is out of date or will be soon.
     pub(crate) fn warn(&self) {
         let now = now();
-        for certificate in self.0.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+        for certificate in self.0.lock().iter() {
             if let Some(trouble) = certificate.trouble(now) {
                 tracing::warn!("{trouble}");
             }

@@ -2,8 +2,10 @@
 
 use std::{
     io::{self, Read, Write},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
+
+use parking_lot::Mutex;
 
 /// Where progress is shown: stderr if that is a terminal, otherwise nowhere.
 #[derive(Clone, Default)]
@@ -29,7 +31,7 @@ impl Terminal {
     /// Replaces the line. Spaces erase the old one, so that no escape sequence is needed.
     fn show(&self, line: &str) {
         let Some(screen) = &self.0 else { return };
-        let mut screen = screen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut screen = screen.lock();
         if screen.line == line {
             return;
         }
@@ -44,7 +46,7 @@ impl Terminal {
     pub(crate) fn close(&self) {
         self.show("");
         if let Some(screen) = &self.0 {
-            screen.lock().unwrap_or_else(PoisonError::into_inner).to = Box::new(io::sink());
+            screen.lock().to = Box::new(io::sink());
         }
     }
 }

@@ -1,13 +1,10 @@
 //! Limits on the live update streams of UI pages, so that no client can take all of them.
 
-use std::{
-    collections::BTreeMap,
-    net::IpAddr,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use http::StatusCode;
 use model::Str;
+use parking_lot::Mutex;
 
 use crate::error::Failure;
 
@@ -73,7 +70,7 @@ impl StreamQuota {
     /// Names the first limit that is reached.
     pub(crate) fn acquire(&self, mut shares: Vec<Share>) -> Result<StreamPermit, Failure> {
         shares.push(Share::Listener);
-        let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.0.lock();
         let is_full = |share: &&Share| open.get(*share).is_some_and(|open| *open >= share.limit());
         if let Some(share) = shares.iter().find(is_full) {
             return Err(share.exhausted());
@@ -87,7 +84,7 @@ impl StreamQuota {
 
 impl Drop for StreamPermit {
     fn drop(&mut self) {
-        let mut open = self.quota.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.quota.0.lock();
         for share in &self.shares {
             match open.get_mut(share) {
                 Some(count) if *count > 1 => *count -= 1,
@@ -116,6 +113,6 @@ mod tests {
         let full = quota.acquire(vec![Share::Token("d".into())]).unwrap_err();
         assert_eq!(full.status, StatusCode::SERVICE_UNAVAILABLE);
         drop((anonymous, tokens));
-        assert!(quota.0.lock().unwrap().is_empty());
+        assert!(quota.0.lock().is_empty());
     }
 }

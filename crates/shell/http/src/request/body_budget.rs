@@ -4,11 +4,12 @@
 use std::{
     collections::HashMap,
     net::IpAddr,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
 use http::StatusCode;
 use model::Str;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::Failure;
@@ -32,7 +33,7 @@ impl BodyBudgets {
         client: ClientKey,
         size: usize,
     ) -> Result<OwnedSemaphorePermit, Failure> {
-        let mut budgets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut budgets = self.0.lock();
         let budget = budgets.get(&client).and_then(Weak::upgrade).unwrap_or_else(|| {
             budgets.retain(|_, budget| budget.strong_count() > 0);
             let budget = Arc::new(Semaphore::new(MAX_BYTES_PER_CLIENT));

@@ -1,14 +1,12 @@
 //! A request body that its handler reads chunk by chunk, after it has checked the permission.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
 use http_body_util::{BodyExt, combinators::UnsyncBoxBody};
 use hyper::body::Body;
+use parking_lot::Mutex;
 
 use crate::{error::Failure, request::body};
 
@@ -28,7 +26,7 @@ impl Upload {
     }
 
     fn body(&mut self) -> &mut UnsyncBoxBody<Bytes, String> {
-        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
+        self.0.get_mut()
     }
 
     /// The number of bytes that are still to come by `Content-Length`; 0 without that header.

@@ -5,9 +5,10 @@
 use std::{
     collections::BTreeMap,
     hash::{BuildHasher, Hash, RandomState},
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
+
+use parking_lot::Mutex;
 
 /// How long a question is remembered after it was last asked.
 const KEPT: Duration = Duration::from_secs(3 * 24 * 3600);
@@ -33,7 +34,7 @@ pub(crate) struct Questions {
 impl Questions {
     /// Whether the question was asked before. It counts as asked from now on.
     pub(crate) fn ask(&self, question: impl Hash, now: Instant) -> bool {
-        let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut asked = self.asked.lock();
         let key = self.hasher.hash_one(question);
         let known = asked.insert(key, now).is_some_and(|last| now.duration_since(last) < KEPT);
         if asked.len() > MOST {

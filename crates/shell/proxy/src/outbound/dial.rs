@@ -1,13 +1,9 @@
 //! Reaching one instance of a service: those that could not be reached lately are called last.
 
-use std::{
-    collections::HashMap,
-    io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Instant,
-};
+use std::{collections::HashMap, io, sync::Arc, time::Instant};
 
 use mesh::{Endpoint, choose};
+use parking_lot::{Mutex, MutexGuard};
 use rustls::ClientConfig;
 use tokio::{net::TcpStream, time::timeout};
 use tokio_rustls::TlsConnector;
@@ -92,7 +88,7 @@ impl Dialer {
     }
 
     fn avoided(&self) -> MutexGuard<'_, HashMap<Endpoint, Instant>> {
-        self.avoided.lock().unwrap_or_else(PoisonError::into_inner)
+        self.avoided.lock()
     }
 
     /// Says what a caller cannot see: the other end looks at our certificate, and whether we may
