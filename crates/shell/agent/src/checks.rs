@@ -20,7 +20,7 @@ mod program;
 mod proxy;
 mod redirect;
 mod route;
-mod url;
+pub(crate) mod url;
 
 mod docker;
 mod grpc;

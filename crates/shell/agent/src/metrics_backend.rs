@@ -10,9 +10,10 @@ use http::{
     uri::{Parts, PathAndQuery},
 };
 use hyper::body::Incoming;
+use percent_encoding::{AsciiSet, utf8_percent_encode};
 use tokio::time::timeout;
 
-use crate::checks::Errand;
+use crate::checks::{Errand, url::COMPONENT};
 
 /// How long the backend may take to begin an answer.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -88,6 +89,23 @@ pub fn passed_on(headers: &HeaderMap) -> HeaderMap {
     headers
 }
 
+/// Escapes the characters that are invalid in a path (RFC 3986, 3.3).
+const PATH: &AsciiSet = &COMPONENT
+    .remove(b'/')
+    .remove(b':')
+    .remove(b'@')
+    .remove(b'!')
+    .remove(b'$')
+    .remove(b'&')
+    .remove(b'\'')
+    .remove(b'(')
+    .remove(b')')
+    .remove(b'*')
+    .remove(b'+')
+    .remove(b',')
+    .remove(b';')
+    .remove(b'=');
+
 /// An address below `base`. Only the path and the query string come from the request.
 fn address<'q>(
     base: &Uri,
@@ -103,27 +121,16 @@ fn address<'q>(
     if !allowed.is_empty() && !allowed.contains(&path) {
         return Err(NoMetrics::Forbidden(path));
     }
-    let mut whole = escaped(&path, b"/:@!$&'()*+,;=");
+    let mut whole = utf8_percent_encode(&path, PATH).to_string();
     for (position, (name, value)) in query.enumerate() {
         whole.push(if position == 0 { '?' } else { '&' });
-        whole.push_str(&format!("{}={}", escaped(name, b""), escaped(value, b"")));
+        whole.extend(utf8_percent_encode(name, COMPONENT));
+        whole.push('=');
+        whole.extend(utf8_percent_encode(value, COMPONENT));
     }
     let mut parts: Parts = base.clone().into_parts();
     parts.path_and_query = Some(PathAndQuery::try_from(whole).map_err(|_| NoMetrics::Path)?);
     Uri::from_parts(parts).map_err(|_| NoMetrics::Path)
-}
-
-/// The text with percent signs for all but letters, digits, `-._~` and `more`.
-fn escaped(text: &str, more: &[u8]) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) || more.contains(&byte) {
-            escaped.push(byte.into());
-        } else {
-            escaped.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    escaped
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use http::{Method, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use model::Str;
+use percent_encoding::utf8_percent_encode;
 use serde_json::{Value, json};
 use tokio::{
     net::UnixStream,
@@ -19,6 +20,7 @@ use super::{
     dial::{dial, reason},
     output::Tail,
     route::Line,
+    url::COMPONENT,
 };
 
 /// Where the engine listens unless `DOCKER_HOST` says otherwise.
@@ -149,12 +151,7 @@ fn refusal(step: &str, container: &str, status: StatusCode, answer: &Tail) -> St
 
 /// A name as part of a path.
 fn escaped(name: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
-    let bytes = name.bytes().map(|byte| match plain(byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    });
-    bytes.collect()
+    utf8_percent_encode(name, COMPONENT).to_string()
 }
 
 /// Receives a response's body.

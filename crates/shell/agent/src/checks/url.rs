@@ -4,6 +4,25 @@ use std::borrow::Cow;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::{HeaderValue, Uri};
+use percent_encoding::{
+    AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode,
+};
+
+/// Escapes all but the unreserved characters (RFC 3986, 2.3).
+pub(crate) const COMPONENT: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+/// Escapes the characters that are invalid in a request target, and keeps existing escapes.
+const TARGET: &AsciiSet = &CONTROLS
+    .add(b' ')
+    .add(b'"')
+    .add(b'<')
+    .add(b'>')
+    .add(b'\\')
+    .add(b'^')
+    .add(b'`')
+    .add(b'{')
+    .add(b'|')
+    .add(b'}');
 
 /// Reads the URL of a check.
 ///
@@ -27,19 +46,10 @@ pub(super) fn escaped(url: &str) -> Cow<'_, str> {
     let rest = url.get(start..).unwrap_or_default();
     let path = start + rest.find(['/', '?', '#']).unwrap_or(rest.len());
     let (host, path) = url.split_at(path);
-    let plain = |byte: u8| byte.is_ascii_graphic() && !b"\"<>\\^`{|}".contains(&byte);
-    if path.bytes().all(plain) {
-        return Cow::Borrowed(url);
+    match utf8_percent_encode(path, TARGET).into() {
+        Cow::Borrowed(same) if same == path => Cow::Borrowed(url),
+        path => Cow::Owned(format!("{host}{path}")),
     }
-    let mut escaped = host.to_owned();
-    for byte in path.bytes() {
-        if plain(byte) {
-            escaped.push(byte.into());
-        } else {
-            escaped.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    Cow::Owned(escaped)
 }
 
 fn user_info(uri: &Uri) -> Option<&str> {
@@ -48,30 +58,11 @@ fn user_info(uri: &Uri) -> Option<&str> {
 
 /// `http://user:password@host/` means basic authentication.
 pub(super) fn basic_credentials(uri: &Uri) -> Option<HeaderValue> {
-    let user = decode_percent(user_info(uri)?);
+    let user: Vec<u8> = percent_decode_str(user_info(uri)?).collect();
     let user = if user.contains(&b':') { user } else { [user, vec![b':']].concat() };
     let mut value = HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(user))).ok()?;
     value.set_sensitive(true);
     Some(value)
-}
-
-fn decode_percent(text: &str) -> Vec<u8> {
-    let mut decoded = Vec::new();
-    let mut rest = text.as_bytes();
-    while let Some((first, after)) = rest.split_first() {
-        let hex = after.get(..2).and_then(|hex| std::str::from_utf8(hex).ok());
-        match hex.and_then(|hex| u8::from_str_radix(hex, 16).ok()).filter(|_| *first == b'%') {
-            Some(byte) => {
-                decoded.push(byte);
-                rest = &after[2..];
-            }
-            None => {
-                decoded.push(*first);
-                rest = after;
-            }
-        }
-    }
-    decoded
 }
 
 /// The URL with its password masked, for people to read.

@@ -1,11 +1,25 @@
 //! Percent-encoding of paths and query strings, as Go's `net/url` does it.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+/// Escapes all but the unreserved characters (RFC 3986, 2.3).
+const COMPONENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const PATH: &AsciiSet = &COMPONENT
+    .remove(b'$')
+    .remove(b'&')
+    .remove(b'+')
+    .remove(b',')
+    .remove(b'/')
+    .remove(b':')
+    .remove(b';')
+    .remove(b'=')
+    .remove(b'@');
+const QUERY: &AsciiSet = &COMPONENT.remove(b' ');
+
 /// A path: `/` stays, as do the marks that are legal in a path. Servers take empty, `.` and `..`
 /// parts out of a path, so where they belong to a name they are escaped.
 pub(super) fn path(text: &str) -> String {
-    let encoded = encode(text, |byte| {
-        matches!(byte, b'$' | b'&' | b'+' | b',' | b'/' | b':' | b';' | b'=' | b'@')
-    });
+    let encoded = utf8_percent_encode(text, PATH).to_string();
     let (root, rest) = encoded.split_at(usize::from(encoded.starts_with('/')));
     let parts = rest.split_inclusive('/').map(|part| match part {
         "/" => "%2F",
@@ -20,19 +34,7 @@ pub(super) fn path(text: &str) -> String {
 
 /// A name or value of a query string; a space becomes `+`.
 pub(crate) fn query(text: &str) -> String {
-    encode(text, |byte| byte == b' ').replace(' ', "+")
-}
-
-fn encode(text: &str, keep: fn(u8) -> bool) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) || keep(byte) {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    encoded
+    utf8_percent_encode(text, QUERY).to_string().replace(' ', "+")
 }
 
 #[cfg(test)]

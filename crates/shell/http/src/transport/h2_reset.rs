@@ -1,7 +1,9 @@
-//! `curl 'https://HOST/v1/agent/services?filter=Service=="web"'` sends its quotes as they are. Over
-//! HTTP/1.1 they are escaped on their way to hyper ([`crate::transport::lenient_uri`]). Over HTTP/2 they are
-//! packed, and all that hyper does is to break the request off as a protocol error. Clients that
-//! are told to use HTTP/1.1 instead do so by themselves; so that is what they are told.
+//! Makes HTTP/2 clients retry a request with an unescaped target over HTTP/1.1.
+//!
+//! [`super::lenient_uri`] cannot repair an HTTP/2 target, because headers are HPACK-compressed. h2
+//! resets such a stream with `PROTOCOL_ERROR` before the service is called, and has no option for
+//! lenient parsing or for another error code. This adapter rewrites the code in outgoing
+//! `RST_STREAM` frames to `HTTP_1_1_REQUIRED`, on which clients retry by themselves.
 
 use std::{
     io::Result,

@@ -1,6 +1,9 @@
-//! Request targets as people type them: `curl 'HOST/v1/agent/services?filter=Service=="web"'` sends
-//! the quotes as they are. Go's servers read such a target; hyper refuses it before anybody sees
-//! the request. So what may not stand in a target is escaped on its way to hyper.
+//! Accepts HTTP/1 request targets with unescaped characters, as Go's server does.
+//!
+//! `curl 'HOST/v1/agent/services?filter=Service=="web"'` sends the quotes verbatim. hyper parses
+//! the target with `http::Uri`, which rejects `"`, `<` and `>` in a query, and responds with 400
+//! before the service is called. Neither hyper 1.12 nor http 1.5 has an option that relaxes this,
+//! so this adapter percent-encodes such bytes before hyper reads them.
 
 mod scanner;
 
@@ -12,6 +15,7 @@ use std::{
 };
 
 use bytes::{Buf, Bytes};
+use percent_encoding::percent_encode_byte;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::{Sleep, sleep},
@@ -89,7 +93,7 @@ fn escaped(bytes: &[u8], places: &[usize]) -> Vec<u8> {
     let mut done = 0;
     for &place in places {
         escaped.extend_from_slice(&bytes[done..place]);
-        escaped.extend_from_slice(format!("%{:02X}", bytes[place]).as_bytes());
+        escaped.extend_from_slice(percent_encode_byte(bytes[place]).as_bytes());
         done = place + 1;
     }
     escaped.extend_from_slice(&bytes[done..]);

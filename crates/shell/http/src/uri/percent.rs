@@ -2,6 +2,12 @@
 
 use std::borrow::Cow;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+/// Escapes all but the unreserved characters (RFC 3986, 2.3) and the space, which becomes `+`.
+const QUERY: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b' ');
+
 /// Text that cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum EscapeError {
@@ -34,19 +40,19 @@ fn decode(text: &str, plus_is_space: bool) -> Result<String, EscapeError> {
 }
 
 fn bytes(text: &str, plus_is_space: bool) -> Result<Vec<u8>, EscapeError> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'%' => {
-                let mut digit = || rest.next().and_then(hex).ok_or(EscapeError::Digits);
-                digit()? << 4 | digit()?
-            }
-            b'+' if plus_is_space => b' ',
-            other => other,
-        });
+    // The library passes malformed escapes through; Consul rejects them.
+    let has_digits = |rest: &str| {
+        rest.as_bytes().get(..2).is_some_and(|two| two.iter().all(u8::is_ascii_hexdigit))
+    };
+    if !text.split('%').skip(1).all(has_digits) {
+        return Err(EscapeError::Digits);
     }
-    Ok(bytes)
+    let text: Cow<'_, str> = if plus_is_space && text.contains('+') {
+        text.replace('+', " ").into()
+    } else {
+        text.into()
+    };
+    Ok(Cow::from(percent_decode_str(&text)).into_owned())
 }
 
 /// The same path without the escapes that nobody needs: those of letters, digits, `-`, `_` and `~`
@@ -73,23 +79,9 @@ pub(crate) fn unescaped_names(path: &str) -> Cow<'_, str> {
     plain.into()
 }
 
-fn hex(byte: u8) -> Option<u8> {
-    char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok())
-}
-
 /// Encodes text for the value of a query string.
 pub(crate) fn encode_query(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
-                encoded.push(char::from(byte));
-            }
-            b' ' => encoded.push('+'),
-            other => encoded.push_str(&format!("%{other:02X}")),
-        }
-    }
-    encoded
+    utf8_percent_encode(text, QUERY).to_string().replace(' ', "+")
 }
 
 #[cfg(test)]

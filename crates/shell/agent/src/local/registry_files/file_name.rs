@@ -3,12 +3,15 @@
 use std::fmt::Write;
 
 use model::{agent::RowId, tenancy::DEFAULT};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Number of bytes that are kept of an encoded id. File systems allow 255 for a name.
 const MAX_ID: usize = 180;
 /// Number of bytes that are kept of a namespace, and of an id after one.
 const MAX_ID_IN_NAMESPACE: usize = 100;
 const MAX_NAMESPACE: usize = 64;
+/// Includes `.` and `~`, which separate the parts of a file name.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
 /// A file name that is unique to `id`, readable where possible, and never a path. Characters other
 /// than letters, digits, `-` and `_` are written as `%` and two hex digits. Long ids are cut, and a
@@ -25,17 +28,10 @@ pub(in crate::local) fn file_name(id: &RowId) -> String {
 }
 
 fn encoded(id: &str, longest: usize) -> String {
-    let mut name = String::with_capacity(id.len());
-    for byte in id.bytes() {
-        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_') {
-            name.push(byte.into());
-        } else {
-            // Writing to a String cannot fail.
-            let _ = write!(name, "%{byte:02X}");
-        }
-    }
+    let mut name = utf8_percent_encode(id, ESCAPED).to_string();
     if name.len() > longest {
         name.truncate(longest);
+        // Writing to a String cannot fail.
         let _ = write!(name, "~{:032x}", fnv_1a(id.as_bytes()));
     }
     name

@@ -50,8 +50,7 @@ impl Lines {
         if let Ok(hash) = STANDARD.decode(text(value, "Hash"))
             && !hash.is_empty()
         {
-            let hex: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
-            self.field("Hash", &hex);
+            self.field("Hash", &hex::encode(hash));
         }
         self.field("Create Index", &value["CreateIndex"].to_string());
         self.field("Modify Index", &value["ModifyIndex"].to_string());

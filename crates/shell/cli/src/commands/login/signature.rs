@@ -35,26 +35,26 @@ pub(super) fn signed(form: &Form<'_>, by: &Credentials, time: &str) -> Vec<(Stri
     let names = names.join(";");
     let lines: String =
         headers.iter().map(|(name, value)| format!("{name}:{}\n", value.trim())).collect();
-    let canonical =
-        format!("POST\n{}\n\n{lines}\n{names}\n{}", form.path, hex(&Sha256::digest(form.body)));
+    let canonical = format!(
+        "POST\n{}\n\n{lines}\n{names}\n{}",
+        form.path,
+        hex::encode(Sha256::digest(form.body))
+    );
     let day = time.split('T').next().unwrap_or_default();
     let scope = format!("{day}/{}/{}/aws4_request", form.region, form.service);
-    let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", hex(&Sha256::digest(canonical)));
+    let text =
+        format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", hex::encode(Sha256::digest(canonical)));
     let first = format!("AWS4{}", by.secret).into_bytes();
     let key = [day, form.region, form.service, "aws4_request"]
         .into_iter()
         .fold(first, |key, part| hmac(&key, part.as_bytes()).to_vec());
-    let signature = hex(&hmac(&key, text.as_bytes()));
+    let signature = hex::encode(hmac(&key, text.as_bytes()));
     let authorization = format!(
         "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={signature}",
         by.key_id
     );
     headers.push(("authorization".to_owned(), authorization));
     headers
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]
