@@ -17,7 +17,6 @@ mod tls;
 
 mod launcher;
 mod program;
-mod proxy;
 mod redirect;
 mod route;
 pub(crate) mod url;

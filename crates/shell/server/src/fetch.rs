@@ -22,7 +22,7 @@ use tokio_rustls::{TlsConnector, rustls::pki_types::ServerName};
 
 use self::proxy::ChooseProxy;
 pub(crate) use self::retry::Retry;
-use crate::{dial, rt};
+use crate::rt;
 
 /// How long an answer may take.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -140,7 +140,7 @@ impl<'f> Fetch<'f> {
         let proxy = proxy_for(&uri);
         let request = self.request(&uri, headers, proxy.as_ref().filter(|_| !is_tls))?;
         let stream = match &proxy {
-            None => dial::connect((host, port)).await.map_err(|error| error.to_string())?,
+            None => connector::connect((host, port)).await.map_err(|error| error.to_string())?,
             Some(proxy) if is_tls => proxy::tunnel(proxy, &uri).await?,
             Some(proxy) => proxy::connect(proxy).await?,
         };

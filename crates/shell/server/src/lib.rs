@@ -48,7 +48,6 @@ mod status;
 
 // Shared by the components.
 mod command_metrics;
-pub mod dial;
 mod error;
 mod fetch;
 mod options;

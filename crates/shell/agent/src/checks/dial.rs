@@ -2,7 +2,6 @@
 
 use std::{borrow::Cow, io};
 
-use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -17,7 +16,7 @@ use super::tls::{self, TlsChoice};
 /// # Errors
 /// The reason, as text.
 pub(super) async fn dial(address: &str) -> Result<TcpStream, String> {
-    let stream = server::dial::connect(&*with_host(address)).await;
+    let stream = connector::connect(&*with_host(address)).await;
     stream.map_err(|error| format!("dial tcp {address}: {}", connect_error(&error)))
 }
 
@@ -67,22 +66,6 @@ fn refusal(error: &io::Error) -> String {
         Some(InvalidCertificate(Other(inner))) => format!("invalid peer certificate: {}", inner.0),
         _ => reason(error),
     }
-}
-
-/// A connector that hands out one connection, once.
-pub(super) fn once<S: Send + 'static>(
-    stream: S,
-) -> impl tower::Service<
-    http::Uri,
-    Response = TokioIo<S>,
-    Error = io::Error,
-    Future = impl Future<Output = Result<TokioIo<S>, io::Error>> + Send,
-> + Send {
-    let mut stream = Some(stream);
-    tower::service_fn(move |_| {
-        let stream = stream.take().map(TokioIo::new);
-        async move { stream.ok_or_else(|| io::ErrorKind::NotConnected.into()) }
-    })
 }
 
 fn host_of(address: &str) -> &str {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use connector::once;
 use http::uri::PathAndQuery;
 use model::Str;
 use tonic::{
@@ -13,7 +14,7 @@ use tonic_prost::ProstCodec;
 
 use super::{
     Outcome,
-    dial::{dial, once, shake_hands},
+    dial::{dial, shake_hands},
     tls::TlsChoice,
 };
 

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, error::Error, time::Duration};
 
 use bytes::Bytes;
 use config::watch::HttpHandler;
+use connector::proxy;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, header,
     uri::Authority,
@@ -21,7 +22,7 @@ use super::{
     Outcome,
     dial::reason,
     output::Tail,
-    proxy, redirect,
+    redirect,
     route::Route,
     tls::TlsChoice,
     url::{self, basic_credentials, host_only, without_password},
@@ -85,12 +86,11 @@ impl HttpProbe {
             Outcome::critical(format!("{first}{} \"{shown}\": {error}", rest.to_lowercase()))
         };
         let deadline = Instant::now() + timeout;
-        let response =
-            match timeout_at(deadline, self.exchange(method, proxy::of_environment())).await {
-                Ok(Ok(response)) => response,
-                Ok(Err(error)) => return failed(error),
-                Err(_) => return failed(format!("no answer within {timeout:?}")),
-            };
+        let response = match timeout_at(deadline, self.exchange(method, proxy::from_env())).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(error)) => return failed(error),
+            Err(_) => return failed(format!("no answer within {timeout:?}")),
+        };
         let status = response.status();
         let text = format!("HTTP {method} {shown}: {} Output: ", status_text(&response));
         let mut tail = Tail::new(self.max_output.saturating_sub(text.len()));

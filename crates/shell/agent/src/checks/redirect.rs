@@ -1,5 +1,7 @@
-//! Where a redirect leads, and how the request changes on the way (RFC 9110 section 15.4, RFC 3986
-//! section 5.2).
+//! Redirect handling for HTTP checks (RFC 9110 section 15.4, RFC 3986 section 5.2).
+//!
+//! References are resolved here because the `url` crate follows the WHATWG rules. Those normalize
+//! hosts, default ports and `%2e` segments, which would change the request that a check sends.
 
 use http::{HeaderMap, Method, StatusCode, Uri, header};
 

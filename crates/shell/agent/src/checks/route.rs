@@ -6,11 +6,12 @@ use std::{
     task::{Context, Poll},
 };
 
+use connector::proxy;
 use http::{HeaderValue, Uri};
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::{
     client::{
-        legacy::connect::{Connected, Connection, proxy::Tunnel},
+        legacy::connect::{Connected, Connection},
         proxy::matcher::{Intercept, Matcher},
     },
     rt::TokioIo,
@@ -19,11 +20,9 @@ use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
 };
-use tower::ServiceExt;
 
 use super::{
-    dial::{dial, once, shake_hands},
-    proxy,
+    dial::{dial, shake_hands},
     tls::TlsChoice,
 };
 
@@ -81,12 +80,8 @@ impl Route {
         if self.tls.is_none() {
             return Ok(stream);
         }
-        let mut tunnel = Tunnel::new(proxy.uri().clone(), once(stream));
-        if let Some(credentials) = proxy.basic_auth() {
-            tunnel = tunnel.with_auth(credentials.clone());
-        }
-        let stream = tunnel.oneshot(self.target.clone()).await;
-        stream.map(TokioIo::into_inner).map_err(|error| format!("proxy {at}: {error}"))
+        let tunnel = proxy::tunnel(stream, proxy, &self.target).await;
+        tunnel.map_err(|error| format!("proxy {at}: {error}"))
     }
 }
 

@@ -1,12 +1,12 @@
 //! One HTTP request to a server that the agent's configuration names.
 
 use bytes::Bytes;
+use connector::proxy;
 use http::{HeaderMap, Method, Response, Uri, header};
 use hyper::body::Incoming;
 
 use super::{
     http::Attempt,
-    proxy,
     tls::TlsChoice,
     url::{self, basic_credentials},
 };
@@ -44,6 +44,6 @@ impl Errand {
             headers.entry(header::AUTHORIZATION).or_insert(credentials);
         }
         let tls = TlsChoice { skip_verify: false, server_name: None };
-        Attempt { method, uri, headers, body }.send(&tls, proxy::of_environment()).await
+        Attempt { method, uri, headers, body }.send(&tls, proxy::from_env()).await
     }
 }

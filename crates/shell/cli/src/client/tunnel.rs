@@ -1,9 +1,11 @@
-//! Reaching an HTTPS server that is not an agent through the proxy that `HTTPS_PROXY` names.
+//! Reaches an HTTPS server that is not an agent through the proxy that `HTTPS_PROXY` names.
+//!
+//! [`connector::proxy::tunnel`] is not used because its errors omit the proxy's status code, which
+//! the CLI prints.
 
-use std::net::IpAddr;
-
+use connector::proxy;
 use http::Uri;
-use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use hyper_util::client::proxy::matcher::Intercept;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::options::ClientOptions;
@@ -16,20 +18,10 @@ impl ClientOptions {
     /// Honours `HTTPS_PROXY` and `NO_PROXY`. Loopback addresses are never proxied.
     #[must_use]
     pub(crate) fn with_proxy_of(mut self, environment: &Environment) -> Self {
-        let named = |name: &str| {
-            let value = environment.variable(name);
-            value
-                .or_else(|| environment.variable(&name.to_lowercase()))
-                .unwrap_or_default()
-                .to_owned()
-        };
-        let proxies = Matcher::builder().https(named("HTTPS_PROXY")).no(named("NO_PROXY")).build();
-        let is_remote = |uri: &Uri| {
-            let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-            host != "localhost" && !host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
-        };
-        let target = self.address.base().parse::<Uri>().ok().filter(is_remote);
-        self.proxy = target.and_then(|uri| proxies.intercept(&uri));
+        let proxies = proxy::matcher(|name| environment.variable(name).map(str::to_owned));
+        let target = self.address.base().parse::<Uri>().ok();
+        let target = target.filter(|uri| uri.scheme_str() == Some("https"));
+        self.proxy = target.and_then(|uri| proxy::for_target(&uri, &proxies));
         self
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use connector::proxy;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,

@@ -15,7 +15,7 @@ use tokio_rustls::{
 use tonic::transport::{Channel, Endpoint, Uri};
 use wire_grpc::{MAX_MESSAGE_BYTES, PeerStreamServiceClient};
 
-use crate::{dial, rt};
+use crate::rt;
 
 /// Longest time for the TCP connection. A lost first packet is sent again after one second and
 /// after three.
@@ -101,7 +101,7 @@ pub(crate) async fn reach(target: &Target) -> Result<PeerTransport, ConnectError
         is_deadline_exceeded: true,
         ..ConnectError::new(Finding::NoAnswer { address: address.clone() }, NO_ANSWER)
     };
-    let connecting = dial::connect((host, port));
+    let connecting = connector::connect((host, port));
     let tcp = rt::timeout_at(rt::now() + TCP, connecting).await.map_err(|_| silent())?;
     let tcp = tcp.map_err(|error| unreached(&address, &error))?;
     tcp.set_nodelay(true).map_err(|error| unreached(&address, &error))?;

@@ -3,9 +3,10 @@
 use std::{future::Future, io, net::SocketAddr, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
-
-use crate::rt;
+use tokio::{
+    net::{TcpStream, ToSocketAddrs, lookup_host},
+    time::sleep,
+};
 
 /// How long an address may be silent before the next one is tried beside it.
 const STAGGER: Duration = Duration::from_millis(250);
@@ -41,7 +42,7 @@ where
                     return Err(failure.unwrap_or_else(nowhere));
                 }
             },
-            () = rt::sleep(STAGGER), if has_more => {}
+            () = sleep(STAGGER), if has_more => {}
         }
     }
 }
@@ -70,16 +71,16 @@ mod tests {
             1 => std::future::pending().await,
             2 => Err(io::ErrorKind::ConnectionRefused.into()),
             delay => {
-                rt::sleep(Duration::from_millis(delay.into())).await;
+                sleep(Duration::from_millis(delay.into())).await;
                 Ok(address)
             }
         }
     }
 
     async fn first(texts: &[&str]) -> (io::Result<u16>, u128) {
-        let start = rt::now();
+        let start = tokio::time::Instant::now();
         let reached = first_of(addresses(texts), reach).await;
-        (reached.map(|address| address.port()), (rt::now() - start).as_millis())
+        (reached.map(|address| address.port()), (tokio::time::Instant::now() - start).as_millis())
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,0 +1,79 @@
+//! The forward proxy named by `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
+
+use std::{env, error::Error, net::IpAddr, sync::OnceLock};
+
+use http::Uri;
+use hyper_util::{
+    client::{
+        legacy::connect::proxy::Tunnel,
+        proxy::matcher::{Intercept, Matcher},
+    },
+    rt::TokioIo,
+};
+use tokio::net::TcpStream;
+use tower::ServiceExt;
+
+use crate::once::once;
+
+/// The proxy settings of this process, read on first use.
+pub fn from_env() -> &'static Matcher {
+    static PROXIES: OnceLock<Matcher> = OnceLock::new();
+    PROXIES.get_or_init(|| matcher(|name| env::var(name).ok()))
+}
+
+/// Reads the variables as Go does: upper case first, and no `ALL_PROXY`.
+pub fn matcher(variable: impl Fn(&str) -> Option<String>) -> Matcher {
+    let set = |name: &str| variable(name).filter(|value| !value.is_empty());
+    let named = |name: &str| set(name).or_else(|| set(&name.to_lowercase())).unwrap_or_default();
+    let proxies = Matcher::builder().http(named("HTTP_PROXY")).https(named("HTTPS_PROXY"));
+    proxies.no(named("NO_PROXY")).build()
+}
+
+/// Selects the proxy for `uri`. Loopback addresses are never proxied.
+pub fn for_target(uri: &Uri, proxies: &Matcher) -> Option<Intercept> {
+    let host = uri.host()?.trim_matches(['[', ']']);
+    let is_loopback = host.eq_ignore_ascii_case("localhost")
+        || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback());
+    if is_loopback { None } else { proxies.intercept(uri) }
+}
+
+/// Turns `stream`, a connection to `proxy`, into a `CONNECT` tunnel to the host of `target`.
+///
+/// # Errors
+/// The proxy refused the tunnel or closed the connection.
+pub async fn tunnel(
+    stream: TcpStream,
+    proxy: &Intercept,
+    target: &Uri,
+) -> Result<TcpStream, Box<dyn Error + Send + Sync>> {
+    let mut tunnel = Tunnel::new(proxy.uri().clone(), once(stream));
+    if let Some(credentials) = proxy.basic_auth() {
+        tunnel = tunnel.with_auth(credentials.clone());
+    }
+    Ok(TokioIo::into_inner(tunnel.oneshot(target.clone()).await?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn this_machine_and_exceptions_are_asked_directly() {
+        let proxies = Matcher::builder()
+            .http("http://proxy.example:3128")
+            .no("10.0.0.0/8,.internal.example")
+            .build();
+        let by_proxy = |uri: &'static str| for_target(&Uri::from_static(uri), &proxies).is_some();
+        assert!(by_proxy("http://a.example/") && by_proxy("http://192.168.1.1:80/"));
+        for direct in [
+            "http://localhost:1/",
+            "http://127.0.0.9/",
+            "http://[::1]:8080/",
+            "http://10.1.2.3/",
+            "http://db.internal.example/",
+            "https://a.example/",
+        ] {
+            assert!(!by_proxy(direct), "{direct}");
+        }
+    }
+}
