@@ -38,7 +38,7 @@ pub use net::connections::{Connections, Seat, Use};
 pub use net::listeners::{ApiListeners, Listener};
 pub use net::preface::Prefaced;
 pub use net::rate_limiter::{RateLimited, RateLimiter, Rpc};
-pub use permissions::Act;
+pub use permissions::{Act, RegistrationAcl};
 pub use storage::keyrings::{KeyChange, Keyrings, Pool, PoolError};
 pub use system::interfaces::machine_addresses;
 pub use system::open_files::allow_many_open_files;

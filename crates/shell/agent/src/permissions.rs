@@ -49,13 +49,27 @@ impl Agent {
         self.door().require(caller, &act.requires(&node.partition, &node.node))
     }
 
+    /// Returns the ACL checks for changes to this node's services and health checks.
+    pub const fn registration_acl(&self) -> RegistrationAcl<'_> {
+        RegistrationAcl { agent: self }
+    }
+}
+
+/// Authorizes changes to local services and checks. The required permissions depend on the
+/// registry, because a registration replaces any entry with the same ID.
+#[derive(Clone, Copy, Debug)]
+pub struct RegistrationAcl<'a> {
+    agent: &'a Agent,
+}
+
+impl RegistrationAcl<'_> {
     /// Refuses a caller that may not register a service: that takes the right to its name,
     /// to the name that its id has now, as a proxy to the service behind it, and to the checks
     /// whose ids its own have. A sidecar that brings its own token is registered with the rights of
     /// that.
     ///
     /// # Errors
-    /// As [`Self::permit`].
+    /// As [`Agent::permit`].
     pub fn permit_service(
         &self,
         caller: &Caller,
@@ -67,7 +81,7 @@ impl Agent {
             sidecar.checks = default_sidecar_checks(&sidecar.instance());
         }
         let has_token = !sidecar.token.expose().is_empty();
-        let token = has_token.then(|| self.own_tokens().caller(Some(sidecar.token.clone())));
+        let token = has_token.then(|| self.agent.own_tokens().caller(Some(sidecar.token.clone())));
         self.permit_instance(token.as_ref().unwrap_or(caller), &sidecar)
     }
 
@@ -76,18 +90,18 @@ impl Agent {
         caller: &Caller,
         definition: &ServiceDefinition,
     ) -> Result<(), RpcError> {
-        let (local, row) = (self.local(), definition.instance());
+        let (local, row) = (self.agent.local(), definition.instance());
         let known = local.services_alike(&RowId::of_service(&row));
         let known = known.iter().map(|known| &known.service);
         let behind = &row.proxy.destination_service_name;
         for name in [&row.service].into_iter().chain(known).chain([behind]) {
             if !name.is_empty() {
-                self.permit(caller, Act::ChangeService(&row.namespace, name))?;
+                self.agent.permit(caller, Act::ChangeService(&row.namespace, name))?;
             }
         }
         // The server's instance is in the catalog only, so it is not among the known ones.
         if has_server_id(&row, &local.node().partition) {
-            self.permit(caller, Act::ChangeService(&row.namespace, CONSUL))?;
+            self.agent.permit(caller, Act::ChangeService(&row.namespace, CONSUL))?;
         }
         let checks = definition.planned_checks(&local.node().node, &row);
         let mut ids = checks.iter().map(|check| RowId::of_check(&check.row));
@@ -98,7 +112,7 @@ impl Agent {
     /// the node, and to the check that has its id now.
     ///
     /// # Errors
-    /// As [`Self::permit`].
+    /// As [`Agent::permit`].
     pub fn permit_new_check(
         &self,
         caller: &Caller,
@@ -113,9 +127,9 @@ impl Agent {
     /// is reserved. `service_id` is the instance of the new check.
     fn permit_id(&self, caller: &Caller, id: &RowId, service_id: &str) -> Result<(), RpcError> {
         if ReservedCheckId::is_foreign(&id.id, service_id) {
-            self.permit(caller, Act::ChangeNode)?;
+            self.agent.permit(caller, Act::ChangeNode)?;
         }
-        let known = self.local().checks_alike(id);
+        let known = self.agent.local().checks_alike(id);
         known.iter().try_for_each(|check| self.permit_check(caller, check))
     }
 
@@ -123,9 +137,9 @@ impl Agent {
     /// or if it has none to the node.
     ///
     /// # Errors
-    /// As [`Self::permit`].
+    /// As [`Agent::permit`].
     pub fn permit_check(&self, caller: &Caller, check: &HealthCheck) -> Result<(), RpcError> {
-        self.permit(
+        self.agent.permit(
             caller,
             match &*check.service_id {
                 "" => Act::ChangeNode,
@@ -137,16 +151,18 @@ impl Agent {
     /// Refuses a caller that may not change an instance, or with an empty id the node.
     ///
     /// # Errors
-    /// As [`Self::permit`].
+    /// As [`Agent::permit`].
     pub fn permit_instance_called(
         &self,
         caller: &Caller,
         namespace: &str,
         service_id: &str,
     ) -> Result<(), RpcError> {
-        match self.local().service(namespace, service_id) {
-            Some(service) => self.permit(caller, Act::ChangeService(namespace, &service.service)),
-            None if service_id.is_empty() => self.permit(caller, Act::ChangeNode),
+        match self.agent.local().service(namespace, service_id) {
+            Some(service) => {
+                self.agent.permit(caller, Act::ChangeService(namespace, &service.service))
+            }
+            None if service_id.is_empty() => self.agent.permit(caller, Act::ChangeNode),
             // There is no such service, which is what the caller will be told.
             None => Ok(()),
         }

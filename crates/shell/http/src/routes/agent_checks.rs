@@ -49,7 +49,7 @@ pub(super) async fn register(call: Call) -> Result<Reply, Failure> {
         definition.token = token.clone();
     }
     let agent = call.api.agent();
-    agent.permit_new_check(&call.caller, &definition)?;
+    agent.registration_acl().permit_new_check(&call.caller, &definition)?;
     agent.local().register_check(definition, Source::Api).await?;
     call.flush_local().await;
     Ok(Reply::done())
@@ -96,7 +96,7 @@ fn permitted(call: &Call) -> Result<RowId, Failure> {
     let Some(check) = agent.local().check_called(&namespace, &call.rest) else {
         return Err(LocalError::UnknownCheck(RowId::new(&namespace, &call.rest)).into());
     };
-    agent.permit_check(&call.caller, &check)?;
+    agent.registration_acl().permit_check(&call.caller, &check)?;
     Ok(RowId::of_check(&check))
 }
 

@@ -91,7 +91,7 @@ pub(super) async fn register(call: Call) -> Result<Reply, Failure> {
         source: Source::Api,
         replace_existing_checks: call.flag("replace-existing-checks")?,
     };
-    call.api.agent().permit_service(&call.caller, &definition)?;
+    call.api.agent().registration_acl().permit_service(&call.caller, &definition)?;
     call.api.agent().local().register_service(definition, options).await?;
     call.flush_local().await;
     Ok(Reply::done())
@@ -127,7 +127,11 @@ fn settle(call: &Call, definition: &mut ServiceDefinition) -> Result<(), Failure
 /// `PUT /v1/agent/service/deregister/ID`
 pub(super) async fn deregister(call: Call) -> Result<Reply, Failure> {
     let namespace = call.scope().one_local_namespace()?;
-    call.api.agent().permit_instance_called(&call.caller, &namespace, &call.rest)?;
+    call.api.agent().registration_acl().permit_instance_called(
+        &call.caller,
+        &namespace,
+        &call.rest,
+    )?;
     call.api.agent().local().deregister_service(&namespace, &call.rest).await?;
     call.flush_local().await;
     Ok(Reply::done())
@@ -137,7 +141,7 @@ pub(super) async fn deregister(call: Call) -> Result<Reply, Failure> {
 pub(super) async fn maintenance(call: Call) -> Result<Reply, Failure> {
     let (namespace, id) = (call.scope().one_local_namespace()?, call.named("Missing service ID")?);
     let enable = enable(&call)?;
-    call.api.agent().permit_instance_called(&call.caller, &namespace, &id)?;
+    call.api.agent().registration_acl().permit_instance_called(&call.caller, &namespace, &id)?;
     let local = call.api.agent().local();
     local.set_service_maintenance(&namespace, &id, enable, call.params.get("reason")).await?;
     call.flush_local().await;
