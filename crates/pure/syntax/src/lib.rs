@@ -5,6 +5,7 @@ pub mod duration;
 mod escape;
 pub mod filter;
 pub mod flags;
+pub mod gojson;
 pub mod gotime;
 pub mod hcl;
 pub mod interpolation;

@@ -19,6 +19,7 @@ mod null_when_empty;
 pub(crate) mod peering_details;
 pub(crate) mod peering_token;
 pub(crate) mod prepared_query;
+mod query_meta;
 pub(crate) mod raft;
 pub(crate) mod stats;
 pub(crate) mod txn;

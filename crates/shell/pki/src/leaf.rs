@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use model::{Secret, Timestamp, connect::CaRoot};
 use rcgen::{
-    CertificateParams, DistinguishedName, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod,
-    KeyPair, KeyUsagePurpose, PublicKeyData, SanType, SerialNumber,
+    Certificate, CertificateParams, DistinguishedName, ExtendedKeyUsagePurpose, IsCa, Issuer,
+    KeyIdMethod, KeyPair, KeyUsagePurpose, PublicKeyData, SanType, SerialNumber,
 };
 use rustls_pki_types::CertificateDer;
 
@@ -105,9 +105,7 @@ pub fn issue_server(
     validity::limit(&mut params, now, ttl)
         .ok_or(SignError::Validity { now, seconds: ttl.as_secs() })?;
 
-    let certificate = params.signed_by(&key, &issuer)?;
-    let vouching = root.intermediate_certs.iter().filter(|pem| !cert_info::has_ended(pem, now));
-    let chain_pem = certificate.pem() + &vouching.map(String::as_str).collect::<String>();
+    let chain_pem = chain_pem(&params.signed_by(&key, &issuer)?, root, now);
     let facts = describe(&chain_pem)?;
     let chain = pem::blocks(&chain_pem).map(|block| block.contents.into()).collect();
     Ok(ServerLeaf {
@@ -120,6 +118,12 @@ pub fn issue_server(
         not_before: facts.not_before,
         not_after: facts.not_after,
     })
+}
+
+/// The PEM of `leaf`, followed by the root's intermediates that have not expired at `now`.
+pub(crate) fn chain_pem(leaf: &Certificate, root: &CaRoot, now: u64) -> String {
+    let unexpired = root.intermediate_certs.iter().filter(|pem| !cert_info::has_ended(pem, now));
+    leaf.pem() + &unexpired.map(String::as_str).collect::<String>()
 }
 
 /// Root and key as a signer, once it is sure that they are a pair: a leaf signed by another key

@@ -204,9 +204,7 @@ fn sign(
     params.subject_alt_names = vec![SanType::URI(request.uri.as_str().try_into()?)];
     validity::limit(&mut params, now, ttl)
         .ok_or(SignError::Validity { now, seconds: ttl.as_secs() })?;
-    let certificate = params.signed_by(&key, &issuer)?;
-    let vouching = root.intermediate_certs.iter().filter(|pem| !cert_info::has_ended(pem, now));
-    let chain_pem = certificate.pem() + &vouching.map(String::as_str).collect::<String>();
+    let chain_pem = leaf::chain_pem(&params.signed_by(&key, &issuer)?, root, now);
     let facts = describe(&chain_pem)?;
     Ok(ServiceLeaf {
         chain_pem,

@@ -4,6 +4,7 @@
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::ser::{PrettyFormatter, Serializer};
+use syntax::gojson::escape_html;
 
 /// How a command lays out its JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,27 +18,16 @@ pub enum Layout {
 /// `value` as text, keys in the order they have.
 #[must_use]
 pub(crate) fn to_text(value: &Value, layout: Layout) -> String {
-    let Layout::Indented(indent) = layout else { return escaped(&value.to_string()) };
     let mut bytes = Vec::new();
-    let formatter = PrettyFormatter::with_indent(indent.as_bytes());
     // A Value always serialises, and a Vec takes every write.
-    drop(value.serialize(&mut Serializer::with_formatter(&mut bytes, formatter)));
-    escaped(&String::from_utf8_lossy(&bytes))
-}
-
-/// Go escapes what could end up inside HTML or JavaScript. These characters stand only inside the
-/// strings of a JSON text, so the whole text may be searched.
-fn escaped(json: &str) -> String {
-    let mut text = String::with_capacity(json.len());
-    for c in json.chars() {
-        match c {
-            '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => {
-                text.push_str(&format!("\\u{:04x}", u32::from(c)));
-            }
-            c => text.push(c),
+    drop(match layout {
+        Layout::Compact => serde_json::to_writer(&mut bytes, value),
+        Layout::Indented(indent) => {
+            let formatter = PrettyFormatter::with_indent(indent.as_bytes());
+            value.serialize(&mut Serializer::with_formatter(&mut bytes, formatter))
         }
-    }
-    text
+    });
+    String::from_utf8_lossy(&escape_html(bytes)).into_owned()
 }
 
 #[cfg(test)]

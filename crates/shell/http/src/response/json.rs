@@ -1,9 +1,9 @@
 //! JSON as Go's encoder prints it: `<`, `>`, `&` escaped, four spaces of indentation when it is for
 //! people.
 
-use memchr::{memchr, memchr3};
 use serde::Serialize;
 use serde_json::ser::{PrettyFormatter, Serializer};
+use syntax::gojson::escape_html;
 
 const INDENT: &[u8] = b"    ";
 /// Room for most answers about one thing, in bytes.
@@ -42,7 +42,7 @@ pub(crate) fn to_bytes<T: Serialize + ?Sized>(
     let mut bytes = Vec::with_capacity(USUAL_BYTES);
     if layout == Layout::Compact {
         serde_json::to_writer(&mut bytes, value)?;
-        return Ok(escaped(bytes));
+        return Ok(escape_html(bytes));
     }
     let mut serializer =
         Serializer::with_formatter(&mut bytes, PrettyFormatter::with_indent(INDENT));
@@ -50,31 +50,7 @@ pub(crate) fn to_bytes<T: Serialize + ?Sized>(
     if layout == Layout::Pretty {
         bytes.push(b'\n');
     }
-    Ok(escaped(bytes))
-}
-
-/// Escapes `<`, `>` and `&` as Go does. In JSON these characters stand only inside strings, so the
-/// whole text may be searched.
-fn escaped(bytes: Vec<u8>) -> Vec<u8> {
-    // The bytes of U+2028 and U+2029 begin with 0xe2.
-    let found = [memchr3(b'<', b'>', b'&', &bytes), memchr(0xe2, &bytes)];
-    let Some(first) = found.into_iter().flatten().min() else { return bytes };
-    let mut result = Vec::with_capacity(bytes.len() + 64);
-    let (plain, mut rest) = bytes.split_at(first);
-    result.extend_from_slice(plain);
-    while let Some((byte, tail)) = rest.split_first() {
-        let (written, length): (&[u8], usize) = match (byte, tail) {
-            (b'<', _) => (b"\\u003c", 1),
-            (b'>', _) => (b"\\u003e", 1),
-            (b'&', _) => (b"\\u0026", 1),
-            (0xe2, [0x80, 0xa8, ..]) => (b"\\u2028", 3),
-            (0xe2, [0x80, 0xa9, ..]) => (b"\\u2029", 3),
-            _ => (std::slice::from_ref(byte), 1),
-        };
-        result.extend_from_slice(written);
-        rest = rest.get(length..).unwrap_or_default();
-    }
-    result
+    Ok(escape_html(bytes))
 }
 
 #[cfg(test)]

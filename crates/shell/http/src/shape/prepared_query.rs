@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use state::Executed;
 
-use super::is_default;
+use super::{is_default, query_meta::QueryMeta};
 use crate::response::meta::Meta;
 
 /// A query with its token, which whoever answered the question has hidden from those who may not
@@ -68,41 +68,13 @@ fn show_empty(service: &mut Value, name: &str) {
     }
 }
 
-/// The metadata of an answer, which these endpoints repeat in the body.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Repeated {
-    index: u64,
-    last_contact: u128,
-    known_leader: bool,
-    consistency_level: &'static str,
-    not_modified: bool,
-    backend: u8,
-    #[serde(rename = "ResultsFilteredByACLs")]
-    is_cut: bool,
-}
-
-impl From<&Meta> for Repeated {
-    fn from(meta: &Meta) -> Self {
-        Self {
-            index: meta.index,
-            last_contact: meta.last_contact,
-            known_leader: meta.known_leader,
-            consistency_level: meta.consistency.unwrap_or_default(),
-            not_modified: false,
-            backend: 0,
-            is_cut: meta.is_cut,
-        }
-    }
-}
-
 /// The query that answers a name.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Explained<'q> {
     query: ShownQuery<'q>,
     #[serde(flatten)]
-    meta: Repeated,
+    meta: QueryMeta,
 }
 
 impl<'q> Explained<'q> {
@@ -132,7 +104,7 @@ pub(crate) struct Found<'e> {
     peer_name: &'e str,
     failovers: usize,
     #[serde(flatten)]
-    meta: Repeated,
+    meta: QueryMeta,
 }
 
 impl<'e> Found<'e> {

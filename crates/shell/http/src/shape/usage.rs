@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::{CheckServiceNode, Str};
 use serde::Serialize;
 
+use super::query_meta::QueryMeta;
 use crate::response::meta::Meta;
 
 /// The kinds of mesh instances that are counted one by one, beside `connect-native`.
@@ -17,14 +18,8 @@ const NATIVE: &str = "connect-native";
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Usage {
     usage: BTreeMap<Str, Counts>,
-    index: u64,
-    last_contact: u128,
-    known_leader: bool,
-    consistency_level: &'static str,
-    not_modified: bool,
-    backend: u8,
-    #[serde(rename = "ResultsFilteredByACLs")]
-    results_filtered_by_acls: bool,
+    #[serde(flatten)]
+    meta: QueryMeta,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -46,16 +41,9 @@ impl Usage {
         meta: &Meta,
     ) -> Self {
         let counts = Counts::of(nodes, instances);
-        Self {
-            usage: BTreeMap::from([(datacenter.clone(), counts)]),
-            index: meta.index,
-            last_contact: meta.last_contact,
-            known_leader: meta.known_leader,
-            consistency_level: meta.consistency.unwrap_or_default(),
-            not_modified: false,
-            backend: 0,
-            results_filtered_by_acls: false,
-        }
+        let mut meta = QueryMeta::from(meta);
+        meta.is_cut = false;
+        Self { usage: BTreeMap::from([(datacenter.clone(), counts)]), meta }
     }
 }
 

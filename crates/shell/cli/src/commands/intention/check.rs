@@ -1,6 +1,6 @@
 //! `consul intention check`.
 
-use serde::Deserialize;
+use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::client::flags::{ClientFlags, Groups};
 use crate::goflag::FlagSet;
@@ -39,24 +39,29 @@ impl Verb for Check {
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let verdict = self.ask(call).await.map_err(|failure| failure.exit(2))?;
+        let verdict: Verdict =
+            fetch(call, &self.http, false).await.map_err(|failure| failure.exit(2))?;
         Ok(if verdict.allowed { Report::text("Allowed") } else { Report::text("Denied").exit(1) })
     }
 }
 
-impl Check {
-    async fn ask(&self, call: &Call<'_>) -> Result<Verdict, Failure> {
-        let [source, destination] = call.args.as_slice() else {
-            let text = "Error: command requires exactly two arguments: src and dst";
-            return Err(Failure::new(text));
-        };
-        call.client(&self.http)?
-            .get("/v1/connect/intentions/check")
-            .query("source", source)
-            .query("destination", destination)
-            .query("source-type", "consul")
-            .fetch()
-            .await
-            .doing("Error checking the connection")
-    }
+/// Checks the connection named by the arguments. With `explain`, the response includes the reason.
+pub(super) async fn fetch<T: DeserializeOwned>(
+    call: &Call<'_>,
+    http: &ClientFlags,
+    explain: bool,
+) -> Result<T, Failure> {
+    let [source, destination] = call.args.as_slice() else {
+        let text = "Error: command requires exactly two arguments: src and dst";
+        return Err(Failure::new(text));
+    };
+    let (name, value) = if explain { ("explain", "true") } else { ("source-type", "consul") };
+    call.client(http)?
+        .get("/v1/connect/intentions/check")
+        .query("source", source)
+        .query("destination", destination)
+        .query(name, value)
+        .fetch()
+        .await
+        .doing("Error checking the connection")
 }

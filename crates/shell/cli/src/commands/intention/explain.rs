@@ -2,10 +2,11 @@
 
 use serde::Deserialize;
 
+use super::check;
 use crate::client::flags::{ClientFlags, Groups};
 use crate::goflag::FlagSet;
 use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
+use crate::report::{Failure, Report};
 use crate::verb::{Arguments, Call, Verb};
 
 #[derive(Default)]
@@ -41,26 +42,10 @@ impl Verb for Explain {
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
-        let explanation = self.ask(call).await.map_err(|failure| failure.exit(2))?;
+        let explanation: Explanation =
+            check::fetch(call, &self.http, true).await.map_err(|failure| failure.exit(2))?;
         let exit = u8::from(!explanation.allowed);
         Ok(Report::lines(explanation.lines()).exit(exit))
-    }
-}
-
-impl Explain {
-    async fn ask(&self, call: &Call<'_>) -> Result<Explanation, Failure> {
-        let [source, destination] = call.args.as_slice() else {
-            let text = "Error: command requires exactly two arguments: src and dst";
-            return Err(Failure::new(text));
-        };
-        call.client(&self.http)?
-            .get("/v1/connect/intentions/check")
-            .query("source", source)
-            .query("destination", destination)
-            .query("explain", "true")
-            .fetch()
-            .await
-            .doing("Error checking the connection")
     }
 }
 

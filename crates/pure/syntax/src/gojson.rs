@@ -1,0 +1,27 @@
+//! The HTML-safe escaping that Go's JSON encoder applies by default.
+
+use memchr::{memchr, memchr3};
+
+/// Escapes `<`, `>` and `&` as Go does. In JSON these characters stand only inside strings, so the
+/// whole text may be searched.
+pub fn escape_html(bytes: Vec<u8>) -> Vec<u8> {
+    // The bytes of U+2028 and U+2029 begin with 0xe2.
+    let found = [memchr3(b'<', b'>', b'&', &bytes), memchr(0xe2, &bytes)];
+    let Some(first) = found.into_iter().flatten().min() else { return bytes };
+    let mut result = Vec::with_capacity(bytes.len() + 64);
+    let (plain, mut rest) = bytes.split_at(first);
+    result.extend_from_slice(plain);
+    while let Some((byte, tail)) = rest.split_first() {
+        let (written, length): (&[u8], usize) = match (byte, tail) {
+            (b'<', _) => (b"\\u003c", 1),
+            (b'>', _) => (b"\\u003e", 1),
+            (b'&', _) => (b"\\u0026", 1),
+            (0xe2, [0x80, 0xa8, ..]) => (b"\\u2028", 3),
+            (0xe2, [0x80, 0xa9, ..]) => (b"\\u2029", 3),
+            _ => (std::slice::from_ref(byte), 1),
+        };
+        result.extend_from_slice(written);
+        rest = rest.get(length..).unwrap_or_default();
+    }
+    result
+}
