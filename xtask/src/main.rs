@@ -11,6 +11,7 @@ mod bench;
 mod browser;
 mod clients;
 mod demo;
+mod docs;
 mod gate;
 mod manual;
 mod package;
@@ -49,6 +50,7 @@ Usage: cargo xtask <verb>
   verify       everything that only looks: fmt --check, tidy, clippy, docs
   fix          what can be mended by a tool: fmt, clippy --fix
   tidy         the project's own rules about its files
+  docs         regenerate the reference pages that are derived from the code
   manual [FILE]
                the manual page consul(1), made of the commands' own help
   serve-http PORT
@@ -72,6 +74,7 @@ fn main() -> ExitCode {
         Some("verify") => no_arguments(rest).and_then(|()| gate::verify()),
         Some("fix") => no_arguments(rest).and_then(|()| gate::fix()),
         Some("tidy") => no_arguments(rest).and_then(|()| tidy::run()),
+        Some("docs") => no_arguments(rest).and_then(|()| docs::run()),
         Some("manual") => manual::run(rest),
         Some("serve-http") => serve_http(rest),
         Some("help" | "-h" | "--help") => {

@@ -12,6 +12,7 @@ mod functions;
 mod hostile;
 mod layers;
 mod length;
+mod links;
 mod machine;
 pub(crate) mod mask;
 mod names;
@@ -58,6 +59,7 @@ pub(crate) fn run() -> Result<(), String> {
     findings.extend(spawns::check(&files));
     findings.extend(cycles::check(&files));
     findings.extend(paths::check(&files));
+    findings.extend(links::check(&files, |path| root.join(path).exists()));
     findings.extend(differences::check(&files));
     findings.extend(traps::check(&files));
     findings.extend(hostile::check(&files));

@@ -59,9 +59,9 @@ fn read(names: Names) -> Result<Vec<Step>, String> {
 
 /// The document that lists the known differences; without it there are none.
 pub(crate) fn differences() -> Result<String, String> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/differences.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/golden/differences.md");
     match std::fs::read_to_string(&path) {
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
-        read => read.map_err(|e| format!("docs/reference/differences.md: {e}")),
+        read => read.map_err(|e| format!("tests/data/golden/differences.md: {e}")),
     }
 }

@@ -91,7 +91,7 @@ mod tests {
         let report = Report::new(&outcomes, Table::read(table).unwrap());
         assert!(!report.is_clean());
         let text = "chapter 01: same 1 of 2\nchapter 02: same 0 of 1\nsame 1 of 3; 1 differ as listed, 1 otherwise\n02 c\n    exit: x became y\n\
-            02 d: body is listed in docs/reference/differences.md and does not differ\n";
+            02 d: body is listed in tests/data/golden/differences.md and does not differ\n";
         assert_eq!(report.to_string(), text);
         assert!(Report::new(&outcomes[..1], Table::default()).is_clean());
     }

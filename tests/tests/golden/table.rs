@@ -1,6 +1,5 @@
-//! The known differences: rows of `docs/reference/differences.md` in a table whose first heading is
-//! `step`. Each row names a step of the recordings and, in backquotes, the places where the answer
-//! differs; `*` in either stands for any text.
+//! The known differences: the table in `tests/data/golden/differences.md`. Each row names a
+//! recorded step and, in code spans, the parts of the response that differ. `*` matches any text.
 
 use crate::difference::Difference;
 
@@ -60,7 +59,7 @@ impl Table {
             for (index, place) in row.places.iter().enumerate() {
                 if !self.occurred.contains(&(number, index)) {
                     gone.push(format!(
-                        "{}: {place} is listed in docs/reference/differences.md and does not differ",
+                        "{}: {place} is listed in tests/data/golden/differences.md and does not differ",
                         row.step
                     ));
                 }

@@ -1,19 +1,24 @@
-//! Every row of docs/reference/differences.md has a class and names a test that exists.
+//! Checks that every documented difference from Consul has a class and cites an existing test.
 
-use super::Finding;
 use super::files::SourceFile;
+use super::{Finding, links, traps};
 
-const DOCUMENT: &str = "docs/reference/differences.md";
-const CLASSES: [&str; 3] = ["better", "later:", "cannot matter:"];
+const DOCUMENTS: [&str; 2] = ["docs/reference/differences.md", "tests/data/golden/differences.md"];
+const WALKTHROUGH: &str = "docs/start/walkthrough.md";
+const CLASSES: [&str; 4] = ["better", "stricter", "later:", "cannot matter:"];
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
-    let Some(document) = files.iter().find(|f| f.path == DOCUMENT) else {
-        return vec![Finding::new(DOCUMENT, "is missing")];
+    DOCUMENTS.iter().flat_map(|path| check_document(files, path)).collect()
+}
+
+fn check_document(files: &[SourceFile], path: &str) -> Vec<Finding> {
+    let Some(document) = files.iter().find(|f| f.path == path) else {
+        return vec![Finding::new(path, "is missing")];
     };
     let mut findings = Vec::new();
     for (number, line) in document.text.lines().enumerate() {
         let Some((class, test)) = row(line) else { continue };
-        let place = format!("{DOCUMENT}:{}", number + 1);
+        let place = format!("{path}:{}", number + 1);
         if !CLASSES.iter().any(|known| class.starts_with(known)) {
             findings.push(Finding::new(
                 &place,
@@ -34,30 +39,24 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     findings
 }
 
-/// The last two cells of a table row; `None` for headings and other lines.
+/// Returns the class and test cells of a row; `None` for headers, the legend and other lines.
 fn row(line: &str) -> Option<(&str, &str)> {
     let cells: Vec<&str> =
         line.trim().strip_prefix('|')?.strip_suffix('|')?.split(" | ").map(str::trim).collect();
-    let [.., class, test] = cells.as_slice() else { return None };
-    let heading = *class == "class" || class.starts_with("---");
+    let [_, _, .., class, test] = cells.as_slice() else { return None };
+    let heading = class.eq_ignore_ascii_case("class") || class.starts_with("---");
     (!heading).then_some((class, test))
 }
 
 /// A test is named by its function, with the crate and modules before it, or by a section of the
 /// walkthrough.
 fn test_exists(files: &[SourceFile], name: &str) -> bool {
-    if let Some(section) = name.strip_prefix("docs/start/walkthrough.md#") {
-        let heading = |line: &str| line.starts_with("## ") && slug(line) == section;
-        return files
-            .iter()
-            .any(|f| f.path == "docs/start/walkthrough.md" && f.text.lines().any(heading));
+    match name.split_once('#') {
+        Some((WALKTHROUGH, section)) => {
+            files.iter().any(|f| f.path == WALKTHROUGH && links::anchors(&f.text).contains(section))
+        }
+        _ => traps::item(files, name).is_some(),
     }
-    super::traps::item(files, name).is_some()
-}
-
-fn slug(heading: &str) -> String {
-    let words = heading.trim_start_matches('#').trim().to_lowercase();
-    words.chars().filter(|c| c.is_alphanumeric() || *c == ' ').collect::<String>().replace(' ', "-")
 }
 
 #[cfg(test)]
@@ -65,9 +64,11 @@ mod tests {
     use super::*;
 
     fn findings(rows: &str) -> usize {
-        let table = format!("| subject | here | class | test |\n| --- | --- | --- | --- |\n{rows}");
+        let table =
+            format!("| Subject | Behavior | Class | Test |\n| --- | --- | --- | --- |\n{rows}");
         check(&[
-            SourceFile::new(DOCUMENT, &table),
+            SourceFile::new(DOCUMENTS[0], &table),
+            SourceFile::new(DOCUMENTS[1], ""),
             SourceFile::new("crates/pure/model/src/a.rs", "#[test]\nfn both_names_are_read() {}"),
             SourceFile::new("docs/start/walkthrough.md", "## Export a service\n"),
         ])
@@ -76,6 +77,7 @@ mod tests {
 
     #[test]
     fn rows_with_a_class_and_a_test_pass() {
+        assert_eq!(findings("| x | y | stricter | `model::a::both_names_are_read` |\n"), 0);
         assert_eq!(findings("| x | y | better | `model::a::both_names_are_read` |\n"), 0);
         assert_eq!(
             findings("| x | y | later: acl | `docs/start/walkthrough.md#export-a-service` |\n"),

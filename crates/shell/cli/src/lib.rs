@@ -14,6 +14,7 @@ mod help;
 mod input;
 mod manual;
 mod output;
+mod reference;
 mod registry;
 mod run;
 mod system;
@@ -26,4 +27,5 @@ pub mod report;
 
 pub use commands::lock::{SUPERVISOR, supervise};
 pub use environment::Environment;
+pub use reference::reference;
 pub use run::{commands, run, run_in};

@@ -71,7 +71,7 @@ pub(crate) fn page() -> String {
 }
 
 /// The flags that say which agent is asked, and for whom.
-fn shared_flags() -> Vec<FlagDoc> {
+pub(crate) fn shared_flags() -> Vec<FlagDoc> {
     let mut flags = ClientFlags::default();
     let mut set = FlagSet::default();
     flags.bind(&mut set, Groups::CSM);

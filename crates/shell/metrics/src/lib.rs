@@ -6,6 +6,7 @@
 //! blocking. Every series keeps a total since the start, for Prometheus, and the last complete
 //! ten-second interval, for `/v1/agent/metrics`. Gauges are not stored: they are computed on read.
 
+pub mod definitions;
 mod quantity;
 
 use std::{

@@ -19,6 +19,7 @@ mod listener;
 mod mask;
 mod membership;
 mod mesh;
+mod metric_definitions;
 mod metrics_proxy;
 mod observation;
 mod operator;

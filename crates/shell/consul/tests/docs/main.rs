@@ -1,0 +1,42 @@
+//! Checks that the generated pages in `docs/reference` match the code.
+//!
+//! `cargo xtask docs` regenerates them by running the ignored test in this file.
+
+mod compatibility;
+mod metrics_page;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// File name and content of each generated page.
+fn pages() -> [(&'static str, String); 4] {
+    [
+        ("cli.md", cli::reference()),
+        ("compatibility.md", compatibility::page(&read("differences.md"))),
+        ("configuration.md", config::reference()),
+        ("metrics.md", metrics_page::page()),
+    ]
+}
+
+fn path(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference").join(name)
+}
+
+fn read(name: &str) -> String {
+    fs::read_to_string(path(name)).unwrap_or_default()
+}
+
+#[test]
+fn generated_pages_are_up_to_date() {
+    let stale: Vec<_> =
+        pages().into_iter().filter(|(name, page)| read(name) != *page).map(|p| p.0).collect();
+    assert!(stale.is_empty(), "{stale:?} are out of date; run `cargo xtask docs`");
+}
+
+#[test]
+#[ignore = "writes the pages"]
+fn write() {
+    for (name, page) in pages() {
+        fs::write(path(name), page).unwrap();
+    }
+}

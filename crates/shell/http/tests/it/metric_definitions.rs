@@ -1,0 +1,116 @@
+//! Compares the documented metrics with those that running agents emit.
+
+use std::collections::BTreeSet;
+
+use metrics::Kind;
+use metrics::definitions::{Definition, GROUPS, MetricType};
+use serde_json::{Value, json};
+
+use crate::{cluster::Cluster, peers::peered};
+
+const TOKEN: &str = "7d1f3a52-9c0e-4b6a-8f21-5e4d3c2b1a09";
+
+/// Metrics that need a DNS or TLS listener, an identity provider, or a timer to expire.
+const NOT_EXERCISED: [&str; 11] = [
+    "acl.authmethod.delete",
+    "acl.authmethod.upsert",
+    "acl.bindingrule.delete",
+    "acl.bindingrule.upsert",
+    "acl.logout",
+    "agent.tls.cert.expiry",
+    "dns.domain_query",
+    "dns.ptr_query",
+    "fsm.tombstone",
+    "leader.reapTombstones",
+    "session_ttl.invalidate",
+];
+
+fn definitions() -> impl Iterator<Item = &'static Definition> {
+    GROUPS.iter().flat_map(|group| group.metrics)
+}
+
+/// Asserts that each emitted series matches its definition, and returns the names.
+async fn emitted(cluster: &Cluster) -> BTreeSet<&'static str> {
+    let (_, readings) = cluster.agent.metrics().read();
+    let series = readings.into_iter().map(|reading| {
+        let kind = match reading.kind {
+            Kind::Counter => MetricType::Counter,
+            Kind::Sample => MetricType::Timer,
+        };
+        (format!(".{}", reading.series.name), kind, reading.series.shown_labels())
+    });
+    let gauges = cluster.agent.gauges().await.into_iter();
+    let gauges = gauges.map(|gauge| (gauge.name, MetricType::Gauge, gauge.labels));
+    let check = |(name, kind, labels): (String, MetricType, agent::Labels)| {
+        // Gauge names start with the prefix and the host name.
+        let definition = definitions()
+            .find(|definition| name.ends_with(&format!(".{}", definition.name)))
+            .unwrap_or_else(|| panic!("{name} is missing from metrics::definitions"));
+        assert_eq!(kind, definition.kind, "{name}");
+        assert!(labels.iter().all(|(label, _)| definition.labels.contains(label)), "{name}");
+        definition.name
+    };
+    series.chain(gauges).map(check).collect()
+}
+
+async fn request(cluster: &Cluster, method: &str, path: &str, body: Value) -> Value {
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let response = cluster.call(method, &format!("/v1/{path}?token={TOKEN}"), &body).await;
+    assert_eq!(response.status, 200, "{method} {path}: {}", response.body);
+    serde_json::from_str(&response.body).unwrap_or_default()
+}
+
+async fn exercise(cluster: &Cluster) {
+    let put = async |path: &str, body: Value| request(cluster, "PUT", path, body).await;
+    let delete = async |path: &str| request(cluster, "DELETE", path, Value::Null).await;
+    put("kv/a", json!(1)).await;
+    put("txn", json!([{"KV": {"Verb": "delete", "Key": "a"}}])).await;
+    put("config", json!({"Kind": "service-defaults", "Name": "web"})).await;
+    delete("config/service-defaults/web").await;
+    put("operator/autopilot/configuration", json!({"MaxTrailingLogs": 100})).await;
+
+    let service = json!({"Service": "web", "Port": 80, "Connect": {"Native": true}});
+    for node in ["kept", "removed"] {
+        put("catalog/register", json!({"Node": node, "Address": "127.0.0.2", "Service": service}))
+            .await;
+    }
+    put("catalog/deregister", json!({"Node": "removed"})).await;
+    let coordinate = json!({"Vec": vec![0.0; 8], "Error": 1.5, "Adjustment": 0.0, "Height": 0.1});
+    put("coordinate/update", json!({"Node": "kept", "Coord": coordinate})).await;
+    let session = put("session/create", json!({"Node": "kept", "Checks": [], "TTL": "1m"})).await;
+    put(&format!("session/renew/{}", session["ID"].as_str().unwrap()), Value::Null).await;
+
+    for (kind, id) in [("policy", "ID"), ("role", "ID"), ("token", "AccessorID")] {
+        let body = if kind == "token" { json!({}) } else { json!({"Name": "temporary"}) };
+        let created = put(&format!("acl/{kind}"), body).await;
+        delete(&format!("acl/{kind}/{}", created[id].as_str().unwrap())).await;
+    }
+    for lookup in
+        ["health/service", "health/connect", "health/ingress", "catalog/service", "catalog/connect"]
+    {
+        request(cluster, "GET", &format!("{lookup}/absent"), Value::Null).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn definitions_match_emitted_metrics() {
+    let with_acls = Cluster::with_token("dc1", TOKEN).await;
+    exercise(&with_acls).await;
+
+    let limits = r#"limits { request_limits { mode = "permissive" read_rate = 0 } }"#;
+    let limited = Cluster::with(limits).await;
+
+    let (exporter, importer) = peered().await;
+    importer.eventually("/v1/agent/metrics", |got| got.body.contains("seconds_since_proof")).await;
+
+    let mut names = BTreeSet::new();
+    for cluster in [with_acls, limited, importer, exporter] {
+        names.extend(emitted(&cluster).await);
+        cluster.agent.shutdown().await;
+    }
+    let missing: Vec<_> = definitions()
+        .map(|definition| definition.name)
+        .filter(|name| !names.contains(name) && !NOT_EXERCISED.contains(name))
+        .collect();
+    assert!(missing.is_empty(), "defined but not emitted: {missing:?}");
+}
