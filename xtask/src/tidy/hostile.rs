@@ -1,6 +1,5 @@
-//! Every test of the hostile suite stands in a row of docs/internals/fault-tests.md, and every row
-//! names tests that exist, the defence that they watch by file and function, and what they say
-//! without it.
+//! Checks the matrix in docs/internals/fault-tests.md. Every test of the fault suite has a row, and
+//! every row cites existing tests, a defense with its crate, and the failure that it prevents.
 
 use std::collections::BTreeSet;
 
@@ -32,9 +31,10 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
         if defence.is_empty() || said.is_empty() {
             finding("says not what the defence is, or what the test says without it".to_owned());
         }
-        for path in quoted(defence).filter_map(|name| name.split(':').next()) {
-            if path.ends_with(".rs") && !files.iter().any(|f| f.path.ends_with(path)) {
-                finding(format!("names the file `{path}`, which does not exist"));
+        for name in crates(defence) {
+            let directory = format!("/{name}/src/");
+            if !files.iter().any(|f| f.is_in("crates") && f.path.contains(&directory)) {
+                finding(format!("names the crate `{name}`, which does not exist"));
             }
         }
     }
@@ -56,8 +56,13 @@ fn row(line: &str) -> Option<[&str; 3]> {
     let cells: Vec<&str> =
         line.trim().strip_prefix('|')?.strip_suffix('|')?.split(" | ").map(str::trim).collect();
     let [case, tests, defence, said] = cells.as_slice() else { return None };
-    let heading = *case == "case" || case.starts_with("---");
+    let heading = case.eq_ignore_ascii_case("case") || case.starts_with("---");
     (!heading).then_some([*tests, *defence, *said])
+}
+
+/// Yields the crates that a defense names, each written as a code span before a colon.
+fn crates(cell: &str) -> impl Iterator<Item = &str> {
+    quoted(cell).filter(move |name| cell.contains(&format!("`{name}`:")))
 }
 
 fn quoted(cell: &str) -> impl Iterator<Item = &str> {
@@ -97,7 +102,7 @@ mod tests {
 
     #[test]
     fn rows_with_all_their_cells_pass() {
-        let row = "| x | `tests::door::it_is_refused`, `tests::door::it_is_late` | `http/src/serve.rs`: `accept` | \"200\" |";
+        let row = "| x | `tests::door::it_is_refused`, `tests::door::it_is_late` | `http`: `accept` | \"200\" |";
         assert_eq!(findings(row), Vec::<String>::new());
     }
 
@@ -112,10 +117,7 @@ mod tests {
             ("| x | by eye | y | z |", "names no test"),
             ("| x | `tests::door::lost` | y | z |", "`tests::door::lost`, which does not exist"),
             ("| x | `tests::door::it_is_late` | y |  |", "says not what the defence is"),
-            (
-                "| x | `tests::door::it_is_late` | `http/src/lost.rs`: `f` | z |",
-                "`http/src/lost.rs`",
-            ),
+            ("| x | `tests::door::it_is_late` | `lost`: `f` | z |", "the crate `lost`"),
         ] {
             assert!(findings(row).iter().any(|text| text.contains(words)), "{row}");
         }

@@ -21,6 +21,7 @@ fn refused(local: u16, backend: &Backend, why: &str) {
 
 #[test]
 fn a_service_calls_one_of_a_peer_while_it_may_and_the_backend_sees_no_other_call() {
+    // Covers peering/I-15 and peering/I-20.
     let calls = Calls::start("calls");
     let local = calls.local;
     refused(local, &calls.backend, "exported, without an intention");
