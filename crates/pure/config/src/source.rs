@@ -9,19 +9,21 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 use syntax::{
-    hcl::{self, HclError, Places, Position, as_object},
+    hcl::{self, HclError, HclErrorKind, Places, Position, as_object},
     spelling,
+};
+
+use crate::{
+    format::Format,
+    key::Kind,
+    keys::{self, Child},
+    setting::{Origin, Setting},
+    value,
+    warning::Warning,
 };
 
 pub(crate) use self::error::listed;
 pub use self::error::{KeyProblem, SourceError, SourceProblem};
-
-use crate::format::Format;
-use crate::key::Kind;
-use crate::keys::{self, Child};
-use crate::setting::{Origin, Setting};
-use crate::value;
-use crate::warning::Warning;
 
 /// What one source says: a file, a `-hcl` fragment, the flags or the key table's defaults.
 #[derive(Debug, Clone, Default)]
@@ -90,6 +92,7 @@ fn parse_root(text: &str, format: Format) -> Result<(Map<String, Value>, Places)
             line: 1,
             column: 1,
             message: format!("the file must hold an object, not {}", value::name(&other)),
+            kind: HclErrorKind::Other,
         }),
     }
 }

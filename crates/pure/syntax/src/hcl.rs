@@ -19,7 +19,7 @@ mod unquoted;
 use serde_json::Value;
 
 pub use blocks::{as_list, as_object};
-pub use error::HclError;
+pub use error::{HclError, HclErrorKind};
 pub use json::parse as parse_json;
 pub use places::{Places, Position};
 pub use repeated_json::parse as parse_repeated_json;

@@ -15,7 +15,7 @@ mod upload;
 mod write_first;
 
 pub(crate) use encode::query as encode_query;
-pub(crate) use error::ClientError;
+pub(crate) use error::{ApiErrorKind, ClientError};
 pub(crate) use options::{ClientOptions, pick, tenancy};
 pub(crate) use request::Request;
 pub(crate) use response::Response;

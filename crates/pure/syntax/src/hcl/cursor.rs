@@ -1,6 +1,6 @@
 //! Walks a text character by character and knows the line and column.
 
-use super::{HclError, Position};
+use super::{HclError, HclErrorKind, Position};
 
 impl Position {
     /// An error at this place, in one line whatever the message repeats of the text.
@@ -11,7 +11,7 @@ impl Position {
                 |c: char| if c.is_control() { c.escape_default().to_string() } else { c.into() };
             message = message.chars().map(shown).collect();
         }
-        HclError { line: self.line, column: self.column, message }
+        HclError { line: self.line, column: self.column, message, kind: HclErrorKind::Other }
     }
 }
 

@@ -10,4 +10,25 @@ pub struct HclError {
     pub column: usize,
     /// What is wrong there.
     pub message: String,
+    /// The class of the error, for callers that present some classes differently.
+    pub kind: HclErrorKind,
+}
+
+/// The errors that callers tell apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HclErrorKind {
+    /// A token where a value was expected, which may be a string without quotes.
+    NotAValue,
+    /// A character that only looks like HCL, such as a typographic quote. The message has advice.
+    LookalikeCharacter,
+    /// A second assignment to one key. The message includes its position.
+    DuplicateArgument,
+    /// Any other error.
+    Other,
+}
+
+impl HclError {
+    pub(super) fn with_kind(self, kind: HclErrorKind) -> Self {
+        Self { kind, ..self }
+    }
 }

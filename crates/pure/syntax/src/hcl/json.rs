@@ -1,12 +1,11 @@
 //! JSON as a configuration text: its value, and where its keys stand.
 
-use std::borrow::Cow;
-use std::fmt;
+use std::{borrow::Cow, fmt};
 
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
-use super::{HclError, Places, Position, cursor::Cursor};
+use super::{HclError, HclErrorKind, Places, Position, cursor::Cursor};
 
 /// Reads a JSON text as it stands. Errors carry the line and column that the JSON parser saw.
 pub fn parse(text: &str) -> Result<(Value, Places), HclError> {
@@ -20,7 +19,7 @@ pub fn parse(text: &str) -> Result<(Value, Places), HclError> {
         let message = error.to_string();
         let place = format!(" at line {line} column {column}");
         let message = message.strip_suffix(&place).unwrap_or(&message).to_owned();
-        HclError { line, column: column.max(1), message }
+        HclError { line, column: column.max(1), message, kind: HclErrorKind::Other }
     })
 }
 

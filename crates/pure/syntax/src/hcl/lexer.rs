@@ -1,7 +1,7 @@
 //! Splits HCL into words, leaving out blanks and comments.
 
 use super::{
-    HclError,
+    HclError, HclErrorKind, Position,
     cursor::Cursor,
     heredoc, number, quoted,
     token::{Kind, Token},
@@ -47,7 +47,7 @@ fn scan<'a>(cursor: &mut Cursor<'a>) -> Result<Token<'a>, HclError> {
         Some(_) if number::starts(start) => number::read(cursor)?,
         Some(first) if starts_identifier(first) => identifier(cursor),
         Some(first) => {
-            let kind = punctuation(first).ok_or_else(|| position.error(illegal(first)))?;
+            let kind = punctuation(first).ok_or_else(|| illegal(first, position))?;
             cursor.bump();
             kind
         }
@@ -68,7 +68,11 @@ fn skip_blanks_and_comments(cursor: &mut Cursor<'_>) -> Result<(), HclError> {
                 match cursor.bump() {
                     Some('/') => skip_line(cursor),
                     Some('*') => skip_block_comment(cursor)?,
-                    _ => return Err(start.error("expected '/' for comment")),
+                    _ => {
+                        return Err(start
+                            .error("expected '/' for comment")
+                            .with_kind(HclErrorKind::NotAValue));
+                    }
                 }
             }
             _ => return Ok(()),
@@ -103,17 +107,18 @@ fn starts_identifier(c: char) -> bool {
 }
 
 /// What word processors and web pages make of plain quotes and spaces is named.
-fn illegal(c: char) -> &'static str {
-    match c {
-        '\0' => "unexpected null character (0x00)",
+fn illegal(c: char, position: Position) -> HclError {
+    let advice = match c {
+        '\0' => return position.error("unexpected null character (0x00)"),
         '\u{a0}' => "illegal char: a no-break space; write an ordinary one",
         '“' => "illegal char: “ is a typographic quote; write \"",
         '”' => "illegal char: ” is a typographic quote; write \"",
         '„' => "illegal char: „ is a typographic quote; write \"",
         '‘' => "illegal char: ‘ is a typographic quote; write \"",
         '’' => "illegal char: ’ is a typographic quote; write \"",
-        _ => "illegal char",
-    }
+        _ => return position.error("illegal char"),
+    };
+    position.error(advice).with_kind(HclErrorKind::LookalikeCharacter)
 }
 
 fn punctuation(c: char) -> Option<Kind> {

@@ -2,7 +2,7 @@
 
 use serde_json::Number;
 
-use super::{HclError, cursor::Cursor, token::Kind};
+use super::{HclError, HclErrorKind, Position, cursor::Cursor, token::Kind};
 use crate::strconv::signed;
 
 /// Largest size up to which a float without decimals is given as an integer, as it prints alike.
@@ -24,16 +24,17 @@ pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<Kind, HclError> {
         }
         previous = cursor.bump();
     }
-    value(cursor.since(start)).map_err(|message| position.error(message))
+    value(cursor.since(start), position)
 }
 
-fn value(text: &str) -> Result<Kind, String> {
+fn value(text: &str, position: Position) -> Result<Kind, HclError> {
+    let error = |message: String| position.error(message);
     let (negative, size) = match text.strip_prefix('-') {
         Some(size) => (true, size),
         None => (false, text),
     };
     if let Some(digits) = size.strip_prefix("0x").or_else(|| size.strip_prefix("0X")) {
-        return integer(negative, digits, 16, "illegal hexadecimal number");
+        return integer(negative, digits, 16, "illegal hexadecimal number").map_err(error);
     }
     if size.bytes().all(|byte| byte.is_ascii_digit()) {
         return match size.strip_prefix('0') {
@@ -41,9 +42,13 @@ fn value(text: &str) -> Result<Kind, String> {
                 integer(negative, digits, 8, "illegal octal number")
             }
             _ => integer(negative, size, 10, "illegal number"),
-        };
+        }
+        .map_err(error);
     }
-    float(text).ok_or_else(|| format!("illegal number {text}: quote it if it has a unit"))
+    float(text).ok_or_else(|| {
+        error(format!("illegal number {text}: quote it if it has a unit"))
+            .with_kind(HclErrorKind::NotAValue)
+    })
 }
 
 fn integer(negative: bool, digits: &str, radix: u32, illegal: &str) -> Result<Kind, String> {

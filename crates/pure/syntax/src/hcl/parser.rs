@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::{
-    HclError, MAX_DEPTH, Places, Position,
+    HclError, HclErrorKind, MAX_DEPTH, Places, Position,
     fold::{self, Item},
     lexer::Lexer,
     token::{Kind, Token},
@@ -83,6 +83,7 @@ impl Parser<'_> {
                 token
                     .position
                     .error(format!("Unknown token: {line}:{column} {name} {}", token.text))
+                    .with_kind(HclErrorKind::NotAValue)
             }),
         }
     }
@@ -122,7 +123,7 @@ impl Parser<'_> {
                     list.push(literal(kind).map_err(|kind| {
                         let name = kind.name();
                         let message = format!("unexpected token while parsing list: {name}");
-                        token.position.error(message)
+                        token.position.error(message).with_kind(HclErrorKind::NotAValue)
                     })?);
                     needs_comma = true;
                 }

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
-use super::{HclError, Places, json};
+use super::{HclError, HclErrorKind, Places, json};
 
 /// Like [`json::parse`], but objects and lists under a repeated key are joined into one list. Of
 /// repeated scalars the last one counts.
@@ -18,6 +18,7 @@ pub fn parse(text: &str) -> Result<(Value, Places), HclError> {
         line: error.line(),
         column: error.column().max(1),
         message: error.to_string(),
+        kind: HclErrorKind::Other,
     })?;
     Ok((value, places))
 }

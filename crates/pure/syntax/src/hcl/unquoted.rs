@@ -1,18 +1,10 @@
 //! Texts without quotes, the most common mistake in HCL: an error about one says how to write it.
 
-use super::HclError;
-
-/// What the parser says where it meets such a text: at a word, a path, an address or a duration.
-const ABOUT_WORDS: &[&str] = &[
-    "Unknown token",
-    "unexpected token while parsing list",
-    "expected '/' for comment",
-    "illegal number ",
-];
+use super::{HclError, HclErrorKind};
 
 /// The same error, or a better one if a text without quotes is its cause.
 pub(super) fn explain(text: &str, error: HclError) -> HclError {
-    if !ABOUT_WORDS.iter().any(|beginning| error.message.starts_with(beginning)) {
+    if error.kind != HclErrorKind::NotAValue {
         return error;
     }
     let line = text.split('\n').nth(error.line.saturating_sub(1)).unwrap_or_default();

@@ -74,6 +74,32 @@ pub(crate) enum ClientError {
     Decode(String),
 }
 
+/// A cause that the HTTP API reports only in the text of an error response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ApiErrorKind<'a> {
+    /// The token is valid, but lacks a permission.
+    MissingPermission,
+    /// The legacy intention endpoint was used for a destination that a config entry defines.
+    IntentionInConfigEntry,
+    /// An `exported-services` entry is not named after the partition to which it was written.
+    WrongExportsName { partition: &'a str },
+}
+
+impl ClientError {
+    /// Classifies an error response. Commands match on the result, never on the body.
+    pub(crate) fn api_error_kind(&self) -> Option<ApiErrorKind<'_>> {
+        let Self::Status { body, .. } = self else { return None };
+        if body.contains("lacks permission") {
+            return Some(ApiErrorKind::MissingPermission);
+        }
+        if body.contains("cannot use legacy intention API") {
+            return Some(ApiErrorKind::IntentionInConfigEntry);
+        }
+        let (_, rest) = body.split_once("exported-services Name must be \"")?;
+        rest.split_once('"').map(|(partition, _)| ApiErrorKind::WrongExportsName { partition })
+    }
+}
+
 /// Why an exchange broke, without the layers around it.
 pub(super) fn broken(error: &hyper::Error) -> String {
     if error.is_incomplete_message() || error.is_closed() || error.is_canceled() {

@@ -1,6 +1,6 @@
 //! Why the text of a policy is rejected.
 
-use syntax::hcl::HclError;
+use syntax::hcl::{HclError, HclErrorKind};
 
 /// Why the text of a policy is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -41,7 +41,7 @@ pub enum RulesError {
 impl From<HclError> for RulesError {
     fn from(error: HclError) -> Self {
         // An argument that stands twice is named with its place already.
-        let names_place = error.message.starts_with("The argument");
+        let names_place = error.kind == HclErrorKind::DuplicateArgument;
         Self::Text(if names_place { error.message } else { error.to_string() })
     }
 }

@@ -2,7 +2,7 @@
 
 use syntax::{
     hcl::{
-        HclError, Position,
+        HclError, HclErrorKind, Position,
         items::{self, Node},
     },
     spelling::proposal,
@@ -93,7 +93,7 @@ pub(super) fn read(text: &str, home: &Tenancy, dialect: Dialect) -> Result<Parse
         ..Parsed::default()
     };
     let mut reading = Reading { parsed, home, dialect };
-    if let Some(HclError { line, column, message }) = document.extension {
+    if let Some(HclError { line, column, message, .. }) = document.extension {
         reading.extension(Position { line, column }, &message);
     }
     reading.block(&Entry::all(&document.items), &Place::of(home))?;
@@ -428,7 +428,12 @@ fn note(findings: &mut Vec<HclError>, position: Position, message: String) -> bo
     }
     let has_room = findings.len() < MAX_FINDINGS;
     if has_room {
-        findings.push(HclError { line: position.line, column: position.column, message });
+        findings.push(HclError {
+            line: position.line,
+            column: position.column,
+            message,
+            kind: HclErrorKind::Other,
+        });
     }
     has_room
 }

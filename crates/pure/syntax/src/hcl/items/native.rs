@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Document, Item, MAX_KEYS, Node, too_deep, too_many_keys};
 use crate::hcl::{
-    HclError, MAX_DEPTH, Position,
+    HclError, HclErrorKind, MAX_DEPTH, Position,
     cursor::Cursor,
     lexer::Lexer,
     parser::{key_text, keys},
@@ -62,9 +62,12 @@ impl Parser<'_> {
                     self.document.note_extension(position, format!("assign {key:?} only once"));
                 } else {
                     let Position { line, column } = position;
-                    self.document.note_defect(position, format!(
+                    let error = position.error(format!(
                         "The argument {key:?} at {line}:{column} was already set. Each argument can only be defined once"
                     ));
+                    self.document
+                        .defect
+                        .get_or_insert_with(|| error.with_kind(HclErrorKind::DuplicateArgument));
                 }
             }
             let value = self.value(first, depth)?;
@@ -93,7 +96,9 @@ impl Parser<'_> {
             Kind::Bool(_) | Kind::Float(_) => Ok(Node::Other),
             other => {
                 let (Position { line, column }, name) = (position, other.name());
-                Err(position.error(format!("Unknown token: {line}:{column} {name} {text}")))
+                Err(position
+                    .error(format!("Unknown token: {line}:{column} {name} {text}"))
+                    .with_kind(HclErrorKind::NotAValue))
             }
         }
     }

@@ -1,10 +1,12 @@
 //! An entry as typed, in HCL or JSON, and as printed.
 
-use model::ConfigEntry;
-use model::config_entry::DecodeError;
-use model::tolerant::{Problem, Problems, is_spelling_of};
+use model::{
+    ConfigEntry,
+    config_entry::DecodeError,
+    tolerant::{Problem, Problems, is_spelling_of},
+};
 use serde_json::{Map, Value};
-use syntax::hcl::{self, HclError};
+use syntax::hcl::{self, HclError, HclErrorKind};
 
 /// An entry that was typed: enough to name it in messages, and the body to send.
 #[derive(Debug, PartialEq)]
@@ -47,8 +49,8 @@ const LEFT_TO_THE_AGENT: &[&str] = &[
 /// In the official words, which name no file. Our own advice about a character names it.
 pub(super) fn decode_file(path: &str, text: &str) -> Result<TypedEntry, String> {
     decode_entry(text).map_err(|error| match error {
-        EntryError::Syntax(HclError { line, column, message })
-            if path != "-" && message.starts_with("illegal char: ") =>
+        EntryError::Syntax(HclError { line, column, message, kind })
+            if path != "-" && kind == HclErrorKind::LookalikeCharacter =>
         {
             format!("{path}:{line}:{column}: {message}")
         }

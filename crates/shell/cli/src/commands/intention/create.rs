@@ -6,13 +6,17 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::row::Row;
-use crate::client::flags::{ClientFlags, Groups};
-use crate::client::{Client, ClientError};
-use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::input;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Arguments, Call, Verb};
+use crate::{
+    client::{
+        ApiErrorKind, Client, ClientError,
+        flags::{ClientFlags, Groups},
+    },
+    goflag::FlagSet,
+    help::Page,
+    input,
+    report::{Doing, Failure, Report},
+    verb::{Arguments, Call, Verb},
+};
 
 #[derive(Default)]
 pub(crate) struct Create {
@@ -76,8 +80,9 @@ impl Verb for Create {
             match client.post("/v1/connect/intentions").json(&body).send_ok().await {
                 // Intentions for peers are usually written as config entries, which the legacy
                 // endpoint does not edit. It reports a duplicate first, so nothing is replaced.
-                Err(ClientError::Status { body: reason, .. })
-                    if !row.source_peer.is_empty() && reason.contains(NOT_LEGACY) =>
+                Err(error)
+                    if !row.source_peer.is_empty()
+                        && error.api_error_kind() == Some(ApiErrorKind::IntentionInConfigEntry) =>
                 {
                     put(&client, ends, &body).await
                 }
@@ -89,9 +94,6 @@ impl Verb for Create {
         Ok(Report::silent())
     }
 }
-
-/// Part of the error of the legacy endpoint for a destination that a config entry defines.
-const NOT_LEGACY: &str = "cannot use legacy intention API";
 
 async fn put(client: &Client, ends: [String; 2], body: &Value) -> Result<(), ClientError> {
     let [source, destination] = ends;

@@ -3,12 +3,17 @@
 use serde_json::{Map, Value, json};
 use syntax::strconv::quote;
 
-use crate::client::flags::{ClientFlags, Groups};
-use crate::client::pick;
-use crate::goflag::FlagSet;
-use crate::help::Page;
-use crate::report::{Doing, Failure, Report};
-use crate::verb::{Call, Verb};
+use crate::{
+    client::{
+        ApiErrorKind, ClientError,
+        flags::{ClientFlags, Groups},
+        pick,
+    },
+    goflag::FlagSet,
+    help::Page,
+    report::{Doing, Failure, Report},
+    verb::{Call, Verb},
+};
 
 /// The partition and the namespace of those who name none.
 const DEFAULT: &str = "default";
@@ -77,7 +82,7 @@ impl Verb for Export {
         let writing = "Error writing config entry";
         let request = client.put("/v1/config").query("cas", index.to_string());
         let answer = request.json(&entry.into()).send_ok().await;
-        let answer = answer.map_err(|error| explained(error.to_string())).doing(writing)?;
+        let answer = answer.map_err(|error| explained(&error)).doing(writing)?;
         let written: bool = answer.json().doing(writing)?;
         if !written {
             let text = "Config entry was changed during update. Please try again";
@@ -160,11 +165,12 @@ impl Export {
 
 /// An agent of another partition writes there unless told otherwise, and its entry has another
 /// name.
-fn explained(refusal: String) -> String {
-    let named = refusal.split_once("exported-services Name must be \"");
-    match named.and_then(|(_, rest)| rest.split_once('"')) {
-        Some((partition, _)) => format!("{refusal}: add -partition {partition}"),
-        None => refusal,
+fn explained(error: &ClientError) -> String {
+    match error.api_error_kind() {
+        Some(ApiErrorKind::WrongExportsName { partition }) => {
+            format!("{error}: add -partition {partition}")
+        }
+        _ => error.to_string(),
     }
 }
 
@@ -183,7 +189,7 @@ fn array<'a>(object: &'a mut Map<String, Value>, key: &str) -> Option<&'a mut Ve
 
 #[cfg(test)]
 mod tests {
-    use super::{Export, explained};
+    use super::{ClientError, Export, explained};
     use serde_json::{Value, json};
 
     fn export(name: &str, peers: &str, partitions: &str) -> Export {
@@ -245,9 +251,10 @@ mod tests {
 
     #[test]
     fn an_agent_of_another_partition_wants_it_named() {
-        let refusal = "500 (exported-services Name must be \"team\")".to_owned();
-        assert_eq!(explained(refusal.clone()), refusal + ": add -partition team");
-        assert_eq!(explained("other".to_owned()), "other");
+        let error = |body: &str| ClientError::Status { code: 500, body: body.to_owned() };
+        let refusal = error("exported-services Name must be \"team\"");
+        assert_eq!(explained(&refusal), format!("{refusal}: add -partition team"));
+        assert_eq!(explained(&error("other")), error("other").to_string());
     }
 
     #[test]

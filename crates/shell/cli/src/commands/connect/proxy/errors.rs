@@ -1,7 +1,7 @@
 //! Errors of a repeated request to the agent: each is logged once, with its remedy.
 
 use super::agent_client::is_rejection;
-use crate::client::ClientError;
+use crate::client::{ApiErrorKind, ClientError};
 
 /// The last error of one kind of request.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ impl LastError {
 
 fn remedy(error: &ClientError) -> &'static str {
     match error {
-        ClientError::Status { body, .. } if body.contains("lacks permission") => {
+        _ if error.api_error_kind() == Some(ApiErrorKind::MissingPermission) => {
             "grant that permission, or use a token from `consul acl token create \
              -service-identity SERVICE` with -token-file"
         }
