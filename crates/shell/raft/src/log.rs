@@ -33,6 +33,7 @@ use crate::{
     stored::{StoredLogId, StoredVote},
     types::{Entry, LogId, TypeConfig, Vote},
 };
+use disk::Change;
 use tail::Tail;
 use writer::{Done, Flushed, Job, Writer};
 
@@ -164,6 +165,18 @@ impl LogStore {
 }
 
 impl Shared {
+    fn count(&self, changes: &[Change]) {
+        let appended = || {
+            changes.iter().filter_map(|change| match change {
+                Change::Append(_, bytes) => Some(bytes.len() as u64),
+                Change::Set(..) | Change::RemoveFrom(_) | Change::RemoveTo(_) => None,
+            })
+        };
+        self.counters.commits.fetch_add(1, Ordering::Relaxed);
+        self.counters.entries.fetch_add(appended().count() as u64, Ordering::Relaxed);
+        self.growth.add(appended().sum());
+    }
+
     fn tail(&self) -> MutexGuard<'_, Tail> {
         self.tail.lock()
     }

@@ -43,6 +43,7 @@ pub(crate) struct Machine {
     /// The thread.
     worker: Arc<Worker<Job>>,
     /// What the thread works with. Raft never asks for two things at a time, so nobody waits here.
+    /// The standard mutex, because its poisoning stops the machine after a panic in a command.
     applier: Arc<Mutex<Applier>>,
     publisher: Arc<Publisher>,
     builder: Builder,

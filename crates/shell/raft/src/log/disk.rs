@@ -22,12 +22,14 @@ use std::{
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
+    error::OpenError,
     reclaim::{Reclaimer, Removed},
     rt,
-    stored::{self, StoredError, StoredLogId},
+    stored::{self, StoredError, StoredLogId, StoredVote},
     types::{Entry, LogId},
 };
-use folder::{Folder, Name};
+use folder::{Directory, Folder, Memory, Name};
+use opening::{RESTORE, damaged, load, make, missing_segment, refused};
 use plan::Plan;
 use segment::{Rows, Segment};
 use watermark::Watermark;
@@ -77,6 +79,15 @@ pub(crate) struct Disk {
     is_new: bool,
 }
 
+/// What recovery finds in an opened log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Recovered {
+    /// This server's number.
+    pub(crate) server: u64,
+    /// Total size of the entries that the newest snapshot does not hold, in bytes.
+    pub(crate) unsnapshotted: u64,
+}
+
 /// What is in the files.
 #[derive(Clone, Debug)]
 struct Log {
@@ -108,6 +119,111 @@ fn purged(rows: &Rows) -> Option<u64> {
 }
 
 impl Disk {
+    /// A log in memory, which is gone when this value is dropped.
+    pub(crate) fn in_memory() -> Result<Self, OpenError> {
+        Self::over("raft log in memory".into(), Arc::new(Memory::default()))
+    }
+
+    /// Opens the log whose current segment is at `path`, or makes one.
+    pub(crate) fn open(path: &Path) -> Result<Self, OpenError> {
+        Self::over(path.into(), Arc::new(Directory::of(path)))
+    }
+
+    /// Opens the log in `folder`, or makes one. `name` is its name in errors.
+    pub(crate) fn over(name: PathBuf, folder: Arc<dyn Folder>) -> Result<Self, OpenError> {
+        let found = load(&folder, &name)?;
+        watermark::check(&*folder, found.as_ref(), &name)?;
+        let is_new = found.is_none();
+        let log = match found {
+            Some(log) => {
+                torn_tail::report(&log, &name).map_err(|error| refused("read", &name, error))?;
+                log
+            }
+            None => make(folder).map_err(|error| refused("write", &name, error))?,
+        };
+        let (log, reclaimer) = (Mutex::new(Some(log)), Reclaimer::default());
+        let watermark = Watermark::default();
+        Ok(Self { name, segment_bytes: SEGMENT_BYTES, log, reclaimer, watermark, is_new })
+    }
+
+    /// Reads what the log holds. `snapshot` is the index of the newest snapshot; a log that does
+    /// not fit it is refused.
+    pub(crate) fn recover(&self, snapshot: Option<u64>) -> Result<Recovered, OpenError> {
+        let log = self.log().map_err(|source| refused("read", &self.name, source))?;
+        if let Some((number, lost)) = missing_segment(&log) {
+            let reason = format!("it is missing, and with it the log before entry {lost}");
+            return Err(damaged(&Name::Older(number).beside(&self.name), reason));
+        }
+        let damaged = |reason| damaged(&self.name, reason);
+        let recovered = self.recovered(snapshot).map_err(|source| match source.kind() {
+            io::ErrorKind::InvalidData => damaged(source.to_string()),
+            _ => refused("read", &self.name, source),
+        })?;
+        recovered.map_err(damaged)
+    }
+
+    fn recovered(&self, snapshot: Option<u64>) -> io::Result<Result<Recovered, String>> {
+        let view = self.view()?;
+        let Some(server) = view.about(About::Server)? else {
+            return Ok(Err("the number of this server is missing".into()));
+        };
+        let vote: Option<StoredVote> = view.about(About::Vote)?;
+        if let (Some(index), None) = (snapshot, vote) {
+            return Ok(Err(format!("it is empty, but there is a snapshot of entry {index}")));
+        }
+        let first = view.segments().next().map(|oldest| oldest.entries.start);
+        let begins_after = first.and_then(|first| first.checked_sub(1)).max(view.0.purged());
+        if let Some(missing) = begins_after.filter(|index| snapshot < Some(*index)) {
+            return Ok(Err(format!(
+                "it begins after entry {missing}, and there is no snapshot of that entry or a later one"
+            )));
+        }
+        Ok(Ok(Recovered { server, unsnapshotted: view.bytes_after(snapshot)? }))
+    }
+
+    /// Refuses a log that has lost its end: it must reach up to `snapshot`, the index of a snapshot
+    /// that this server made of its own log.
+    pub(crate) fn reaches(&self, snapshot: Option<u64>) -> Result<(), OpenError> {
+        let end = self.end().map_err(|source| refused("read", &self.name, source))?;
+        match snapshot {
+            Some(index) if end <= index => Err(damaged(
+                &self.name,
+                format!("it ends before entry {end}, but there is a snapshot of entry {index}"),
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// The index that the next entry gets: after the last entry, or after the purged ones if there
+    /// are no others.
+    pub(crate) fn end(&self) -> io::Result<u64> {
+        Ok(self.log()?.end())
+    }
+
+    /// Reads the files again after an error, since part of a commit may be there. Every entry
+    /// before `on_disk` was acknowledged, so it must be there.
+    ///
+    /// An error of kind `InvalidData` means that trying again does not help.
+    pub(crate) fn reopen(&self, on_disk: u64) -> io::Result<()> {
+        let log = self.log()?;
+        log.current.file.distrust_cache();
+        let again = load(&log.folder, &self.name).map_err(|error| match error {
+            OpenError::Io { source, .. } => source,
+            error => io::Error::new(io::ErrorKind::InvalidData, error.to_string()),
+        })?;
+        let end = again.as_ref().map_or(0, Log::end);
+        if end < on_disk {
+            let text = format!(
+                "entries up to {on_disk} were acknowledged, and it ends before {end} after an error; {RESTORE}"
+            );
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        }
+        if let Some(there) = &mut *self.lock() {
+            *there = again.unwrap_or(log);
+        }
+        Ok(())
+    }
+
     pub(super) fn name(&self) -> &Path {
         &self.name
     }

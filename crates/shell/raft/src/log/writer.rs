@@ -5,11 +5,7 @@
 //! written without it, and Raft cannot take it back. Meanwhile nothing is acknowledged, and new
 //! writes are refused before they get here.
 
-use std::{
-    io,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{io, sync::Arc, time::Duration};
 
 use openraft::storage::IOFlushed;
 
@@ -215,20 +211,6 @@ impl Batch {
             // Kept in [`Writer::committed`] until the next commit.
             Job::SaveCommitted(_) => {}
         }
-    }
-}
-
-impl Shared {
-    fn count(&self, changes: &[Change]) {
-        let appended = || {
-            changes.iter().filter_map(|change| match change {
-                Change::Append(_, bytes) => Some(bytes.len() as u64),
-                Change::Set(..) | Change::RemoveFrom(_) | Change::RemoveTo(_) => None,
-            })
-        };
-        self.counters.commits.fetch_add(1, Ordering::Relaxed);
-        self.counters.entries.fetch_add(appended().count() as u64, Ordering::Relaxed);
-        self.growth.add(appended().sum());
     }
 }
 

@@ -9,14 +9,13 @@ use redb::{
 };
 
 use super::{
-    super::super::error::OpenError,
     About,
     folder::{Bytes, Folder, Name},
     frame::Item,
     opening::damaged,
     segment::{Rows, Segment},
 };
-use crate::rt;
+use crate::{error::OpenError, rt};
 
 /// Table of entries, by index.
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");

@@ -9,14 +9,12 @@ use openraft::EntryPayload;
 use proptest::prelude::*;
 
 use super::{
-    super::{
-        super::{
-            stored::StoredVote,
-            types::{Vote, Write, log_id},
-        },
-        tests::simulated_disk::{Image, SimulatedDisk},
-    },
+    super::tests::simulated_disk::{Image, SimulatedDisk},
     *,
+};
+use crate::{
+    stored::StoredVote,
+    types::{Vote, Write, log_id},
 };
 
 fn open(disk: &SimulatedDisk) -> Disk {
@@ -171,7 +169,7 @@ fn a_log_without_one_of_its_files_is_refused_by_name() {
     image.remove(&Name::Older(1));
     let said = open(&SimulatedDisk::with(image)).recover(Some(39)).unwrap_err().to_string();
     assert!(said.starts_with("\"raft.db.1\" cannot be used: it is missing"), "{said}");
-    assert!(said.ends_with(opening::RESTORE), "{said}");
+    assert!(said.ends_with(RESTORE), "{said}");
     let said = refused(&|image| {
         let older = image.remove(&newest).unwrap();
         image.insert(Name::Current, older.clone());

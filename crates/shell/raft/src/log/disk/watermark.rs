@@ -19,12 +19,12 @@ use std::{
 };
 
 use super::{
-    super::super::error::OpenError,
     Log,
     folder::{Bytes, Folder, Name},
     frame::{u32_at, u64_at},
     opening::{damaged, refused},
 };
+use crate::error::OpenError;
 
 /// Size of the file, in bytes.
 const LENGTH: usize = 20;
