@@ -1,2 +1,2 @@
-# The program itself says what can follow.
+# The binary generates the candidates.
 complete -o default -C /usr/bin/consul consul

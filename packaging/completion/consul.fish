@@ -1,4 +1,4 @@
-# The program itself says what can follow; where it names nothing, a file can.
+# The binary generates the candidates. Fall back to file names if there are none.
 function __consul_candidates
     set -lx COMP_LINE (commandline --cut-at-cursor --current-process | string collect)
     set -l candidates (/usr/bin/consul)

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Runs what `docker run` names: an agent with the image's folders, another command of consul, or a program.
-# The variables are those of the official image.
+# Runs the arguments of `docker run`: an agent with the image's directories, another consul
+# subcommand, or any other program. The environment variables match Consul's image.
 set -e
 
 if [ "$1" = agent ]; then

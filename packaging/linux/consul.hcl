@@ -1,21 +1,21 @@
-# Configuration of the agent. All files of this folder are read, in the order of their names.
-# Every setting: /usr/share/doc/proconsul/docs/reference/configuration.md
+# Agent configuration. Files in this directory are loaded in alphabetical order.
+# Reference: /usr/share/doc/proconsul/docs/reference/configuration.md
 # After a change:   consul validate /etc/consul.d && systemctl restart consul
 
 data_dir = "/opt/consul"
 
-# One server that keeps its data.
+# Run as a single server with persistent storage.
 server    = true
 bootstrap = true
 
 # The name of this cluster's datacenter.
 #datacenter = "dc1"
 
-# The address of this machine in its network. Needed when it has several.
+# The address to bind to. Required if the machine has several.
 #bind_addr = "10.9.0.1"
 
-# Peering with other clusters. They come in on port 8503, which has to listen where they can reach it.
-# The HTTP API stays on 127.0.0.1: whoever reaches it may do everything.
+# Cluster peering. Peers connect to port 8503, so set addresses.grpc_tls to an address that they can
+# reach. Keep the HTTP API on 127.0.0.1: without ACLs, any client has full access.
 peering {
   enabled = true
 }

@@ -1,17 +1,20 @@
-//! What `axe` finds on the pages and dialogs: nothing, in both themes.
+//! Accessibility audit of every page and dialog with `axe`, in both themes.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import axe from "axe-core";
 
-import { assertNoComplaints, open } from "./browser.js";
-import { first, guarded } from "./cluster.js";
+import { assertNoPageErrors, open } from "./browser.js";
+import { first, aclCluster } from "./cluster.js";
 import { expect } from "./expect.js";
-import { fillAccess, IMPORTED, PAGES, WITHOUT_TOKEN } from "./pages.js";
+import { seedAcls, IMPORTED, PAGES, WITHOUT_TOKEN } from "./pages.js";
 import { logIn } from "./steps.js";
 
-/** What is wrong with the page as it stands. @param {import("./browser.js").Page} page */
+/**
+ * Returns the accessibility violations of the current page.
+ * @param {import("./browser.js").Page} page
+ */
 async function findings(page) {
   const found = [];
   for (const colorScheme of /** @type {const} */ (["light", "dark"])) {
@@ -25,38 +28,38 @@ async function findings(page) {
   return found;
 }
 
-test("axe finds nothing on any page or dialog, in both themes", async () => {
-  await first.ask("PUT", "/v1/kv/app/mode", "fast");
+test("axe finds no violations on any page or dialog, in both themes", async () => {
+  await first.request("PUT", "/v1/kv/app/mode", "fast");
   const page = await open();
-  const wrong = [];
+  const failures = [];
   const addresses = Object.values(PAGES).map((path) => first.page(path));
   for (const address of [...addresses, IMPORTED]) {
     await page.goto(address);
-    for (const finding of await findings(page)) wrong.push(`${address}: ${finding}`);
+    for (const finding of await findings(page)) failures.push(`${address}: ${finding}`);
   }
   await page.goto(first.page("peers?add=generate"));
   await page.getByLabel("Name of peer").fill("cluster-04");
   await page.getByRole("button", { name: "Generate token" }).click();
   await page.getByRole("button", { name: "Copy token" }).waitFor();
-  for (const finding of await findings(page)) wrong.push(`the token: ${finding}`);
-  assert.deepEqual(wrong, []);
-  assertNoComplaints();
+  for (const finding of await findings(page)) failures.push(`the token: ${finding}`);
+  assert.deepEqual(failures, []);
+  assertNoPageErrors();
 });
 
-test("axe finds nothing where tokens count, with and without one", async () => {
-  const pages = await fillAccess();
+test("axe finds no violations with ACLs, with and without a token", async () => {
+  const pages = await seedAcls();
   const page = await open();
-  const wrong = [];
+  const failures = [];
   for (const path of Object.values(WITHOUT_TOKEN)) {
-    await page.goto(guarded.page(path));
-    for (const finding of await findings(page)) wrong.push(`${path}, without a token: ${finding}`);
+    await page.goto(aclCluster.page(path));
+    for (const finding of await findings(page)) failures.push(`${path}, without a token: ${finding}`);
   }
-  await logIn(page, guarded, { isKept: true });
+  await logIn(page, aclCluster, { persist: true });
   for (const path of Object.values(pages)) {
-    await page.goto(guarded.page(path));
-    await expect(page.locator("[data-visitor=holder]")).isThere();
-    for (const finding of await findings(page)) wrong.push(`${path}: ${finding}`);
+    await page.goto(aclCluster.page(path));
+    await expect(page.locator("[data-visitor=holder]")).isVisible();
+    for (const finding of await findings(page)) failures.push(`${path}: ${finding}`);
   }
-  assert.deepEqual(wrong, []);
-  assertNoComplaints();
+  assert.deepEqual(failures, []);
+  assertNoPageErrors();
 });

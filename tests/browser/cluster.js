@@ -1,55 +1,68 @@
-//! One of the clusters, asked as a program would ask it: for what a test needs beside the page.
+//! An HTTP API client for setting up and inspecting the test clusters.
 
-/** Milliseconds that anything may take on a busy machine. */
-export const PATIENCE = 30_000;
+/** Timeout for any single step, in milliseconds. Generous, for busy machines. */
+export const TIMEOUT_MS = 30_000;
 
 export class Cluster {
-  /** @param {string} name What the other one calls it. @param {string} datacenter @param {string | undefined} address @param {string} [token] */
+  /** @param {string} name The cluster's peer name. @param {string} datacenter @param {string | undefined} address @param {string} [token] */
   constructor(name, datacenter, address, token = "") {
-    if (!address) throw new Error("this is started by `cargo xtask browser`");
+    if (!address) throw new Error("run these tests with `cargo xtask browser`");
     this.name = name;
     this.datacenter = datacenter;
     this.address = address;
     this.token = token;
   }
 
-  /** The address of a page. @param {string} path */
+  /** Returns the URL of a UI page. @param {string} path */
   page(path) {
     return `${this.address}/ui/${this.datacenter}/${path}`;
   }
 
-  /** A call that has to succeed. @param {string} method @param {string} path @param {unknown} [body] */
-  async ask(method, path, body) {
+  /**
+   * Sends an API request and throws if it fails.
+   * @param {string} method
+   * @param {string} path
+   * @param {unknown} [body]
+   */
+  async request(method, path, body) {
     const headers = { "X-Consul-Token": this.token };
-    const answer = await fetch(this.address + path, { method, headers, body: body === undefined ? undefined : JSON.stringify(body) });
-    const text = await answer.text();
-    if (!answer.ok) throw new Error(`${method} ${path}: ${answer.status} ${text}`);
+    const response = await fetch(this.address + path, { method, headers, body: body === undefined ? undefined : JSON.stringify(body) });
+    const text = await response.text();
+    if (!response.ok) throw new Error(`${method} ${path}: ${response.status} ${text}`);
     return text ? JSON.parse(text) : null;
   }
 
-  /** An instance with a check that says what it is told. @param {string} service @param {number} port */
+  /**
+   * Registers an instance with a TTL check.
+   * @param {string} service
+   * @param {number} port
+   */
   async register(service, port) {
     const Check = { TTL: "10m", Status: "passing" };
-    await this.ask("PUT", "/v1/agent/service/register", { Name: service, ID: service, Port: port, Check });
+    await this.request("PUT", "/v1/agent/service/register", { Name: service, ID: service, Port: port, Check });
   }
 
   /** @param {string} service @param {"pass" | "warn" | "fail"} verb */
   async report(service, verb) {
-    await this.ask("PUT", `/v1/agent/check/${verb}/service:${service}`);
+    await this.request("PUT", `/v1/agent/check/${verb}/service:${service}`);
   }
 
-  /** Reads until the answer is right. @param {string} path @param {(answer: any) => boolean} isRight */
-  async see(path, isRight) {
-    const deadline = Date.now() + PATIENCE;
+  /**
+   * Polls a path until the response satisfies the predicate.
+   * @param {string} path
+   * @param {(response: any) => boolean} predicate
+   */
+  async waitFor(path, predicate) {
+    const deadline = Date.now() + TIMEOUT_MS;
     for (;;) {
-      const answer = await this.ask("GET", path);
-      if (isRight(answer)) return answer;
-      if (Date.now() > deadline) throw new Error(`${path} still says ${JSON.stringify(answer)}`);
+      const response = await this.request("GET", path);
+      if (predicate(response)) return response;
+      if (Date.now() > deadline) throw new Error(`${path} still returns ${JSON.stringify(response)}`);
     }
   }
 }
 
 export const first = new Cluster("cluster-01", "dc1", process.env.CLUSTER_01);
 export const second = new Cluster("cluster-02", "dc2", process.env.CLUSTER_02);
-/** Checks tokens; this one may do everything there. */
-export const guarded = new Cluster("cluster-03", "dc3", process.env.CLUSTER_03, process.env.CLUSTER_03_TOKEN);
+/** A cluster with ACLs enabled. Its `token` is a management token. */
+export const aclCluster = new Cluster("cluster-03", "dc3", process.env.CLUSTER_03, process.env.CLUSTER_03_TOKEN);

@@ -1,11 +1,11 @@
-//! Expectations that wait: a page changes when the cluster does.
+//! Assertions that wait, because pages update asynchronously.
 
-import { PATIENCE } from "./cluster.js";
+import { TIMEOUT_MS } from "./cluster.js";
 
-/** @param {import("playwright-core").Locator} place */
-export const expect = (place) => ({
-  /** Exactly one such element can be seen, in the end. */
-  isThere: () => place.waitFor({ state: "visible", timeout: PATIENCE }),
-  /** There is none, in the end. */
-  isGone: () => place.waitFor({ state: "hidden", timeout: PATIENCE }),
+/** @param {import("playwright-core").Locator} locator */
+export const expect = (locator) => ({
+  /** Waits until exactly one matching element is visible. */
+  isVisible: () => locator.waitFor({ state: "visible", timeout: TIMEOUT_MS }),
+  /** Waits until no matching element is visible. */
+  isHidden: () => locator.waitFor({ state: "hidden", timeout: TIMEOUT_MS }),
 });

@@ -1,10 +1,10 @@
-//! Every page and dialog, over two clusters that have something to show.
+//! The paths of all pages and dialogs, and the sample data that they display.
 
 import { generateKeyPairSync } from "node:crypto";
 
-import { first, guarded, second } from "./cluster.js";
+import { first, aclCluster, second } from "./cluster.js";
 
-/** Paths below the first cluster's datacenter, by the name of their picture. */
+/** Paths relative to the first cluster's datacenter, by screenshot name. */
 export const PAGES = {
   peers: "peers",
   peer: "peers/cluster-02",
@@ -29,16 +29,16 @@ export const PAGES = {
   "dialog-delete-key": "kv/greeting/edit?delete=greeting",
 };
 
-/** The page of an imported service, which has its peer before the datacenter. */
+/** URL of an imported service, in which the peer precedes the datacenter. */
 export const IMPORTED = `${first.address}/ui/:cluster-02/dc1/services/frontend-service`;
 
-/** Makes objects of access control, and names their pages below the third cluster's datacenter. */
-export async function fillAccess() {
+/** Creates ACL objects in the third cluster and returns the paths of their pages. */
+export async function seedAcls() {
   const Rules = 'key_prefix "shop/" {\n  policy = "write"\n}\nservice_prefix "" {\n  policy = "read"\n}\n';
-  const policy = await guarded.ask("PUT", "/v1/acl/policy", { Name: "shop", Description: "The shop and its keys", Rules });
+  const policy = await aclCluster.request("PUT", "/v1/acl/policy", { Name: "shop", Description: "The shop and its keys", Rules });
   const Policies = [{ ID: policy.ID }];
-  const role = await guarded.ask("PUT", "/v1/acl/role", { Name: "operators", Description: "People on duty", Policies });
-  const token = await guarded.ask("PUT", "/v1/acl/token", {
+  const role = await aclCluster.request("PUT", "/v1/acl/role", { Name: "operators", Description: "On-call operators", Policies });
+  const token = await aclCluster.request("PUT", "/v1/acl/token", {
     Description: "deploys the shop",
     Policies,
     Roles: [{ ID: role.ID }],
@@ -47,8 +47,8 @@ export async function fillAccess() {
   });
   const { publicKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
   const Config = { BoundIssuer: "pipelines", JWTValidationPubKeys: [publicKey.export({ type: "spki", format: "pem" })] };
-  await guarded.ask("PUT", "/v1/acl/auth-method", { Name: "pipelines", Type: "jwt", MaxTokenTTL: "1h", Config });
-  await guarded.ask("PUT", "/v1/acl/binding-rule", { AuthMethod: "pipelines", BindType: "role", BindName: "operators" });
+  await aclCluster.request("PUT", "/v1/acl/auth-method", { Name: "pipelines", Type: "jwt", MaxTokenTTL: "1h", Config });
+  await aclCluster.request("PUT", "/v1/acl/binding-rule", { AuthMethod: "pipelines", BindType: "role", BindName: "operators" });
   return {
     tokens: "acls/tokens",
     token: `acls/tokens/${token.AccessorID}`,
@@ -66,13 +66,13 @@ export async function fillAccess() {
   };
 }
 
-/** Pages of the third cluster for somebody who has no token. */
+/** Pages of the third cluster to visit without a token. */
 export const WITHOUT_TOKEN = { login: "login", "services-unseen": "services", "peers-unseen": "peers", "key-refused": "kv/app/edit" };
 
-/** Makes the two clusters peers by program, and gives them services, rules and keys. */
-export async function fill() {
-  const { PeeringToken } = await first.ask("POST", "/v1/peering/token", { PeerName: second.name });
-  await second.ask("POST", "/v1/peering/establish", { PeerName: first.name, PeeringToken });
+/** Peers the two clusters through the API and adds services, intentions and keys. */
+export async function seedClusters() {
+  const { PeeringToken } = await first.request("POST", "/v1/peering/token", { PeerName: second.name });
+  await second.request("POST", "/v1/peering/establish", { PeerName: first.name, PeeringToken });
   await first.register("backend-service", 9001);
   await first.register("billing", 9005);
   await first.report("billing", "warn");
@@ -80,16 +80,16 @@ export async function fill() {
   await exportTo(first, second, ["backend-service"]);
   await exportTo(second, first, ["frontend-service"]);
   const Sources = [{ Name: "frontend-service", Peer: second.name, Action: "allow", Description: "The shop shows stock" }];
-  await first.ask("PUT", "/v1/config", { Kind: "service-intentions", Name: "backend-service", Sources });
-  await first.ask("PUT", "/v1/kv/greeting", "hello");
-  await first.ask("PUT", "/v1/kv/app/mode", "fast");
+  await first.request("PUT", "/v1/config", { Kind: "service-intentions", Name: "backend-service", Sources });
+  await first.request("PUT", "/v1/kv/greeting", "hello");
+  await first.request("PUT", "/v1/kv/app/mode", "fast");
   const arrived = (/** @type {any[]} */ rows) => rows.length === 1;
-  await first.see("/v1/health/service/frontend-service?peer=cluster-02", arrived);
-  await second.see("/v1/health/service/backend-service?peer=cluster-01", arrived);
+  await first.waitFor("/v1/health/service/frontend-service?peer=cluster-02", arrived);
+  await second.waitFor("/v1/health/service/backend-service?peer=cluster-01", arrived);
 }
 
 /** Exports exactly these services. @param {import("./cluster.js").Cluster} from @param {import("./cluster.js").Cluster} to @param {string[]} names */
 export async function exportTo(from, to, names) {
   const Services = names.map((Name) => ({ Name, Consumers: [{ Peer: to.name }] }));
-  await from.ask("PUT", "/v1/config", { Kind: "exported-services", Name: "default", Services });
+  await from.request("PUT", "/v1/config", { Kind: "exported-services", Name: "default", Services });
 }

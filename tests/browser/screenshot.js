@@ -1,17 +1,18 @@
-//! Makes the picture of the README, or with a folder pictures of all pages: both themes, two widths.
+//! Takes the documentation's screenshot or, given a directory, screenshots of every page in both
+//! themes and two widths.
 
 import { mkdir } from "node:fs/promises";
 
 import { close, open } from "./browser.js";
-import { first, guarded } from "./cluster.js";
-import { fill, fillAccess, IMPORTED, PAGES, WITHOUT_TOKEN } from "./pages.js";
+import { first, aclCluster } from "./cluster.js";
+import { seedClusters, seedAcls, IMPORTED, PAGES, WITHOUT_TOKEN } from "./pages.js";
 import { logIn } from "./steps.js";
 
 const README = "docs/guides/ui.png";
 
-await fill();
+await seedClusters();
 // Without a sidecar, intentions would not apply to the export.
-await first.ask("PUT", "/v1/agent/service/register", {
+await first.request("PUT", "/v1/agent/service/register", {
   Kind: "connect-proxy",
   Name: "backend-service-sidecar-proxy",
   Port: 21000,
@@ -21,21 +22,21 @@ await first.ask("PUT", "/v1/agent/service/register", {
 const [folder] = process.argv.slice(2);
 if (folder) {
   await mkdir(folder, { recursive: true });
-  const access = await fillAccess();
+  const access = await seedAcls();
   const addresses = Object.entries(PAGES).map(([name, path]) => [name, first.page(path)]);
-  const without = Object.entries(WITHOUT_TOKEN).map(([name, path]) => [name, guarded.page(path)]);
+  const anonymousPages = Object.entries(WITHOUT_TOKEN).map(([name, path]) => [name, aclCluster.page(path)]);
   for (const dark of [false, true]) {
     for (const width of [360, 1440]) {
       const page = await open({ width, dark });
       const take = (/** @type {string} */ name) =>
         page.screenshot({ path: `${folder}/${name}-${width}-${dark ? "dark" : "light"}.png`, fullPage: true });
-      for (const [name, address] of [...addresses, ["service-imported", IMPORTED], ...without]) {
+      for (const [name, address] of [...addresses, ["service-imported", IMPORTED], ...anonymousPages]) {
         await page.goto(address);
         await take(name);
       }
-      await logIn(page, guarded, { isKept: true });
+      await logIn(page, aclCluster, { persist: true });
       for (const [name, path] of Object.entries(access)) {
-        await page.goto(guarded.page(path));
+        await page.goto(aclCluster.page(path));
         await page.locator("[data-visitor=holder]").waitFor();
         await take(name);
       }

@@ -1,42 +1,42 @@
-//! What a peer sees, and who may call: the steps that the official UI does not have.
+//! Exports, intentions and concurrent KV edits.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { assertNoComplaints, open } from "./browser.js";
+import { assertNoPageErrors, open } from "./browser.js";
 import { first, second } from "./cluster.js";
 import { expect } from "./expect.js";
 
 test("a service is exported, and the other cluster's open page shows it", async () => {
   await first.register("backend-service", 9001);
   await second.register("frontend-service", 9002);
-  const [here, there] = [await open(), await open()];
-  await there.goto(second.page("services"));
-  await here.goto(first.page("peers/cluster-02"));
-  await here.getByRole("link", { name: "Export services" }).click();
-  await here.getByRole("checkbox", { name: "backend-service" }).check();
-  await here.getByRole("button", { name: "Export services" }).click();
-  await expect(here.getByRole("rowheader", { name: "backend-service" })).isThere();
-  await expect(there.getByRole("rowheader", { name: "backend-service" })).isThere();
-  assertNoComplaints();
+  const [firstPage, secondPage] = [await open(), await open()];
+  await secondPage.goto(second.page("services"));
+  await firstPage.goto(first.page("peers/cluster-02"));
+  await firstPage.getByRole("link", { name: "Export services" }).click();
+  await firstPage.getByRole("checkbox", { name: "backend-service" }).check();
+  await firstPage.getByRole("button", { name: "Export services" }).click();
+  await expect(firstPage.getByRole("rowheader", { name: "backend-service" })).isVisible();
+  await expect(secondPage.getByRole("rowheader", { name: "backend-service" })).isVisible();
+  assertNoPageErrors();
 });
 
-test("a caller is authorised by a form that knows what is missing", async () => {
+test("the Authorize step prefills the intention form", async () => {
   const page = await open();
   await page.goto(first.page("peers/cluster-02"));
-  await page.getByRole("link", { name: "Authorise" }).click();
-  await page.getByLabel("Caller", { exact: true }).fill("frontend-service");
-  assert.equal(await page.getByLabel("Caller's cluster").inputValue(), "cluster-02");
-  assert.equal(await page.getByLabel("Service", { exact: true }).inputValue(), "backend-service");
+  await page.getByRole("link", { name: "Authorize" }).click();
+  await page.getByLabel("Source", { exact: true }).fill("frontend-service");
+  assert.equal(await page.getByLabel("Source cluster").inputValue(), "cluster-02");
+  assert.equal(await page.getByLabel("Destination", { exact: true }).inputValue(), "backend-service");
   await page.getByRole("button", { name: "Save intention" }).click();
-  await expect(page.getByRole("rowheader", { name: "frontend-service" })).isThere();
-  const entry = await first.ask("GET", "/v1/config/service-intentions/backend-service");
+  await expect(page.getByRole("rowheader", { name: "frontend-service" })).isVisible();
+  const entry = await first.request("GET", "/v1/config/service-intentions/backend-service");
   const [{ Name, Peer, Action }] = entry.Sources;
   assert.deepEqual({ Name, Peer, Action }, { Name: "frontend-service", Peer: "cluster-02", Action: "allow" });
-  assertNoComplaints();
+  assertNoPageErrors();
 });
 
-test("two people who edit one key lose nothing", async () => {
+test("concurrent edits of a key lose no data", async () => {
   const [one, other] = [await open(), await open()];
   await one.goto(first.page("kv/create"));
   await one.getByLabel("Key", { exact: true }).fill("greeting");
@@ -47,14 +47,14 @@ test("two people who edit one key lose nothing", async () => {
   await one.getByLabel("Value", { exact: true }).fill("from one");
   await other.getByLabel("Value", { exact: true }).fill("from the other");
   await one.getByRole("button", { name: "Save" }).click();
-  await expect(one.getByText("Saved greeting")).isThere();
+  await expect(one.getByText("Saved greeting")).isVisible();
   await other.getByRole("button", { name: "Save" }).click();
-  await expect(other.getByText("Somebody else changed this since you opened it.")).isThere();
-  await expect(other.locator("pre").getByText("from one")).isThere();
+  await expect(other.getByText("This was modified after you opened it.")).isVisible();
+  await expect(other.locator("pre").getByText("from one")).isVisible();
   assert.equal(await other.getByLabel("Value", { exact: true }).inputValue(), "from the other");
   await other.getByRole("button", { name: "Save" }).click();
-  await expect(other.getByText("Saved greeting")).isThere();
-  const [{ Value }] = await first.ask("GET", "/v1/kv/greeting");
+  await expect(other.getByText("Saved greeting")).isVisible();
+  const [{ Value }] = await first.request("GET", "/v1/kv/greeting");
   assert.equal(atob(Value), "from the other");
-  assertNoComplaints();
+  assertNoPageErrors();
 });

@@ -1,4 +1,4 @@
-//! The steps of the official tutorials, with their words: what a reader of those clicks and types.
+//! Shared UI steps. The peering steps use the labels from Consul's tutorials.
 
 import assert from "node:assert/strict";
 
@@ -8,7 +8,12 @@ import { expect } from "./expect.js";
 /** @typedef {import("./cluster.js").Cluster} Cluster */
 /** @typedef {import("playwright-core").Locator} Locator */
 
-/** Makes a token for a cluster of this name. @param {Page} page @param {Cluster} cluster @param {string} name */
+/**
+ * Generates a peering token for the named peer.
+ * @param {Page} page
+ * @param {Cluster} cluster
+ * @param {string} name
+ */
 export async function generateToken(page, cluster, name) {
   await page.goto(cluster.address);
   await page.getByRole("link", { name: "Peers" }).click();
@@ -22,7 +27,13 @@ export async function generateToken(page, cluster, name) {
   return token;
 }
 
-/** Uses the token of another cluster. @param {Page} page @param {Cluster} cluster @param {string} name @param {string} token */
+/**
+ * Establishes a peering with another cluster's token.
+ * @param {Page} page
+ * @param {Cluster} cluster
+ * @param {string} name
+ * @param {string} token
+ */
 export async function establishPeering(page, cluster, name, token) {
   await page.goto(cluster.address);
   await page.getByRole("link", { name: "Peers" }).click();
@@ -31,10 +42,14 @@ export async function establishPeering(page, cluster, name, token) {
   await page.getByLabel("Name of peer").fill(name);
   await page.getByLabel("Token", { exact: true }).fill(token);
   await page.getByRole("button", { name: "Add peer" }).click();
-  await expect(page.getByRole("heading", { level: 1, name })).isThere();
+  await expect(page.getByRole("heading", { level: 1, name })).isVisible();
 }
 
-/** The row of a peer in the list. @param {Page} page @param {string} name */
+/**
+ * Locates a table row by its header.
+ * @param {Page} page
+ * @param {string} name
+ */
 export const row = (page, name) => page.getByRole("row").filter({ has: page.getByRole("rowheader", { name, exact: true }) });
 
 /** Deletes a peering. @param {Page} page @param {Cluster} cluster @param {string} name */
@@ -44,30 +59,38 @@ export async function deletePeering(page, cluster, name) {
   await row(page, name).getByRole("button", { name: "More" }).click();
   await page.getByRole("link", { name: "Delete", exact: true }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
-  await expect(row(page, name)).isGone();
+  await expect(row(page, name)).isHidden();
 }
 
-/** Presses Tab until the element has the focus. @param {Page} page @param {Locator} wanted */
-export async function reach(page, wanted) {
+/** Presses Tab until the element has the focus. @param {Page} page @param {Locator} target */
+export async function tabTo(page, target) {
   for (let presses = 0; presses < 60; presses += 1) {
-    if (await wanted.evaluate((element) => element === document.activeElement)) return;
+    if (await target.evaluate((element) => element === document.activeElement)) return;
     await page.keyboard.press("Tab");
   }
-  assert.fail(`Tab does not lead to ${wanted}`);
+  assert.fail(`Tab does not lead to ${target}`);
 }
 
-/** Reaches something and presses it. @param {Page} page @param {Locator} wanted */
-export async function press(page, wanted) {
-  await reach(page, wanted);
+/**
+ * Tabs to an element and presses Enter.
+ * @param {Page} page
+ * @param {Locator} target
+ */
+export async function press(page, target) {
+  await tabTo(page, target);
   await page.keyboard.press("Enter");
 }
 
-/** Logs in. With `isKept` the tab remembers it when it loads another page. @param {Page} page @param {Cluster} cluster
- * @param {{ token?: string, isKept?: boolean }} [how] */
-export async function logIn(page, cluster, { token = cluster.token, isKept = false } = {}) {
+/**
+ * Logs in. With `persist`, the token survives page loads in this tab.
+ * @param {Page} page
+ * @param {Cluster} cluster
+ * @param {{ token?: string, persist?: boolean }} [options]
+ */
+export async function logIn(page, cluster, { token = cluster.token, persist = false } = {}) {
   await page.goto(cluster.page("login"));
   await page.getByLabel("Token", { exact: true }).fill(token);
-  if (isKept) await page.getByLabel("Stay logged in").check();
+  if (persist) await page.getByLabel("Stay logged in").check();
   await page.getByRole("button", { name: "Log in", exact: true }).click();
-  await expect(page.getByRole("button", { name: "Log out" })).isThere();
+  await expect(page.getByRole("button", { name: "Log out" })).isVisible();
 }

@@ -1,4 +1,4 @@
-//! The tests, in the order in which a reader would try things: each goes on where the last one ended.
+//! Runs the suites in order. Each depends on the state left by the previous ones.
 
 import { after } from "node:test";
 

@@ -1,4 +1,4 @@
-// ESLint's recommended rules, with the globals of where each script runs.
+// ESLint's recommended rules, with the globals of each script's environment.
 
 import js from "@eslint/js";
 import globals from "globals";

@@ -1,4 +1,4 @@
-// What a Go program does with a cluster, by the official client.
+// Exercises a cluster with Consul's Go client.
 package main
 
 import (
@@ -14,7 +14,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	for _, step := range []func(*api.Client) error{findService, waitForKey, holdLock, makePeeringToken} {
+	for _, step := range []func(*api.Client) error{findService, waitForKey, holdLock, generatePeeringToken} {
 		if err := step(client); err != nil {
 			log.Fatal(err)
 		}
@@ -68,7 +68,7 @@ func waitForKey(client *api.Client) error {
 	return <-written
 }
 
-// holdLock takes a lock and gives it back.
+// holdLock acquires and releases a lock.
 func holdLock(client *api.Client) error {
 	lock, err := client.LockKey("go/leader")
 	if err != nil {
@@ -80,7 +80,7 @@ func holdLock(client *api.Client) error {
 	}
 	select {
 	case <-lost:
-		return fmt.Errorf("the lock was lost at once")
+		return fmt.Errorf("the lock was lost immediately")
 	default:
 	}
 	if err := lock.Unlock(); err != nil {
@@ -89,8 +89,8 @@ func holdLock(client *api.Client) error {
 	return lock.Destroy()
 }
 
-// makePeeringToken makes a token for another cluster, and deletes the peering that waits for it.
-func makePeeringToken(client *api.Client) error {
+// generatePeeringToken generates a peering token and deletes the pending peering.
+func generatePeeringToken(client *api.Client) error {
 	peerings := client.Peerings()
 	token, _, err := peerings.GenerateToken(nil, api.PeeringGenerateTokenRequest{PeerName: "go-peer"}, nil)
 	if err != nil {

@@ -1,4 +1,4 @@
-// What a JavaScript program does with a cluster, by the published client `consul`.
+// Exercises a cluster with the `consul` package from npm.
 
 import assert from "node:assert/strict";
 
@@ -16,7 +16,7 @@ async function findService() {
   await cluster.agent.service.deregister("js-web-1");
 }
 
-/** Follows a key, and sees each value in turn. */
+/** Watches a key and receives each value in order. */
 async function watchKey() {
   await cluster.kv.set("js/color", "red");
   const watch = cluster.watch({ method: cluster.kv.get, options: { key: "js/color" }, backoffFactor: 1 });
@@ -32,13 +32,13 @@ async function watchKey() {
   assert.deepEqual(seen, ["red", "blue"]);
 }
 
-/** Locks a key that nobody else can lock then. */
+/** Acquires a lock and checks that another session cannot. */
 async function holdLock() {
   const sessions = [];
-  for (const name of ["ours", "theirs"]) sessions.push((await cluster.session.create({ name, lockdelay: "0s" })).ID);
-  const [ours, theirs] = sessions;
-  assert.equal(await cluster.kv.set({ key: "js/leader", value: "ours", acquire: ours }), true);
-  assert.ok(!(await cluster.kv.set({ key: "js/leader", value: "theirs", acquire: theirs })));
+  for (const name of ["holder", "contender"]) sessions.push((await cluster.session.create({ name, lockdelay: "0s" })).ID);
+  const [holder, contender] = sessions;
+  assert.equal(await cluster.kv.set({ key: "js/leader", value: "holder", acquire: holder }), true);
+  assert.ok(!(await cluster.kv.set({ key: "js/leader", value: "contender", acquire: contender })));
   for (const session of sessions) await cluster.session.destroy(session);
   await cluster.kv.del({ key: "js/", recurse: true });
 }

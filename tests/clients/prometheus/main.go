@@ -1,5 +1,5 @@
-// Finds the service `metrics` as Prometheus does for its `consul_sd_configs`, by Prometheus' own code.
-// The service has to be the agent itself.
+// Discovers the service `metrics` with Prometheus' own `consul_sd_configs` implementation. The
+// service must point to the agent itself.
 package main
 
 import (

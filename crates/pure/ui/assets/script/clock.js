@@ -1,17 +1,17 @@
 // @ts-check
-// Ages: the same words as in `src/look/age.rs`, by the server's clock.
+// Relative times based on the server's clock, in the same format as `Age` in the Rust code.
 
-import { all, write } from "./elements.js";
+import { all, setText } from "./elements.js";
 
-let ahead = 0; // Milliseconds by which the server's clock is ahead of ours.
+let clockOffset = 0; // Milliseconds by which the server's clock is ahead of ours.
 
-/** Takes over the server's clock. @param {string | null | undefined} time */
+/** Records the offset of the server's clock. @param {string | null | undefined} time */
 export function setClock(time) {
-  if (time) ahead = Date.parse(time) - Date.now();
+  if (time) clockOffset = Date.parse(time) - Date.now();
 }
 
-/** The server's time. */
-export const now = () => Date.now() + ahead;
+/** Returns the server's time, in milliseconds since the epoch. */
+export const now = () => Date.now() + clockOffset;
 
 const MONTHS = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec".split(" ");
 
@@ -23,23 +23,27 @@ function age(at, now, ago) {
     const year = then.getUTCFullYear() === new Date(now).getUTCFullYear() ? "" : ` ${then.getUTCFullYear()}`;
     return `${then.getUTCDate()} ${MONTHS[then.getUTCMonth()]}${year}`;
   }
-  const words =
+  const text =
     seconds < 60 ? `${seconds} s`
     : seconds < 600 ? `${Math.floor(seconds / 60)} min ${seconds % 60} s`
     : seconds < 3600 ? `${Math.floor(seconds / 60)} min`
     : `${Math.floor(seconds / 3600)} h`;
-  return ago ? `${words} ago` : words;
+  return ago ? `${text} ago` : text;
 }
 
-/** Writes all ages on the page. */
-export function tick() {
+/** Refreshes every relative time on the page. */
+export function refreshAges() {
   const time = now();
   for (const element of all("time[data-age]")) {
-    write(element, age(Date.parse(element.getAttribute("datetime") ?? ""), time, element.dataset.age === "ago"));
+    setText(element, age(Date.parse(element.getAttribute("datetime") ?? ""), time, element.dataset.age === "ago"));
   }
 }
 
-/** Shows a time of the day. @param {Element | null} time @param {number} at */
-export function clock(time, at) {
+/**
+ * Displays a time of day in the browser's time zone.
+ * @param {Element | null} time
+ * @param {number} at
+ */
+export function showTime(time, at) {
   if (time) time.textContent = new Date(at).toLocaleTimeString([], { hour12: false });
 }

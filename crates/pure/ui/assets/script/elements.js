@@ -1,19 +1,23 @@
 // @ts-check
-// Finding elements, and changing their text.
+// DOM lookup and text helpers.
 
 /** @typedef {HTMLInputElement | HTMLSelectElement | HTMLTextAreaElement} Field */
 
-/** The first element of a kind, if there is one.
- * @param {string} selector @param {ParentNode | null} [within] @returns {HTMLElement | null} */
-export const find = (selector, within = document) => within?.querySelector(selector) ?? null;
-/** @param {string} selector @param {ParentNode} [within] @returns {HTMLElement[]} */
-export const all = (selector, within = document) => [...within.querySelectorAll(selector)].map((one) => /** @type {HTMLElement} */ (one));
+/**
+ * Returns the first matching element, or null.
+ * @param {string} selector
+ * @param {ParentNode | null} [root]
+ * @returns {HTMLElement | null}
+ */
+export const find = (selector, root = document) => root?.querySelector(selector) ?? null;
+/** @param {string} selector @param {ParentNode} [root] @returns {HTMLElement[]} */
+export const all = (selector, root = document) => [...root.querySelectorAll(selector)].map((element) => /** @type {HTMLElement} */ (element));
 /** @param {string} html */
-export const parsed = (html) => new DOMParser().parseFromString(html, "text/html");
-/** @param {ParentNode} within @returns {Field[]} */
-export const fields = (within) => /** @type {Field[]} */ (all("input[name], select[name], textarea[name]", within));
+export const parseHtml = (html) => new DOMParser().parseFromString(html, "text/html");
+/** @param {ParentNode} root @returns {Field[]} */
+export const fields = (root) => /** @type {Field[]} */ (all("input[name], select[name], textarea[name]", root));
 
 /** @param {HTMLElement} element @param {string} text */
-export function write(element, text) {
+export function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }

@@ -1,20 +1,24 @@
 // @ts-check
-// The stream of a page's updates. An `EventSource` could not send the reader's token.
+// A server-sent events client. `EventSource` cannot send the token in a header.
 
-import { ask } from "./session.js";
+import { authFetch } from "./session.js";
 
-/** Yields events until the server ends them, or throws the refusal's status.
- * @param {string} address @param {AbortSignal} signal @returns {AsyncGenerator<{ name: string, data: string }>} */
-export async function* events(address, signal) {
-  const response = await ask(address, { signal });
+/**
+ * Yields events until the server closes the stream. Throws the HTTP status on an error response.
+ * @param {string} url
+ * @param {AbortSignal} signal
+ * @returns {AsyncGenerator<{ name: string, data: string }>}
+ */
+export async function* events(url, signal) {
+  const response = await authFetch(url, { signal });
   if (!response.ok || !response.body) throw response.status;
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   for (let text = ""; ; ) {
     const { value, done } = await reader.read();
     if (done) return;
-    const whole = (text + value).split("\n\n");
-    text = whole.pop() ?? "";
-    for (const event of whole) {
+    const chunks = (text + value).split("\n\n");
+    text = chunks.pop() ?? "";
+    for (const event of chunks) {
       const [name, ...data] = event.split("\n");
       yield { name: name.slice("event: ".length), data: data.map((line) => line.slice("data: ".length)).join("\n") };
     }

@@ -1,167 +1,185 @@
 // @ts-check
-// The page as a whole: following its updates, reading it again, going to another one, and the dialogs over it.
+// Page lifecycle: live updates, reloading, navigation and dialogs.
 
-import { clock, now, setClock, tick } from "./clock.js";
-import { all, fields, find, parsed, write } from "./elements.js";
+import { showTime, now, setClock, refreshAges } from "./clock.js";
+import { all, fields, find, parseHtml, setText } from "./elements.js";
 import { events } from "./events.js";
-import { follow } from "./form.js";
+import { updateCommands } from "./form.js";
 import { merge, replace } from "./merge.js";
-import { ask, forget, hasToken } from "./session.js";
+import { authFetch, clearToken, hasToken } from "./session.js";
 
 /** @typedef {import("./elements.js").Field} Field */
 
-// ---- The stream of updates
+// ---- Live updates
 
-let address = "";
+let streamUrl = "";
 let isPaused = false;
-let heard = Date.now();
-let dialled = 0;
-let listening = new AbortController();
+let lastEventAt = Date.now();
+let connectedAt = 0;
+let streamController = new AbortController();
 
-/** Follows the updates of the page. @param {string} [next] Where they are, if that is new. */
+/**
+ * Subscribes to the page's update stream.
+ * @param {string} [next] The stream's URL, if it changed.
+ */
 export function listen(next) {
-  address = next ?? address;
+  streamUrl = next ?? streamUrl;
   stopListening();
-  if (isPaused || !address) return;
-  dialled = Date.now();
-  listening = new AbortController();
-  hear(listening.signal);
+  if (isPaused || !streamUrl) return;
+  connectedAt = Date.now();
+  streamController = new AbortController();
+  consumeUpdates(streamController.signal);
 }
 
-export const stopListening = () => listening.abort();
-export const resume = () => listening.signal.aborted && listen();
+export const stopListening = () => streamController.abort();
+export const resume = () => streamController.signal.aborted && listen();
 
 /** @param {AbortSignal} signal */
-async function hear(signal) {
-  let pause = 3000;
+async function consumeUpdates(signal) {
+  let retryDelay = 3000;
   try {
-    for await (const { name, data } of events(address, signal)) {
+    for await (const { name, data } of events(streamUrl, signal)) {
       if (signal.aborted) return;
       if (name === "beat") setClock(data);
-      const fresh = name === "part" ? find("[id]", parsedPart(data)) : null;
-      // With other rights the page offers other things.
-      const hasRights = fresh?.id !== "rights" || find("#rights")?.isEqualNode(fresh);
+      const fresh = name === "part" ? find("[id]", parseFragment(data)) : null;
+      // A change in permissions changes the available actions, so reload the page.
+      const hasSamePermissions = fresh?.id !== "rights" || find("#rights")?.isEqualNode(fresh);
       if (fresh) replace(fresh);
-      if (!hasRights) return refresh().catch(() => state("As of"));
-      state("Live");
+      if (!hasSamePermissions) return refresh().catch(() => setStatus("As of"));
+      setStatus("Live");
     }
-    // The server has ended it: it stops, or the token does.
-    pause = 100;
+    // The server closed the stream, because it is stopping or the token is no longer valid.
+    retryDelay = 100;
   } catch (reason) {
     if (signal.aborted) return;
-    // The reader has lost a right, or the token. The page says which.
-    if (reason === 403) return refresh().catch(() => state("As of"));
+    // The token lost a permission or is invalid; the reloaded page shows which.
+    if (reason === 403) return refresh().catch(() => setStatus("As of"));
   }
   if (signal.aborted) return;
-  state("As of");
-  setTimeout(() => signal.aborted || listen(), pause);
+  setStatus("As of");
+  setTimeout(() => signal.aborted || listen(), retryDelay);
 }
 
-/** Dials again when the server has said nothing for too long: a connection may be lost without a word. */
-export function watch() {
-  if (address && !isPaused && !listening.signal.aborted && Date.now() - Math.max(heard, dialled) > 25_000) {
-    state("As of");
+/** Reconnects after 25 s without events, because a connection can drop silently. */
+export function reconnectIfIdle() {
+  if (streamUrl && !isPaused && !streamController.signal.aborted && Date.now() - Math.max(lastEventAt, connectedAt) > 25_000) {
+    setStatus("As of");
     listen();
   }
 }
 
-/** Stops the updates, or goes on with them. @param {HTMLElement} button */
-export function pause(button) {
+/** Pauses or resumes live updates. @param {HTMLElement} button */
+export function togglePause(button) {
   isPaused = !isPaused;
   button.setAttribute("aria-pressed", String(isPaused));
-  if (isPaused) state("Paused at");
+  if (isPaused) setStatus("Paused at");
   listen();
 }
 
-/** Rows and the like are parsed only inside a template. @param {string} html */
-function parsedPart(html) {
+/** Parses a fragment. Table rows parse correctly only in a template. @param {string} html */
+function parseFragment(html) {
   const template = document.createElement("template");
   template.innerHTML = html;
   return template.content;
 }
 
-/** Says how fresh the page is. @param {"Live" | "As of" | "Paused at"} word */
-export function state(word) {
+/**
+ * Updates the live-update indicator and the offline banner.
+ * @param {"Live" | "As of" | "Paused at"} word
+ */
+export function setStatus(word) {
   const fresh = find("#fresh");
   if (!fresh) return;
-  const away = find("#away");
-  if (word === "Live") heard = Date.now();
-  const at = heard + now() - Date.now();
+  const offlineBanner = find("#away");
+  if (word === "Live") lastEventAt = Date.now();
+  const at = lastEventAt + now() - Date.now();
   fresh.dataset.tone = word === "Live" ? "ok" : word === "As of" ? "warn" : "";
   find("use", fresh)?.setAttribute("href", word === "Live" ? "#i-passing" : word === "As of" ? "#i-warning" : "#i-unknown");
-  write(/** @type {HTMLElement} */ (find("[data-word]", fresh)), word === "Live" ? "Live," : word);
-  clock(find("time", fresh), at);
-  if (away) {
-    away.hidden = word !== "As of";
-    clock(find("time", away), at);
+  setText(/** @type {HTMLElement} */ (find("[data-word]", fresh)), word === "Live" ? "Live," : word);
+  showTime(find("time", fresh), at);
+  if (offlineBanner) {
+    offlineBanner.hidden = word !== "As of";
+    showTime(find("time", offlineBanner), at);
   }
 }
 
-// ---- Reading pages
+// ---- Loading pages
 
-/** The page that the address names now; `null` if it names another one by then. */
-async function read() {
-  const asked = location.href;
-  const response = await ask(asked);
-  const page = parsed(await response.text());
-  if (location.href !== asked) return null;
+/** Fetches the current URL. Returns null if the user navigated away in the meantime. */
+async function fetchPage() {
+  const requestedUrl = location.href;
+  const response = await authFetch(requestedUrl);
+  const page = parseHtml(await response.text());
+  if (location.href !== requestedUrl) return null;
   if (!find(".shell", page)) throw new Error(`${response.status}`);
-  // The server does not know the token any more, and has said so on this page.
-  if (page.body.dataset.visitor === "former") forget();
+  // The server rejected the token, and the fetched page shows a notice about it.
+  if (page.body.dataset.visitor === "former") clearToken();
   return page;
 }
 
-/** The form that has something typed in it and is not on the newer page: its reader has lost a right or the token. @param {Document} page */
-function lostForm(page) {
+/**
+ * Finds a form with unsaved input that the new page lacks, because the token lost a permission or
+ * is invalid.
+ * @param {Document} page
+ */
+function findOrphanedForm(page) {
   const isTyped = (/** @type {Field} */ field) =>
     field instanceof HTMLSelectElement ? false : field.value !== field.defaultValue || ("checked" in field && field.checked !== field.defaultChecked);
   return all("main form[data-keep]").find((form) => !page.getElementById(form.id) && fields(form).some(isTyped));
 }
 
-/** The form that was left alone on the page. @type {HTMLElement | undefined} */
-let left;
+/** The form preserved after losing access. @type {HTMLElement | undefined} */
+let orphanedForm;
 
-/** Leaves nothing on the page but a form. What is around it stays empty, so that a newer page finds the form again. @param {HTMLElement} form */
-function leaveOnly(form) {
+/**
+ * Clears everything on the page except a form. Its siblings are emptied but not removed, so that a
+ * later merge finds the form again.
+ * @param {HTMLElement} form
+ */
+function keepOnlyForm(form) {
   for (let part = form; part.parentElement && part.id !== "main"; part = part.parentElement) {
     for (const other of part.parentElement.children) if (other !== part && !/^(away|rights)$/.test(other.id)) other.replaceChildren();
   }
-  say(form, "You may not see this page any more, but what you typed is still here. Log in in another tab, then send it.");
+  showError(form, "You no longer have access to this page, but your input is preserved. Log in from another tab, then submit it.");
 }
 
-/** Reads the page again. What belongs to the reader stays. */
+/** Reloads the page's content, preserving user input. */
 export async function refresh() {
-  const page = await read();
+  const page = await fetchPage();
   const [old, fresh] = [find(".shell"), find(".shell", page)];
   if (!page || !old || !fresh) return;
-  if (left) say(left, "");
-  left = lostForm(page);
-  if (left) {
-    leaveOnly(left);
+  if (orphanedForm) showError(orphanedForm, "");
+  orphanedForm = findOrphanedForm(page);
+  if (orphanedForm) {
+    keepOnlyForm(orphanedForm);
     for (const part of [".side", "#rights"]) merge(/** @type {HTMLElement} */ (find(part)), /** @type {HTMLElement} */ (find(part, fresh)));
   } else merge(old, fresh);
-  tick();
+  refreshAges();
   listen(page.body.dataset.updates);
 }
 
-/** Puts the page of the address in place of this one. */
-export async function arrive() {
-  const page = await read();
+/** Replaces the document with the page at the current URL. */
+export async function loadPage() {
+  const page = await fetchPage();
   if (!page) return;
   document.title = page.title;
   document.body.replaceWith(document.importNode(page.body, true));
-  begin();
+  initPage();
 }
 
-/** Goes to another page. With a token the script fetches it, for a link cannot carry one. `isInstead`: nobody goes back to this one.
- * @param {string | URL} next @param {{ isInstead?: boolean }} [how] */
-export async function go(next, { isInstead = false } = {}) {
+/**
+ * Navigates to a page. With a token the script fetches it, because a link cannot send the header.
+ * `replaceHistory` replaces the current history entry.
+ * @param {string | URL} next
+ * @param {{ replaceHistory?: boolean }} [options]
+ */
+export async function navigate(next, { replaceHistory = false } = {}) {
   if (!hasToken()) return location.assign(next);
-  if (isInstead) history.replaceState(null, "", next);
+  if (replaceHistory) history.replaceState(null, "", next);
   else history.pushState(null, "", next);
-  await arrive();
+  await loadPage();
   scrollTo(0, 0);
-  // Where a page that the browser loads would begin to be read.
+  // Move the focus to where a screen reader would start after a full page load.
   const first = find("dialog[open], [autofocus]") ? null : find("h1");
   if (first) {
     first.tabIndex = -1;
@@ -170,73 +188,73 @@ export async function go(next, { isInstead = false } = {}) {
 }
 
 addEventListener("popstate", () => {
-  // A place on the same page is one, too.
-  if (!location.hash) arrive().catch(() => state("As of"));
+  // Navigating to an anchor on the same page also fires `popstate`.
+  if (!location.hash) loadPage().catch(() => setStatus("As of"));
 });
 
-/** What is done with each page that comes. */
-export function begin() {
+/** Initializes a newly loaded page. */
+export function initPage() {
   setClock(find("#fresh time")?.getAttribute("datetime"));
   const button = find("[data-pause]");
   if (button) button.hidden = false;
   button?.setAttribute("aria-pressed", String(isPaused));
-  tick();
+  refreshAges();
   const dialog = /** @type {HTMLDialogElement | null} */ (find("dialog[open]"));
   if (dialog) {
-    below = /** @type {HTMLAnchorElement | null} */ (find("[data-close]", dialog))?.href ?? location.pathname;
+    pageUrl = /** @type {HTMLAnchorElement | null} */ (find("[data-close]", dialog))?.href ?? location.pathname;
     show(dialog);
   } else find("[autofocus]")?.focus();
-  // On a narrow screen it may stand beyond the edge.
+  // On a narrow screen the current link may be scrolled out of view.
   all("[aria-current]").forEach((link) => link.scrollIntoView({ block: "nearest", inline: "center" }));
-  all("form").forEach((form) => follow(/** @type {HTMLFormElement} */ (form)));
+  all("form").forEach((form) => updateCommands(/** @type {HTMLFormElement} */ (form)));
   listen(document.body.dataset.updates);
 }
 
-// ---- Dialogs: each has an address, and is the page's own when the script does not run
+// ---- Dialogs: each has a URL, and the server renders it when JavaScript is disabled
 
-/** Where the page goes back to. */
-let below = "";
+/** URL to restore when the dialog closes. */
+let pageUrl = "";
 /** @type {HTMLElement | null} */
 let opener = null;
 
-/** Goes back to the address of the page below the dialog. */
-export const lower = () => history.replaceState(null, "", below);
+/** Restores the URL of the page behind the dialog. */
+export const restorePageUrl = () => history.replaceState(null, "", pageUrl);
 
 /** @param {HTMLDialogElement} dialog */
 function show(dialog) {
-  // Not by `close()`, which would say that the reader closed it.
+  // Avoid `close()`, which would fire the event that means the user dismissed it.
   dialog.removeAttribute("open");
   dialog.showModal();
   dialog.addEventListener("cancel", (event) => {
     if (!("secret" in dialog.dataset)) return;
-    // Escape must not throw away what cannot be seen again.
+    // Escape must not discard a token that is shown only once.
     event.preventDefault();
-    say(dialog, "Copy the token before you leave: it is not shown again. Close leaves without it.");
+    showError(dialog, "Copy the token before you leave: it is not shown again. Select Close to discard it.");
   });
   dialog.addEventListener("close", () => {
     dialog.remove();
-    lower();
+    restorePageUrl();
     opener?.focus();
   });
 }
 
 /** @param {string} href @param {HTMLElement} from */
 export async function openDialog(href, from) {
-  const response = await ask(href);
-  const fresh = /** @type {HTMLDialogElement | null} */ (parsed(await response.text()).getElementById("dialog"));
-  if (!fresh) return go(href);
+  const response = await authFetch(href);
+  const fresh = /** @type {HTMLDialogElement | null} */ (parseHtml(await response.text()).getElementById("dialog"));
+  if (!fresh) return navigate(href);
   const dialog = /** @type {HTMLDialogElement} */ (document.importNode(fresh, true));
   const old = /** @type {HTMLDialogElement | null} */ (find("dialog[open]"));
   if (old) {
-    // The other tab of the same dialog: what was typed goes along.
+    // Switching tabs within a dialog carries over the input.
     for (const field of fields(dialog)) {
       const typed = fields(old).find((other) => other.name === field.name);
       if (typed) field.value = typed.value;
     }
     old.replaceWith(dialog);
   } else {
-    below = location.href;
-    // What opened it may stand in a menu, which is closed by then.
+    pageUrl = location.href;
+    // The opener may be in a menu that is now closed, so return the focus to the menu's button.
     const menu = /** @type {HTMLElement | null} */ (from.closest("[popover]"));
     menu?.hidePopover();
     opener = menu ? find(`[popovertarget="${CSS.escape(menu.id)}"]`) : from;
@@ -244,24 +262,28 @@ export async function openDialog(href, from) {
   }
   history.replaceState(null, "", href);
   show(dialog);
-  all("form", dialog).forEach((form) => follow(/** @type {HTMLFormElement} */ (form)));
+  all("form", dialog).forEach((form) => updateCommands(/** @type {HTMLFormElement} */ (form)));
 }
 
-// ---- Answers
+// ---- Messages
 
-/** Says something above the buttons of a form or dialog. @param {ParentNode} within @param {string} text */
-export function say(within, text) {
-  const answer = find("[data-answer]", within);
-  if (!answer) return;
-  answer.textContent = text;
-  answer.hidden = !text;
+/**
+ * Shows an error in a form or dialog, or hides it if `text` is empty.
+ * @param {ParentNode} root
+ * @param {string} text
+ */
+export function showError(root, text) {
+  const notice = find("[data-error]", root);
+  if (!notice) return;
+  notice.textContent = text;
+  notice.hidden = !text;
 }
 
-/** Says something at the edge of the page for a while. @param {string} text */
+/** Shows a temporary notification. @param {string} text */
 export function toast(text) {
-  const place = find("#toast");
-  if (!place) return;
-  write(/** @type {HTMLElement} */ (find("[data-text]", place)), text);
-  place.hidden = false;
-  setTimeout(() => (place.hidden = true), 8000);
+  const element = find("#toast");
+  if (!element) return;
+  setText(/** @type {HTMLElement} */ (find("[data-text]", element)), text);
+  element.hidden = false;
+  setTimeout(() => (element.hidden = true), 8000);
 }

@@ -1,109 +1,118 @@
 // @ts-check
-// Sending forms to the public API, and what follows.
+// Submits forms to the public API and handles the responses.
 
-import { all, fields, find, parsed, write } from "./elements.js";
-import { body, call, filled, follow, isRight, point } from "./form.js";
-import { mayReplace } from "./intention.js";
-import { go, lower, refresh, say, state, toast } from "./page.js";
-import { ask } from "./session.js";
+import { all, fields, find, parseHtml, setText } from "./elements.js";
+import { body, requestPath, expandPattern, updateCommands, validate, showRuleError } from "./form.js";
+import { confirmReplace } from "./intention.js";
+import { navigate, restorePageUrl, refresh, showError, setStatus, toast } from "./page.js";
+import { authFetch } from "./session.js";
 
 /** @param {HTMLFormElement} form @param {HTMLElement | null} submitter The button that was pressed. */
 export async function send(form, submitter) {
-  say(form, "");
-  if (!isRight(form)) return;
+  showError(form, "");
+  if (!validate(form)) return;
   const [method] = (form.dataset.send ?? "").split(" ");
-  const path = call(form);
-  // A browser shortens `a/../b`: the call would be about something else.
+  const path = requestPath(form);
+  // Browsers normalize `a/../b`, so the request would address another object.
   if (new URL(path, location.origin).pathname !== path.split("?")[0]) {
-    return say(form, "A browser cannot send this name. Do it from the command line.");
+    return showError(form, "Browsers cannot send this name. Use the command line instead.");
   }
   const raw = fields(form).find((field) => field.name === form.dataset.raw);
   const lines = raw?.dataset.lines === "crlf" ? raw.value.replaceAll("\n", "\r\n") : raw?.value;
   const data = method === "DELETE" ? undefined : raw ? lines : JSON.stringify(body(form));
-  await whileOff(form, async () => {
-    if ("intention" in form.dataset && !(await mayReplace(form, submitter?.hasAttribute("data-confirms") ?? false))) return;
-    const response = await ask(path, { method, body: data });
+  await withButtonsDisabled(form, async () => {
+    if ("intention" in form.dataset && !(await confirmReplace(form, submitter?.hasAttribute("data-confirms") ?? false))) return;
+    const response = await authFetch(path, { method, body: data });
     const text = (await response.text()).trim();
-    if (text === "ACL not found") say(form, "Your token is not valid any more. Nothing is lost here: log in in another tab, then send this again.");
-    else if (!response.ok) point(form, text) || say(form, text || `The server answered ${response.status} ${response.statusText}`);
-    else if (text === "false" && form.dataset.taken) say(form, form.dataset.taken);
-    else if (text === "false") await settle(form);
-    else await finish(form, text);
+    if (text === "ACL not found") showError(form, "Your token is no longer valid. Your input is preserved: log in from another tab, then submit it again.");
+    else if (!response.ok) showRuleError(form, text) || showError(form, text || `The server returned ${response.status} ${response.statusText}`);
+    else if (text === "false" && form.dataset.conflict) showError(form, form.dataset.conflict);
+    else if (text === "false") await resolveConflict(form);
+    else await handleSuccess(form, text);
   });
 }
 
-/** Switches the buttons of a form off until something is done. @param {HTMLFormElement} form @param {() => Promise<void>} done */
-export async function whileOff(form, done) {
+/**
+ * Disables a form's submit buttons while an action runs.
+ * @param {HTMLFormElement} form
+ * @param {() => Promise<void>} action
+ */
+export async function withButtonsDisabled(form, action) {
   const buttons = /** @type {HTMLButtonElement[]} */ (all("button:not([type])", form));
   buttons.forEach((button) => (button.disabled = true));
   try {
-    await done();
+    await action();
   } catch {
-    say(form, "The server does not answer. Nothing is lost here: try again when it is back.");
+    showError(form, "Cannot reach the server. Your input is preserved: try again later.");
   } finally {
     buttons.forEach((button) => (button.disabled = false));
   }
 }
 
-/** Shows what a write has changed. It was done, though the page cannot be read. */
-const reread = () => refresh().catch(() => state("As of"));
+/** Reloads after a write. A failed reload does not mean that the write failed. */
+const reloadAfterWrite = () => refresh().catch(() => setStatus("As of"));
 
-/** After a success: `data-then` is `result`, `stay`, or the page that comes next.
- * @param {HTMLFormElement} form @param {string} text */
-async function finish(form, text) {
+/**
+ * Handles a successful write. `data-then` is `result`, `stay`, or the URL of the next page.
+ * @param {HTMLFormElement} form
+ * @param {string} text
+ */
+async function handleSuccess(form, text) {
   const then = form.dataset.then ?? "stay";
   const dialog = /** @type {HTMLDialogElement | null} */ (form.closest("dialog"));
   const result = /** @type {HTMLTemplateElement | null} */ (dialog && find("template[data-result]", dialog));
-  const answer = text.startsWith("{") ? JSON.parse(text) : {};
+  const response = text.startsWith("{") ? JSON.parse(text) : {};
   if (then === "result" && dialog && result) {
     const part = document.importNode(result.content, true);
-    for (const place of all("[data-value]", part)) place.textContent = answer[place.dataset.value ?? ""];
-    for (const place of all("[data-length]", part)) {
-      place.textContent = answer[place.dataset.length ?? ""].length.toLocaleString();
+    for (const element of all("[data-value]", part)) element.textContent = response[element.dataset.value ?? ""];
+    for (const element of all("[data-length]", part)) {
+      element.textContent = response[element.dataset.length ?? ""].length.toLocaleString();
     }
-    write(/** @type {HTMLElement} */ (find("h2", dialog)), filled(result.dataset.title ?? "", form));
-    find("[data-ask]", dialog)?.replaceWith(part);
+    setText(/** @type {HTMLElement} */ (find("h2", dialog)), expandPattern(result.dataset.title ?? "", form));
+    find("[data-prompt]", dialog)?.replaceWith(part);
     dialog.dataset.secret = "";
     find("[data-copy]", dialog)?.focus();
-    lower();
-    return reread();
+    restorePageUrl();
+    return reloadAfterWrite();
   }
-  const next = new URL(filled(then, form, answer), location.origin);
-  if (then !== "stay" && next.pathname !== location.pathname) return go(next);
+  const next = new URL(expandPattern(then, form, response), location.origin);
+  if (then !== "stay" && next.pathname !== location.pathname) return navigate(next);
   dialog?.close();
-  toast(form.dataset.said ?? "Saved");
-  await reread();
-  const fresh = dialog ? null : await newest(form);
+  toast(form.dataset.success ?? "Saved");
+  await reloadAfterWrite();
+  const fresh = dialog ? null : await fetchLatestForm(form);
   if (!fresh) return;
   form.replaceWith(fresh);
-  follow(fresh);
+  updateCommands(fresh);
 }
 
-/** The same form as the server would show it now. @param {HTMLFormElement} form */
-async function newest(form) {
-  const page = parsed(await (await ask(location.href)).text());
+/** Fetches the current version of a form from the server. @param {HTMLFormElement} form */
+async function fetchLatestForm(form) {
+  const page = parseHtml(await (await authFetch(location.href)).text());
   const fresh = form.id && page.getElementById(form.id);
   return fresh ? /** @type {HTMLFormElement} */ (document.importNode(fresh, true)) : null;
 }
 
-/** Somebody else was faster: takes the newest state, and puts what this reader changed on top of it.
- * @param {HTMLFormElement} form */
-async function settle(form) {
-  const fresh = await newest(form);
-  if (!fresh) return say(form, "Somebody else deleted this since you opened it. What you typed is still here.");
+/**
+ * Handles a check-and-set conflict by loading the current state and reapplying the user's edits.
+ * @param {HTMLFormElement} form
+ */
+async function resolveConflict(form) {
+  const fresh = await fetchLatestForm(form);
+  if (!fresh) return showError(form, "This was deleted after you opened it. Your input is preserved.");
   for (const field of fields(form)) {
-    const other = fields(fresh).find((one) => one.id === field.id);
+    const other = fields(fresh).find((candidate) => candidate.id === field.id);
     if (field instanceof HTMLInputElement && other instanceof HTMLInputElement && field.type === "checkbox") {
       if (field.checked !== field.defaultChecked) other.checked = field.checked;
     } else if (other && "defaultValue" in field && field.value !== field.defaultValue) other.value = field.value;
   }
   form.replaceWith(fresh);
-  const theirs = find("[data-theirs]", fresh);
+  const storedValue = find("[data-stored]", fresh);
   const value = fields(fresh).find((field) => field.name === fresh.dataset.raw);
-  if (theirs && value instanceof HTMLTextAreaElement) {
-    theirs.hidden = false;
-    write(/** @type {HTMLElement} */ (find("pre", theirs)), value.defaultValue);
+  if (storedValue && value instanceof HTMLTextAreaElement) {
+    storedValue.hidden = false;
+    setText(/** @type {HTMLElement} */ (find("pre", storedValue)), value.defaultValue);
   }
-  say(fresh, "Somebody else changed this since you opened it. Their change is in, yours is kept on top and not saved yet: look, then save again.");
-  follow(fresh);
+  showError(fresh, "This was modified after you opened it. Your edits are applied to the latest version but not saved yet. Review them, then save again.");
+  updateCommands(fresh);
 }

@@ -1,97 +1,110 @@
 // @ts-check
-// The reader's token. It is in the memory of open pages, and goes with each request in a header: so it is in no address, no cookie, no log
-// and no file. Other pages of this site that are open hand it over to a new one. A reload forgets it, unless the reader has said otherwise.
+// The user's ACL token. It is held in memory and sent in a header, so it never appears in a URL,
+// cookie or log. Open tabs share it with new ones. A reload discards it unless the user chose to
+// stay logged in.
 
-const KEPT = "token";
-const PROVIDER = "provider";
+const TOKEN_KEY = "token";
+const OIDC_STATE_KEY = "provider";
 
-let token = sessionStorage.getItem(KEPT) ?? "";
-/** Whether a login made the token, so that nobody else has it. */
-let isOwn = false;
-/** Called when another page has logged in or out. */
-let whenChanged = () => {};
-const pages = new BroadcastChannel("token");
+let token = sessionStorage.getItem(TOKEN_KEY) ?? "";
+/** True if an auth method login created the token, so logging out should destroy it. */
+let isLoginToken = false;
+/** Called when another tab logs in or out. */
+let onSessionChange = () => {};
+const channel = new BroadcastChannel("token");
 
-pages.addEventListener("message", ({ data }) => {
-  if (data.asks && token) return pages.postMessage({ token, isOwn });
-  if (data.token && !token) take(data.token, data.isOwn);
-  else if (data.ended && data.ended === token) take("");
+channel.addEventListener("message", ({ data }) => {
+  if (data.requestsToken && token) return channel.postMessage({ token, isLoginToken });
+  if (data.token && !token) storeToken(data.token, data.isLoginToken);
+  else if (data.revoked && data.revoked === token) storeToken("");
   else return;
-  whenChanged();
+  onSessionChange();
 });
 
 /** @param {string} next @param {boolean} [isFromLogin] */
-function take(next, isFromLogin = false) {
+function storeToken(next, isFromLogin = false) {
   token = next;
-  isOwn = isFromLogin;
-  sessionStorage.removeItem(KEPT);
+  isLoginToken = isFromLogin;
+  sessionStorage.removeItem(TOKEN_KEY);
 }
 
 export const hasToken = () => token !== "";
 
-/** Looks whether another page has a token. @param {() => void} changed */
-export function beginSession(changed) {
-  whenChanged = changed;
-  if (!token) pages.postMessage({ asks: true });
+/** Asks other tabs for their token. @param {() => void} changed */
+export function initSession(changed) {
+  onSessionChange = changed;
+  if (!token) channel.postMessage({ requestsToken: true });
 }
 
-/** A request with the reader's token. @param {string} path @param {RequestInit} [how] */
-export function ask(path, how = {}) {
-  return fetch(path, token ? { ...how, headers: { "X-Consul-Token": token } } : how);
+/**
+ * Sends a request with the user's token.
+ * @param {string} path
+ * @param {RequestInit} [options]
+ */
+export function authFetch(path, options = {}) {
+  return fetch(path, token ? { ...options, headers: { "X-Consul-Token": token } } : options);
 }
 
-/** Uses a token from now on, here and on other pages. @param {string} secret @param {{ isKept?: boolean, isFromLogin?: boolean }} how */
-export function enter(secret, { isKept = false, isFromLogin = false }) {
-  take(secret, isFromLogin);
-  if (isKept) sessionStorage.setItem(KEPT, secret);
-  pages.postMessage({ token, isOwn });
+/**
+ * Sets the token in this tab and shares it with the others.
+ * @param {string} secret
+ * @param {{ persist?: boolean, isFromLogin?: boolean }} options
+ */
+export function setToken(secret, { persist = false, isFromLogin = false }) {
+  storeToken(secret, isFromLogin);
+  if (persist) sessionStorage.setItem(TOKEN_KEY, secret);
+  channel.postMessage({ token, isLoginToken });
 }
 
-/** Forgets the token, here and on other pages. One that a login made ends. */
-export async function leave() {
-  if (isOwn) await ask("/v1/acl/logout", { method: "POST" }).catch(() => {});
-  forget();
+/** Discards the token in all tabs, and destroys it if a login created it. */
+export async function endSession() {
+  if (isLoginToken) await authFetch("/v1/acl/logout", { method: "POST" }).catch(() => {});
+  clearToken();
 }
 
-/** Forgets a token that is not good any more. */
-export function forget() {
-  if (token) pages.postMessage({ ended: token });
-  take("");
+/** Discards the token in all tabs. */
+export function clearToken() {
+  if (token) channel.postMessage({ revoked: token });
+  storeToken("");
 }
 
-// ---- Providers: the browser leaves this site, and comes back with a code that is good once
+// ---- OIDC: the browser visits the provider and returns with a one-time code
 
 /** @param {string} base The path of the UI. */
 const callback = (base) => `${location.origin}${base}oidc/callback`;
 
-/** Where the provider asks who somebody is. Throws what the server says against it.
- * @param {string} base @param {Record<string, string>} method Its name and place. @param {string} then */
-export async function beginProvider(base, method, then) {
+/**
+ * Starts an OIDC login and returns the provider's authorization URL. Throws the server's error.
+ * @param {string} base
+ * @param {Record<string, string>} method The auth method's name and tenancy.
+ * @param {string} then
+ */
+export async function requestAuthUrl(base, method, then) {
   const nonce = [...crypto.getRandomValues(new Uint8Array(20))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
   const body = JSON.stringify({ ...method, RedirectURI: callback(base), ClientNonce: nonce });
   const response = await fetch("/v1/acl/oidc/auth-url", { method: "POST", body });
   if (!response.ok) throw new Error(await response.text());
-  // Without the code of the provider this is worth nothing.
-  sessionStorage.setItem(PROVIDER, JSON.stringify({ method, nonce, then }));
+  // Safe to store: it is useless without the provider's code.
+  sessionStorage.setItem(OIDC_STATE_KEY, JSON.stringify({ method, nonce, then }));
   return /** @type {string} */ ((await response.json()).AuthURL);
 }
 
-/** Whether the provider has just sent the browser back. @param {string} base */
-export const isBack = (base) => location.pathname === `${base}oidc/callback`;
+/** Returns true on the OIDC callback page. @param {string} base */
+export const isOidcCallback = (base) => location.pathname === `${base}oidc/callback`;
 
-/** Trades the code of the provider for a token. Returns where the reader wanted to go. */
-export async function endProvider() {
-  const answer = new URLSearchParams(location.search);
-  // The code is good once, and nobody needs it in a history.
+/** Exchanges the provider's code for a token. Returns the URL to open next. */
+export async function exchangeAuthCode() {
+  const params = new URLSearchParams(location.search);
+  // Keep the one-time code out of the browser history.
   history.replaceState(null, "", location.pathname);
-  const { method, nonce, then } = JSON.parse(sessionStorage.getItem(PROVIDER) ?? "{}");
-  sessionStorage.removeItem(PROVIDER);
-  const refusal = answer.get("error_description") ?? answer.get("error");
-  if (refusal) throw new Error(`The provider says: ${refusal}`);
-  if (!method) throw new Error("This login was not begun here. Begin again.");
-  const body = JSON.stringify({ ...method, State: answer.get("state"), Code: answer.get("code"), ClientNonce: nonce });
+  const { method, nonce, then } = JSON.parse(sessionStorage.getItem(OIDC_STATE_KEY) ?? "{}");
+  sessionStorage.removeItem(OIDC_STATE_KEY);
+  const reason = params.get("error_description") ?? params.get("error");
+  if (reason) throw new Error(`The provider returned an error: ${reason}`);
+  if (!method) throw new Error("This login was not started in this tab. Log in again.");
+  const body = JSON.stringify({ ...method, State: params.get("state"), Code: params.get("code"), ClientNonce: nonce });
   const response = await fetch("/v1/acl/oidc/callback", { method: "POST", body });
   if (!response.ok) throw new Error(await response.text());
-  enter((await response.json()).SecretID, { isFromLogin: true });
+  setToken((await response.json()).SecretID, { isFromLogin: true });
   return /** @type {string} */ (then);
 }

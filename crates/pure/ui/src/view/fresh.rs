@@ -30,7 +30,7 @@ impl Fresh {
             None => "nothing heard yet",
             Some((_, _)) if peer.is_stale() => "last known state, heard",
             Some((true, _)) => "verified",
-            Some((false, _)) => "heard",
+            Some((false, _)) => "last contact",
         };
         Self { words, age: at.map(|at| look.ago(&at)) }
     }

@@ -60,7 +60,7 @@ impl fmt::Display for Reach {
             Self::Unknown => f.write_str("Unknown: needs intention:read"),
             Self::AllExcept(names) if names.is_empty() => f.write_str("all services"),
             Self::AllExcept(names) => write!(f, "all services except {}", names.join(", ")),
-            Self::Only(names) if names.is_empty() => f.write_str("nobody"),
+            Self::Only(names) if names.is_empty() => f.write_str("none"),
             Self::Only(names) => f.write_str(&names.join(", ")),
         }
     }
