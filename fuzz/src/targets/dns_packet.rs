@@ -7,7 +7,6 @@ use dns::{
     Moment, Resolved, Responder, Step, Transport, Zone, codec,
     recurse::{self, Outgoing},
 };
-use state::Query;
 
 use super::store;
 use crate::law;
@@ -82,9 +81,9 @@ pub fn run(data: &[u8]) {
     let settings = Arc::clone(&SETTINGS[usize::from(first >> 1 & 1)]);
     let zone = Zone::new(settings, "dc1", "default", first & 4 != 0).expect("a zone");
     let store = store::store();
-    let ask = |query: &Query| store.answer(query).0;
+
     let moment = Moment { unix_seconds: 1_795_381_589, seed: u64::from(first >> 3) };
-    let responder = Responder::new(&zone, &ask, moment);
+    let responder = Responder::new(&zone, &store, moment);
     match responder.respond(packet, transport) {
         Step::Reply(reply) => judge(&reply, packet, transport),
         Step::Ignore => {}

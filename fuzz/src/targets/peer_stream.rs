@@ -60,7 +60,7 @@ pub fn run(data: &[u8]) {
 struct Walk {
     link: Link,
     store: Store,
-    ours: [state::Answer; 3],
+    ours: state::query::CatalogRows,
     now: u64,
     writer: ImportWriter,
     over: bool,

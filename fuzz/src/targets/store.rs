@@ -5,7 +5,10 @@ use std::sync::LazyLock;
 
 use model::Scope;
 use serde_json::{Value, json};
-use state::{Answer, Command, Envelope, FORMAT, Query, Reply, RequestId, Store};
+use state::{
+    Command, Envelope, FORMAT, Reply, RequestId, Store,
+    query::{self, CatalogRows},
+};
 
 /// A store that the first release wrote, with two peerings.
 const RECORDED: &[u8] =
@@ -68,12 +71,15 @@ pub(super) fn store() -> Store {
 }
 
 /// Every row of the catalog that is ours.
-pub(super) fn local_rows(store: &Store) -> [Answer; 3] {
-    let (scope, namespace) = (Scope::local("default"), "*".into());
-    let queries = [
-        Query::Nodes(scope.clone()),
-        Query::AllInstances { scope: scope.clone(), namespace },
-        Query::ChecksInState { scope, namespace: "*".into(), state: "any".into() },
-    ];
-    queries.map(|query| store.answer(&query).0)
+pub(super) fn local_rows(store: &Store) -> CatalogRows {
+    let scope = || Scope::local("default");
+    CatalogRows {
+        nodes: store.query(&query::NodeList { scope: scope() }),
+        instances: store.query(&query::InstanceList { scope: scope(), namespace: "*".into() }),
+        checks: store.query(&query::ChecksInState {
+            scope: scope(),
+            namespace: "*".into(),
+            state: "any".into(),
+        }),
+    }
 }

@@ -1,6 +1,6 @@
 //! Stores as snapshots keep them (`state::Store`).
 
-use state::{Query, Store};
+use state::{Store, query};
 
 use super::store;
 use crate::law;
@@ -43,6 +43,6 @@ pub fn run(data: &[u8]) {
     assert!(again.write_snapshot() == Ok(bytes), "a snapshot is another one when read");
     let _ = store::local_rows(&store);
     let _ = (store.usage(), store.ca_state(), store.all_peerings());
-    store.answer(&Query::Partitions);
-    store.answer(&Query::Peerings { partition: "default".into() });
+    store.query_tracked(&query::PartitionList);
+    store.query_tracked(&query::PeeringList { partition: "default".into() });
 }

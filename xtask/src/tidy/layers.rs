@@ -30,7 +30,6 @@ const LAYERS: &[(&str, &[&str])] = &[
             "state",
             "peering",
             "mesh",
-            "ui",
             "wire",
             "wire-grpc",
             "pki",

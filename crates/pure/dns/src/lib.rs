@@ -16,6 +16,7 @@ mod zone;
 
 mod address;
 mod lookup;
+mod source;
 mod text;
 mod ttl;
 
@@ -36,4 +37,5 @@ pub use place::{Cluster, Place};
 pub use record::{Authority, Data, Record, RecordType, Service};
 pub use request::{Edns, Request, Subnet, Transport};
 pub use respond::{Responder, Step, Unfinished};
+pub use source::{Lookup, Source};
 pub use zone::{InvalidDomain, Zone};

@@ -5,12 +5,17 @@ use std::{net::IpAddr, sync::Arc};
 use model::{
     CheckServiceNode, CheckStatus, HealthCheck, Node, Scope, Str, Tenancy, tenancy::ALL_NAMESPACES,
 };
-use state::{Answer, Query, ServiceQuery};
+use state::{
+    ServiceQuery,
+    query::{self, StoreQuery},
+};
+
+use crate::source::{Lookup, Source};
 
 /// The store, or whoever answers for it.
 #[derive(Clone, Copy)]
 pub(crate) struct Catalog<'a> {
-    ask: &'a dyn Fn(&Query) -> Answer,
+    source: &'a dyn Source,
     only_passing: bool,
 }
 
@@ -37,8 +42,15 @@ pub(crate) enum Known {
 }
 
 impl<'a> Catalog<'a> {
-    pub(crate) fn new(ask: &'a dyn Fn(&Query) -> Answer, only_passing: bool) -> Self {
-        Self { ask, only_passing }
+    pub(crate) fn new(source: &'a dyn Source, only_passing: bool) -> Self {
+        Self { source, only_passing }
+    }
+
+    fn query<Q: StoreQuery>(&self, query: &Q) -> Q::Rows
+    where
+        dyn Source + 'a: Lookup<Q>,
+    {
+        self.source.lookup(query)
     }
 
     /// Instances that may be called: all but critical ones and those in maintenance;
@@ -65,70 +77,57 @@ impl<'a> Catalog<'a> {
     fn instances(&self, wanted: &Wanted<'_>) -> Vec<CheckServiceNode> {
         let (scope, namespace) = (wanted.scope.clone(), wanted.namespace.into());
         let service = wanted.service.to_lowercase().into();
-        let query = match wanted.ingress {
-            true => {
-                let tenancy = Tenancy { partition: scope.partition, namespace };
-                Query::Ingress { tenancy, service }
-            }
-            false => Query::Service(ServiceQuery {
-                scope,
-                namespace,
-                name: service,
-                connect: wanted.connect,
-                tags: wanted.tag.iter().map(|tag| tag.to_ascii_lowercase().into()).collect(),
-            }),
-        };
-        match (self.ask)(&query) {
-            Answer::Instances(instances) => instances,
-            _ => Vec::new(),
+        if wanted.ingress {
+            let tenancy = Tenancy { partition: scope.partition, namespace };
+            return self.query(&query::IngressInstances { tenancy, service });
         }
+        self.query(&ServiceQuery {
+            scope,
+            namespace,
+            name: service,
+            connect: wanted.connect,
+            tags: wanted.tag.iter().map(|tag| tag.to_ascii_lowercase().into()).collect(),
+        })
     }
 
     pub(crate) fn node(&self, scope: &Scope, name: &str) -> Option<Arc<Node>> {
-        let query = Query::NodeByNameOrId {
+        let query = query::NodeServicesByNameOrId {
             scope: scope.clone(),
             namespace: ALL_NAMESPACES.into(),
             node: name.into(),
         };
-        match (self.ask)(&query) {
-            Answer::Node(found) => found.map(|(node, _)| node),
-            _ => None,
-        }
+        self.query(&query).map(|(node, _)| node)
     }
 
     /// The virtual address of a service, whether it has instances or not.
     pub(crate) fn virtual_address(&self, wanted: &Wanted<'_>) -> Option<IpAddr> {
-        let query = Query::VirtualAddress {
+        let query = query::VirtualAddressGet {
             scope: wanted.scope.clone(),
             namespace: wanted.namespace.into(),
             service: wanted.service.to_lowercase().into(),
         };
-        match (self.ask)(&query) {
-            Answer::VirtualAddress(row) => row.map(|row| row.address().into()),
-            _ => None,
-        }
+        self.query(&query).map(|row| row.address().into())
     }
 
     /// Whether there is a namespace; there is none in a partition that does not exist.
     pub(crate) fn has_namespace(&self, tenancy: Tenancy) -> bool {
-        let answer = (self.ask)(&Query::Namespace(tenancy));
-        matches!(answer, Answer::Namespaces(found) if !found.is_empty())
+        self.query(&query::NamespaceGet { tenancy }).is_some()
     }
 
     /// The first node with this address, else the first service with it.
     pub(crate) fn owner_of(&self, scope: &Scope, ip: IpAddr) -> Option<Known> {
         let has = |text: &str| text.parse() == Ok(ip);
-        let Answer::Nodes(nodes) = (self.ask)(&Query::Nodes(scope.clone())) else { return None };
+        let nodes = self.query(&query::NodeList { scope: scope.clone() });
         if let Some(node) = nodes.iter().find(|node| has(&node.address)) {
             return Some(Known::Node(node.node.clone()));
         }
         nodes.iter().find_map(|node| {
-            let query = Query::Node {
+            let query = query::NodeServices {
                 scope: scope.clone(),
                 namespace: ALL_NAMESPACES.into(),
                 node: node.node.clone(),
             };
-            let Answer::Node(Some((_, services))) = (self.ask)(&query) else { return None };
+            let (_, services) = self.query(&query)?;
             let found = services.iter().find(|service| has(&service.address))?;
             let (name, namespace) = (found.service.clone(), found.namespace.clone());
             Some(Known::Service { name, namespace })
@@ -141,16 +140,24 @@ mod tests {
     use std::cell::RefCell;
 
     use super::*;
+    use state::Store;
+
+    /// Records the queries that it receives.
+    #[derive(Default)]
+    struct Recorder(RefCell<Vec<String>>);
+
+    impl<Q: StoreQuery> Lookup<Q> for Recorder {
+        fn lookup(&self, query: &Q) -> Q::Rows {
+            self.0.borrow_mut().push(format!("{query:?}"));
+            Store::default().query(query)
+        }
+    }
 
     /// Some resolvers draw the case of each letter, to make answers harder to forge.
     #[test]
     fn however_a_name_is_spelled_the_store_is_asked_the_same() {
-        let asked = RefCell::new(Vec::new());
-        let ask = |query: &Query| {
-            asked.borrow_mut().push(query.clone());
-            Answer::Instances(Vec::new())
-        };
-        let catalog = Catalog::new(&ask, false);
+        let asked = Recorder::default();
+        let catalog = Catalog::new(&asked, false);
         for (service, tag) in [("web", "v1"), ("wEb", "V1")] {
             let scope = &Scope::default();
             let tag = Some(tag);
@@ -163,7 +170,7 @@ mod tests {
                 ingress: false,
             });
         }
-        let asked = asked.into_inner();
+        let asked = asked.0.into_inner();
         assert_eq!(asked[0], asked[1]);
     }
 }

@@ -2,15 +2,15 @@
 
 use std::cell::{Cell, RefCell};
 
-use state::{Answer, Query};
-
 use crate::{
     DomainName, Draft, Execute, Moment, Rcode, RecordType, Request, Resolved, Transport, Zone,
     answer::{Answerer, MAX_DEPTH, Question},
     codec,
     lookup::Catalog,
     request::{CLASS_ANY, CLASS_IN},
-    reverse, truncate,
+    reverse,
+    source::Source,
+    truncate,
     zone::Owner,
 };
 
@@ -49,7 +49,7 @@ pub struct Unfinished {
 #[derive(Clone, Copy)]
 pub struct Responder<'a> {
     zone: &'a Zone,
-    ask: &'a dyn Fn(&Query) -> Answer,
+    source: &'a dyn Source,
     execute: &'a Execute<'a>,
     moment: Moment,
     /// Becomes false when there is nobody whose rights count.
@@ -63,9 +63,9 @@ impl std::fmt::Debug for Responder<'_> {
 }
 
 impl<'a> Responder<'a> {
-    /// `ask` is [`state::Store::answer`] without the index, or a way to a server.
-    pub fn new(zone: &'a Zone, ask: &'a dyn Fn(&Query) -> Answer, moment: Moment) -> Self {
-        Self { zone, ask, execute: &|_| None, moment, is_known: None }
+    /// A responder without prepared queries.
+    pub fn new(zone: &'a Zone, source: &'a dyn Source, moment: Moment) -> Self {
+        Self { zone, source, execute: &|_| None, moment, is_known: None }
     }
 
     /// Answers names of prepared queries, too.
@@ -74,8 +74,8 @@ impl<'a> Responder<'a> {
         Self { execute, ..self }
     }
 
-    /// Says that it cannot answer, rather than that there is no such name, when `ask` has made this
-    /// false.
+    /// Says that it cannot answer, rather than that there is no such name, when the source has
+    /// made this false.
     #[must_use]
     pub const fn failing_unless(self, is_known: &'a Cell<bool>) -> Self {
         Self { is_known: Some(is_known), ..self }
@@ -158,7 +158,7 @@ impl<'a> Responder<'a> {
     fn answerer(&self, request: &Request, resolved: Option<&'a Resolved>) -> Answerer<'a> {
         Answerer {
             zone: self.zone,
-            catalog: Catalog::new(self.ask, self.zone.config.only_passing),
+            catalog: Catalog::new(self.source, self.zone.config.only_passing),
             execute: self.execute,
             subnet: request.edns.and_then(|edns| edns.subnet).map(|subnet| subnet.address),
             moment: self.moment,

@@ -1,8 +1,16 @@
 //! Who may call one service, for those who ask without a proxy: the API and the command line.
 
-use model::intention::{Caller, Service};
+use std::sync::Arc;
+
+use model::{
+    intention::{Caller, Service},
+    rights::{Access::Read, Required, Resource, Right},
+};
 use serde::{Deserialize, Serialize};
-use state::Reader;
+use state::{
+    Reader,
+    query::{KeyListPolicy, LeaderView, Query},
+};
 
 use crate::{
     authorize::{Decision, DefaultPolicy, authorize, decide},
@@ -47,6 +55,38 @@ impl Callers {
             "The service is not exported to peer {:?}, or there is no such peer",
             &**peer
         ))
+    }
+}
+
+/// Reads the [`Callers`] of a service.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct CallersQuery {
+    /// The destination of the calls.
+    pub service: Service,
+}
+
+impl Query for CallersQuery {
+    type Output = Arc<Callers>;
+
+    fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> Self::Output {
+        Arc::new(Callers::of(reader, &self.service))
+    }
+
+    fn required_permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to(Resource::Service, Read, &self.service.tenancy, &self.service.name)
+    }
+
+    fn is_filtered(&self) -> bool {
+        false
+    }
+
+    fn is_cacheable(&self) -> bool {
+        true
+    }
+
+    /// The inputs are watched row by row, and so are charged already.
+    fn row_count(_: &Self::Output) -> usize {
+        0
     }
 }
 

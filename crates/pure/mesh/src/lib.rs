@@ -34,7 +34,7 @@ mod read;
 mod callers;
 
 pub use authorize::{Decision, DefaultPolicy, authorize, decide};
-pub use callers::Callers;
+pub use callers::{Callers, CallersQuery};
 pub use choose::choose;
 pub use plan::{Callee, Endpoint, Inbound, Obstacle, Plan, Upstream};
 pub use read::{NoPlan, Question, Who, plan, rules_for, trust_for};

@@ -13,10 +13,14 @@ use model::{
     intention::{Service, names},
     peering::TrustBundle,
     prepared_query::NEAR_ADDRESS,
+    rights::Required,
     tenancy::covers,
 };
 use serde::{Deserialize, Serialize};
-use state::{Answer, Execution, Query, Reader, ServiceQuery};
+use state::{
+    Execution, Reader, ServiceQuery,
+    query::{self, KeyListPolicy, LeaderView, Query},
+};
 
 use crate::{
     authorize::DefaultPolicy,
@@ -73,6 +77,35 @@ pub enum NoPlan {
     Denied(Box<Sidecar>),
 }
 
+impl Query for Question {
+    type Output = Result<Plan, NoPlan>;
+
+    fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> Self::Output {
+        plan(reader, self)
+    }
+
+    fn required_permissions(&self, _: KeyListPolicy) -> Required {
+        match &self.who {
+            Who::Described(sidecar) => sidecar.requires(),
+            // The service is known only from the catalog, so `plan` checks the permissions.
+            Who::Registered { .. } => Required::Nothing,
+        }
+    }
+
+    fn is_filtered(&self) -> bool {
+        true
+    }
+
+    fn is_cacheable(&self) -> bool {
+        true
+    }
+
+    /// The inputs are watched row by row, and so are charged already.
+    fn row_count(_: &Self::Output) -> usize {
+        0
+    }
+}
+
 /// Builds the plan of a proxy. Instances that the reader's ACLs hide are left out.
 /// Intentions and roots are not filtered: they come with `service:write` on the proxy's service.
 ///
@@ -109,9 +142,7 @@ pub fn plan(reader: &Reader<'_>, question: &Question) -> Result<Plan, NoPlan> {
 
 /// The intentions about calls to `service`, the one that decides first.
 pub fn rules_for(reader: &Reader<'_>, service: &Service) -> Vec<Rule> {
-    let Answer::Entries(entries) = reader.whole(&Query::IntentionsTo(vec![service.clone()])) else {
-        return Vec::new();
-    };
+    let entries = reader.query_unfiltered(&query::IntentionsTo { services: vec![service.clone()] });
     rules(entries.iter().map(|entry| &**entry), service)
 }
 
@@ -145,7 +176,7 @@ fn registered(
 }
 
 fn own_trust(reader: &Reader<'_>) -> Option<Trust> {
-    let Answer::Roots(Some(roots)) = reader.whole(&Query::Roots) else { return None };
+    let roots = reader.query_unfiltered(&query::CaRootsGet)?;
     let own = TrustBundle {
         trust_domain: roots.trust_domain.into(),
         root_pems: roots.roots.into_iter().map(|root| root.root_cert).collect(),
@@ -160,9 +191,8 @@ fn entry(
     kind: &str,
     name: &str,
 ) -> Option<Arc<ConfigEntry>> {
-    let query = Query::Entry { tenancy, kind: kind.into(), name: name.into() };
-    let Answer::Entry(entry) = reader.whole(&query) else { return None };
-    entry
+    let query = query::ConfigEntryGet { tenancy, kind: kind.into(), name: name.into() };
+    reader.query_unfiltered(&query)
 }
 
 /// The peers that see a service. Only the entry is read, not the services that a `*` in it stands
@@ -182,16 +212,13 @@ fn exported_to(reader: &Reader<'_>, service: &Service) -> BTreeSet<Str> {
 
 /// The roots of a peer that is still one.
 fn bundle(reader: &Reader<'_>, partition: &Str, peer: &Str) -> Result<Arc<TrustBundle>, Obstacle> {
-    let query = Query::Peering { partition: partition.clone(), name: peer.clone() };
-    let Answer::Peering(Some(row)) = reader.whole(&query) else { return Err(Obstacle::NoPeer) };
+    let query = query::PeeringGet { partition: partition.clone(), name: peer.clone() };
+    let Some(row) = reader.query_unfiltered(&query) else { return Err(Obstacle::NoPeer) };
     if !row.peering.state.is_live() {
         return Err(Obstacle::NoPeer);
     }
-    let query = Query::TrustBundle { partition: partition.clone(), peer: peer.clone() };
-    match reader.whole(&query) {
-        Answer::TrustBundle(Some(bundle)) => Ok(bundle),
-        _ => Err(Obstacle::NoBundle),
-    }
+    let query = query::TrustBundleGet { partition: partition.clone(), peer: peer.clone() };
+    reader.query_unfiltered(&query).ok_or(Obstacle::NoBundle)
 }
 
 fn upstream(reader: &Reader<'_>, mut wanted: Wanted, trust: &mut Trust) -> Upstream {
@@ -211,20 +238,17 @@ fn callees_of_service(
     trust: &mut Trust,
 ) -> Result<Vec<Callee>, Obstacle> {
     trust_peer(reader, wanted, trust)?;
-    let query = Query::Service(ServiceQuery {
+    let query = ServiceQuery {
         scope: Scope::peer(&wanted.tenancy.partition, &wanted.peer),
         namespace: wanted.tenancy.namespace.clone(),
         name: wanted.name.clone(),
         connect: true,
         tags: Vec::new(),
-    });
-    let instances = |answer| match answer {
-        Answer::Instances(instances) => instances,
-        _ => Vec::new(),
     };
-    let visible = instances(reader.answer(&query));
+
+    let visible = reader.query(&query);
     callees(&visible, wanted, trust).map_err(|obstacle| {
-        let is_filtered = reader.is_cut() && instances(reader.whole(&query)).len() > visible.len();
+        let is_filtered = reader.is_cut() && reader.query_unfiltered(&query).len() > visible.len();
         if is_filtered { Obstacle::Hidden } else { obstacle }
     })
 }

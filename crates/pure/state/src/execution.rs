@@ -3,15 +3,19 @@
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 use model::{
-    CheckServiceNode, CheckStatus, PreparedQuery, Scope, Str,
+    CheckServiceNode, CheckStatus, PeeringState, PreparedQuery, Scope, Secret, Str,
     coordinate::Distances,
     prepared_query::{NEAR_ADDRESS, NEAR_AGENT, WantedService},
+    rights::Required,
     shuffle::Sequence,
 };
 use serde::{Deserialize, Serialize};
 use syntax::duration::GoDuration;
 
-use crate::{Answer, NoQuery, Query, Reader, ServiceQuery};
+use crate::{
+    Reader, ServiceQuery, Store,
+    query::{KeyListPolicy, LeaderView, NoQuery, NodeList, Query},
+};
 
 /// A prepared query that is to be executed, and for whom.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -56,6 +60,43 @@ impl Executed {
     /// How long DNS clients may keep the instances, if the query says so.
     pub fn ttl(&self) -> Option<Duration> {
         self.ttl.parse().ok().and_then(GoDuration::to_std)
+    }
+}
+
+impl Query for Execution {
+    type Output = Result<Executed, NoQuery>;
+
+    fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Self::Output {
+        // Not filtered: reading imported services does not require `peering:read`.
+        let is_active = |scope: &Scope| {
+            let row = reader.peering(&scope.partition, &scope.peer);
+            row.is_some_and(|row| {
+                leader.with_live_state(&row).peering.state == PeeringState::Active
+            })
+        };
+        reader.execute(self, &is_active)
+    }
+
+    fn required_permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn is_filtered(&self) -> bool {
+        true
+    }
+
+    /// Each execution has its own seed, so no two are equal.
+    fn is_cacheable(&self) -> bool {
+        false
+    }
+
+    /// The rows are watched one by one, and so are charged already.
+    fn row_count(_: &Self::Output) -> usize {
+        0
+    }
+
+    fn token_override(&self, store: &Store) -> Option<Secret<String>> {
+        store.token_of_query(&self.partition, &self.query)
     }
 }
 
@@ -111,14 +152,14 @@ impl Reader<'_> {
         wanted: &WantedService,
         connect: bool,
     ) -> Vec<CheckServiceNode> {
-        let query = Query::Service(ServiceQuery {
+        let query = ServiceQuery {
             scope: place.scope.clone(),
             namespace: place.namespace.clone(),
             name: wanted.service.clone(),
             connect: connect || wanted.connect,
             tags: Vec::new(),
-        });
-        let Answer::Instances(mut instances) = self.answer(&query) else { return Vec::new() };
+        };
+        let mut instances = self.query(&query);
         instances.retain(|instance| is_wanted(instance, wanted));
         instances
     }
@@ -150,7 +191,7 @@ impl Reader<'_> {
     }
 
     fn node_at(&self, scope: &Scope, address: IpAddr) -> Option<Str> {
-        let Answer::Nodes(nodes) = self.whole(&Query::Nodes(scope.clone())) else { return None };
+        let nodes = self.query_unfiltered(&NodeList { scope: scope.clone() });
         let has_it = |text: &str| text.parse() == Ok(address.to_canonical());
         nodes.iter().find(|node| has_it(&node.address)).map(|node| node.node.clone())
     }

@@ -34,16 +34,15 @@ mod restored;
 
 mod service_query;
 
-mod answer;
 mod execution;
 pub mod exports;
+pub mod query;
 
 mod acl_warnings;
 mod chain_warnings;
 mod rights;
 mod usage;
 
-pub use answer::{AclQuery, Answer, ExpandedToken, Listed, NoQuery, Query, TokenFilter};
 pub use apply::{Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES};
 pub use apply_version::{APPLY_VERSION, WALL_CLOCK};
 pub use archive::{
@@ -55,7 +54,7 @@ pub use execution::{Executed, Execution};
 pub use key::Key;
 pub use refusal::{AclRefusal, Refusal};
 pub use restored::{ArchiveError, Restored, pack_for_log};
-pub use rights::{Seen, Sight};
+pub use rights::Sight;
 pub use service_query::ServiceQuery;
 pub use snapshot::SnapshotError;
 pub use source::ArchiveSource;

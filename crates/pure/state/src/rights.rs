@@ -1,14 +1,10 @@
-//! What a caller needs for each command and each question, and which part of the answer is shown.
-//! All lists are exhaustive: a new command or question does not compile without its rights.
+//! The permissions that commands and transaction operations require. The matches are exhaustive,
+//! so a new command does not compile without them. Queries declare their own in [`crate::query`].
 
-mod of_answers;
 mod of_commands;
 mod of_operations;
-mod of_queries;
-mod of_rows;
 
 pub use of_operations::Sight;
-pub use of_rows::Seen;
 
 #[cfg(test)]
 mod tests;

@@ -17,12 +17,12 @@ mod service;
 mod service_row;
 mod sidecars;
 
-use model::{
-    Str, Tenancy, Timestamp,
-    rights::{Access::List as Listing, Required, Resource, Right},
-};
+use model::{Str, Tenancy, Timestamp, rights::Required};
 use serde::{Deserialize, Serialize};
-use state::{Answer, Query, Reader};
+use state::{
+    Reader,
+    query::{self, KeyListPolicy, LeaderView, Query},
+};
 
 pub use acl::{Acls, Choices, Holders, Provider, TokenRow};
 pub use callers::{CallerRow, Callers, Decision, PeerCallers};
@@ -91,37 +91,61 @@ pub enum Body {
     },
 }
 
-impl Page {
-    /// The rights that its reader needs.
-    pub fn requires(&self) -> Required {
+/// Cache cost of a page, in rows. A page shows a few hundred and holds more.
+const PAGE_ROW_COUNT: usize = 1_000;
+
+/// Pages run on the local server only; they are not part of the RPC format.
+impl Query for Page {
+    type Output = Facts;
+
+    const READS_STREAMS: bool = true;
+    const SHARES_FILTERED_RESULTS: bool = true;
+
+    fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Facts {
+        let partition = self.place.tenancy.partition.clone();
+        let stored = reader.query(&query::PeeringList { partition });
+        let live = Live::new(stored.iter().map(|row| leader.with_stream_status(row)));
+        self.facts(reader, &live, leader.now())
+    }
+
+    /// Only KV pages can be denied; the others are only filtered.
+    fn required_permissions(&self, key_list: KeyListPolicy) -> Required {
+        let tenancy = || self.place.tenancy.clone();
+        let to_list = |prefix: Str| {
+            query::KvList { tenancy: tenancy(), prefix }.required_permissions(key_list)
+        };
         match &self.topic {
             Topic::Key { key } => {
-                let query = Query::Kv { tenancy: self.place.tenancy.clone(), key: key.clone() };
-                query.requires()
+                let get = query::KvGet { tenancy: tenancy(), key: key.clone() };
+                Required::All(vec![
+                    get.required_permissions(key_list),
+                    to_list(folder_of(key).into()),
+                ])
             }
-            // What its reader may not see is not on it.
+            Topic::Keys { folder } | Topic::NewKey { folder } => to_list(folder.clone()),
             _ => Required::Nothing,
         }
     }
 
-    /// The rights that its reader needs in addition where listing keys needs one of its own.
-    pub fn requires_of_lists(&self) -> Required {
-        let folder: Str = match &self.topic {
-            Topic::Keys { folder } | Topic::NewKey { folder } => folder.clone(),
-            Topic::Key { key } => folder_of(key).into(),
-            _ => return Required::Nothing,
-        };
-        Right::to(Resource::Key, Listing, &self.place.tenancy, &folder)
+    fn is_filtered(&self) -> bool {
+        true
     }
 
+    fn is_cacheable(&self) -> bool {
+        true
+    }
+
+    fn row_count(_: &Facts) -> usize {
+        PAGE_ROW_COUNT
+    }
+}
+
+impl Page {
     /// Reads the page's facts. `live` is the leader's answer about its streams, and `now` its
     /// clock.
     pub fn facts(&self, reader: &Reader<'_>, live: &Live, now: Timestamp) -> Facts {
         let partition = self.place.tenancy.partition.clone();
-        let stored = match reader.answer(&Query::Peerings { partition }) {
-            Answer::Peerings(rows) => rows,
-            _ => Vec::new(),
-        };
+        let stored = reader.query(&query::PeeringList { partition });
         let peers: Vec<PeerRow> = stored.iter().map(|row| PeerRow::of(&live.over(row))).collect();
         let absent =
             |kind: &str, name: &Str| Body::Absent { kind: kind.into(), name: name.clone() };

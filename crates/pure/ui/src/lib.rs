@@ -17,7 +17,7 @@
 //! if page.place.datacenter != shell.datacenter {
 //!     return None;
 //! }
-//! // `live` is the leader's answer to `Query::Peerings`, for it alone knows how streams stand.
+//! // `live` is the leader's answer to `PeeringList`, for it alone knows how streams stand.
 //! let live = ui::Live::new(leaders_rows);
 //! let reader = state::Reader::new(&store);
 //! let facts = page.facts(&reader, &live, now);

@@ -19,8 +19,8 @@ use model::{
     rights::{Access::Write, Resource, Right},
 };
 use parking_lot::{Mutex, MutexGuard};
-use server::{Answer, Door, ReadOptions, RpcError, SignLeaf};
-use state::{Answer as Rows, Query};
+use server::{Door, ReadOptions, RpcError, SignLeaf};
+use state::query;
 use tokio::{
     sync::{Mutex as AsyncMutex, watch},
     time::timeout,
@@ -142,11 +142,11 @@ impl Leaves {
     }
 
     async fn roots(&self) -> Result<CaRoots, RpcError> {
-        let question = Query::Roots.into();
-        let read = self.shared.door.ask(&Caller::Agent, &question, ReadOptions::AT_HAND).await?;
-        match read.answer.answer() {
-            Answer::One(Rows::Roots(Some(roots))) => Ok(roots.clone()),
-            _ => Err(RpcError::Unavailable("CA has not finished initializing".into())),
+        let read =
+            self.shared.door.query(&Caller::Agent, &query::CaRootsGet, ReadOptions::STALE).await?;
+        match read.result.into_value() {
+            Some(roots) => Ok(roots),
+            None => Err(RpcError::Unavailable("CA has not finished initializing".into())),
         }
     }
 

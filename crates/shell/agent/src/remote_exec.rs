@@ -10,7 +10,7 @@ use std::{path::PathBuf, time::Duration};
 use bytes::Bytes;
 use model::{Caller, KvEntry, Str, Tenancy};
 use server::RpcError;
-use state::{Answer, Command, Query};
+use state::{Command, query};
 
 use crate::{Agent, checks::Program};
 use job::{Asked, Job, Work};
@@ -58,11 +58,8 @@ pub(crate) async fn run(agent: &Agent, payload: &[u8]) -> Result<(), ExecError> 
     let asked = Asked::read(payload).ok_or(ExecError::Unreadable("event"))?;
     let caller = agent.own_tokens().agent_caller();
     let key = asked.key("job");
-    let query = Query::Kv { tenancy: Tenancy::default(), key: key.as_str().into() };
-    let found = match agent.door().ask_at_hand(&caller, &query) {
-        Ok(Answer::Keys(mut entries)) => entries.pop(),
-        _ => None,
-    };
+    let query = query::KvGet { tenancy: Tenancy::default(), key: key.as_str().into() };
+    let found = agent.door().query_stale(&caller, &query).ok().flatten();
     let entry = found.ok_or(ExecError::NoJob(key))?;
     let job = Job::read(&entry.value).ok_or(ExecError::Unreadable("job"))?;
     let place = asked.key(&agent.local().node().node);

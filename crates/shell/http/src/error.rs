@@ -58,11 +58,6 @@ impl Failure {
             ),
         )
     }
-
-    /// 500: the store answered another kind of question than was asked. This is a bug.
-    pub(crate) fn mismatch() -> Self {
-        Self::internal("the store answered another question; please report this")
-    }
 }
 
 impl From<RpcError> for Failure {

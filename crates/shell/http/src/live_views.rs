@@ -9,8 +9,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use server::{Answer, CachedAnswer};
-use ui::{Parts, Shell};
+use server::CachedResult;
+use ui::{Facts, Parts, Shell};
 
 use self::stream_quota::StreamQuota;
 
@@ -27,7 +27,7 @@ pub(crate) struct Views {
 /// One state of a page.
 #[derive(Debug)]
 pub(crate) struct View {
-    answer: Arc<CachedAnswer>,
+    answer: Arc<CachedResult<Facts>>,
     parts: OnceLock<Parts>,
 }
 
@@ -46,7 +46,7 @@ impl Views {
     }
 
     /// The view of an answer. `name` tells pages apart.
-    pub(crate) fn view(&self, name: &str, answer: &Arc<CachedAnswer>) -> Arc<View> {
+    pub(crate) fn view(&self, name: &str, answer: &Arc<CachedResult<Facts>>) -> Arc<View> {
         // A panic while the lock was held leaves the map usable.
         let mut shown = self.shown.lock();
         // A live view owns its answer, so no other answer can have that address.
@@ -64,10 +64,7 @@ impl Views {
 impl View {
     /// What may change on the page. Drawn by the first who asks; others wait for it.
     pub(crate) fn parts(&self, shell: &Shell) -> &Parts {
-        self.parts.get_or_init(|| match self.answer.answer() {
-            Answer::Page(facts) => facts.parts(shell),
-            _ => Parts::default(),
-        })
+        self.parts.get_or_init(|| self.answer.value().parts(shell))
     }
 
     /// Waits until the page may show something else.

@@ -1,6 +1,6 @@
 //! Writes the settings of autopilot that the agent was started with, where there are none yet.
 
-use state::{Answer, Command, Query, TableId};
+use state::{Command, TableId, query};
 
 use crate::{replica::Replica, tasks::Term};
 
@@ -16,7 +16,7 @@ pub(crate) async fn keep_autopilot(replica: &Replica, term: &Term) {
 }
 
 pub(crate) fn has_autopilot(replica: &Replica) -> bool {
-    !matches!(replica.store().answer(&Query::Autopilot).0, Answer::Autopilot(None))
+    replica.store().query(&query::AutopilotGet).is_some()
 }
 
 /// Writes the configured settings unless there are some. False if that failed.

@@ -5,6 +5,7 @@
 //! A request gets its id here, where it enters the cluster, and keeps it. So it is applied once,
 //! however often it is sent.
 
+mod query;
 mod transact;
 
 use std::sync::{Arc, LazyLock};
@@ -13,19 +14,17 @@ use model::{
     Caller, Tenancy, Timestamp, TxnError, TxnOperation,
     rights::{Access, Required, Resource, Right},
 };
-use state::{
-    Accepted, Answer as Rows, Command, Executed, Execution, NoQuery, Query, Refusal, Store, Usage,
-};
+use state::{Accepted, Command, Refusal, Store, Usage};
 
 use crate::{
-    ArchiveUpload, ClusterStatus, Consistency, Identity, Operate, Question, ReadAnswer,
-    ReadOptions, RestoreArchive, RpcError, SaveArchive, SavedArchive, ServerHealth,
+    ArchiveUpload, ClusterStatus, Consistency, Identity, Operate, RestoreArchive, RpcError,
+    SaveArchive, SavedArchive, ServerHealth,
     acl::AclResolver,
     archives::{SnapshotRestorer, SnapshotSaver},
     gateway_certificate,
     operation::OperationRouter,
     peers::PeeringManager,
-    read::QueryEngine,
+    query_engine::QueryEngine,
     replica::Replica,
     rt,
     status::StatusReporter,
@@ -79,113 +78,6 @@ impl Door {
         self.local.acl.resolve(caller)
     }
 
-    /// Answers a question, at once or when the answer has changed. The caller gets the part that
-    /// its rights show; if they change while it waits, the part that they show then.
-    ///
-    /// # Errors
-    /// [`RpcError::PermissionDenied`] when the caller lacks a right. [`RpcError::NoLeader`] when there
-    /// is no leader for some seconds, but never with [`crate::Consistency::Stale`].
-    pub async fn ask(
-        &self,
-        caller: &Caller,
-        question: &Question,
-        options: ReadOptions,
-    ) -> Result<ReadAnswer, RpcError> {
-        if !self.has_access_control() {
-            // Then only what is for agents and servers is refused.
-            permit_all(caller, &question.requires())?;
-            return self.local.queries.read(question, options).await;
-        }
-        let own = self.local.queries.executes_as(question);
-        let caller = own.as_ref().unwrap_or(caller);
-        // What everybody may know is told to holders of unknown tokens too.
-        if question.requires() == Required::Nothing && !question.is_cut_by_rights() {
-            return self.local.queries.read(question, options).await;
-        }
-        let identity = self.permit_question(caller, question)?;
-        match identity.rights() {
-            None => self.local.queries.read(question, options).await,
-            // Boxed, so that those who are not limited do not need the room.
-            Some(_) => Box::pin(self.ask_within(caller, identity, question, options)).await,
-        }
-    }
-
-    async fn ask_within(
-        &self,
-        caller: &Caller,
-        mut identity: Arc<Identity>,
-        question: &Question,
-        options: ReadOptions,
-    ) -> Result<ReadAnswer, RpcError> {
-        let deadline = rt::now() + options.wait;
-        loop {
-            // Other rights are another answer, though no row has changed.
-            let has_news = identity.index() > options.min_index;
-            let min_index = if has_news { 0 } else { options.min_index };
-            let wait = deadline.saturating_duration_since(rt::now());
-            let read = tokio::select! {
-                biased;
-                read = self.local.queries.read(question, ReadOptions { min_index, wait, ..options }) => {
-                    Some(read?)
-                }
-                () = identity.changed() => None,
-            };
-            if !identity.is_current() {
-                identity = self.permit_question(caller, question)?;
-            }
-            if let Some(read) = read {
-                let (answer, is_cut) = self.local.queries.seen(question, read.answer, &identity);
-                let index = read.index.max(identity.index());
-                let is_cut = is_cut && identity.token().is_some();
-                return Ok(ReadAnswer { answer, index, is_cut, ..read });
-            }
-        }
-    }
-
-    fn permit_question(
-        &self,
-        caller: &Caller,
-        question: &Question,
-    ) -> Result<Arc<Identity>, RpcError> {
-        let identity = self.local.acl.resolve(caller)?;
-        identity.permit(caller, &question.requires())?;
-        if self.local.replica.options().acl.key_list_policy {
-            identity.permit(caller, &question.requires_of_lists())?;
-        }
-        Ok(identity)
-    }
-
-    /// Executes a prepared query with what this agent has; see [`Self::ask_at_hand`].
-    ///
-    /// # Errors
-    /// [`RpcError::TokenNotFound`] when nobody is known by the caller's token, and the query has none
-    /// of its own.
-    pub fn execute_at_hand(
-        &self,
-        caller: &Caller,
-        wanted: Execution,
-    ) -> Result<Result<Executed, NoQuery>, RpcError> {
-        let question = Question::Execute(Box::new(wanted));
-        let own = self.local.queries.executes_as(&question);
-        let identity = self.local.acl.resolve(own.as_ref().unwrap_or(caller))?;
-        Ok(self.local.queries.executed_at_hand(&question, identity.rights()))
-    }
-
-    /// Answers a question about rows from what this agent has, for callers that cannot wait, such
-    /// as the threads of DNS. The answer may lag behind the leader.
-    ///
-    /// # Errors
-    /// [`RpcError::PermissionDenied`] when the caller lacks a right.
-    pub fn ask_at_hand(&self, caller: &Caller, query: &Query) -> Result<Rows, RpcError> {
-        if !self.has_access_control() {
-            permit_all(caller, &query.requires())?;
-            return Ok(self.local.queries.rows_at_hand(query, None));
-        }
-        let identity = self.local.acl.resolve(caller)?;
-        identity.permit(caller, &query.requires())?;
-        Ok(self.local.queries.rows_at_hand(query, identity.rights()))
-    }
-
     /// Carries out a command. When it returns, the change is on disk.
     ///
     /// # Errors
@@ -232,7 +124,7 @@ impl Door {
         self.local.acl.resolve(caller)?.permit(caller, required)
     }
 
-    /// The time by which answers are dated ([`ReadAnswer::now`]).
+    /// The time by which answers are dated ([`crate::QueryResult::now`]).
     pub fn now(&self) -> Timestamp {
         self.local.replica.now()
     }

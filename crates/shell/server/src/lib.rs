@@ -12,7 +12,7 @@
 //! | `SessionManager` | TTL timers | |
 //! | `LoginManager` | keys of identity providers | `TokenWriter` |
 //! | `PeeringManager` | the registry of streams | `CaManager` |
-//! | `QueryEngine` | shared results of blocking queries | stream status |
+//! | `QueryEngine` | the result cache, blocked readers | stream status |
 //! | `InitialState` | readiness after the first election | `Membership`, `CaManager` |
 //! | `SnapshotSaver`, `SnapshotRestorer` | limits on concurrency | `InitialState`, `PeeringManager` |
 //!
@@ -29,11 +29,9 @@ mod operation;
 mod server;
 
 // The read path.
-mod answer_cache;
-mod cached_answer;
-mod filtered_pages;
-mod question;
-mod read;
+mod query_engine;
+mod result_cache;
+mod rpc_query;
 
 // Components.
 mod acl;
@@ -57,7 +55,6 @@ mod tasks;
 pub use acl::{AclObject, BeginOidc, BootstrapAcl, Identity, LogIn, Proof, SetAclObject, SetToken};
 pub use archives::{ArchiveUpload, RestoreArchive, SaveArchive, SavedArchive};
 pub use ca::{SetCa, SignLeaf, SignedLeaf};
-pub use cached_answer::CachedAnswer;
 pub use door::{Door, Transacted};
 pub use error::RpcError;
 pub use operation::{
@@ -69,10 +66,11 @@ pub use peers::operations::{
     AskForProof, DeletePeering, Establish, ExaminePeerings, GenerateToken, GeneratedToken,
     RetryPeering,
 };
-pub use question::{Answer, Clusters, Question, RowSet};
+pub use query_engine::{Consistency, QueryResult, ReadOptions};
 pub use raft::OpenError;
 use raft::{rt, watch};
-pub use read::{Consistency, ReadAnswer, ReadOptions};
+pub use result_cache::{CachedResult, Encodings};
+pub use rpc_query::{QueryRequest, QueryResponse, RpcQuery, TopologyQuery};
 pub use server::Server;
 pub use sessions::{CreateSession, RenewSession};
 pub use status::{ClusterStatus, ServerHealth, ServerStatus};

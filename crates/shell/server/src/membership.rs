@@ -9,7 +9,7 @@ use model::{
     catalog::{CONSUL, Deregistration, Registration, SERF_HEALTH},
     tenancy::DEFAULT,
 };
-use state::{Answer, Command, Query, TableId};
+use state::{Command, TableId, query};
 
 use crate::{RpcError, replica::Replica, tasks::Term};
 
@@ -84,15 +84,15 @@ impl Membership {
     pub(crate) fn is_registered(&self) -> bool {
         let (scope, node) = (Scope::default(), self.replica.options().node_name.clone());
         let namespace = model::tenancy::default_name();
-        let rows =
-            Query::Node { scope: scope.clone(), namespace: namespace.clone(), node: node.clone() };
-        let checks = Query::ChecksOfNode { scope, namespace, node };
-        let store = self.replica.store();
-        let (Answer::Node(Some((_, services))), Answer::Checks(checks)) =
-            (store.answer(&rows).0, store.answer(&checks).0)
-        else {
-            return false;
+        let rows = query::NodeServices {
+            scope: scope.clone(),
+            namespace: namespace.clone(),
+            node: node.clone(),
         };
+        let checks = query::NodeChecks { scope, namespace, node };
+        let store = self.replica.store();
+        let Some((_, services)) = store.query(&rows) else { return false };
+        let checks = store.query(&checks);
         services.iter().any(|service| &*service.id == CONSUL)
             && checks.iter().any(|check| &*check.check_id == SERF_HEALTH)
     }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use model::Node;
 use pki::PeeringCertificate;
 use raft::OpenError;
-use state::Store;
+use state::{Store, query::Query};
 use tonic::service::Routes;
 
 use crate::{
-    CachedAnswer, Door, Question, RpcError, ServerOptions,
+    CachedResult, Door, RpcError, ServerOptions,
     acl::{AclObjectWriter, AclResolver, LoginManager, TokenWriter},
     archives::{SnapshotRestorer, SnapshotSaver},
     ca::CaManager,
@@ -20,7 +20,7 @@ use crate::{
     membership::Membership,
     operation::OperationRouter,
     peers::PeeringManager,
-    read::QueryEngine,
+    query_engine::QueryEngine,
     replica::Replica,
     sessions::SessionManager,
     status::StatusReporter,
@@ -173,7 +173,7 @@ impl Server {
 
     /// The number of blocking queries that are waiting for a change.
     pub fn waiting_readers(&self) -> u64 {
-        self.queries.waiting_readers()
+        self.queries.blocked_readers()
     }
 
     /// The number of distinct rows and ranges that are watched.
@@ -182,8 +182,8 @@ impl Server {
     }
 
     /// The current shared result of a query, without ACL checks.
-    pub fn newest(&self, question: &Question) -> Arc<CachedAnswer> {
-        self.queries.newest(question)
+    pub fn newest<Q: Query>(&self, query: &Q) -> Arc<CachedResult<Q::Output>> {
+        self.queries.cached(query)
     }
 
     /// Ends streams with peers, so that listeners can drain.

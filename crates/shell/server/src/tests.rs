@@ -12,7 +12,7 @@ use model::{
     tenancy::default_name,
 };
 use serde_json::{Value, json};
-use state::{Accepted, Answer, Command, Query};
+use state::{Accepted, Command, query};
 
 use crate::{CreateSession, RestoreArchive, SaveArchive, Server, ServerOptions, SetToken, rt};
 
@@ -107,7 +107,7 @@ fn is_stored(server: &Server, token: &Token) -> bool {
 fn assert_usable(server: &Server) {
     let root = Caller::Client(Some(Secret::new(ROOT.to_owned())));
     server.door().identify(&root).unwrap();
-    assert!(matches!(server.store().answer(&Query::Autopilot).0, Answer::Autopilot(Some(_))));
+    assert!(server.store().query(&query::AutopilotGet).is_some());
     assert!(server.store().ca_state().is_some());
 }
 

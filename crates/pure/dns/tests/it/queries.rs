@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use dns::{RecordType, Step, Transport, Wanted};
 use model::Scope;
 use serde_json::json;
-use state::{Answer, Executed, Query, ServiceQuery};
+use state::{Executed, ServiceQuery};
 
 use crate::{
     reply::{Edns, Reply, question},
@@ -27,14 +27,14 @@ fn ask(world: &World, scope: &Scope, name: &str, kind: RecordType, edns: Edns) -
     let execute = |wanted: &Wanted<'_>| {
         let Wanted { partition, name, subnet } = wanted;
         *asked.borrow_mut() = format!("{partition}/{name} {subnet:?}");
-        let query = Query::Service(ServiceQuery {
+        let query = ServiceQuery {
             scope: scope.clone(),
             namespace: "default".into(),
             name: "web".into(),
             connect: false,
             tags: Vec::new(),
-        });
-        let Answer::Instances(mut nodes) = world.store.answer(&query).0 else { return None };
+        };
+        let mut nodes = world.store.query(&query);
         nodes.reverse();
         let executed = json!({
             "service": "web", "namespace": "default", "nodes": [], "ttl": "7s", "scope": scope,

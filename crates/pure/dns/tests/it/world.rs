@@ -232,8 +232,7 @@ impl World {
     pub(crate) fn with_seed<T>(&self, seed: u64, act: impl FnOnce(&Responder<'_>) -> T) -> T {
         let config = Arc::new(self.config.clone());
         let zone = Zone::new(config, self.datacenter, self.partition, self.translate_wan).unwrap();
-        let ask = |query: &state::Query| self.store.answer(query).0;
-        act(&Responder::new(&zone, &ask, Moment { unix_seconds: NOW, seed }))
+        act(&Responder::new(&zone, &self.store, Moment { unix_seconds: NOW, seed }))
     }
 
     pub(crate) fn step(&self, packet: &[u8], transport: Transport) -> Step {

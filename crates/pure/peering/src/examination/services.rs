@@ -10,7 +10,7 @@ use model::{
     peering::{FailingCheck, Finding, Misnamed, ServiceHealth, SickInstance, SickService},
     tenancy::{ALL_NAMESPACES, DEFAULT},
 };
-use state::{Answer, Query, Reader};
+use state::{Reader, query};
 use syntax::spelling::closest;
 
 use super::Facts;
@@ -74,12 +74,12 @@ pub(super) fn findings(reader: &Reader<'_>, facts: &Facts<'_>) -> Vec<Finding> {
 
 fn all_imported(reader: &Reader<'_>, facts: &Facts<'_>) -> Instances {
     let peering = &facts.row.peering;
-    let query = Query::Imported {
+    let query = query::ImportedInstances {
         partition: peering.partition.clone(),
         namespace: ALL_NAMESPACES.into(),
         peer: peering.name.clone(),
     };
-    let Answer::Imported(Some(instances)) = reader.answer(&query) else { return Instances::new() };
+    let Some(instances) = reader.query(&query) else { return Instances::new() };
     let mut all = Instances::new();
     for instance in instances.into_iter().filter(|one| one.service.kind.is_empty()) {
         let service = &instance.service;
@@ -158,10 +158,7 @@ fn nowhere(reader: &Reader<'_>, facts: &Facts<'_>, exported: &Instances) -> Opti
     let misnamed = |(name, _): (&QualifiedName, &Vec<CheckServiceNode>)| {
         let (scope, namespace) =
             (Scope::local(&facts.row.peering.partition), name.namespace.clone());
-        let there = match reader.answer(&Query::ServiceNames { scope, namespace }) {
-            Answer::ServiceNames(names) => names,
-            _ => BTreeMap::new(),
-        };
+        let there = reader.query(&query::ServiceList { scope, namespace });
         let candidates = there.keys().map(|name| &**name);
         let candidates =
             candidates.filter(|name| *name != CONSUL && !name.ends_with(SIDECAR_SUFFIX));
@@ -185,8 +182,9 @@ fn nobody_may_call(
     }
     let tenancy =
         Tenancy { partition: peering.partition.clone(), namespace: ALL_NAMESPACES.into() };
-    let query = Query::Entries { tenancy: tenancy.clone(), kind: "service-intentions".into() };
-    let Answer::Entries(entries) = reader.answer(&query) else { return None };
+    let query =
+        query::ConfigEntryList { tenancy: tenancy.clone(), kind: "service-intentions".into() };
+    let entries = reader.query(&query);
     let admitted = Admitted::of(entries.iter().map(|entry| &**entry), &peering.name);
     let is_closed = |name: &&QualifiedName| {
         let tenancy = Tenancy { namespace: name.namespace.clone(), ..tenancy.clone() };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::peering::Live;
 use serde_json::{Value, json};
-use state::{Answer, Command, Envelope, FORMAT, Query, Reply, RequestId};
+use state::{Command, Envelope, FORMAT, Reply, RequestId, query};
 
 use super::*;
 
@@ -91,8 +91,8 @@ impl World {
         line: Line,
         trouble: Option<&str>,
     ) -> Diagnosis {
-        let query = Query::Peering { partition: "default".into(), name: peer.into() };
-        let (Answer::Peering(Some(row)), ..) = self.store.answer(&query) else { panic!("{peer}") };
+        let query = query::PeeringGet { partition: "default".into(), name: peer.into() };
+        let Some(row) = self.store.query(&query) else { panic!("{peer}") };
         let mut row = Arc::unwrap_or_clone(row);
         row.peering.state = state;
         let ago = |seconds: u64| Timestamp::from_millis(NOW - seconds * 1_000);

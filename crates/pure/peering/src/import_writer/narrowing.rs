@@ -7,7 +7,7 @@ use model::{
     CheckServiceNode, HealthCheck, Indexed, NodeService, QualifiedName, Scope, Str,
     catalog::VIRTUAL_ADDRESS,
 };
-use state::{Answer, Command, ImportedService, Query, ServiceQuery, Store};
+use state::{Command, ImportedService, ServiceQuery, Store};
 
 use crate::import::qualified_name;
 
@@ -105,17 +105,14 @@ fn key_of(service: &ImportedService) -> QualifiedName {
 }
 
 fn stored(store: &Store, scope: &Scope, service: &ImportedService) -> Vec<CheckServiceNode> {
-    let query = Query::Service(ServiceQuery {
+    let query = ServiceQuery {
         scope: scope.clone(),
         namespace: service.namespace.clone(),
         name: service.name.clone(),
         connect: false,
         tags: Vec::new(),
-    });
-    match store.answer(&query) {
-        (Answer::Instances(rows), ..) => rows,
-        _ => Vec::new(),
-    }
+    };
+    store.query(&query)
 }
 
 /// The nodes that differ, if they are few enough.

@@ -2,7 +2,7 @@
 //! they would let it pass its services off as those of the other cluster.
 
 use model::{Str, peering::TrustBundle, tenancy::default_name};
-use state::{Answer, Query, Reader, Store};
+use state::{Reader, Store, query};
 
 /// Whose trust domain it is.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -30,10 +30,8 @@ pub(super) fn rival(bundle: &TrustBundle, id: &str, store: &Store) -> Option<Riv
     let others = others.iter().map(|row| &row.peering).filter(|peering| peering.partition == own);
     others.filter(|peering| &*peering.id != id && peering.state.is_live()).find_map(|peering| {
         let (partition, peer) = (peering.partition.clone(), peering.name.clone());
-        let query = Query::TrustBundle { partition, peer };
-        let Answer::TrustBundle(Some(other)) = Reader::new(store).answer(&query) else {
-            return None;
-        };
+        let query = query::TrustBundleGet { partition, peer };
+        let other = Reader::new(store).query(&query)?;
         let is_rival = claimed(&other.trust_domain) && !are_of_one_cluster(bundle, &other);
         let (peer, trust_domain) = (peering.name.clone(), trust_domain.clone());
         is_rival.then_some(Rival::Peer { peer, trust_domain })

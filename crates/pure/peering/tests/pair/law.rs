@@ -7,7 +7,7 @@ use std::sync::Arc;
 use model::catalog::CheckStatus;
 use model::tenancy::ALL_NAMESPACES;
 use model::{CheckServiceNode, Node, NodeService, PeeringState, QualifiedName, Scope, Str};
-use state::{Answer, Query, Reader, Store};
+use state::{Reader, Store, query};
 
 use crate::side::Side;
 use crate::world::World;
@@ -94,12 +94,11 @@ impl World {
 
 impl Side {
     fn bundle(&self) -> Option<Vec<String>> {
-        let query =
-            Query::TrustBundle { partition: self.partition.clone(), peer: self.peer_name.clone() };
-        match self.store.answer(&query).0 {
-            Answer::TrustBundle(bundle) => bundle.map(|bundle| bundle.root_pems.clone()),
-            other => panic!("wrong answer: {other:?}"),
-        }
+        let query = query::TrustBundleGet {
+            partition: self.partition.clone(),
+            peer: self.peer_name.clone(),
+        };
+        self.store.query(&query).map(|bundle| bundle.root_pems.clone())
     }
 }
 
@@ -134,8 +133,8 @@ fn key(service: &NodeService, node: &Node) -> String {
 }
 
 fn instances(store: &Store, scope: &Scope) -> Rows {
-    let query = Query::AllInstances { scope: scope.clone(), namespace: ALL_NAMESPACES.into() };
-    let Answer::Instances(rows) = store.answer(&query).0 else { panic!("wrong answer") };
+    let query = query::InstanceList { scope: scope.clone(), namespace: ALL_NAMESPACES.into() };
+    let rows = store.query(&query);
     let row = |row: &CheckServiceNode| {
         let checks: Vec<String> =
             row.checks.iter().map(|check| format!("{}={}", check.check_id, check.status)).collect();
@@ -145,8 +144,8 @@ fn instances(store: &Store, scope: &Scope) -> Rows {
 }
 
 fn imported_rows(side: &Side) -> Rows {
-    let query = Query::AllInstances { scope: scope(side), namespace: ALL_NAMESPACES.into() };
-    let Answer::Instances(rows) = side.store.answer(&query).0 else { panic!("wrong answer") };
+    let query = query::InstanceList { scope: scope(side), namespace: ALL_NAMESPACES.into() };
+    let rows = side.store.query(&query);
     let row = |row: &CheckServiceNode| {
         let check = match row.checks.as_slice() {
             [] => None,
@@ -223,10 +222,7 @@ fn exported_nodes(side: &Side) -> Rows {
 }
 
 fn nodes(side: &Side, scope: &Scope) -> Rows {
-    match side.store.answer(&Query::Nodes(scope.clone())).0 {
-        Answer::Nodes(nodes) => nodes.iter().map(node_row).collect(),
-        other => panic!("wrong answer: {other:?}"),
-    }
+    side.store.query(&query::NodeList { scope: scope.clone() }).iter().map(node_row).collect()
 }
 
 fn node_row(node: &Arc<Node>) -> (String, String) {
@@ -237,12 +233,12 @@ fn node_row(node: &Arc<Node>) -> (String, String) {
 }
 
 fn checks(store: &Store, scope: &Scope) -> Rows {
-    let query = Query::ChecksInState {
+    let query = query::ChecksInState {
         scope: scope.clone(),
         namespace: ALL_NAMESPACES.into(),
         state: "any".into(),
     };
-    let Answer::Checks(checks) = store.answer(&query).0 else { panic!("wrong answer") };
+    let checks = store.query(&query);
     let row = |check: &Arc<model::HealthCheck>| {
         let key = format!("{} {} {}", check.node, check.namespace, check.check_id);
         (key.to_lowercase(), format!("{} {}", check.service_id, check.status))

@@ -10,6 +10,7 @@ mod laws;
 mod laws_of_mesh;
 mod node_ids;
 mod prepared_queries;
+mod probe;
 mod service_exports;
 mod sessions;
 mod tenancies;
@@ -28,7 +29,7 @@ use model::{
 use serde_json::json;
 
 use super::*;
-use crate::{Answer, ImportedService, Query, RequestId, ServiceQuery};
+use crate::{ImportedService, RequestId, ServiceQuery, query};
 
 fn envelope(at: u64, command: Command) -> Envelope {
     Envelope { format: crate::FORMAT, now: at * 1_000, request_id: RequestId(at, 1), command }
@@ -116,14 +117,14 @@ fn import(id: &str, epoch: u64, name: &str, instances: Vec<CheckServiceNode>) ->
 }
 
 fn instances(store: &Store, scope: Scope, service: &str) -> Vec<(String, String)> {
-    let query = Query::Service(ServiceQuery {
+    let query = ServiceQuery {
         scope,
         namespace: "default".into(),
         name: service.into(),
         connect: false,
         tags: Vec::new(),
-    });
-    let Answer::Instances(rows) = store.answer(&query).0 else { panic!("wrong answer") };
+    };
+    let rows = store.query(&query);
     rows.iter().map(|row| (row.service.id.to_string(), row.status().to_string())).collect()
 }
 
@@ -135,12 +136,8 @@ fn a_retried_request_is_applied_once() {
     apply(&mut store, kv_put("a", "2"));
     let again = store.apply(3, &put);
     assert_eq!((again.reply, again.touched.len()), (Reply::Bool(true), 0));
-    let (Answer::Keys(keys), ..) =
-        store.answer(&Query::Kv { tenancy: Tenancy::default(), key: "a".into() })
-    else {
-        panic!("wrong answer")
-    };
-    assert_eq!(keys[0].value, b"2");
+    let key = store.query(&query::KvGet { tenancy: Tenancy::default(), key: "a".into() }).unwrap();
+    assert_eq!(key.value, b"2");
 }
 
 #[test]
@@ -150,10 +147,10 @@ fn a_refused_command_leaves_nothing_behind() {
         panic!("not a registration")
     };
     registration.checks[0].service_id = "other".into();
-    let before = store.answer(&Query::Nodes(Scope::default()));
+    let before = store.query_tracked(&query::NodeList { scope: Scope::default() });
     let applied = apply(&mut store, Command::Register(registration));
     assert!(matches!(applied.reply, Reply::Refused(Refusal::UnknownService { .. })));
-    assert_eq!(store.answer(&Query::Nodes(Scope::default())), before);
+    assert_eq!(store.query_tracked(&query::NodeList { scope: Scope::default() }), before);
 }
 
 /// peering/T-36
@@ -228,7 +225,7 @@ fn an_import_is_diffed_and_never_meets_local_rows() {
     let one = vec![instance("n1", "web", "web-1", "passing")];
     apply(&mut store, import("id-1", epoch, "web", one));
     assert_eq!(instances(&store, peer.clone(), "web"), [("web-1".into(), "passing".into())]);
-    let (Answer::Nodes(nodes), ..) = store.answer(&Query::Nodes(peer.clone())) else { panic!() };
+    let nodes = store.query(&query::NodeList { scope: peer.clone() });
     assert_eq!(nodes.len(), 1, "the node that became empty is gone");
 
     let retain = Command::RetainImported { id: "id-1".into(), epoch, services: Vec::new() };

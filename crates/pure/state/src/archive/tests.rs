@@ -34,9 +34,9 @@ fn archive(store: &Store) -> Vec<u8> {
 }
 
 fn keys(store: &Store) -> (Vec<String>, u64) {
-    let query = crate::Query::KvPrefix { tenancy: Tenancy::default(), prefix: "".into() };
-    let (answer, index, _) = store.answer(&query);
-    let crate::Answer::Keys(entries) = answer else { panic!("{answer:?}") };
+    let query = crate::query::KvList { tenancy: Tenancy::default(), prefix: "".into() };
+    let (entries, index, _) = store.query_tracked(&query);
+
     (entries.iter().map(|entry| entry.key.to_string()).collect(), index)
 }
 

@@ -12,7 +12,7 @@ use model::{
 use super::of_commands::{
     service_row, to_end_session, to_write_check, to_write_node, to_write_service,
 };
-use super::of_rows::Seen;
+use crate::query::AclVisible;
 use crate::{
     Store,
     keys::{check_key, service_key},
@@ -85,7 +85,7 @@ impl Store {
     pub fn sight_of(&self, operation: &TxnOperation, rights: &Authorizer) -> Sight {
         let (stored, asked) = match operation {
             TxnOperation::Kv(KvVerb::Get, entry) => {
-                return if entry.is_seen_with(rights) { Sight::Clear } else { Sight::Nothing };
+                return if entry.is_visible_to(rights) { Sight::Clear } else { Sight::Nothing };
             }
             TxnOperation::Node(CatalogVerb::Get, node) => {
                 let stored = self.find_node(&Scope::local(&node.partition), node);
@@ -106,7 +106,7 @@ impl Store {
             _ => return Sight::Clear,
         };
         let is_stored = stored.is_some();
-        match (stored.is_some_and(|row| row.is_seen_with(rights)), asked.is_seen_with(rights)) {
+        match (stored.is_some_and(|row| row.is_visible_to(rights)), asked.is_visible_to(rights)) {
             (true, _) => Sight::Clear,
             // The operation itself finds out that there is none.
             (false, true) if !is_stored => Sight::Clear,

@@ -8,7 +8,10 @@ use model::{
     acl::{AuthMethod, BindingRule, Grants, Link, Policy, Role, Token},
 };
 use serde::{Deserialize, Serialize};
-use state::{AclQuery, Answer, Query, Reader, TokenFilter};
+use state::{
+    Reader,
+    query::{self, TokenFilter},
+};
 
 use crate::page::{Acl, Noun, Opened};
 
@@ -87,55 +90,50 @@ impl Acls {
     ) -> Option<Self> {
         Some(match (acl.noun, &acl.open) {
             (Noun::Tokens, Opened::List) => {
-                let all = AclQuery::Tokens(place.clone(), TokenFilter::default());
-                Self::Tokens(tokens(reader, all, now))
+                let all =
+                    query::TokenList { tenancy: place.clone(), filter: TokenFilter::default() };
+                Self::Tokens(tokens(reader.query(&all), now))
             }
             (Noun::Tokens, Opened::New) => Self::Token(None, Choices::read(reader, place)),
             (Noun::Tokens, Opened::One(id)) => {
-                let token =
-                    tokens(reader, AclQuery::Token(place.clone(), id.clone()), now).pop()?;
+                let token = tokens(
+                    reader.query(&query::TokenGet { tenancy: place.clone(), accessor: id.clone() }),
+                    now,
+                )
+                .pop()?;
                 Self::Token(Some(token), Choices::read(reader, place))
             }
             (Noun::Policies, Opened::List) => Self::Policies(policies(reader, place)),
             (Noun::Policies, Opened::New) => Self::Policy(None, Holders::default()),
             (Noun::Policies, Opened::One(id)) => {
-                match ask(reader, AclQuery::Policy(place.clone(), id.clone())) {
-                    Answer::AclPolicies(mut found) => {
-                        let holders = Holders {
-                            roles: links(&roles(reader, place, id)),
-                            tokens: holders(reader, place, id, &"".into(), now),
-                        };
-                        Self::Policy(Some(found.pop()?), holders)
-                    }
-                    _ => return None,
-                }
+                let policy =
+                    reader.query(&query::PolicyGet { tenancy: place.clone(), id: id.clone() });
+                let holders = Holders {
+                    roles: links(&roles(reader, place, id)),
+                    tokens: holders(reader, place, id, &"".into(), now),
+                };
+                Self::Policy(Some(policy?), holders)
             }
             (Noun::Roles, Opened::List) => Self::Roles(roles(reader, place, &"".into())),
             (Noun::Roles, Opened::New) => {
                 Self::Role(None, Choices::read(reader, place), Holders::default())
             }
             (Noun::Roles, Opened::One(id)) => {
-                match ask(reader, AclQuery::Role(place.clone(), id.clone())) {
-                    Answer::AclRoles(mut found) => {
-                        let tokens = holders(reader, place, &"".into(), id, now);
-                        let holders = Holders { tokens, roles: Vec::new() };
-                        Self::Role(Some(found.pop()?), Choices::read(reader, place), holders)
-                    }
-                    _ => return None,
-                }
+                let role = reader.query(&query::RoleGet { tenancy: place.clone(), id: id.clone() });
+                let tokens = holders(reader, place, &"".into(), id, now);
+                let holders = Holders { tokens, roles: Vec::new() };
+                Self::Role(Some(role?), Choices::read(reader, place), holders)
             }
             (Noun::AuthMethods, Opened::List | Opened::New) => {
-                Self::AuthMethods(methods(reader.answer(&all_methods(place))))
+                Self::AuthMethods(methods(reader.query(&all_methods(place))))
             }
             (Noun::AuthMethods, Opened::One(name)) => {
-                let found = ask(reader, AclQuery::AuthMethod(place.clone(), name.clone()));
+                let found = reader
+                    .query(&query::AuthMethodGet { tenancy: place.clone(), name: name.clone() });
                 let method = methods(found).pop()?;
                 let (tenancy, method_name) = (place.clone(), method.name.clone());
-                let rules = AclQuery::BindingRules { tenancy, method: method_name };
-                match ask(reader, rules) {
-                    Answer::AclBindingRules(rules) => Self::AuthMethod(method, rules),
-                    _ => return None,
-                }
+                let rules = query::BindingRuleList { tenancy, method: method_name };
+                Self::AuthMethod(method, reader.query(&rules))
             }
         })
     }
@@ -154,7 +152,7 @@ impl Choices {
 impl Provider {
     /// Those who have no token yet must know where to get one: names of providers are no secret.
     pub(super) fn all(reader: &Reader<'_>, place: &Tenancy) -> Vec<Self> {
-        let methods = methods(reader.whole(&all_methods(place))).into_iter();
+        let methods = methods(reader.query_unfiltered(&all_methods(place))).into_iter();
         let of = |method: Arc<AuthMethod>| Self {
             name: match &*method.display_name {
                 "" => method.name.clone(),
@@ -188,33 +186,18 @@ impl From<&Token> for TokenRow {
     }
 }
 
-fn ask(reader: &Reader<'_>, query: AclQuery) -> Answer {
-    reader.answer(&Query::Acl(query))
-}
-
-fn tokens(reader: &Reader<'_>, query: AclQuery, now: Timestamp) -> Vec<TokenRow> {
-    match ask(reader, query) {
-        Answer::AclTokens(tokens) => {
-            let good = tokens.iter().filter(|token| !token.is_expired(now));
-            good.map(|token| TokenRow::from(&**token)).collect()
-        }
-        _ => Vec::new(),
-    }
+fn tokens(tokens: impl IntoIterator<Item = Arc<Token>>, now: Timestamp) -> Vec<TokenRow> {
+    let good = tokens.into_iter().filter(|token| !token.is_expired(now));
+    good.map(|token| TokenRow::from(&*token)).collect()
 }
 
 fn policies(reader: &Reader<'_>, place: &Tenancy) -> Vec<Arc<Policy>> {
-    match ask(reader, AclQuery::Policies(place.clone())) {
-        Answer::AclPolicies(policies) => policies,
-        _ => Vec::new(),
-    }
+    reader.query(&query::PolicyList { tenancy: place.clone() })
 }
 
 /// All roles, or those that have a policy.
 fn roles(reader: &Reader<'_>, place: &Tenancy, policy: &Str) -> Vec<Arc<Role>> {
-    match ask(reader, AclQuery::Roles { tenancy: place.clone(), policy: policy.clone() }) {
-        Answer::AclRoles(roles) => roles,
-        _ => Vec::new(),
-    }
+    reader.query(&query::RoleList { tenancy: place.clone(), policy: policy.clone() })
 }
 
 fn links(roles: &[Arc<Role>]) -> Vec<Link> {
@@ -231,19 +214,14 @@ fn holders(
 ) -> Vec<TokenRow> {
     let filter =
         TokenFilter { policy: policy.clone(), role: role.clone(), ..TokenFilter::default() };
-    tokens(reader, AclQuery::Tokens(place.clone(), filter), now)
+    tokens(reader.query(&query::TokenList { tenancy: place.clone(), filter }), now)
 }
 
-fn all_methods(place: &Tenancy) -> Query {
-    Query::Acl(AclQuery::AuthMethods(place.clone()))
+fn all_methods(place: &Tenancy) -> query::AuthMethodList {
+    query::AuthMethodList { tenancy: place.clone() }
 }
 
 /// The methods of an answer without their secrets, which are on no page.
-fn methods(answer: Answer) -> Vec<Arc<AuthMethod>> {
-    match answer {
-        Answer::AclAuthMethods(methods) => {
-            methods.iter().map(|method| Arc::new(method.redacted())).collect()
-        }
-        _ => Vec::new(),
-    }
+fn methods(methods: impl IntoIterator<Item = Arc<AuthMethod>>) -> Vec<Arc<AuthMethod>> {
+    methods.into_iter().map(|method| Arc::new(method.redacted())).collect()
 }

@@ -9,7 +9,7 @@ use model::{
     rights::{Access, Resource, Right},
 };
 use serde::{Deserialize, Serialize};
-use state::{Answer, Query, Reader};
+use state::{Reader, query};
 
 use super::{Effect, Rule};
 
@@ -131,10 +131,7 @@ impl PeerCallers {
 
 /// The entries that may match a destination, not filtered by ACLs.
 fn entries_to(reader: &Reader<'_>, service: &Service) -> Vec<Arc<ConfigEntry>> {
-    match reader.whole(&Query::IntentionsTo(vec![service.clone()])) {
-        Answer::Entries(entries) => entries,
-        _ => Vec::new(),
-    }
+    reader.query_unfiltered(&query::IntentionsTo { services: vec![service.clone()] })
 }
 
 fn matching<'e>(entries: &'e [Arc<ConfigEntry>], service: &Service) -> Vec<Intention<'e>> {
@@ -147,8 +144,8 @@ fn may_read(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> bool {
 
 /// The peers that a service is exported to, not filtered by ACLs.
 fn importing_peers(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> Vec<Str> {
-    let query = Query::Exported { partition: tenancy.partition.clone() };
-    let Answer::Exported(all) = reader.whole(&query) else { return Vec::new() };
+    let query = query::ExportedServices { partition: tenancy.partition.clone() };
+    let all = reader.query_unfiltered(&query);
     all.into_iter()
         .filter(|one| one.namespace == tenancy.namespace && one.service.eq_ignore_ascii_case(name))
         .flat_map(|one| one.consumers.peers)

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{CheckServiceNode, Scope, Str, Tenancy};
 use serde::{Deserialize, Serialize};
-use state::{Answer, Query, Reader};
+use state::{Reader, query};
 
 use super::{Health, PeerRow, ServiceRow};
 use crate::{
@@ -53,10 +53,7 @@ fn scopes(page: &Page, peers: &[PeerRow]) -> Vec<Scope> {
 }
 
 fn instances(reader: &Reader<'_>, scope: Scope, namespace: &Str) -> Vec<CheckServiceNode> {
-    match reader.answer(&Query::AllInstances { scope, namespace: namespace.clone() }) {
-        Answer::Instances(instances) => instances,
-        _ => Vec::new(),
-    }
+    reader.query(&query::InstanceList { scope, namespace: namespace.clone() })
 }
 
 /// All services that the page may show, ours first.
@@ -77,14 +74,12 @@ pub(super) fn services(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> V
 
 /// Who sees each service of the namespace.
 pub(super) fn consumers(reader: &Reader<'_>, tenancy: &Tenancy) -> BTreeMap<Str, BTreeSet<Str>> {
-    match reader.answer(&Query::Exported { partition: tenancy.partition.clone() }) {
-        Answer::Exported(all) => all
-            .into_iter()
-            .filter(|service| service.namespace == tenancy.namespace)
-            .map(|service| (service.service, service.consumers.peers))
-            .collect(),
-        _ => BTreeMap::new(),
-    }
+    reader
+        .query(&query::ExportedServices { partition: tenancy.partition.clone() })
+        .into_iter()
+        .filter(|service| service.namespace == tenancy.namespace)
+        .map(|service| (service.service, service.consumers.peers))
+        .collect()
 }
 
 /// All nodes that the page may show, ours first.
@@ -92,7 +87,7 @@ pub(super) fn nodes(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> Vec<
     let mut all = Vec::new();
     for scope in scopes(page, peers) {
         let namespace = &page.place.tenancy.namespace;
-        let Answer::Nodes(nodes) = reader.answer(&Query::Nodes(scope.clone())) else { continue };
+        let nodes = reader.query(&query::NodeList { scope: scope.clone() });
         let mut counts: BTreeMap<Str, (usize, usize)> = BTreeMap::new();
         for instance in instances(reader, scope.clone(), namespace) {
             let (all, failing) = counts.entry(instance.node.node.clone()).or_default();
@@ -101,15 +96,12 @@ pub(super) fn nodes(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> Vec<
         }
         let (namespace, state) = (namespace.clone(), "any".into());
         let mut worst: BTreeMap<Str, (Health, Str)> = BTreeMap::new();
-        if let Answer::Checks(checks) =
-            reader.answer(&Query::ChecksInState { scope, namespace, state })
-        {
-            for check in checks.iter().filter(|check| check.service_id.is_empty()) {
-                let found = (Health::of(&check.status), check.name.clone());
-                let worst = worst.entry(check.node.clone()).or_insert_with(|| found.clone());
-                if found.0 > worst.0 {
-                    *worst = found;
-                }
+        let checks = reader.query(&query::ChecksInState { scope, namespace, state });
+        for check in checks.iter().filter(|check| check.service_id.is_empty()) {
+            let found = (Health::of(&check.status), check.name.clone());
+            let worst = worst.entry(check.node.clone()).or_insert_with(|| found.clone());
+            if found.0 > worst.0 {
+                *worst = found;
             }
         }
         all.extend(nodes.iter().map(|node| {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::{ConfigEntry, Tenancy, tenancy::ALL_NAMESPACES};
-use state::{Answer, Query, Reader};
+use state::{Reader, query};
 
 use crate::place::Place;
 
@@ -11,8 +11,5 @@ use crate::place::Place;
 pub(super) fn intentions(reader: &Reader<'_>, place: &Place) -> Vec<Arc<ConfigEntry>> {
     let partition = place.tenancy.partition.clone();
     let tenancy = Tenancy { partition, namespace: ALL_NAMESPACES.into() };
-    match reader.answer(&Query::Entries { tenancy, kind: "service-intentions".into() }) {
-        Answer::Entries(entries) => entries,
-        _ => Vec::new(),
-    }
+    reader.query(&query::ConfigEntryList { tenancy, kind: "service-intentions".into() })
 }

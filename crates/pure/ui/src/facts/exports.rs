@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use model::{ConfigEntry, Scope, Str, Tenancy, config_entry::Consumer};
 use serde::{Deserialize, Serialize};
-use state::{Answer, Query, Reader};
+use state::{Reader, query};
 
 use super::intentions::names;
 use crate::{place::Place, url::element_id};
@@ -60,13 +60,13 @@ impl Exports {
         for name in [Str::from("*")].iter().chain(&known) {
             choices.insert((namespace.clone(), name.clone()), choice(namespace, name));
         }
-        let query = Query::Entry {
+        let query = query::ConfigEntryGet {
             tenancy: Tenancy::of_partition(partition),
             kind: "exported-services".into(),
             name: partition.clone(),
         };
         let (mut index, mut meta) = (0, BTreeMap::new());
-        if let Answer::Entry(Some(entry)) = reader.answer(&query)
+        if let Some(entry) = reader.query(&query)
             && let ConfigEntry::ExportedServices(entry) = &*entry
         {
             (index, meta) = (entry.modify_index, entry.meta.clone());

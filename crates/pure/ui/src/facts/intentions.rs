@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use model::{Scope, Str, catalog::SIDECAR_SUFFIX};
 use serde::{Deserialize, Serialize};
-use state::{Answer, Query, Reader};
+use state::{Reader, query};
 
 use super::{Rule, entries::intentions};
 use crate::{page::Draft, place::Place};
@@ -37,11 +37,9 @@ impl Intentions {
 /// The services that somebody may have a reason to name.
 pub(super) fn names(reader: &Reader<'_>, place: &Place, scope: Scope) -> BTreeSet<Str> {
     let namespace = place.tenancy.namespace.clone();
-    match reader.answer(&Query::ServiceNames { scope, namespace }) {
-        Answer::ServiceNames(names) => names
-            .into_keys()
-            .filter(|name| !name.ends_with(SIDECAR_SUFFIX) && &**name != "consul")
-            .collect(),
-        _ => BTreeSet::new(),
-    }
+    reader
+        .query(&query::ServiceList { scope, namespace })
+        .into_keys()
+        .filter(|name| !name.ends_with(SIDECAR_SUFFIX) && &**name != "consul")
+        .collect()
 }

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use model::{KvEntry, Session, Str};
 use serde::{Deserialize, Serialize};
-use state::{Answer, Listed, Query, Reader};
+use state::{
+    Reader,
+    query::{self, Listed},
+};
 
 use crate::{page::Topic, place::Place};
 
@@ -44,34 +47,27 @@ impl Keys {
     pub(super) fn read(reader: &Reader<'_>, place: &Place, topic: &Topic) -> Option<Self> {
         let (folder, open) = match topic {
             Topic::Key { key } => {
-                let query = Query::Kv { tenancy: place.tenancy.clone(), key: key.clone() };
-                let Answer::Keys(found) = reader.answer(&query) else { return None };
-                let entry = found.first()?;
+                let query = query::KvGet { tenancy: place.tenancy.clone(), key: key.clone() };
+                let entry = &reader.query(&query)?;
                 (folder_of(key).into(), Open::Key(entry.clone(), holder(reader, entry)))
             }
             Topic::NewKey { folder } => (folder.clone(), Open::New),
             Topic::Keys { folder } => (folder.clone(), Open::Nothing),
             _ => return None,
         };
-        let query = Query::KvListing {
+        let query = query::KvListKeys {
             tenancy: place.tenancy.clone(),
             prefix: folder.clone(),
             separator: "/".into(),
         };
-        let rows = match reader.answer(&query) {
-            Answer::Listed(listed) => rows(listed),
-            _ => Vec::new(),
-        };
+        let rows = rows(reader.query(&query));
         Some(Self { folder, rows, open })
     }
 }
 
 fn holder(reader: &Reader<'_>, entry: &KvEntry) -> Option<Arc<Session>> {
     let id = Some(&entry.session).filter(|id| !id.is_empty())?.clone();
-    match reader.answer(&Query::Session { tenancy: entry.tenancy(), id }) {
-        Answer::Sessions(found) => found.into_iter().next(),
-        _ => None,
-    }
+    reader.query(&query::SessionGet { tenancy: entry.tenancy(), id })
 }
 
 /// Up to the last slash that has something behind it.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{HealthCheck, Node as Row, NodeService, Session, Str};
 use serde::{Deserialize, Serialize};
-use state::{Answer, Query, Reader};
+use state::{Reader, query};
 
 use crate::place::Place;
 
@@ -24,20 +24,18 @@ pub struct Node {
 impl Node {
     pub(super) fn read(reader: &Reader<'_>, place: &Place, name: &Str) -> Option<Self> {
         let (scope, namespace) = (place.scope(), place.tenancy.namespace.clone());
-        let of_node =
-            Query::Node { scope: scope.clone(), namespace: namespace.clone(), node: name.clone() };
-        let Answer::Node(Some((node, services))) = reader.answer(&of_node) else { return None };
-        let of_checks = Query::ChecksOfNode { scope, namespace, node: name.clone() };
-        let checks = match reader.answer(&of_checks) {
-            Answer::Checks(checks) => checks,
-            _ => Vec::new(),
+        let of_node = query::NodeServices {
+            scope: scope.clone(),
+            namespace: namespace.clone(),
+            node: name.clone(),
         };
+        let (node, services) = reader.query(&of_node)?;
+        let of_checks = query::NodeChecks { scope, namespace, node: name.clone() };
+        let checks = reader.query(&of_checks);
         let of_sessions =
-            Query::SessionsOfNode { tenancy: place.tenancy.clone(), node: name.clone() };
-        let sessions = match reader.answer(&of_sessions) {
-            Answer::Sessions(sessions) if place.peer.is_empty() => sessions,
-            _ => Vec::new(),
-        };
+            query::NodeSessions { tenancy: place.tenancy.clone(), node: name.clone() };
+        let mut sessions = reader.query(&of_sessions);
+        sessions.retain(|_| place.peer.is_empty());
         Some(Self { node, services, checks, sessions })
     }
 }

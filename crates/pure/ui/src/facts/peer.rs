@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use model::{Scope, Str, Timestamp, intention::Service, tenancy::ALL_NAMESPACES};
 use serde::{Deserialize, Serialize};
-use state::{Answer, Query, Reader, exports::Exported};
+use state::{Reader, exports::Exported, query};
 
 use super::{PeerCallers, service_row::ServiceRow, sidecars::mesh_endpoints};
 use crate::{live::Live, place::Place, url::element_id};
@@ -56,15 +56,15 @@ impl Peer {
         name: &Str,
     ) -> Option<Self> {
         let partition = place.tenancy.partition.clone();
-        let query = Query::Peering { partition: partition.clone(), name: name.clone() };
-        let Answer::Peering(Some(stored)) = reader.answer(&query) else { return None };
+        let query = query::PeeringGet { partition: partition.clone(), name: name.clone() };
+        let stored = reader.query(&query)?;
         let row = live.over(&stored);
         let name = row.peering.name.clone();
         let namespace: Str = ALL_NAMESPACES.into();
-        let query = Query::Imported { partition, namespace, peer: name.clone() };
-        let imported = match reader.answer(&query) {
-            Answer::Imported(Some(instances)) => ServiceRow::summarise(&instances),
-            _ => Vec::new(),
+        let query = query::ImportedInstances { partition, namespace, peer: name.clone() };
+        let imported = match reader.query(&query) {
+            Some(instances) => ServiceRow::summarise(&instances),
+            None => Vec::new(),
         };
         Some(Self {
             meta: row.peering.meta.clone(),
@@ -80,13 +80,11 @@ impl Peer {
 
 fn exported(reader: &Reader<'_>, place: &Place, peer: &Str) -> Vec<ExportRow> {
     let partition = place.tenancy.partition.clone();
-    let Answer::Exported(all) = reader.answer(&Query::Exported { partition }) else {
-        return Vec::new();
-    };
+    let all = reader.query(&query::ExportedServices { partition });
     let is_in_mesh = |service: &Exported| {
         let scope = Scope::local(&place.tenancy.partition);
         let query = mesh_endpoints(scope, &service.namespace, &service.service);
-        matches!(reader.whole(&query), Answer::Instances(all) if !all.is_empty())
+        !reader.query_unfiltered(&query).is_empty()
     };
     let callers = |service: &Exported| {
         let mut tenancy = place.tenancy.clone();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use model::{CheckServiceNode, Str, intention::Service as Called};
 use serde::{Deserialize, Serialize};
-use state::{Answer, Query, Reader, ServiceQuery};
+use state::{Reader, ServiceQuery};
 
 use super::{
     Callers,
@@ -32,14 +32,14 @@ pub struct Service {
 
 impl Service {
     pub(super) fn read(reader: &Reader<'_>, place: &Place, name: &Str) -> Option<Self> {
-        let query = Query::Service(ServiceQuery {
+        let query = ServiceQuery {
             scope: place.scope(),
             namespace: place.tenancy.namespace.clone(),
             name: name.clone(),
             connect: false,
             tags: Vec::new(),
-        });
-        let Answer::Instances(instances) = reader.answer(&query) else { return None };
+        };
+        let instances = reader.query(&query);
         let exported_to = match place.peer.is_empty() {
             true => consumers(reader, &place.tenancy).remove(name).unwrap_or_default(),
             false => BTreeSet::new(),
@@ -50,10 +50,9 @@ impl Service {
             false => Callers::default(),
         };
         let query = mesh_endpoints(place.scope(), &place.tenancy.namespace, name);
-        let Answer::Instances(mut sidecars) = reader.answer(&query) else { return None };
+        let mut sidecars = reader.query(&query);
         let is_in_mesh = !sidecars.is_empty()
-            || !instances.is_empty()
-                && matches!(reader.whole(&query), Answer::Instances(all) if !all.is_empty());
+            || !instances.is_empty() && !reader.query_unfiltered(&query).is_empty();
         sidecars.retain(is_sidecar);
         let is_known = !(instances.is_empty() && exported_to.is_empty() && callers.rows.is_empty());
         let name = instances.first().map_or(name, |instance| &instance.service.service).clone();

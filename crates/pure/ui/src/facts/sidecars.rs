@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::{CheckServiceNode, Scope, Str, catalog::CONNECT_PROXY};
-use state::{Query, ServiceQuery};
+use state::ServiceQuery;
 
 /// Sidecar proxies of one cluster, by namespace, destination service and node, all in lower case.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ pub(super) fn is_sidecar(instance: &CheckServiceNode) -> bool {
 
 /// The query for all that accepts mesh connections for a service: sidecars, native instances and
 /// terminating gateways.
-pub(super) fn mesh_endpoints(scope: Scope, namespace: &Str, name: &Str) -> Query {
+pub(super) fn mesh_endpoints(scope: Scope, namespace: &Str, name: &Str) -> ServiceQuery {
     let (namespace, name) = (namespace.clone(), name.clone());
-    Query::Service(ServiceQuery { scope, namespace, name, connect: true, tags: Vec::new() })
+    ServiceQuery { scope, namespace, name, connect: true, tags: Vec::new() }
 }

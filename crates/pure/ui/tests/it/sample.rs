@@ -10,7 +10,7 @@ use model::{
     rights::{Authorizer, DefaultPolicy, Rules},
 };
 use serde_json::{Value, json};
-use state::{Answer, Command, Envelope, FORMAT, Query, Reply, RequestId, Store};
+use state::{Command, Envelope, FORMAT, Reply, RequestId, Store, query};
 use ui::{Facts, Live, Page, Shell, Visitor};
 
 pub(crate) const POLICY: &str = "1f0e9d8c-7b6a-4594-8372-615f4e3d2c1b";
@@ -227,10 +227,10 @@ impl Sample {
             true => Command::PeeringGenerate { peering, establishment: secret },
             false => Command::PeeringEstablish { peering, active: secret },
         });
-        let query = Query::Peering { partition: "default".into(), name: name.into() };
-        match self.store.answer(&query).0 {
-            Answer::Peering(Some(row)) => StoredPeering::clone(&row),
-            other => panic!("{other:?}"),
+        let query = query::PeeringGet { partition: "default".into(), name: name.into() };
+        match self.store.query(&query) {
+            Some(row) => StoredPeering::clone(&row),
+            None => panic!("no row"),
         }
     }
 

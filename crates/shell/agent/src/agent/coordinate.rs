@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use model::{Caller, Node, NodeCoordinate, coordinate::Coordinate};
 use server::Door;
-use state::{Answer, Command, Query};
+use state::{Command, query};
 
 /// Time until the coordinate is told first, as in official builds, and between two looks whether it
 /// is still known: it goes when somebody removes the node.
@@ -25,9 +25,9 @@ pub(crate) async fn keep(node: &Node, door: &Door) {
 
 fn is_known(node: &Node, door: &Door) -> bool {
     let (partition, node) = (node.partition.clone(), node.node.clone());
-    let query = Query::CoordinatesOfNode { partition, node };
-    let known = door.ask_at_hand(&Caller::Agent, &query);
-    matches!(known, Ok(Answer::Coordinates(rows)) if !rows.is_empty())
+    let query = query::NodeCoordinates { partition, node };
+    let known = door.query_stale(&Caller::Agent, &query);
+    known.is_ok_and(|rows| !rows.is_empty())
 }
 
 async fn tell(node: &Node, door: &Door) -> Result<(), server::RpcError> {

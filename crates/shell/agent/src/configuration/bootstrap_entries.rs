@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use model::{Caller, ConfigEntry, Str, Tenancy};
 use server::{Door, RpcError};
-use state::{Accepted, Answer, Command, Query, Refusal};
+use state::{Accepted, Command, Refusal, query};
 
 /// Time between two rounds of attempts.
 const RETRY: Duration = Duration::from_secs(1);
@@ -80,6 +80,6 @@ impl Waiting {
 fn is_there(command: &Command, door: &Door) -> bool {
     let Command::ConfigPut { tenancy, entry, .. } = command else { return false };
     let (kind, name) = (entry.kind().into(), entry.name().clone());
-    let query = Query::Entry { tenancy: tenancy.clone(), kind, name };
-    matches!(door.ask_at_hand(&Caller::Agent, &query), Ok(Answer::Entry(Some(_))))
+    let query = query::ConfigEntryGet { tenancy: tenancy.clone(), kind, name };
+    matches!(door.query_stale(&Caller::Agent, &query), Ok(Some(_)))
 }

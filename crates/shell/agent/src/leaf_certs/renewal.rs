@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use model::{Caller, Timestamp};
 use server::{Consistency, ReadOptions, RpcError};
-use state::Query;
+use state::query;
 
 use super::{Leaves, Slot};
 use crate::system::wall_clock::now;
@@ -32,7 +32,7 @@ pub(crate) async fn keep(leaves: &Leaves) {
         // Ends early when the roots change.
         let options =
             ReadOptions { min_index: seen, wait: pause.min(LOOK), consistency: Consistency::Stale };
-        match leaves.shared.door.ask(&Caller::Agent, &Query::Roots.into(), options).await {
+        match leaves.shared.door.query(&Caller::Agent, &query::CaRootsGet, options).await {
             Ok(read) => seen = read.index,
             Err(_) => tokio::time::sleep(PAUSE).await,
         }

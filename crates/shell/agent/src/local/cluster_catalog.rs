@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use model::{Caller, Scope, Str, Tenancy, central_config::KnownEntries, tenancy::ALL_NAMESPACES};
-use server::{Answer, Door, Question, ReadOptions, RpcError};
-use state::{Answer as Rows, Command, Query, Refusal};
+use server::{Door, ReadOptions, RpcError};
+use state::{Command, Refusal, query};
 
 use crate::local::{Catalog, CatalogRows, Written};
 
@@ -24,26 +24,18 @@ impl Catalog for CatalogDoor {
     async fn node_rows(&self, node: &str) -> Result<CatalogRows, String> {
         let scope = Scope::local(&self.partition);
         let (namespace, node) = (Str::from(ALL_NAMESPACES), Str::from(node));
-        let question = Question::from_iter([
-            Query::Node { scope: scope.clone(), namespace: namespace.clone(), node: node.clone() },
-            Query::ChecksOfNode { scope, namespace, node },
-        ]);
-        let read = self.door.ask(&Caller::Agent, &question, ReadOptions::AT_HAND).await;
-        let Answer::Several(rows) = read.map_err(|error| error.to_string())?.answer.into_answer()
-        else {
-            return Err("the store answered another question".to_owned());
-        };
-        let mut found = CatalogRows::default();
-        for rows in rows {
-            match rows {
-                Rows::Node(Some((row, services))) => {
-                    (found.node, found.services) = (Some(row), services);
-                }
-                Rows::Checks(checks) => found.checks = checks,
-                _ => {}
-            }
-        }
-        Ok(found)
+        let query = (
+            query::NodeServices {
+                scope: scope.clone(),
+                namespace: namespace.clone(),
+                node: node.clone(),
+            },
+            query::NodeChecks { scope, namespace, node },
+        );
+        let read = self.door.query(&Caller::Agent, &query, ReadOptions::STALE).await;
+        let (found, checks) = read.map_err(|error| error.to_string())?.result.into_value();
+        let (node, services) = found.unzip();
+        Ok(CatalogRows { node, services: services.unwrap_or_default(), checks })
     }
 
     async fn central_entries(
@@ -54,21 +46,13 @@ impl Catalog for CatalogDoor {
         let of_partition = |partition: &Str| {
             let tenancy = Tenancy::everywhere(partition);
             KnownEntries::KINDS
-                .map(|kind| Query::Entries { tenancy: tenancy.clone(), kind: kind.into() })
+                .map(|kind| query::ConfigEntryList { tenancy: tenancy.clone(), kind: kind.into() })
         };
-        let question = Question::from_iter(partitions.iter().flat_map(of_partition));
-        let options = ReadOptions { min_index: seen, wait: WAIT, ..ReadOptions::AT_HAND };
-        let read = self.door.ask(&Caller::Agent, &question, options).await;
+        let queries: Vec<_> = partitions.iter().flat_map(of_partition).collect();
+        let options = ReadOptions { min_index: seen, wait: WAIT, ..ReadOptions::STALE };
+        let read = self.door.query(&Caller::Agent, &queries, options).await;
         let read = read.map_err(|error| error.to_string())?;
-        let index = read.index;
-        let Answer::Several(rows) = read.answer.into_answer() else {
-            return Err("the store answered another question".to_owned());
-        };
-        let entries = rows.into_iter().flat_map(|rows| match rows {
-            Rows::Entries(entries) => entries,
-            _ => Vec::new(),
-        });
-        Ok((index, entries.collect()))
+        Ok((read.index, read.result.into_value().into_iter().flatten().collect()))
     }
 
     fn has_partition(&self) -> bool {

@@ -13,7 +13,7 @@ use model::{
     CheckStatus, Node, Scope, Str, Tenancy, central_config::KnownEntries, tenancy::default_name,
 };
 use serde_json::json;
-use state::{Answer, Command, Envelope, FORMAT, Query, Reply, RequestId, Store};
+use state::{Command, Envelope, FORMAT, Reply, RequestId, Store, query};
 
 use super::{Catalog, CatalogRows, Settings, Written};
 
@@ -95,19 +95,16 @@ impl TestCatalog {
         let store = self.store.lock().unwrap();
         let scope = Scope::local(&self.partition);
         let checks =
-            Query::ChecksOfNode { scope: scope.clone(), namespace: "*".into(), node: node.into() };
-        let (node, services) = match store
-            .0
-            .answer(&Query::Node { scope, namespace: "*".into(), node: node.into() })
-            .0
-        {
-            Answer::Node(Some((node, services))) => (Some(node), services),
-            _ => (None, Vec::new()),
+            query::NodeChecks { scope: scope.clone(), namespace: "*".into(), node: node.into() };
+        let (node, services) = match store.0.query(&query::NodeServices {
+            scope,
+            namespace: "*".into(),
+            node: node.into(),
+        }) {
+            Some((node, services)) => (Some(node), services),
+            None => (None, Vec::new()),
         };
-        match store.0.answer(&checks).0 {
-            Answer::Checks(checks) => CatalogRows { node, services, checks },
-            _ => CatalogRows { node, services, checks: Vec::new() },
-        }
+        CatalogRows { node, services, checks: store.0.query(&checks) }
     }
 }
 
@@ -128,9 +125,8 @@ impl Catalog for TestCatalog {
             for partition in partitions {
                 for kind in KnownEntries::KINDS {
                     let tenancy = Tenancy::everywhere(partition);
-                    let query = Query::Entries { tenancy, kind: kind.into() };
-                    let (answer, changed, _) = self.store.lock().unwrap().0.answer(&query);
-                    let Answer::Entries(rows) = answer else { panic!("{answer:?}") };
+                    let query = query::ConfigEntryList { tenancy, kind: kind.into() };
+                    let (rows, changed, _) = self.store.lock().unwrap().0.query_tracked(&query);
                     index = changed.max(index);
                     entries.extend(rows);
                 }

@@ -19,12 +19,17 @@ use std::{
 };
 
 use config::DnsConfig;
-use dns::{InvalidDomain, Moment, Resolved, Responder, Step, Transport, Unfinished, Wanted, Zone};
+use dns::{
+    InvalidDomain, Lookup, Moment, Resolved, Responder, Step, Transport, Unfinished, Wanted, Zone,
+};
 use metrics::Metrics;
 use model::{Caller, Str};
 use parking_lot::RwLock;
 use server::Door;
-use state::{Answer, Executed, Execution, NoQuery, Query};
+use state::{
+    Executed, Execution, ServiceQuery,
+    query::{self, NoQuery, Rows, StoreQuery},
+};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -70,8 +75,17 @@ pub(crate) struct Asking {
 }
 
 /// Answers from what this agent's store holds now. `None` if nobody is known by the agent's token.
-trait Source: Send + Sync {
-    fn ask(&self, query: &Query) -> Option<Answer>;
+trait Source:
+    TryLookup<ServiceQuery>
+    + TryLookup<query::IngressInstances>
+    + TryLookup<query::NodeList>
+    + TryLookup<query::NodeServices>
+    + TryLookup<query::NodeServicesByNameOrId>
+    + TryLookup<query::VirtualAddressGet>
+    + TryLookup<query::NamespaceGet>
+    + Send
+    + Sync
+{
     fn execute(&self, wanted: Execution) -> Option<Result<Executed, NoQuery>>;
 
     /// Whether the rate limit lets a request make this read.
@@ -122,24 +136,31 @@ pub(crate) fn serve(
     serve_answers(sockets, Box::new(asking), settings, tasks, stopping)
 }
 
+/// Runs queries of one type for a [`Source`]; `None` if the agent's token is unknown.
+trait TryLookup<Q: StoreQuery> {
+    fn try_lookup(&self, query: &Q) -> Option<Q::Rows>;
+}
+
+impl<Q: StoreQuery> TryLookup<Q> for Asking {
+    fn try_lookup(&self, query: &Q) -> Option<Q::Rows> {
+        let Self { door, tokens, .. } = self;
+        if !door.has_access_control() {
+            return door.query_stale(&Caller::ANONYMOUS, query).ok();
+        }
+        let caller = tokens.dns_caller();
+        door.identify(&caller).ok()?;
+        // A client without the right to see something is answered as if it did not exist.
+        Some(door.query_stale(&caller, query).unwrap_or_else(|_| Q::Rows::denied()))
+    }
+}
+
 impl Source for Asking {
     fn metrics(&self) -> Option<&Metrics> {
         Some(&self.metrics)
     }
 
-    fn ask(&self, query: &Query) -> Option<Answer> {
-        let Self { door, tokens, .. } = self;
-        if !door.has_access_control() {
-            return door.ask_at_hand(&Caller::ANONYMOUS, query).ok();
-        }
-        let caller = tokens.dns_caller();
-        door.identify(&caller).ok()?;
-        // A client without the right to see something is answered as if it did not exist.
-        Some(door.ask_at_hand(&caller, query).unwrap_or_else(|_| Answer::Nodes(Vec::new())))
-    }
-
     fn execute(&self, wanted: Execution) -> Option<Result<Executed, NoQuery>> {
-        self.door.execute_at_hand(&self.tokens.dns_caller(), wanted).ok()
+        self.door.execute_stale(&self.tokens.dns_caller(), &wanted).ok()
     }
 
     fn admits(&self, read: &'static str) -> bool {
@@ -171,12 +192,49 @@ fn serve_answers(
     Ok(Dns { shared })
 }
 
-/// The RPC that Consul makes for this lookup.
-const fn rpc_name(query: &Query) -> &'static str {
-    match query {
-        Query::Node { .. } => "Catalog.NodeServices",
-        Query::Nodes(_) => "Catalog.ListNodes",
-        _ => "Health.ServiceNodes",
+/// A query that DNS resolution runs.
+trait DnsQuery: StoreQuery {
+    /// The RPC that Consul makes for this lookup.
+    const RPC: &'static str = "Health.ServiceNodes";
+}
+
+impl DnsQuery for query::NodeServices {
+    const RPC: &'static str = "Catalog.NodeServices";
+}
+
+impl DnsQuery for query::NodeList {
+    const RPC: &'static str = "Catalog.ListNodes";
+}
+
+impl DnsQuery for ServiceQuery {}
+impl DnsQuery for query::IngressInstances {}
+impl DnsQuery for query::NodeServicesByNameOrId {}
+impl DnsQuery for query::VirtualAddressGet {}
+impl DnsQuery for query::NamespaceGet {}
+
+/// The reads of one DNS request, which count as one against the rate limit.
+struct RequestReads<'s> {
+    source: &'s (dyn Source + 'static),
+    admitted: OnceCell<bool>,
+    /// Cleared when a read fails, so that the response is an error rather than NXDOMAIN.
+    is_known: Cell<bool>,
+}
+
+impl RequestReads<'_> {
+    fn admit(&self, rpc: &'static str) -> Option<&(dyn Source + 'static)> {
+        self.admitted.get_or_init(|| self.source.admits(rpc)).then_some(self.source)
+    }
+}
+
+impl<Q: DnsQuery> Lookup<Q> for RequestReads<'_>
+where
+    dyn Source: TryLookup<Q>,
+{
+    fn lookup(&self, query: &Q) -> Q::Rows {
+        self.admit(Q::RPC).and_then(|source| source.try_lookup(query)).unwrap_or_else(|| {
+            self.is_known.set(false);
+            Q::Rows::denied()
+        })
     }
 }
 
@@ -236,16 +294,9 @@ impl Shared {
         sender: Sender,
         act: impl FnOnce(&Responder<'_>) -> T,
     ) -> T {
-        let (zone, is_known) = (self.zone(), Cell::new(true));
-        let admitted = OnceCell::new();
-        let source =
-            |read| admitted.get_or_init(|| self.source.admits(read)).then_some(&self.source);
-        let ask = |query: &Query| {
-            source(rpc_name(query)).and_then(|source| source.ask(query)).unwrap_or_else(|| {
-                is_known.set(false);
-                Answer::Nodes(Vec::new())
-            })
-        };
+        let (source, admitted) = (&*self.source, OnceCell::new());
+        let reads = RequestReads { source, admitted, is_known: Cell::new(true) };
+        let (zone, is_known) = (self.zone(), &reads.is_known);
         let execute = |wanted: &Wanted<'_>| {
             let execution = Execution {
                 partition: wanted.partition.into(),
@@ -257,12 +308,12 @@ impl Shared {
                 address: Some(wanted.subnet.unwrap_or(sender.address)),
                 seed: moment.seed,
             };
-            let found = source("PreparedQuery.Execute").and_then(|it| it.execute(execution));
+            let found = reads.admit("PreparedQuery.Execute").and_then(|it| it.execute(execution));
             is_known.set(is_known.get() && found.is_some());
             found?.ok()
         };
-        let responder = Responder::new(&zone, &ask, moment).executing(&execute);
-        act(&responder.failing_unless(&is_known))
+        let responder = Responder::new(&zone, &reads, moment).executing(&execute);
+        act(&responder.failing_unless(is_known))
     }
 
     fn moment() -> Moment {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::{Caller, Timestamp, autopilot::failure_tolerance, release::COMPATIBLE_VERSION};
-use state::{Answer, Query};
+use state::query;
 use tokio::runtime::Handle;
 
 use super::process::memory_bytes;
@@ -109,7 +109,7 @@ fn of_rows(agent: &Agent) -> Vec<Gauge> {
 fn of_certificates(agent: &Agent) -> Vec<Gauge> {
     let left = |end: Timestamp| end.0.saturating_sub(now().0).max(0) / 1_000_000_000;
     let mut gauges = Vec::new();
-    if let Ok(Answer::Roots(Some(roots))) = agent.door().ask_at_hand(&Caller::Agent, &Query::Roots)
+    if let Ok(Some(roots)) = agent.door().query_stale(&Caller::Agent, &query::CaRootsGet)
         && let Some(root) = roots.roots.iter().find(|root| root.active)
     {
         // The root itself signs.

@@ -7,25 +7,19 @@ use model::{
     tenancy::{ALL_PARTITIONS, DEFAULT},
 };
 use server::Door;
-use state::{Answer as Rows, Query};
+use state::query;
 
 use super::gauges::{Gauge, Labels};
 
 /// The gauges of all peerings; none where peering is off, or while nobody leads.
 pub(super) async fn peerings(door: &Door) -> Vec<Gauge> {
-    let query = Query::Peerings { partition: ALL_PARTITIONS.into() };
-    let question = query.into();
+    let query = query::PeeringList { partition: ALL_PARTITIONS.into() };
     // The agent asks for itself: metrics name the peers, and have a right of their own.
-    let options = server::ReadOptions::AT_HAND;
-    let Ok(answer) = door.ask(&Caller::Agent, &question, options).await else {
+    let options = server::ReadOptions::STALE;
+    let Ok(answer) = door.query(&Caller::Agent, &query, options).await else {
         return Vec::new();
     };
-    match answer.answer.answer() {
-        server::Answer::One(Rows::Peerings(rows)) => {
-            rows.iter().flat_map(|row| gauges(row, answer.now)).collect()
-        }
-        _ => Vec::new(),
-    }
+    answer.result.value().iter().flat_map(|row| gauges(row, answer.now)).collect()
 }
 
 fn gauges(row: &StoredPeering, now: Timestamp) -> Vec<Gauge> {

@@ -3,8 +3,8 @@
 use agent::Agent;
 use model::{Caller, CheckStatus::Passing, PeeringState, Scope};
 use product_tests::poll::PATIENCE;
-use server::{Question, ReadOptions, Server};
-use state::{Answer, Command, Query};
+use server::{ReadOptions, Server};
+use state::{Command, query};
 use tokio::time::Instant;
 
 use super::peering::{
@@ -135,20 +135,16 @@ async fn what_is_stored_of_a_peer_that_is_away_is_counted_after_a_restart() {
     two.shutdown().await;
 
     let two = home.start().await;
-    let query = Query::Peering { partition: "default".into(), name: "alpha".into() };
+    let query = query::PeeringGet { partition: "default".into(), name: "alpha".into() };
     let door = two.server().door();
-    let read = door.ask(&Caller::Server, &query.into(), ReadOptions::default()).await.unwrap();
-    let server::Answer::One(Answer::Peering(Some(row))) = read.answer.into_answer() else {
-        panic!("no peering")
-    };
+    let read = door.query(&Caller::Server, &query, ReadOptions::default()).await.unwrap();
+    let Some(row) = read.result.into_value() else { panic!("no peering") };
     assert_eq!(row.peering.stream_status.imported_services, ["web".into()]);
 
     // Each read of imported rows asks this: it must not count them.
-    let state = Question::PeerState(Scope::peer("default", "alpha"));
-    let read = door.ask(&Caller::Agent, &state, ReadOptions::default()).await.unwrap();
-    let server::Answer::PeerState(Some(short)) = read.answer.into_answer() else {
-        panic!("no peering")
-    };
+    let state = query::PeerState { scope: Scope::peer("default", "alpha") };
+    let read = door.query(&Caller::Agent, &state, ReadOptions::default()).await.unwrap();
+    let Some(short) = read.result.into_value() else { panic!("no peering") };
     assert_eq!(short.peering.state, PeeringState::Failing);
     assert!(short.live.is_some() && short.peering.stream_status.imported_services.is_empty());
     two.shutdown().await;

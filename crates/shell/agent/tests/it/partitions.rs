@@ -8,7 +8,7 @@ use model::{
 use product_tests::poll::PATIENCE;
 use serde_json::json;
 use server::{Establish, GenerateToken, ReadOptions, Server};
-use state::{Answer, Command, Query};
+use state::{Command, query};
 use tokio::time::Instant;
 
 use crate::peering::start;
@@ -66,18 +66,17 @@ async fn offer(server: &Server, tenancy: &Tenancy, id: &str, peer: &str) {
 /// Ids, with their namespaces, of everything that a partition imported from a peer. Waits until
 /// there are `count`.
 async fn imported(server: &Server, partition: &str, peer: &str, count: usize) -> Vec<String> {
-    let query =
-        Query::Imported { partition: partition.into(), namespace: "*".into(), peer: peer.into() };
+    let query = query::ImportedInstances {
+        partition: partition.into(),
+        namespace: "*".into(),
+        peer: peer.into(),
+    };
     let deadline = Instant::now() + PATIENCE;
     let mut min_index = 0;
     loop {
         let options = ReadOptions { min_index, wait: PATIENCE, ..ReadOptions::default() };
-        let read =
-            server.door().ask(&Caller::Server, &query.clone().into(), options).await.unwrap();
-        let server::Answer::One(Answer::Imported(rows)) = read.answer.answer() else {
-            panic!("wrong answer")
-        };
-        let rows = rows.iter().flatten();
+        let read = server.door().query(&Caller::Server, &query, options).await.unwrap();
+        let rows = read.result.value().iter().flatten();
         let ids: Vec<String> =
             rows.map(|row| format!("{}/{}", row.service.namespace, row.service.id)).collect();
         if ids.len() >= count {

@@ -9,7 +9,7 @@ use model::{
 use product_tests::{poll::PATIENCE, ports};
 use serde_json::json;
 use server::{Establish, GenerateToken, ReadOptions, RpcError, Server};
-use state::{Answer, Command, Query, ServiceQuery};
+use state::{Command, ServiceQuery, query};
 use tokio::time::Instant;
 use wire::peerstream::ExchangeSecretRequest;
 
@@ -85,22 +85,19 @@ pub(super) fn web_for(peer: &str) -> serde_json::Value {
 
 /// Waits, by blocking reads, until the imported instances of `web` are as expected.
 pub(super) async fn wait_for_web(server: &Server, peer: &str, expected: &[(&str, CheckStatus)]) {
-    let query = Query::Service(ServiceQuery {
+    let query = ServiceQuery {
         scope: Scope::peer("default", peer),
         namespace: "default".into(),
         name: "web".into(),
         connect: false,
         tags: Vec::new(),
-    });
+    };
     let deadline = Instant::now() + PATIENCE;
     let mut min_index = 0;
     loop {
         let options = ReadOptions { min_index, wait: PATIENCE, ..ReadOptions::default() };
-        let read =
-            server.door().ask(&Caller::Server, &query.clone().into(), options).await.unwrap();
-        let server::Answer::One(Answer::Instances(rows)) = read.answer.answer() else {
-            panic!("wrong answer")
-        };
+        let read = server.door().query(&Caller::Server, &query, options).await.unwrap();
+        let rows = read.result.value();
         let found: Vec<(&str, CheckStatus)> =
             rows.iter().map(|row| (&*row.service.id, row.status())).collect();
         if found == expected {
@@ -112,17 +109,12 @@ pub(super) async fn wait_for_web(server: &Server, peer: &str, expected: &[(&str,
 }
 
 pub(super) async fn wait_for_state(server: &Server, name: &str, expected: Option<PeeringState>) {
-    let query = Query::Peering { partition: "default".into(), name: name.into() };
+    let query = query::PeeringGet { partition: "default".into(), name: name.into() };
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let read = server
-            .door()
-            .ask(&Caller::Server, &query.clone().into(), ReadOptions::default())
-            .await
-            .unwrap();
-        let server::Answer::One(Answer::Peering(row)) = read.answer.into_answer() else {
-            panic!("wrong answer")
-        };
+        let read =
+            server.door().query(&Caller::Server, &query, ReadOptions::default()).await.unwrap();
+        let row = read.result.into_value();
         let state = row.map(|row| row.peering.state);
         if state == expected {
             return;

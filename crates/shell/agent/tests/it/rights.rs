@@ -8,7 +8,7 @@ use agent::Agent;
 use model::{Caller, Secret, Tenancy, acl::Token};
 use product_tests::poll::PATIENCE;
 use serde_json::{Value, json};
-use state::{AclCommand, AclQuery, Answer, Command, Query};
+use state::{AclCommand, Command, query};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -30,10 +30,10 @@ async fn closed(right: &str) -> Agent {
     let acl = "acl { enabled = true default_policy = \"deny\" }";
     let agent = start_with("dc1", &["-dns-port", &dns, "-grpc-port", &grpc, "-hcl", acl]).await;
     // The leader writes the two built-in policies a moment after its start.
-    let policies = Query::Acl(AclQuery::Policies(Tenancy::default()));
-    let stored = || agent.server().store().answer(&policies).0;
+    let policies = query::PolicyList { tenancy: Tenancy::default() };
+    let stored = || agent.server().store().query(&policies);
     let deadline = Instant::now() + PATIENCE;
-    while !matches!(stored(), Answer::AclPolicies(rows) if rows.len() == 2) {
+    while stored().len() != 2 {
         assert!(Instant::now() < deadline, "there are no built-in policies");
         tokio::task::yield_now().await;
     }

@@ -4,24 +4,20 @@ use std::sync::Arc;
 
 use model::{Caller, NodeService, Scope, catalog::Registration};
 use product_tests::poll::PATIENCE;
-use server::{Answer, Question, ReadOptions, Server};
-use state::{Answer as Rows, Command, Query, ServiceQuery};
+use server::{ReadOptions, Server};
+use state::{Command, ServiceQuery};
 use tokio::task::JoinSet;
 
 use crate::peering::start;
 
-fn question() -> Question {
-    Question::Store(query())
-}
-
-fn query() -> Query {
-    Query::Service(ServiceQuery {
+fn query() -> ServiceQuery {
+    ServiceQuery {
         scope: Scope::default(),
         namespace: "default".into(),
         name: "web".into(),
         connect: false,
         tags: Vec::new(),
-    })
+    }
 }
 
 async fn register(server: &Server, id: &str, port: u16) {
@@ -35,8 +31,7 @@ async fn register(server: &Server, id: &str, port: u16) {
     server.door().command(&Caller::Server, Command::Register(registration)).await.unwrap();
 }
 
-fn ports(answer: &Answer) -> Vec<u16> {
-    let Answer::One(Rows::Instances(rows)) = answer else { panic!("wrong answer") };
+fn ports(rows: &[model::CheckServiceNode]) -> Vec<u16> {
     rows.iter().map(|row| row.service.port).collect()
 }
 
@@ -47,7 +42,7 @@ async fn what_was_acknowledged_is_in_the_next_answer() {
     // Another reader asks all the time, so that there is always a shared answer that could be too
     // old.
     let asking = {
-        let (server, question) = (server.clone(), question());
+        let (server, question) = (server.clone(), query());
         tokio::spawn(async move {
             loop {
                 server.newest(&question);
@@ -57,9 +52,9 @@ async fn what_was_acknowledged_is_in_the_next_answer() {
     };
     for port in 1..300 {
         register(server, "web-1", port).await;
-        assert_eq!(ports(server.newest(&question()).answer()), [port]);
-        let at_hand = server.door().ask_at_hand(&Caller::ANONYMOUS, &query()).unwrap();
-        assert_eq!(ports(&Answer::One(at_hand)), [port]);
+        assert_eq!(ports(server.newest(&query()).value()), [port]);
+        let at_hand = server.door().query_stale(&Caller::ANONYMOUS, &query()).unwrap();
+        assert_eq!(ports(&at_hand), [port]);
     }
     asking.abort();
     agent.shutdown().await;
@@ -76,7 +71,7 @@ async fn an_answer_made_while_instances_come_is_not_kept_with_the_rows_of_an_old
         let (server, running) = (server.clone(), Arc::downgrade(&running));
         tokio::task::spawn_blocking(move || {
             while running.strong_count() > 0 {
-                server.newest(&question());
+                server.newest(&query());
             }
         })
     };
@@ -87,7 +82,7 @@ async fn an_answer_made_while_instances_come_is_not_kept_with_the_rows_of_an_old
         for (id, port) in [("web-000", number), (&*id, 1), (&*id, 2)] {
             register(server, id, port).await;
         }
-        if ports(server.newest(&question()).answer()).last() != Some(&2) {
+        if ports(server.newest(&query()).value()).last() != Some(&2) {
             missed.push(id);
         }
     }
@@ -102,7 +97,7 @@ async fn one_answer_is_made_and_encoded_for_all_readers_of_a_question() {
     let agent = start("dc1").await;
     let server = agent.server();
     register(server, "web-1", 1).await;
-    let (first, second) = (server.newest(&question()), server.newest(&question()));
+    let (first, second) = (server.newest(&query()), server.newest(&query()));
     assert!(Arc::ptr_eq(&first, &second));
     let mut made = 0;
     for shared in [&first, &second, &first] {
@@ -121,10 +116,10 @@ async fn one_answer_is_made_and_encoded_for_all_readers_of_a_question() {
     let watched = server.watched_keys();
     let mut readers = JoinSet::new();
     for _ in 0..200 {
-        let (server, question) = (server.clone(), question());
+        let (server, question) = (server.clone(), query());
         let options = ReadOptions { min_index: index, wait: PATIENCE, ..ReadOptions::default() };
         readers.spawn(async move {
-            server.door().ask(&Caller::Server, &question, options).await.unwrap()
+            server.door().query(&Caller::Server, &question, options).await.unwrap()
         });
     }
     for _ in 0..1_000 {
@@ -135,9 +130,9 @@ async fn one_answer_is_made_and_encoded_for_all_readers_of_a_question() {
     register(server, "web-2", 2).await;
     let mut answers = Vec::new();
     while let Some(read) = readers.join_next().await {
-        answers.push(read.unwrap().answer);
+        answers.push(read.unwrap().result);
     }
-    assert!(answers.iter().all(|shared| ports(shared.answer()) == [1, 2]));
+    assert!(answers.iter().all(|shared| ports(shared.value()) == [1, 2]));
     assert!(answers.windows(2).all(|two| Arc::ptr_eq(&two[0], &two[1])));
     agent.shutdown().await;
 }

@@ -5,7 +5,7 @@ use std::fs;
 use agent::{Agent, LoadError};
 use model::{Caller, Partition, Scope};
 use product_tests::{poll::PATIENCE, ports};
-use state::{Answer, Command, Query};
+use state::{Command, query};
 use tokio::time::Instant;
 
 /// Settings without listeners, and a port of its own for the server.
@@ -26,15 +26,13 @@ fn load(extra: &[&str]) -> Result<(config::AgentArgs, config::AgentConfig), Load
 /// The ids of the node's services and checks in a partition.
 fn rows(agent: &Agent, partition: &str) -> (Vec<String>, Vec<String>) {
     let (scope, node) = (Scope::local(partition), "n".into());
-    let query = Query::Node { scope: scope.clone(), namespace: "*".into(), node };
-    let services = match agent.server().store().answer(&query).0 {
-        Answer::Node(Some((_, services))) => services,
-        _ => Vec::new(),
+    let query = query::NodeServices { scope: scope.clone(), namespace: "*".into(), node };
+    let services = match agent.server().store().query(&query) {
+        Some((_, services)) => services,
+        None => Vec::new(),
     };
-    let query = Query::ChecksOfNode { scope, namespace: "*".into(), node: "n".into() };
-    let Answer::Checks(checks) = agent.server().store().answer(&query).0 else {
-        panic!("no checks")
-    };
+    let query = query::NodeChecks { scope, namespace: "*".into(), node: "n".into() };
+    let checks = agent.server().store().query(&query);
     (
         services.iter().map(|row| row.id.to_string()).collect(),
         checks.iter().map(|row| row.check_id.to_string()).collect(),
@@ -116,10 +114,8 @@ async fn an_agent_that_moves_to_another_partition_leaves_the_former_one() {
 
     let agent = start_in("dev", data_dir).await;
     until(&agent, |agent| rows(agent, "dev") == all && rows(agent, "ops") == none).await;
-    let nodes = Query::Nodes(Scope::local("ops"));
-    assert!(
-        matches!(agent.server().store().answer(&nodes).0, Answer::Nodes(nodes) if nodes.is_empty())
-    );
+    let nodes = query::NodeList { scope: Scope::local("ops") };
+    assert!(agent.server().store().query(&nodes).is_empty());
     agent.shutdown().await;
 
     let agent = start_in("default", data_dir).await;

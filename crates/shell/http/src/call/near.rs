@@ -1,10 +1,10 @@
 //! `?near=NODE`: the rows of the nearest nodes first.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use model::{Caller, Str, coordinate::Distances, prepared_query::NEAR_AGENT};
-use server::CachedAnswer;
-use state::{Answer as Rows, Query};
+use server::Encodings;
+use state::query;
 
 use crate::{call::Call, error::Failure, response::reply::Reply};
 
@@ -23,11 +23,8 @@ impl Near<'_> {
         // The order tells no more than that one node is nearer than another.
         let known = |node: &str| {
             let (partition, node) = (self.partition.clone(), node.into());
-            let query = Query::CoordinatesOfNode { partition, node };
-            match self.call.door().ask_at_hand(&Caller::Agent, &query) {
-                Ok(Rows::Coordinates(rows)) => rows,
-                _ => Vec::new(),
-            }
+            let query = query::NodeCoordinates { partition, node };
+            self.call.door().query_stale(&Caller::Agent, &query).unwrap_or_default()
         };
         let known: Vec<_> = nodes.into_iter().flat_map(known).collect();
         if let Some(distances) = Distances::new(&self.node, &known) {
@@ -52,12 +49,12 @@ impl Call {
     /// Like [`Self::shared_filtered`], for rows that may have an order of the request's own.
     pub(crate) async fn shared_unless_near(
         &self,
-        answer: &Arc<CachedAnswer>,
+        encodings: &Encodings,
         shape: &'static str,
         print: impl Future<Output = Result<Vec<u8>, Failure>>,
     ) -> Result<Reply, Failure> {
         match self.near()? {
-            None => self.shared_filtered(answer, shape, print).await,
+            None => self.shared_filtered(encodings, shape, print).await,
             Some(_) => Ok(Reply::encoded(print.await?.into())),
         }
     }

@@ -12,10 +12,10 @@ use model::{
     rights::{Access, Names, Resource, Right},
     tenancy::default_name,
 };
-use server::{Answer, Question};
+use state::query::PeerState;
 
 use crate::{
-    call::{Call, read::Read},
+    call::Call,
     error::Failure,
     response::{meta::Meta, reply::Reply},
 };
@@ -78,12 +78,9 @@ impl Call {
 
     async fn stored(&self, scope: &Scope) -> Result<Option<(Arc<StoredPeering>, Meta)>, Failure> {
         let request = self.read_request()?.at_once();
-        let question = Question::PeerState(scope.clone());
-        let Read { answer, meta } =
-            Box::pin(self.ask_as(&Caller::Agent, &question, request)).await?;
-        let Answer::PeerState(stored) = answer.into_answer() else {
-            return Err(Failure::mismatch());
-        };
+        let query = PeerState { scope: scope.clone() };
+        let (stored, meta) =
+            Box::pin(self.ask_as(&Caller::Agent, &query, request)).await?.into_parts();
         Ok(stored.map(|stored| (stored, meta)))
     }
 }

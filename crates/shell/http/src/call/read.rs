@@ -1,14 +1,15 @@
 //! Asking the query door on behalf of a request.
 
 use std::{
+    any::TypeId,
     hash::Hash,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use model::Caller;
-use server::{Answer, CachedAnswer, Consistency, Question, ReadAnswer};
-use state::{Answer as Rows, Query};
+use server::{CachedResult, Consistency, Encodings, QueryResult, RpcQuery};
+use state::query::MergeCentralConfig;
 
 use crate::{
     call::Call,
@@ -18,23 +19,17 @@ use crate::{
 };
 
 /// An answer of the query door, with its metadata.
-pub(crate) struct Read {
-    pub(crate) answer: Arc<CachedAnswer>,
+pub(crate) struct Read<T> {
+    pub(crate) answer: Arc<CachedResult<T>>,
     pub(crate) meta: Meta,
 }
 
-/// Takes the rows out of a [`Read`], and returns from the function if they are of another kind than
-/// expected.
-macro_rules! rows {
-    ($read:expr, $kind:ident) => {{
-        let $crate::call::read::Read { answer, meta } = $read;
-        match answer.into_answer() {
-            server::Answer::One(state::Answer::$kind(rows)) => (rows, meta),
-            _ => return Err($crate::error::Failure::mismatch()),
-        }
-    }};
+impl<T: Clone> Read<T> {
+    /// Takes the value, which is cloned only if other readers share it.
+    pub(crate) fn into_parts(self) -> (T, Meta) {
+        (self.answer.into_value(), self.meta)
+    }
 }
-pub(crate) use rows;
 
 impl Call {
     /// The options of the request that say how a read is to be answered.
@@ -43,35 +38,41 @@ impl Call {
     }
 
     /// Answers a query as the request wants it.
-    pub(crate) async fn read(&self, query: &Query) -> Result<Read, Failure> {
-        self.ask(&query.clone().into(), self.read_request()?).await
+    pub(crate) async fn read<Q: RpcQuery>(&self, query: &Q) -> Result<Read<Q::Output>, Failure> {
+        self.ask(query, self.read_request()?).await
     }
 
     /// Like [`Self::read`], for endpoints that tell how the answer was made.
-    pub(crate) async fn read_telling(&self, query: &Query) -> Result<Read, Failure> {
+    pub(crate) async fn read_telling<Q: RpcQuery>(
+        &self,
+        query: &Q,
+    ) -> Result<Read<Q::Output>, Failure> {
         let request = self.read_request()?;
-        let Read { answer, meta } = self.ask(&query.clone().into(), request).await?;
+        let Read { answer, meta } = self.ask(query, request).await?;
         Ok(Read { answer, meta: telling(meta, request) })
     }
 
     /// Like [`Self::read`], for endpoints that know `?cached`.
-    pub(crate) async fn read_cacheable(&self, query: &Query) -> Result<Read, Failure> {
+    pub(crate) async fn read_cacheable<Q: RpcQuery>(
+        &self,
+        query: &Q,
+    ) -> Result<Read<Q::Output>, Failure> {
         if !self.read_request()?.cached {
             return self.read_telling(query).await;
         }
-        self.read_cached(query, query).await
+        self.read_cached(query, (TypeId::of::<Q>(), query)).await
     }
 
     /// Answers a query from the store if this question was asked before, else as the request wants
     /// it.
-    pub(crate) async fn read_cached(
+    pub(crate) async fn read_cached<Q: RpcQuery>(
         &self,
-        query: &Query,
+        query: &Q,
         question: impl Hash,
-    ) -> Result<Read, Failure> {
+    ) -> Result<Read<Q::Output>, Failure> {
         let request = self.read_request()?;
         if self.api.questions().ask(question, Instant::now()) {
-            let Read { answer, meta } = self.ask(&query.clone().into(), request.by_store()).await?;
+            let Read { answer, meta } = self.ask(query, request.by_store()).await?;
             let age = Duration::from_millis(u64::try_from(meta.last_contact).unwrap_or(u64::MAX));
             if request.max_age.is_none_or(|most| age <= most) {
                 let cached = Some(Cached::Hit(age.as_secs()));
@@ -82,74 +83,68 @@ impl Call {
         Ok(Read { answer, meta: Meta { cached: Some(Cached::Miss), ..meta } })
     }
 
-    /// The query; with `?merge-central-config`, the one for proxies with all their settings.
-    pub(crate) fn configured(&self, query: Query) -> Query {
-        match self.params.has("merge-central-config") {
-            true => Query::Configured(Box::new(query)),
-            false => query,
+    /// Like [`Self::read_cacheable`], and honours `?merge-central-config`.
+    pub(crate) async fn read_merged<Q: RpcQuery>(
+        &self,
+        query: Q,
+    ) -> Result<Read<Q::Output>, Failure>
+    where
+        MergeCentralConfig<Q>: RpcQuery<Output = Q::Output>,
+    {
+        match self.merges_central_config() {
+            true => self.read_cacheable(&MergeCentralConfig(query)).await,
+            false => self.read_cacheable(&query).await,
         }
+    }
+
+    pub(crate) fn merges_central_config(&self) -> bool {
+        self.params.has("merge-central-config")
     }
 
     /// Answers a query at once, even if the request asks to wait: for rows that complete another
     /// answer.
-    pub(crate) async fn read_now(&self, query: &Query) -> Result<Read, Failure> {
-        self.ask(&query.clone().into(), self.read_request()?.at_once()).await
+    pub(crate) async fn read_now<Q: RpcQuery>(
+        &self,
+        query: &Q,
+    ) -> Result<Read<Q::Output>, Failure> {
+        self.ask(query, self.read_request()?.at_once()).await
     }
 
     /// Answers a question with these options.
-    pub(crate) async fn ask(
+    pub(crate) async fn ask<Q: RpcQuery>(
         &self,
-        question: &Question,
+        question: &Q,
         request: ReadRequest,
-    ) -> Result<Read, Failure> {
+    ) -> Result<Read<Q::Output>, Failure> {
         self.ask_as(&self.caller, question, request).await
     }
 
     /// Like [`Self::ask`], with the rights of another caller: the agent may look up rows that
     /// complete an answer, even if the client may not ask for them.
-    pub(crate) async fn ask_as(
+    pub(crate) async fn ask_as<Q: RpcQuery>(
         &self,
         caller: &Caller,
-        question: &Question,
+        question: &Q,
         request: ReadRequest,
-    ) -> Result<Read, Failure> {
+    ) -> Result<Read<Q::Output>, Failure> {
         let mut answer = self.answered(caller, question, request).await?;
         if request.max_stale.is_some_and(|bound| answer.last_contact > bound) {
             answer = self.answered(caller, question, request.by_leader()).await?;
         }
         let meta = Meta::of(&answer);
-        Ok(Read { answer: answer.answer, meta })
+        Ok(Read { answer: answer.result, meta })
     }
 
-    /// Answers a question that consists of several, as the request wants it. Returns the rows of
-    /// each, in their order.
-    pub(crate) async fn read_rows(
-        &self,
-        question: impl Into<Question>,
-        request: ReadRequest,
-    ) -> Result<(Vec<Rows>, Meta), Failure> {
-        let Read { answer, meta } = self.ask(&question.into(), request).await?;
-        match answer.into_answer() {
-            Answer::Several(rows) => Ok((rows, meta)),
-            Answer::One(rows) => Ok((vec![rows], meta)),
-            Answer::Executed(_)
-            | Answer::Plan(_)
-            | Answer::Callers(_)
-            | Answer::PeerState(_)
-            | Answer::Page(_) => Err(Failure::mismatch()),
-        }
-    }
-
-    async fn answered(
+    async fn answered<Q: RpcQuery>(
         &self,
         caller: &Caller,
-        question: &Question,
+        question: &Q,
         request: ReadRequest,
-    ) -> Result<ReadAnswer, Failure> {
+    ) -> Result<QueryResult<Q::Output>, Failure> {
         let options = request.options(rand::random());
         tokio::select! {
             biased;
-            answer = self.door().ask(caller, question, options) => Ok(answer?),
+            answer = self.door().query(caller, question, options) => Ok(answer?),
             () = self.api.stopping() => Err(Failure::shutting_down()),
         }
     }
@@ -158,34 +153,34 @@ impl Call {
 impl Call {
     /// 200 with the JSON that `print` makes of an answer, narrowed down and laid out as the request
     /// wants it. It is made once for all who ask for the same; `shape` names what `print` does.
-    pub(crate) fn shared(
+    pub(crate) fn shared<T>(
         &self,
-        answer: Arc<CachedAnswer>,
+        answer: &CachedResult<T>,
         shape: &'static str,
-        print: impl FnOnce(&Answer) -> Result<Vec<u8>, Failure>,
+        print: impl FnOnce(&T) -> Result<Vec<u8>, Failure>,
     ) -> Result<Reply, Failure> {
         let form = format!("{shape}{}", self.form());
         let body = answer.encoded(&form, print)?;
-        Ok(Reply::kept(body, answer, form))
+        Ok(Reply::kept(body, answer.encodings().clone(), form))
     }
 
     /// Like [`Self::shared`], where printing may wait for a filter. `print` is only awaited if no
     /// other reader has left its result.
     pub(crate) async fn shared_filtered(
         &self,
-        answer: &Arc<CachedAnswer>,
+        encodings: &Encodings,
         shape: &'static str,
         print: impl Future<Output = Result<Vec<u8>, Failure>>,
     ) -> Result<Reply, Failure> {
         let form = format!("{shape}{}", self.form());
-        let body = match answer.encoded(&form, |_| Err(())) {
-            Ok(cached) => cached,
-            Err(()) => {
+        let body = match encodings.get(&form) {
+            Some(cached) => cached,
+            None => {
                 let printed = print.await;
-                answer.encoded(&form, |_| printed)?
+                encodings.get_or_insert(&form, || printed)?
             }
         };
-        Ok(Reply::kept(body, Arc::clone(answer), form))
+        Ok(Reply::kept(body, encodings.clone(), form))
     }
 }
 

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use http::Request;
 use model::{Caller, Tenancy, tenancy::default_name};
-use state::{AclQuery, Answer, Query};
+use state::query;
 
 use crate::{
     api::HttpApi,
@@ -80,8 +80,8 @@ impl HttpApi {
     }
 
     fn has_token(&self, place: Tenancy, id: &str) -> bool {
-        let query = Query::Acl(AclQuery::Token(place, id.into()));
-        let found = self.agent().door().ask_at_hand(&Caller::Agent, &query);
-        matches!(found, Ok(Answer::AclTokens(tokens)) if !tokens.is_empty())
+        let query = query::TokenGet { tenancy: place, accessor: id.into() };
+        let found = self.agent().door().query_stale(&Caller::Agent, &query);
+        matches!(found, Ok(Some(_)))
     }
 }

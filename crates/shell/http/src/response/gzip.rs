@@ -42,8 +42,8 @@ pub(crate) fn compress(reply: &mut Reply) {
         return;
     }
     let packed = match &reply.kept {
-        Some(Kept { answer, form }) => {
-            answer.encoded(&format!("gzip {form}"), |_| packed(&reply.body, FOR_MANY))
+        Some(Kept { encodings, form }) => {
+            encodings.get_or_insert(&format!("gzip {form}"), || packed(&reply.body, FOR_MANY))
         }
         None => packed(&reply.body, FOR_ONE).map(Bytes::from),
     };

@@ -3,7 +3,7 @@
 
 use http::{HeaderMap, HeaderName, HeaderValue, header::AGE};
 use model::Timestamp;
-use server::{Consistency, ReadAnswer};
+use server::{Consistency, QueryResult};
 
 use crate::response::cached::Cached;
 
@@ -40,14 +40,14 @@ pub(crate) struct Meta {
 
 impl Meta {
     /// The metadata of an answer from the query door.
-    pub(crate) fn of(answer: &ReadAnswer) -> Self {
+    pub(crate) fn of<T>(answer: &QueryResult<T>) -> Self {
         Self {
             index: answer.index.max(1),
             known_leader: answer.known_leader,
             last_contact: answer.last_contact.as_millis(),
             at: answer.at,
             now: answer.now,
-            is_cut: answer.is_cut,
+            is_cut: answer.filtered_by_acls,
             consistency: None,
             cached: None,
         }

@@ -1,12 +1,12 @@
 //! What a handler answers: a status, headers, and a body with its type.
 
-use std::{convert::Infallible, io, sync::Arc};
+use std::{convert::Infallible, io};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header::CONTENT_TYPE};
 use http_body_util::{BodyExt, Either, Full, combinators::UnsyncBoxBody};
 use serde::Serialize;
-use server::{CachedAnswer, Identity};
+use server::{Encodings, Identity};
 
 use crate::{
     error::Failure,
@@ -63,8 +63,8 @@ pub(crate) struct Reply {
 /// A body that was printed once for all who ask the same.
 #[derive(Debug)]
 pub(crate) struct Kept {
-    /// The answer that it was printed from.
-    pub(crate) answer: Arc<CachedAnswer>,
+    /// The encodings of the result that the body was serialized from.
+    pub(crate) encodings: Encodings,
     /// Its name among the forms of the answer.
     pub(crate) form: String,
 }
@@ -96,8 +96,8 @@ impl Reply {
     }
 
     /// 200 with JSON that is kept with the answer that it was printed from.
-    pub(crate) fn kept(body: Bytes, answer: Arc<CachedAnswer>, form: String) -> Self {
-        Self { kept: Some(Kept { answer, form }), ..Self::encoded(body) }
+    pub(crate) fn kept(body: Bytes, encodings: Encodings, form: String) -> Self {
+        Self { kept: Some(Kept { encodings, form }), ..Self::encoded(body) }
     }
 
     /// 200 without a body, for a request that was carried out. The type is JSON's all the same, as

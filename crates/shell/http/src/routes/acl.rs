@@ -75,10 +75,10 @@ async fn delete(call: &Call, noun: &str, command: AclCommand) -> Result<Reply, F
 fn one<T: Serialize>(
     call: &Call,
     noun: &str,
-    found: &[Arc<T>],
+    found: Option<&Arc<T>>,
     meta: &Meta,
 ) -> Result<Reply, Failure> {
-    match found.first() {
+    match found {
         Some(object) => Ok(call.json(object)?.with_meta(meta)),
         None => {
             let text = format!("Requested {noun} does not exist: ACL not found");

@@ -2,7 +2,7 @@
 
 use agent::{Act, OwnToken};
 use model::{Scope, Secret, release::COMPATIBLE_VERSION, tenancy::ALL_NAMESPACES};
-use state::{Answer, Query};
+use state::query;
 
 use super::acl::require_acl;
 use crate::{
@@ -50,10 +50,9 @@ pub(super) async fn members(call: Call) -> Result<Reply, Failure> {
     let is_cut = own.is_some() && !is_seen;
     let mut members: Vec<Member> = own.into_iter().filter(|_| is_seen).collect();
     if !wan {
-        let absent = Query::AwaitedNodes { partition: call.scope().own_partition() };
-        if let Answer::Nodes(nodes) = call.door().ask_at_hand(&call.caller, &absent)? {
-            members.extend(nodes.iter().map(|node| Member::failed(node)));
-        }
+        let absent = query::AwaitedNodes { partition: call.scope().own_partition() };
+        let nodes = call.door().query_stale(&call.caller, &absent)?;
+        members.extend(nodes.iter().map(|node| Member::failed(node)));
     }
     let members = call.filtered(members, MEMBER).await?;
     Ok(call.json(&members)?.cut_for(&identity, is_cut))

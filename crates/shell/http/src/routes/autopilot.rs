@@ -2,11 +2,11 @@
 
 use http::{Method, StatusCode};
 use model::{AutopilotConfig, tolerant::Fields};
-use state::{Command, Query};
+use state::{Command, query};
 use syntax::strconv::quote;
 
 use crate::{
-    call::{Call, read::rows},
+    call::Call,
     error::Failure,
     response::reply::Reply,
     shape::autopilot::{Health, State},
@@ -18,7 +18,7 @@ pub(super) async fn configuration(call: Call) -> Result<Reply, Failure> {
     if call.method == Method::PUT {
         return set(&call).await;
     }
-    let (config, _) = rows!(call.read_now(&Query::Autopilot).await?, Autopilot);
+    let (config, _) = call.read_now(&query::AutopilotGet).await?.into_parts();
     let missing = || Failure::internal("autopilot config not initialized yet");
     call.json(&*config.ok_or_else(missing)?)
 }

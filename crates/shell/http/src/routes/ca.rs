@@ -7,13 +7,10 @@ use model::{
 };
 use serde_json::Value;
 use server::SetCa;
-use state::Query;
+use state::query;
 
 use crate::{
-    call::{
-        Call,
-        read::{Read, rows},
-    },
+    call::{Call, read::Read},
     error::Failure,
     request::decode::UNDECODABLE,
     response::{cached::Cached, reply::Reply},
@@ -33,13 +30,13 @@ struct Configure {
 /// `/v1/connect/ca/roots`
 pub(super) async fn roots(call: Call) -> Result<Reply, Failure> {
     require_connect(&call)?;
-    answer(&call, call.read(&Query::Roots).await?)
+    answer(&call, call.read(&query::CaRootsGet).await?)
 }
 
 /// `/v1/agent/connect/ca/roots`: always answered from this agent's own store.
 pub(super) async fn agent_roots(call: Call) -> Result<Reply, Failure> {
     require_connect(&call)?;
-    let mut read = call.ask(&Query::Roots.into(), call.read_request()?.by_store()).await?;
+    let mut read = call.ask(&query::CaRootsGet, call.read_request()?.by_store()).await?;
     let age = u64::try_from(read.meta.last_contact / 1_000).unwrap_or(u64::MAX);
     read.meta.cached = Some(Cached::Hit(age));
     answer(&call, read)
@@ -51,7 +48,7 @@ pub(super) async fn configuration(call: Call) -> Result<Reply, Failure> {
     if call.method == Method::PUT {
         return configure(&call).await;
     }
-    let (stored, _) = rows!(call.read_now(&Query::CaConfiguration).await?, CaConfiguration);
+    let (stored, _) = call.read_now(&query::CaConfigurationGet).await?.into_parts();
     call.json(&ca_configuration(stored.unwrap_or_default()))
 }
 
@@ -98,8 +95,8 @@ pub(super) fn require_connect(call: &Call) -> Result<(), Failure> {
     Err(Failure::internal("Connect must be enabled in order to use this endpoint"))
 }
 
-fn answer(call: &Call, read: Read) -> Result<Reply, Failure> {
-    let (roots, meta) = rows!(read, Roots);
+fn answer(call: &Call, read: Read<Option<CaRoots>>) -> Result<Reply, Failure> {
+    let (roots, meta) = read.into_parts();
     let none = || CaRoots {
         active_root_id: String::new(),
         trust_domain: String::new(),

@@ -6,15 +6,17 @@ use std::{
 };
 
 use http::StatusCode;
-use model::{CheckServiceNode, Node, NodeService, ServiceNode, Str, tenancy::ALL_NAMESPACES};
-use server::{Answer as Rows, Question};
-use state::{Answer, Command, Query, ServiceQuery};
+use model::{CheckServiceNode, Node, ServiceNode, Str, tenancy::ALL_NAMESPACES};
+use state::{
+    Command, ServiceQuery,
+    query::{self, NodeWithServices},
+};
 
 use crate::{
     call::{
         Call,
         near::Near,
-        read::{Read, rows, telling},
+        read::{Read, telling},
     },
     error::Failure,
     filter::fields::{NODE, NODE_SERVICE, SERVICE_NODE},
@@ -59,7 +61,7 @@ pub(super) async fn datacenters(call: Call) -> Result<Reply, Failure> {
 /// `/v1/catalog/nodes`
 pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
     let (scope, _) = call.scope().listed_rows()?;
-    let (mut nodes, meta) = rows!(call.read_telling(&Query::Nodes(scope)).await?, Nodes);
+    let (mut nodes, meta) = call.read_telling(&query::NodeList { scope }).await?.into_parts();
     let wanted = call.node_meta();
     nodes.retain(|node| wanted.matches(&node.meta));
     if let Some(near) = call.near()? {
@@ -72,23 +74,17 @@ pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
 /// `/v1/catalog/services`: names with the tags of their instances.
 pub(super) async fn services(call: Call) -> Result<Reply, Failure> {
     let (scope, namespace) = call.scope().listed_rows()?;
-    let query = Query::ServiceNames { scope: scope.clone(), namespace };
+    let query = query::ServiceList { scope: scope.clone(), namespace };
     if call.node_meta().is_empty() && call.params.value("filter").is_none() {
         let Read { answer, meta } = call.read_cacheable(&query).await?;
-        let reply = call.shared(answer, "names", |answer| match answer {
-            Rows::One(Answer::ServiceNames(names)) => call.printed(names),
-            _ => Err(Failure::mismatch()),
-        })?;
+        let reply = call.shared(&answer, "names", |names| call.printed(names))?;
         return finish(&call, reply, &meta).await;
     }
     // The question includes the nodes, since the answer depends on them: a blocked reader must wake
     // when one changes.
-    let question = Question::from_iter([query, Query::Nodes(scope)]);
+    let query = (query, query::NodeList { scope });
     let request = call.read_request()?;
-    let (answers, meta) = call.read_rows(question, request).await?;
-    let Some(Answer::Nodes(nodes)) = answers.into_iter().nth(1) else {
-        return Err(Failure::mismatch());
-    };
+    let ((_, nodes), meta) = call.ask(&query, request).await?.into_parts();
     let names = names_of(&kept_instances(&call, nodes).await?);
     finish(&call, call.json(&names)?, &telling(meta, request)).await
 }
@@ -101,17 +97,15 @@ async fn kept_instances(
     let wanted = call.node_meta();
     let (scope, namespace) = call.scope().listed_rows()?;
     nodes.retain(|node| wanted.matches(&node.meta));
-    let on = |node: &Arc<Node>| Query::Node {
+    let on = |node: &Arc<Node>| query::NodeServices {
         scope: scope.clone(),
         namespace: namespace.clone(),
         node: node.node.clone(),
     };
-    let question: Question = nodes.iter().map(on).collect();
-    let (answers, _) = call.read_rows(question, call.read_request()?.at_once()).await?;
+    let queries: Vec<_> = nodes.iter().map(on).collect();
+    let (found, _) = call.read_now(&queries).await?.into_parts();
     let mut instances = Vec::new();
-    for answer in answers {
-        let Answer::Node(found) = answer else { return Err(Failure::mismatch()) };
-        let Some((node, services)) = found else { continue };
+    for (node, services) in found.into_iter().flatten() {
         instances.extend(services.iter().map(|service| ServiceNode::new(&node, service)));
     }
     call.filtered(instances, SERVICE_NODE).await
@@ -138,15 +132,14 @@ pub(super) async fn connect(call: Call) -> Result<Reply, Failure> {
 
 async fn instances_of(call: &Call, connect: bool) -> Result<Reply, Failure> {
     let (scope, namespace) = call.scope().rows()?;
-    let query = Query::Service(ServiceQuery {
+    let query = ServiceQuery {
         scope,
         namespace,
         name: call.named(MISSING_SERVICE)?,
         connect,
         tags: call.params.all("tag").map(Str::from).collect(),
-    });
-    let query = call.configured(query);
-    let read = match call.read_cacheable(&query).await {
+    };
+    let read = match call.read_merged(query).await {
         // Unlike health, the catalog shows nothing instead of refusing, as officially.
         Err(failure) if connect && failure.status == StatusCode::FORBIDDEN => {
             return call.json::<[ServiceNode]>(&[]);
@@ -154,14 +147,9 @@ async fn instances_of(call: &Call, connect: bool) -> Result<Reply, Failure> {
         read => read?,
     };
     let Read { answer, meta } = read;
-    super::query_counters::count(call, super::query_counters::of_catalog(connect), answer.answer());
-    let print = async {
-        let Rows::One(Answer::Instances(instances)) = answer.answer() else {
-            return Err(Failure::mismatch());
-        };
-        printed(call, instances, call.near()?.as_ref()).await
-    };
-    let reply = call.shared_unless_near(&answer, "services", print).await?;
+    super::query_counters::count(call, super::query_counters::of_catalog(connect), answer.value());
+    let print = async { printed(call, answer.value(), call.near()?.as_ref()).await };
+    let reply = call.shared_unless_near(answer.encodings(), "services", print).await?;
     finish(call, reply, &meta).await
 }
 
@@ -182,7 +170,7 @@ async fn printed(
 
 /// `/v1/catalog/node/NAME`: `null` for a node that is not there.
 pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
-    let (found, meta) = read_node(&call, |query| query).await?;
+    let (found, meta) = read_node(&call, false).await?;
     let everywhere = &*call.scope().listed_tenancy()?.namespace == ALL_NAMESPACES;
     let body = found.map(|(node, services)| NodeServiceMap::new(node, services, everywhere));
     finish(&call, call.json(&body)?, &meta).await
@@ -190,19 +178,18 @@ pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
 
 /// `/v1/catalog/node-services/NAME`: both keys are `null` for a node that is not there.
 pub(super) async fn node_services(call: Call) -> Result<Reply, Failure> {
-    let (found, meta) = read_node(&call, |query| call.configured(query)).await?;
+    let (found, meta) = read_node(&call, call.merges_central_config()).await?;
     finish(&call, call.json(&NodeServiceList::new(found))?, &meta).await
 }
 
-type NodeWithServices = (Arc<Node>, Vec<Arc<NodeService>>);
-
-async fn read_node(
-    call: &Call,
-    wanted: impl FnOnce(Query) -> Query,
-) -> Result<(Option<NodeWithServices>, Meta), Failure> {
+async fn read_node(call: &Call, merge: bool) -> Result<(Option<NodeWithServices>, Meta), Failure> {
     let (scope, namespace) = call.scope().listed_rows()?;
-    let query = wanted(Query::NodeByNameOrId { scope, namespace, node: call.named(MISSING_NODE)? });
-    let (found, meta) = rows!(call.read_telling(&query).await?, Node);
+    let query = query::NodeServicesByNameOrId { scope, namespace, node: call.named(MISSING_NODE)? };
+    let read = match merge {
+        true => call.read_telling(&query::MergeCentralConfig(query)).await?,
+        false => call.read_telling(&query).await?,
+    };
+    let (found, meta) = read.into_parts();
     let found = match found {
         Some((node, services)) => Some((node, call.filtered(services, NODE_SERVICE).await?)),
         None => None,

@@ -7,12 +7,11 @@ use model::{
     ConfigEntry, Str, Tenancy,
     config_entry::{DecodeError, EntryKind, ExportedServices, KINDS, UnwritableKind},
 };
-use server::Question;
-use state::{Answer, Command, Query};
+use state::{Command, query};
 
 use super::exports;
 use crate::{
-    call::{Call, read::rows},
+    call::Call,
     error::Failure,
     filter::fields::SERVICE_DEFAULTS,
     request::{body, tenancy::InBody},
@@ -99,8 +98,8 @@ pub(super) async fn entry(call: Call) -> Result<Reply, Failure> {
 
 async fn get(call: &Call, kind: Str, name: Str) -> Result<Reply, Failure> {
     let text = format!("Config entry not found for {kind:?} / {name:?}");
-    let query = Query::Entry { tenancy: place_of(call, &kind)?, kind, name };
-    let (entry, meta) = rows!(call.read(&query).await?, Entry);
+    let query = query::ConfigEntryGet { tenancy: place_of(call, &kind)?, kind, name };
+    let (entry, meta) = call.read(&query).await?.into_parts();
     let reply = match entry {
         Some(entry) => call.json(&*entry)?,
         None => Failure::new(StatusCode::NOT_FOUND, text).into(),
@@ -115,8 +114,8 @@ async fn list(call: &Call, kind: Str) -> Result<Reply, Failure> {
             "filtering not supported for config entry kind={kind}"
         )));
     }
-    let query = Query::Entries { tenancy: listed(call, &kind)?, kind };
-    let (entries, meta) = rows!(call.read(&query).await?, Entries);
+    let query = query::ConfigEntryList { tenancy: listed(call, &kind)?, kind };
+    let (entries, meta) = call.read(&query).await?.into_parts();
     let entries = call.filtered(entries, SERVICE_DEFAULTS).await?;
     Ok(call.json(&entries)?.with_meta(&meta))
 }
@@ -133,15 +132,11 @@ fn listed(call: &Call, kind: &str) -> Result<Tenancy, Failure> {
 async fn list_all(call: &Call) -> Result<Reply, Failure> {
     let entries_of = |kind: &&str| {
         let tenancy = listed(call, kind)?;
-        Ok(Query::Entries { tenancy, kind: (*kind).into() })
+        Ok(query::ConfigEntryList { tenancy, kind: (*kind).into() })
     };
-    let queries: Question = KINDS.iter().map(entries_of).collect::<Result<_, Failure>>()?;
-    let (answers, meta) = call.read_rows(queries, call.read_request()?).await?;
-    let mut all: Vec<Arc<ConfigEntry>> = Vec::new();
-    for answer in answers {
-        let Answer::Entries(entries) = answer else { return Err(Failure::mismatch()) };
-        all.extend(entries);
-    }
+    let queries: Vec<_> = KINDS.iter().map(entries_of).collect::<Result<_, Failure>>()?;
+    let (entries, meta) = call.read(&queries).await?.into_parts();
+    let all: Vec<Arc<ConfigEntry>> = entries.into_iter().flatten().collect();
     Ok(call.json(&all)?.with_meta(&meta))
 }
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use http::StatusCode;
 use model::{NodeCoordinate, coordinate::Coordinate};
 use serde_json::json;
-use state::{Command, Query};
+use state::{Command, query};
 
 use crate::{
-    call::{Call, read::rows},
+    call::Call,
     error::Failure,
     request::decode::{UNDECODABLE, coordinate},
     response::reply::Reply,
@@ -32,8 +32,8 @@ pub(super) async fn datacenters(call: Call) -> Result<Reply, Failure> {
 /// `/v1/coordinate/nodes`
 pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
     require_coordinates(&call)?;
-    let query = Query::Coordinates { partition: call.partition()? };
-    let (rows, meta) = rows!(call.read(&query).await?, Coordinates);
+    let query = query::CoordinateList { partition: call.partition()? };
+    let (rows, meta) = call.read(&query).await?.into_parts();
     Ok(call.json(&in_segment(&call, rows))?.with_meta(&meta))
 }
 
@@ -41,8 +41,8 @@ pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
 pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
     require_coordinates(&call)?;
     let query =
-        Query::CoordinatesOfNode { partition: call.partition()?, node: call.rest.as_str().into() };
-    let (rows, meta) = rows!(call.read(&query).await?, Coordinates);
+        query::NodeCoordinates { partition: call.partition()?, node: call.rest.as_str().into() };
+    let (rows, meta) = call.read(&query).await?.into_parts();
     let rows = in_segment(&call, rows);
     let reply = match rows.is_empty() {
         true => Reply::bare(StatusCode::NOT_FOUND),

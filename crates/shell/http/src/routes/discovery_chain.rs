@@ -5,14 +5,9 @@ use std::collections::BTreeMap;
 
 use http::Method;
 use model::discovery_chain::{ChainRequest, NoChain, Overrides, ServiceId};
-use state::Query;
 
 use super::ca::require_connect;
-use crate::{
-    call::{Call, read::rows},
-    error::Failure,
-    response::reply::Reply,
-};
+use crate::{call::Call, error::Failure, response::reply::Reply};
 
 const UNDECODABLE: &str = "Request decoding failed: ";
 
@@ -35,8 +30,8 @@ pub(super) async fn chain(call: Call) -> Result<Reply, Failure> {
         other => other.into(),
     };
     let service = ServiceId { tenancy: call.tenancy()?, name };
-    let query = Query::Chain(ChainRequest { service, datacenter, overrides });
-    let (chain, meta) = rows!(call.read_cacheable(&query).await?, Chain);
+    let query = ChainRequest { service, datacenter, overrides };
+    let (chain, meta) = call.read_cacheable(&query).await?.into_parts();
     let chain = chain.map_err(|problem: NoChain| Failure::internal(problem.to_string()))?;
     Ok(call.json(&BTreeMap::from([("Chain", chain)]))?.with_meta(&meta))
 }

@@ -8,11 +8,11 @@ use model::{
     config_entry::ExportedServices,
     tenancy::{ALL_NAMESPACES, covers},
 };
-use server::{Clusters, Question, RowSet};
-use state::{Answer, Query, exports::Exported};
+use server::RpcQuery;
+use state::{exports::Exported, query};
 
 use crate::{
-    call::{Call, read::rows},
+    call::Call,
     error::Failure,
     response::{meta::Meta, reply::Reply},
     shape::{imported_service::ImportedService, ui_service::ServiceRow},
@@ -20,7 +20,7 @@ use crate::{
 
 /// `/v1/exported-services`
 pub(super) async fn exported(call: Call) -> Result<Reply, Failure> {
-    let (exported, meta) = read(&call, |partition| Query::Exported { partition }).await?;
+    let (exported, meta) = read(&call, |partition| query::ExportedServices { partition }).await?;
     Ok(call.json(&exported)?.with_meta(&meta))
 }
 
@@ -30,7 +30,7 @@ pub(super) async fn to_peer(call: Call) -> Result<Reply, Failure> {
     if peer.is_empty() {
         return Err(Failure::internal("must provide PeerName"));
     }
-    let query = |partition| Query::ExportedTo { partition, peer: peer.into() };
+    let query = |partition| query::ExportedToPeer { partition, peer: peer.into() };
     let (exported, meta) = read(&call, query).await?;
     let rows: Vec<ServiceRow> =
         exported.iter().map(|service| ServiceRow::exported(service, call.datacenter())).collect();
@@ -41,35 +41,29 @@ pub(super) async fn to_peer(call: Call) -> Result<Reply, Failure> {
 /// reason to say anything: the entry is written.
 pub(super) async fn without_effect(call: &Call, entry: &ExportedServices) -> Vec<String> {
     let partition = entry.tenancy.partition().clone();
-    let queries: Question = [
-        Query::ServiceNames { scope: Scope::local(&partition), namespace: ALL_NAMESPACES.into() },
-        Query::Peerings { partition },
-    ]
-    .into_iter()
-    .collect();
+    let queries = (
+        query::ServiceList { scope: Scope::local(&partition), namespace: ALL_NAMESPACES.into() },
+        query::PeeringList { partition },
+    );
     let Ok(request) = call.read_request() else { return Vec::new() };
-    let Ok((answers, meta)) = call.read_rows(queries, request.at_once()).await else {
-        return Vec::new();
-    };
+    let Ok(read) = call.ask(&queries, request.at_once()).await else { return Vec::new() };
+    let ((services, peerings), meta) = read.into_parts();
     // What the client may not see is not missing.
     if meta.is_cut {
         return Vec::new();
     }
-    let [Answer::ServiceNames(services), Answer::Peerings(peerings)] = answers.as_slice() else {
-        return Vec::new();
-    };
     let services: Vec<&str> = services.keys().map(|name| &**name).collect();
     let peers: Vec<&str> = peerings.iter().map(|stored| &*stored.peering.name).collect();
     entry.without_effect(&services, &peers)
 }
 
 /// What the partition exports, or with `?ns=` one of its namespaces.
-async fn read(
+async fn read<Q: RpcQuery<Output = Vec<Exported>>>(
     call: &Call,
-    query: impl FnOnce(Str) -> Query,
+    query: impl FnOnce(Str) -> Q,
 ) -> Result<(Vec<Exported>, Meta), Failure> {
     let Tenancy { partition, namespace } = call.scope().partition_wide()?;
-    let (mut exported, meta) = rows!(call.read(&query(partition)).await?, Exported);
+    let (mut exported, meta) = call.read(&query(partition)).await?.into_parts();
     exported.retain(|service| covers(&namespace, &service.namespace));
     Ok((exported, meta))
 }
@@ -79,29 +73,25 @@ async fn read(
 pub(super) async fn imported(call: Call) -> Result<Reply, Failure> {
     call.door().require_peering()?;
     let Tenancy { partition, namespace } = call.scope().partition_wide()?;
-    let (of, rows) = (Clusters::Peers, RowSet::Imported);
-    let question = Question::Catalogs { of, partition: partition.clone(), namespace, rows };
-    let (answers, meta) = call.read_rows(question, call.read_request()?).await?;
+    let query = query::AllImportedInstances { partition: partition.clone(), namespace };
+    let (instances, meta) = call.read(&query).await?.into_parts();
     // Who sees the services of a peer may know where they are from.
-    let query = Query::Peerings { partition: partition.clone() }.into();
+    let query = query::PeeringList { partition: partition.clone() };
     let read = call.ask_as(&Caller::Agent, &query, call.read_request()?.at_once()).await?;
-    let (peers, _) = rows!(read, Peerings);
+    let (peers, _) = read.into_parts();
     let mut rows: BTreeSet<ImportedService> = BTreeSet::new();
-    for answer in answers {
-        let Answer::Imported(instances) = answer else { return Err(Failure::mismatch()) };
-        for instance in instances.into_iter().flatten() {
-            let name = &instance.service.peer_name;
-            let mut known = peers.iter().map(|stored| &stored.peering);
-            let peer = known.find(|peer| peer.name.eq_ignore_ascii_case(name));
-            if let Some(peer) = peer.filter(|_| instance.service.kind.is_empty()) {
-                rows.insert(ImportedService {
-                    service: instance.service.service.clone(),
-                    partition: partition.clone(),
-                    namespace: instance.service.namespace.clone(),
-                    source_peer: peer.name.clone(),
-                    source_partition: peer.remote.partition.clone(),
-                });
-            }
+    for instance in instances {
+        let name = &instance.service.peer_name;
+        let mut known = peers.iter().map(|stored| &stored.peering);
+        let peer = known.find(|peer| peer.name.eq_ignore_ascii_case(name));
+        if let Some(peer) = peer.filter(|_| instance.service.kind.is_empty()) {
+            rows.insert(ImportedService {
+                service: instance.service.service.clone(),
+                partition: partition.clone(),
+                namespace: instance.service.namespace.clone(),
+                source_peer: peer.name.clone(),
+                source_partition: peer.remote.partition.clone(),
+            });
         }
     }
     Ok(call.json(&rows)?.with_meta(&meta))

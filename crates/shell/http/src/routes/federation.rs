@@ -12,10 +12,10 @@ use model::{
 };
 use serde::Serialize;
 use serde_json::json;
-use state::Query;
+use state::query;
 
 use crate::{
-    call::{Call, read::rows},
+    call::Call,
     error::Failure,
     response::{meta::Meta, reply::Reply},
 };
@@ -74,6 +74,6 @@ async fn own(call: &Call) -> Result<(FederationState, Meta), Failure> {
 }
 
 async fn read(call: &Call) -> Result<(Vec<CheckServiceNode>, Meta), Failure> {
-    let query = Query::OfKind { scope: Scope::default(), kind: MESH_GATEWAY.into() };
-    Ok(rows!(call.read(&query).await?, Instances))
+    let query = query::InstancesOfKind { scope: Scope::default(), kind: MESH_GATEWAY.into() };
+    Ok(call.read(&query).await?.into_parts())
 }

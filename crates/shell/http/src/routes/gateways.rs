@@ -7,12 +7,11 @@ use model::{
     intention::{Intention as Written, Service, sorted, unsorted},
     rights::{Access, Names, Resource, Right},
 };
-use server::{Question, RowSet};
-use state::{Answer, Query};
+use state::query;
 
-use super::ui_rows::{Rows, finish};
+use super::ui_rows::finish;
 use crate::{
-    call::{Call, read::rows},
+    call::Call,
     error::Failure,
     response::reply::Reply,
     shape::{intention::Intention, ui_service::behind_gateway},
@@ -22,7 +21,7 @@ const MISSING_GATEWAY: &str = "Missing gateway name";
 
 /// `/v1/catalog/gateway-services/NAME`
 pub(super) async fn services(call: Call) -> Result<Reply, Failure> {
-    let (services, meta) = rows!(call.read_telling(&behind(&call)?).await?, GatewayServices);
+    let (services, meta) = call.read_telling(&behind(&call)?).await?.into_parts();
     Ok(call.json(&services)?.with_meta(&meta))
 }
 
@@ -31,10 +30,9 @@ pub(super) async fn services(call: Call) -> Result<Reply, Failure> {
 pub(super) async fn service_rows(call: Call) -> Result<Reply, Failure> {
     let partition = call.partition()?;
     let everywhere = Tenancy::everywhere(&partition).namespace;
-    let instances = RowSet::Instances.of(&Scope::local(&partition), &everywhere);
-    let question = Question::from_iter([behind(&call)?].into_iter().chain(instances));
-    let (answers, meta) = call.read_rows(question, call.read_request()?).await?;
-    let Rows { instances, mut gateways, .. } = Rows::of(answers)?;
+    let instances = query::InstanceList { scope: Scope::local(&partition), namespace: everywhere };
+    let ((mut gateways, instances), meta) =
+        call.read(&(behind(&call)?, instances)).await?.into_parts();
     // Only who sees all nodes can be told that a service has no instance.
     let (resource, tenancy) = (Resource::Node, Tenancy::of_partition(&partition));
     let all_nodes = Right { resource, access: Access::Read, names: Names::Every, tenancy };
@@ -54,13 +52,8 @@ pub(super) async fn service_rows(call: Call) -> Result<Reply, Failure> {
 /// intention once.
 pub(super) async fn intentions(call: Call) -> Result<Reply, Failure> {
     let everywhere = Tenancy::everywhere(&call.partition()?);
-    let question = Question::from_iter([behind(&call)?, Query::Intentions(everywhere)]);
-    let (answers, meta) = call.read_rows(question, call.read_request()?).await?;
-    let Ok([Answer::GatewayServices(services), Answer::Entries(entries)]) =
-        <[Answer; 2]>::try_from(answers)
-    else {
-        return Err(Failure::mismatch());
-    };
+    let query = (behind(&call)?, query::IntentionList { tenancy: everywhere });
+    let ((services, entries), meta) = call.read(&query).await?.into_parts();
     let services: Vec<Service> = services.into_iter().map(called).collect();
     let all = unsorted(entries.iter().map(|entry| &**entry));
     let is_meant = |one: &Written<'_>| services.iter().any(|service| one.is_to(service));
@@ -69,9 +62,9 @@ pub(super) async fn intentions(call: Call) -> Result<Reply, Failure> {
     Ok(call.json(&printed)?.with_meta(&meta))
 }
 
-fn behind(call: &Call) -> Result<Query, Failure> {
+fn behind(call: &Call) -> Result<query::GatewayServices, Failure> {
     let gateway: Str = call.named(MISSING_GATEWAY)?;
-    Ok(Query::GatewayServices { tenancy: call.tenancy()?, gateway })
+    Ok(query::GatewayServices { tenancy: call.tenancy()?, gateway })
 }
 
 fn called(row: GatewayService) -> Service {

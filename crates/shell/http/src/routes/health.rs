@@ -3,15 +3,10 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use model::{CheckServiceNode, CheckStatus, HealthCheck, Str, Tenancy};
-use server::Answer;
-use state::{Answer as Rows, Query, ServiceQuery};
+use state::{ServiceQuery, query};
 
 use crate::{
-    call::{
-        Call,
-        near::Near,
-        read::{Read, rows},
-    },
+    call::{Call, near::Near, read::Read},
     error::Failure,
     filter::fields::{CHECK_SERVICE_NODE, HEALTH_CHECK},
     response::reply::Reply,
@@ -40,10 +35,10 @@ pub(super) async fn connect(call: Call) -> Result<Reply, Failure> {
 async fn imported(call: &Call) -> Result<Reply, Failure> {
     let peer: Str = call.peer().into();
     let Tenancy { partition, namespace } = call.scope().partition_wide()?;
-    let query = Query::Imported { partition, namespace, peer: peer.clone() };
+    let query = query::ImportedInstances { partition, namespace, peer: peer.clone() };
     // Before and after the read, which may wait for minutes.
     call.require_active_peer().await?;
-    let (instances, meta) = rows!(call.read_telling(&query).await?, Imported);
+    let (instances, meta) = call.read_telling(&query).await?.into_parts();
     let Some(mut instances) = instances else {
         return Err(Failure::not_found(format!("Peering not found for {peer:?}")));
     };
@@ -63,26 +58,26 @@ async fn imported(call: &Call) -> Result<Reply, Failure> {
 pub(super) async fn ingress(call: Call) -> Result<Reply, Failure> {
     refuse_sameness_groups(&call)?;
     let service = call.named(MISSING_SERVICE)?;
-    answered(&call, Query::Ingress { tenancy: call.tenancy()?, service }).await
+    let query = query::IngressInstances { tenancy: call.tenancy()?, service };
+    answered(&call, super::query_counters::OF_INGRESS, call.read_merged(query).await?).await
 }
 
 async fn instances_of(call: &Call, name: Str, connect: bool) -> Result<Reply, Failure> {
     let (scope, namespace) = call.scope().rows()?;
     let tags = call.params.all("tag").map(Str::from).collect();
-    answered(call, Query::Service(ServiceQuery { scope, namespace, name, connect, tags })).await
+    let read = call.read_merged(ServiceQuery { scope, namespace, name, connect, tags }).await?;
+    answered(call, super::query_counters::of_health(connect), read).await
 }
 
-async fn answered(call: &Call, query: Query) -> Result<Reply, Failure> {
-    let counted = super::query_counters::of_health(&query);
-    let Read { answer, meta } = call.read_cacheable(&call.configured(query)).await?;
-    super::query_counters::count(call, counted, answer.answer());
-    let print = async {
-        let Answer::One(Rows::Instances(instances)) = answer.answer() else {
-            return Err(Failure::mismatch());
-        };
-        printed(call, instances.clone(), call.near()?.as_ref()).await
-    };
-    let reply = call.shared_unless_near(&answer, "health", print).await?;
+async fn answered(
+    call: &Call,
+    counted: super::query_counters::Counters,
+    read: Read<Vec<CheckServiceNode>>,
+) -> Result<Reply, Failure> {
+    let Read { answer, meta } = read;
+    super::query_counters::count(call, counted, answer.value());
+    let print = async { printed(call, answer.value().clone(), call.near()?.as_ref()).await };
+    let reply = call.shared_unless_near(answer.encodings(), "health", print).await?;
     call.with_peer_meta(reply.with_meta(&meta), &meta).await
 }
 
@@ -108,36 +103,35 @@ pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
     let node = call.named("Missing node name")?;
     let (scope, namespace) = call.scope().listed_rows()?;
     // All of them are on this node, however far that is.
-    checks_reply(&call, Query::ChecksOfNode { scope, namespace, node }).await
+    let query = query::NodeChecks { scope, namespace, node };
+    checks_reply(&call, call.read_telling(&query).await?).await
 }
 
 /// `/v1/health/checks/SERVICE`
 pub(super) async fn checks(call: Call) -> Result<Reply, Failure> {
     let service = call.named(MISSING_SERVICE)?;
     let (scope, namespace) = call.scope().rows()?;
-    checks_reply(&call, Query::ChecksOfService { scope, namespace, service }).await
+    let query = query::ServiceChecks { scope, namespace, service };
+    checks_reply(&call, call.read_telling(&query).await?).await
 }
 
 /// `/v1/health/state/STATE`
 pub(super) async fn state(call: Call) -> Result<Reply, Failure> {
     let state = call.named("Missing check state")?;
     let (scope, namespace) = call.scope().listed_rows()?;
-    checks_reply(&call, Query::ChecksInState { scope, namespace, state }).await
+    let query = query::ChecksInState { scope, namespace, state };
+    checks_reply(&call, call.read_telling(&query).await?).await
 }
 
-async fn checks_reply(call: &Call, query: Query) -> Result<Reply, Failure> {
-    let read = call.read_telling(&query).await?;
+async fn checks_reply(call: &Call, read: Read<Vec<Arc<HealthCheck>>>) -> Result<Reply, Failure> {
     let meta = read.meta.clone();
     let reply = if call.node_meta().is_empty() {
         let print = async {
-            let Answer::One(Rows::Checks(checks)) = read.answer.answer() else {
-                return Err(Failure::mismatch());
-            };
-            printed_checks(call, checks.clone(), call.near()?.as_ref()).await
+            printed_checks(call, read.answer.value().clone(), call.near()?.as_ref()).await
         };
-        call.shared_unless_near(&read.answer, "checks", print).await?
+        call.shared_unless_near(read.answer.encodings(), "checks", print).await?
     } else {
-        let (checks, _) = rows!(read, Checks);
+        let (checks, _) = read.into_parts();
         let (checks, near) = (on_wanted_nodes(call, checks).await?, call.near()?);
         Reply::encoded(printed_checks(call, checks, near.as_ref()).await?.into())
     };
@@ -149,7 +143,8 @@ async fn on_wanted_nodes(
     call: &Call,
     mut checks: Vec<Arc<HealthCheck>>,
 ) -> Result<Vec<Arc<HealthCheck>>, Failure> {
-    let (nodes, _) = rows!(call.read_now(&Query::Nodes(call.scope().catalog()?)).await?, Nodes);
+    let (nodes, _) =
+        call.read_now(&query::NodeList { scope: call.scope().catalog()? }).await?.into_parts();
     let wanted = call.node_meta();
     let nodes: BTreeSet<&str> =
         nodes.iter().filter(|node| wanted.matches(&node.meta)).map(|node| &*node.node).collect();

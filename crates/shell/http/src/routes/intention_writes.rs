@@ -10,14 +10,14 @@ use model::{
 };
 use serde_json::json;
 use server::ChangeIntention;
-use state::Query;
+use state::query;
 
 use super::{
     ca::require_connect,
     intention_names::{Ends, KIND},
 };
 use crate::{
-    call::{Call, read::rows},
+    call::Call,
     error::Failure,
     request::decode::{UNDECODABLE, intention},
     response::{meta::Meta, reply::Reply},
@@ -41,10 +41,10 @@ pub(super) async fn exact(call: Call) -> Result<Reply, Failure> {
         _ => {
             let Ends { caller, destination } = &ends;
             let Service { name, tenancy } = destination.clone();
-            let query = Query::Entry { tenancy, kind: KIND.into(), name }.into();
+            let query = query::ConfigEntryGet { tenancy, kind: KIND.into(), name };
             // What is not there is 404 for everybody; the right is that to what was found.
             let read = call.ask_as(&Asking::Agent, &query, call.read_request()?).await?;
-            let (entry, meta) = rows!(read, Entry);
+            let (entry, meta) = read.into_parts();
             // The entry was found regardless of case, as a write would find it.
             let mut all = unsorted(entry.as_deref());
             let one = all.find(|one| one.is_between(caller, &one.destination()));
@@ -73,9 +73,9 @@ pub(super) async fn by_id(call: Call) -> Result<Reply, Failure> {
         }
         _ => {
             let everywhere = Tenancy::everywhere(&call.partition()?);
-            let query = Query::Intentions(everywhere).into();
+            let query = query::IntentionList { tenancy: everywhere };
             let read = call.ask_as(&Asking::Agent, &query, call.read_request()?).await?;
-            let (entries, meta) = rows!(read, Entries);
+            let (entries, meta) = read.into_parts();
             let one = unsorted(entries.iter().map(|entry| &**entry)).find(|one| one.has_id(id));
             found(&call, one.as_ref(), &meta)
         }
@@ -171,6 +171,9 @@ fn source(body: &intention::Body, caller: &Caller, id: &str) -> Result<Source, F
 fn decoded(body: &intention::Body, caller: &Caller) -> Result<Source, Failure> {
     let entry = ConfigEntry::decode(&body.entry(caller))
         .map_err(|error| Failure::bad_request(format!("Failed to decode request body: {error}")))?;
-    let ConfigEntry::ServiceIntentions(entry) = entry else { return Err(Failure::mismatch()) };
-    entry.sources.into_iter().next().ok_or_else(Failure::mismatch)
+    let source = match entry {
+        ConfigEntry::ServiceIntentions(entry) => entry.sources.into_iter().next(),
+        _ => None,
+    };
+    source.ok_or_else(|| Failure::internal("the intention was decoded without a source"))
 }

@@ -1,7 +1,7 @@
 //! `/v1/connect/intentions…` for readers. Intentions are the sources of `service-intentions`
 //! entries.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, hash::Hash, sync::Arc};
 
 use http::Method;
 use mesh::DefaultPolicy;
@@ -10,8 +10,8 @@ use model::{
     intention::{self, Service, by_precedence, sorted, unsorted},
     rights::{Access, Resource, Right},
 };
-use server::{Answer, Question};
-use state::Query;
+use server::RpcQuery;
+use state::query;
 
 use super::{
     ca::require_connect,
@@ -19,10 +19,7 @@ use super::{
     intention_writes::create,
 };
 use crate::{
-    call::{
-        Call,
-        read::{Read, rows},
-    },
+    call::Call,
     error::Failure,
     filter::fields::INTENTION,
     intention_policy,
@@ -38,8 +35,8 @@ pub(super) async fn all(call: Call) -> Result<Reply, Failure> {
 }
 
 async fn list(call: Call) -> Result<Reply, Failure> {
-    let query = Query::Intentions(call.scope().listed_tenancy()?);
-    let (entries, meta) = rows!(call.read(&query).await?, Entries);
+    let query = query::IntentionList { tenancy: call.scope().listed_tenancy()? };
+    let (entries, meta) = call.read(&query).await?.into_parts();
     let all = by_precedence(entries.iter().map(|entry| &**entry));
     let printed: Vec<Intention> = all.iter().map(Intention::from).collect();
     let intentions = call.filtered(printed, INTENTION).await?;
@@ -71,15 +68,17 @@ pub(super) async fn matching(call: Call) -> Result<Reply, Failure> {
         call.door().require(&call.caller, &right)?;
     }
     let partition = only_partition(&services)?;
-    let query = match by_source {
-        true => Query::Intentions(Tenancy::everywhere(&partition)),
-        false => Query::IntentionsTo(services.clone()),
+    let key = ("match", by_source, &services);
+    let (entries, meta) = match by_source {
+        true => {
+            let query = query::IntentionList { tenancy: Tenancy::everywhere(&partition) };
+            read_matches(&call, &query, key).await?
+        }
+        false => {
+            let query = query::IntentionsTo { services: services.clone() };
+            read_matches(&call, &query, key).await?
+        }
     };
-    let read = match call.read_request()?.cached {
-        true => call.read_cached(&query, ("match", by_source, &services)).await?,
-        false => call.read_telling(&query).await?,
-    };
-    let (entries, meta) = rows!(read, Entries);
     let matches = |service: &Service| -> Vec<Intention> {
         let fits = |one: &intention::Intention<'_>| match by_source {
             true => one.is_from(service),
@@ -131,11 +130,20 @@ pub(super) async fn callers(
     service: Service,
     request: ReadRequest,
 ) -> Result<(Arc<mesh::Callers>, Meta), Failure> {
-    let Read { answer, meta } = call.ask(&Question::Callers(service), request).await?;
-    match answer.into_answer() {
-        Answer::Callers(callers) => Ok((callers, meta)),
-        _ => Err(Failure::mismatch()),
-    }
+    Ok(call.ask(&mesh::CallersQuery { service }, request).await?.into_parts())
+}
+
+/// `cache_key` identifies the request for `?cached`.
+async fn read_matches<Q: RpcQuery>(
+    call: &Call,
+    query: &Q,
+    cache_key: impl Hash,
+) -> Result<(Q::Output, Meta), Failure> {
+    let read = match call.read_request()?.cached {
+        true => call.read_cached(query, cache_key).await?,
+        false => call.read_telling(query).await?,
+    };
+    Ok(read.into_parts())
 }
 
 /// What holds where no intention speaks: without a word about it, what holds where no rule speaks.

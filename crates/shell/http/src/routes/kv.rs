@@ -2,13 +2,10 @@
 
 use http::{Method, StatusCode};
 use model::{KvEntry, Str, Tenancy};
-use state::{Command, Query};
+use state::{Command, query};
 
 use crate::{
-    call::{Call, read::rows},
-    error::Failure,
-    request::body::Received,
-    response::reply::Reply,
+    call::Call, error::Failure, request::body::Received, response::reply::Reply,
     uri::percent::encode_query,
 };
 
@@ -33,34 +30,36 @@ pub(super) async fn key(call: Call) -> Result<Reply, Failure> {
 /// stored it so, and it stays within reach.
 async fn is_stored(call: &Call) -> Result<bool, Failure> {
     let (tenancy, written) = (call.tenancy()?, Str::from(&*call.rest));
-    let query = if call.params.has("recurse") || call.params.has("keys") {
-        Query::KvPrefix { tenancy, prefix: written }
+    let is_stored = if call.params.has("recurse") || call.params.has("keys") {
+        let read = call.read_now(&query::KvList { tenancy, prefix: written }).await;
+        read.map(|read| !read.answer.value().is_empty())
     } else {
-        Query::Kv { tenancy, key: written }
+        let read = call.read_now(&query::KvGet { tenancy, key: written }).await;
+        read.map(|read| read.answer.value().is_some())
     };
     // Who may not look is told so by what follows.
-    let read = match call.read_now(&query).await {
-        Err(failure) if failure.status == StatusCode::FORBIDDEN => return Ok(true),
-        read => read?,
-    };
-    let (entries, _) = rows!(read, Keys);
-    Ok(!entries.is_empty())
+    match is_stored {
+        Err(failure) if failure.status == StatusCode::FORBIDDEN => Ok(true),
+        is_stored => is_stored,
+    }
 }
 
 async fn get(call: &Call) -> Result<Reply, Failure> {
     let tenancy = call.tenancy()?;
-    let query = if call.params.has("recurse") {
-        Query::KvPrefix { tenancy, prefix: call.rest.as_str().into() }
-    } else {
-        Query::Kv { tenancy, key: name(call)? }
-    };
-    let (entries, meta) = rows!(call.read(&query).await?, Keys);
-    let reply = match entries.first() {
+    if call.params.has("recurse") {
+        let query = query::KvList { tenancy, prefix: call.rest.as_str().into() };
+        let (entries, meta) = call.read(&query).await?.into_parts();
+        let reply = match entries.is_empty() {
+            true => Reply::bare(StatusCode::NOT_FOUND),
+            false => call.json(&entries)?,
+        };
+        return Ok(reply.with_meta(&meta));
+    }
+    let (entry, meta) = call.read(&query::KvGet { tenancy, key: name(call)? }).await?.into_parts();
+    let reply = match entry {
         None => Reply::bare(StatusCode::NOT_FOUND),
-        Some(entry) if call.params.has("raw") && !call.params.has("recurse") => {
-            Reply::raw(entry.value.clone())
-        }
-        Some(_) => call.json(&entries)?,
+        Some(entry) if call.params.has("raw") => Reply::raw(entry.value.clone()),
+        Some(entry) => call.json(std::slice::from_ref(&entry))?,
     };
     Ok(reply.with_meta(&meta))
 }
@@ -69,12 +68,12 @@ async fn keys(call: &Call) -> Result<Reply, Failure> {
     let prefix = call.rest.as_str();
     // The first releases misspelt the parameter, and scripts still do.
     let separator = call.params.value("separator").or_else(|| call.params.value("seperator"));
-    let query = Query::KvListing {
+    let query = query::KvListKeys {
         tenancy: call.tenancy()?,
         prefix: prefix.into(),
         separator: separator.unwrap_or_default().into(),
     };
-    let (listed, meta) = rows!(call.read(&query).await?, Listed);
+    let (listed, meta) = call.read(&query).await?.into_parts();
     let names: Vec<&str> = listed.iter().map(|row| &*row.name).collect();
     // The root always exists, even if it is empty. Any other prefix without keys is a 404.
     let reply = if names.is_empty() && !prefix.is_empty() {

@@ -1,9 +1,9 @@
 //! `/v1/operator/…`: what operators ask about the cluster as a whole.
 
 use model::tenancy::ALL_NAMESPACES;
-use server::{Question, RemoveServer, TransferLeadership};
+use server::{RemoveServer, TransferLeadership};
+use state::query::{CatalogOverview, CatalogRows};
 
-use super::ui_rows::Rows;
 use crate::{
     call::{Call, read::telling},
     error::Failure,
@@ -21,10 +21,10 @@ pub(super) async fn raft_configuration(call: Call) -> Result<Reply, Failure> {
 /// with `?peer=`.
 pub(super) async fn usage(call: Call) -> Result<Reply, Failure> {
     let scope = call.scope().catalog()?;
-    let question = Question::Overview { scope, namespace: ALL_NAMESPACES.into() };
+    let query = CatalogOverview { scope, namespace: ALL_NAMESPACES.into() };
     let request = call.read_request()?;
-    let (answers, meta) = call.read_rows(question, request).await?;
-    let Rows { nodes, instances, .. } = Rows::of(answers)?;
+    let (CatalogRows { nodes, instances, .. }, meta) =
+        call.ask(&query, request).await?.into_parts();
     let meta = telling(meta, request);
     let usage = Usage::new(call.datacenter(), nodes.len(), &instances, &meta);
     Ok(call.json(&usage)?.with_meta(&meta))

@@ -6,15 +6,11 @@ use model::{
     peering::{Peering, headers::ASKED},
     tolerant::Fields,
 };
-use server::{AskForProof, DeletePeering, Establish, GenerateToken, GeneratedToken};
-use state::Query;
+use server::{AskForProof, DeletePeering, Establish, GenerateToken, GeneratedToken, RpcQuery};
+use state::query;
 
 use crate::{
-    call::{
-        Call,
-        peer_meta::described_in_full,
-        read::{Read, rows},
-    },
+    call::{Call, peer_meta::described_in_full, read::Read},
     endpoint::UNKNOWN,
     error::Failure,
     response::reply::Reply,
@@ -90,8 +86,8 @@ pub(super) async fn one(call: Call) -> Result<Reply, Failure> {
         call.operate(DeletePeering { partition, name }).await?;
         return Ok(Reply::done());
     }
-    let query = Query::Peering { partition, name: name.clone() };
-    let (stored, meta) = rows!(read_by_leader(&call, &query).await?, Peering);
+    let query = query::PeeringGet { partition, name: name.clone() };
+    let (stored, meta) = read_by_leader(&call, &query).await?.into_parts();
     match stored {
         Some(stored) => {
             let reply = match call.params.has(DETAILS) {
@@ -123,8 +119,8 @@ pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
         return Err(Failure::not_found(UNKNOWN));
     }
     call.door().require_peering()?;
-    let query = Query::Peerings { partition: call.scope().listed_partition()? };
-    let (stored, meta) = rows!(read_by_leader(&call, &query).await?, Peerings);
+    let query = query::PeeringList { partition: call.scope().listed_partition()? };
+    let (stored, meta) = read_by_leader(&call, &query).await?.into_parts();
     if call.params.has(DETAILS) {
         let all: Vec<_> = stored.iter().map(|one| KnownPeering::new(one, meta.now)).collect();
         return Ok(call.json(&all)?.with_meta(&meta));
@@ -134,6 +130,6 @@ pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
 }
 
 /// Only the leader knows how streams stand: `?stale` and `?consistent` change nothing.
-async fn read_by_leader(call: &Call, query: &Query) -> Result<Read, Failure> {
-    call.ask(&query.clone().into(), call.read_request()?.by_leader()).await
+async fn read_by_leader<Q: RpcQuery>(call: &Call, query: &Q) -> Result<Read<Q::Output>, Failure> {
+    call.ask(query, call.read_request()?.by_leader()).await
 }

@@ -23,7 +23,7 @@ pub(super) async fn examine(call: Call) -> Result<Reply, Failure> {
     if name.is_empty() {
         return call.json(&found);
     }
-    let one = found.pop().ok_or_else(Failure::mismatch)?;
+    let one = found.pop().ok_or_else(|| Failure::internal("the leader returned no diagnosis"))?;
     let is_unknown = |finding: &Finding| matches!(finding, Finding::NoPeering { exported, .. } if exported.is_empty());
     match one.findings.iter().any(is_unknown) {
         true => Err(Failure::not_found(format!("{name}: {}", one.summary))),

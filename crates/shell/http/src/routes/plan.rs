@@ -3,7 +3,6 @@
 
 use mesh::{NoPlan, Sidecar, Who};
 use model::Tenancy;
-use server::{Answer, Question};
 
 use super::{ca::require_connect, intentions::default_policy};
 use crate::{
@@ -33,16 +32,15 @@ pub(super) async fn described(call: Call) -> Result<Reply, Failure> {
 
 async fn answer(call: &Call, who: Who) -> Result<Reply, Failure> {
     require_connect(call)?;
-    let question = mesh::Question { who, default: default_policy(call) };
-    let question = Question::Plan(Box::new(question));
-    let Read { answer, meta } = call.ask(&question, call.read_request()?).await?;
-    let Answer::Plan(plan) = answer.answer() else { return Err(Failure::mismatch()) };
-    if let Err(NoPlan::Denied(sidecar)) = &**plan {
+    let query = mesh::Question { who, default: default_policy(call) };
+    let Read { answer, meta } = call.read(&query).await?;
+    let plan = answer.value();
+    if let Err(NoPlan::Denied(sidecar)) = plan {
         // Yields the 403 that names the missing permission.
         call.door().require(&call.caller, &sidecar.requires())?;
         return Err(Failure::new(http::StatusCode::FORBIDDEN, "Permission denied".to_owned()));
     }
-    let plan = plan.as_ref().as_ref().map_err(|reason| Failure::not_found(reason.to_string()))?;
+    let plan = plan.as_ref().map_err(|reason| Failure::not_found(reason.to_string()))?;
     call.door().require(&call.caller, &plan.requires())?;
     Ok(call.json(plan)?.with_meta(&meta))
 }

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use http::{Method, StatusCode};
 use model::{Caller, PreparedQuery};
-use server::{Answer, SetPreparedQuery};
-use state::{Command, Execution, NoQuery, Query};
+use server::SetPreparedQuery;
+use state::{
+    Command, Execution,
+    query::{self, NoQuery},
+};
 
 use crate::{
-    call::{
-        Call,
-        read::{Read, rows, telling},
-    },
+    call::{Call, read::telling},
     error::Failure,
     request::decode::{UNDECODABLE, prepared_query},
     response::reply::Reply,
@@ -23,8 +23,8 @@ pub(super) async fn all(call: Call) -> Result<Reply, Failure> {
     if call.method == Method::POST {
         return create(&call).await;
     }
-    let query = Query::PreparedQueries { partition: call.partition()? };
-    let (queries, meta) = rows!(call.read_telling(&query).await?, PreparedQueries);
+    let query = query::PreparedQueryList { partition: call.partition()? };
+    let (queries, meta) = call.read_telling(&query).await?.into_parts();
     let shown: Vec<ShownQuery<'_>> = queries.iter().map(|query| (&**query).into()).collect();
     Ok(call.json(&shown)?.with_meta(&meta))
 }
@@ -73,24 +73,24 @@ pub(super) async fn one(call: Call) -> Result<Reply, Failure> {
             call.command(Command::PreparedQueryDelete { partition, id }).await?;
             Ok(Reply::done())
         }
-        _ => read(&call, Query::PreparedQuery { partition: call.partition()?, id }).await,
+        _ => read(&call, query::PreparedQueryGet { partition: call.partition()?, id }).await,
     }
 }
 
-async fn read(call: &Call, query: Query) -> Result<Reply, Failure> {
+async fn read(call: &Call, query: query::PreparedQueryGet) -> Result<Reply, Failure> {
     // Everybody may hear that there is none, and nobody waits for one that is gone.
     let request = call.read_request()?.at_once();
-    let known = call.ask_as(&Caller::Agent, &query.clone().into(), request).await?;
-    rows!(known, PreparedQuery).0.map_err(refused)?;
-    let (found, meta) = rows!(call.read_telling(&query).await?, PreparedQuery);
+    let known = call.ask_as(&Caller::Agent, &query, request).await?;
+    known.into_parts().0.map_err(refused)?;
+    let (found, meta) = call.read_telling(&query).await?.into_parts();
     let found = found.map_err(refused)?;
     Ok(call.json(&[ShownQuery::from(&*found)])?.with_meta(&meta))
 }
 
 async fn explain(call: &Call, name: &str) -> Result<Reply, Failure> {
-    let query = Query::PreparedQueryFor { partition: call.partition()?, name: name.into() };
+    let query = query::PreparedQueryResolve { partition: call.partition()?, name: name.into() };
     let request = call.read_request()?;
-    let (found, meta) = rows!(call.ask(&query.into(), request.at_once()).await?, PreparedQuery);
+    let (found, meta) = call.ask(&query, request.at_once()).await?.into_parts();
     let (found, meta) = (found.map_err(refused)?, telling(meta, request));
     Ok(call.json(&Explained::new(&found, &meta))?.with_meta(&meta))
 }
@@ -111,9 +111,7 @@ async fn execute(call: &Call, name: &str) -> Result<Reply, Failure> {
         let question = ("query", &wanted.partition, &wanted.query, wanted.limit, wanted.connect);
         call.api.questions().lookup(question)
     });
-    let question = server::Question::Execute(Box::new(wanted));
-    let Read { answer, meta } = call.ask(&question, request.at_once()).await?;
-    let Answer::Executed(executed) = answer.into_answer() else { return Err(Failure::mismatch()) };
+    let (executed, meta) = call.ask(&wanted, request.at_once()).await?.into_parts();
     let (executed, mut meta) = (executed.map_err(refused)?, telling(meta, request));
     meta.cached = cached;
     let reply = call.json(&Found::new(&executed, call.datacenter(), &meta))?.with_meta(&meta);

@@ -1,20 +1,21 @@
 //! Consul's counters of service lookups. They have no `service` label here: any caller could create
 //! series without limit by asking for made-up names.
 
-use server::Answer;
-use state::{Answer as Rows, Query};
+use model::CheckServiceNode;
 
 use crate::call::Call;
 
 /// The counter of all lookups, and that of lookups without a result.
-type Counters = [&'static str; 2];
+pub(super) type Counters = [&'static str; 2];
+
+/// The counters of `/v1/health/ingress`.
+pub(super) const OF_INGRESS: Counters = ["health.ingress.query", "health.ingress.not-found"];
 
 /// The counters of a lookup in `/v1/health`.
-pub(super) const fn of_health(query: &Query) -> Counters {
-    match query {
-        Query::Ingress { .. } => ["health.ingress.query", "health.ingress.not-found"],
-        Query::Service(of) if of.connect => ["health.connect.query", "health.connect.not-found"],
-        _ => ["health.service.query", "health.service.not-found"],
+pub(super) const fn of_health(connect: bool) -> Counters {
+    match connect {
+        true => ["health.connect.query", "health.connect.not-found"],
+        false => ["health.service.query", "health.service.not-found"],
     }
 }
 
@@ -26,10 +27,10 @@ pub(super) const fn of_catalog(connect: bool) -> Counters {
     }
 }
 
-pub(super) fn count(call: &Call, [query, not_found]: Counters, answer: &Answer) {
+pub(super) fn count(call: &Call, [query, not_found]: Counters, instances: &[CheckServiceNode]) {
     let metrics = call.api.agent().metrics();
     metrics.count(query);
-    if matches!(answer, Answer::One(Rows::Instances(instances)) if instances.is_empty()) {
+    if instances.is_empty() {
         metrics.count(not_found);
     }
 }

@@ -3,14 +3,10 @@
 use http::{Method, StatusCode};
 use model::{ServiceExport, Str, config_entry::Consumer, tolerant::Fields};
 use serde_json::{Map, Value, json};
-use state::{Command, Query};
+use state::{Command, query};
 use uuid::Uuid;
 
-use crate::{
-    call::{Call, read::rows},
-    error::Failure,
-    response::reply::Reply,
-};
+use crate::{call::Call, error::Failure, response::reply::Reply};
 
 /// What somebody is told who may not see all services of an export.
 const UNREADABLE: &str =
@@ -20,8 +16,8 @@ const UNREADABLE: &str =
 pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
     let name = call.params.get("name_prefix").into();
     let query =
-        Query::ServiceExports { tenancy: call.scope().listed_tenancy()?, name, is_exact: false };
-    let (exports, _) = rows!(call.read(&query).await?, ServiceExports);
+        query::ServiceExportList { tenancy: call.scope().listed_tenancy()?, name, is_exact: false };
+    let (exports, _) = call.read(&query).await?.into_parts();
     let resources: Vec<Value> = exports.iter().map(|export| printed(export)).collect();
     call.json(&json!({"resources": resources}))
 }
@@ -37,8 +33,8 @@ pub(super) async fn one(call: Call) -> Result<Reply, Failure> {
 }
 
 async fn get(call: &Call, name: Str) -> Result<Reply, Failure> {
-    let query = Query::ServiceExports { tenancy: call.tenancy()?, name, is_exact: true };
-    let (exports, meta) = rows!(call.read(&query).await?, ServiceExports);
+    let query = query::ServiceExportList { tenancy: call.tenancy()?, name, is_exact: true };
+    let (exports, meta) = call.read(&query).await?.into_parts();
     match exports.first() {
         Some(export) => call.json(&printed(export)),
         None if meta.is_cut => Err(Failure::new(StatusCode::FORBIDDEN, UNREADABLE)),

@@ -1,16 +1,17 @@
 //! `/v1/session/…`.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
+use model::Session;
 use server::{CreateSession, RenewSession};
-use state::{Command, Query};
+use state::{Command, query};
 
 use crate::{
-    call::{Call, read::rows},
+    call::Call,
     error::Failure,
     filter::fields::SESSION,
     request::decode::{UNDECODABLE, session},
-    response::reply::Reply,
+    response::{meta::Meta, reply::Reply},
 };
 
 const MISSING_SESSION: &str = "Missing session";
@@ -49,21 +50,27 @@ pub(super) async fn renew(call: Call) -> Result<Reply, Failure> {
 /// `/v1/session/info/ID`
 pub(super) async fn info(call: Call) -> Result<Reply, Failure> {
     let id = call.named(MISSING_SESSION)?;
-    listed(&call, Query::Session { tenancy: call.tenancy()?, id }).await
+    let query = query::SessionGet { tenancy: call.tenancy()?, id };
+    let (session, meta) = call.read(&query).await?.into_parts();
+    listed(&call, (Vec::from_iter(session), meta)).await
 }
 
 /// `/v1/session/node/NAME`
 pub(super) async fn of_node(call: Call) -> Result<Reply, Failure> {
     let node = call.named("Missing node name")?;
-    listed(&call, Query::SessionsOfNode { tenancy: call.scope().listed_tenancy()?, node }).await
+    let query = query::NodeSessions { tenancy: call.scope().listed_tenancy()?, node };
+    listed(&call, call.read(&query).await?.into_parts()).await
 }
 
 /// `/v1/session/list`
 pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
-    listed(&call, Query::Sessions(call.scope().listed_tenancy()?)).await
+    let query = query::SessionList { tenancy: call.scope().listed_tenancy()? };
+    listed(&call, call.read(&query).await?.into_parts()).await
 }
 
-async fn listed(call: &Call, query: Query) -> Result<Reply, Failure> {
-    let (sessions, meta) = rows!(call.read(&query).await?, Sessions);
+async fn listed(
+    call: &Call,
+    (sessions, meta): (Vec<Arc<Session>>, Meta),
+) -> Result<Reply, Failure> {
     Ok(call.json(&call.filtered(sessions, SESSION).await?)?.with_meta(&meta))
 }

@@ -45,7 +45,10 @@ async fn save(call: &Call) -> Result<Reply, Failure> {
 }
 
 async fn restore(mut call: Call) -> Result<Reply, Failure> {
-    let mut body = call.upload.take().ok_or_else(Failure::mismatch)?;
+    let mut body = call
+        .upload
+        .take()
+        .ok_or_else(|| Failure::internal("the request body was already consumed"))?;
     let (upload, wanted) = match receive(&call, &mut body).await {
         Ok(received) => received,
         Err(failure) => {

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use http::{Method, StatusCode};
 use model::{Namespace, Partition, Str, Tenancy};
 use serde::Serialize;
-use state::{Command, Query, Refusal};
+use server::RpcQuery;
+use state::{Command, Refusal, query};
 
 use crate::{
-    call::{Call, read::rows},
+    call::Call,
     error::Failure,
     request::decode::{UNDECODABLE, tenancy},
     response::{meta::Meta, reply::Reply},
@@ -16,7 +17,7 @@ use crate::{
 
 /// `GET /v1/partitions`
 pub(super) async fn partitions(call: Call) -> Result<Reply, Failure> {
-    let (partitions, meta) = rows!(call.read(&Query::Partitions).await?, Partitions);
+    let (partitions, meta) = call.read(&query::PartitionList).await?.into_parts();
     Ok(call.json(&partitions)?.with_meta(&meta))
 }
 
@@ -37,24 +38,24 @@ pub(super) async fn partition(call: Call) -> Result<Reply, Failure> {
         }
         Method::DELETE => written(&call, Command::PartitionDelete { name }).await,
         _ => {
-            let (found, meta) = rows!(call.read(&Query::Partition { name }).await?, Partitions);
-            one(&call, &found, &meta)
+            let (found, meta) = call.read(&query::PartitionGet { name }).await?.into_parts();
+            one(&call, found, &meta)
         }
     }
 }
 
 async fn put_partition(call: &Call, partition: Partition, create: bool) -> Result<Reply, Failure> {
     partition.validate().map_err(|error| Failure::bad_request(error.to_string()))?;
-    let query = Query::Partition { name: partition.name.clone() };
+    let query = query::PartitionGet { name: partition.name.clone() };
     written(call, Command::PartitionPut { partition, create }).await?;
-    let (found, meta) = rows!(stored(call, &query).await?, Partitions);
-    one(call, &found, &meta)
+    let (found, meta) = stored(call, &query).await?.into_parts();
+    one(call, found, &meta)
 }
 
 /// `GET /v1/namespaces`
 pub(super) async fn namespaces(call: Call) -> Result<Reply, Failure> {
-    let query = Query::Namespaces { partition: call.partition()? };
-    let (namespaces, meta) = rows!(call.read(&query).await?, Namespaces);
+    let query = query::NamespaceList { partition: call.partition()? };
+    let (namespaces, meta) = call.read(&query).await?.into_parts();
     Ok(call.json(&namespaces)?.with_meta(&meta))
 }
 
@@ -76,8 +77,8 @@ pub(super) async fn namespace(call: Call) -> Result<Reply, Failure> {
     if call.method == Method::DELETE {
         return written(&call, Command::NamespaceDelete { tenancy }).await;
     }
-    let (found, meta) = rows!(call.read(&Query::Namespace(tenancy)).await?, Namespaces);
-    one(&call, &found, &meta)
+    let (found, meta) = call.read(&query::NamespaceGet { tenancy }).await?.into_parts();
+    one(&call, found, &meta)
 }
 
 async fn put_namespace(call: &Call, namespace: Namespace, create: bool) -> Result<Reply, Failure> {
@@ -87,20 +88,24 @@ async fn put_namespace(call: &Call, namespace: Namespace, create: bool) -> Resul
     if let Some(problem) = namespace.acl_problem() {
         return Err(Failure::bad_request(problem));
     }
-    let query = Query::Namespace(Tenancy { partition, namespace: namespace.name.clone() });
+    let query =
+        query::NamespaceGet { tenancy: Tenancy { partition, namespace: namespace.name.clone() } };
     written(call, Command::NamespacePut { namespace, create }).await?;
-    let (found, meta) = rows!(stored(call, &query).await?, Namespaces);
-    one(call, &found, &meta)
+    let (found, meta) = stored(call, &query).await?.into_parts();
+    one(call, found, &meta)
 }
 
 /// The row as it is stored after a write.
-async fn stored(call: &Call, query: &Query) -> Result<crate::call::read::Read, Failure> {
-    call.ask(&query.clone().into(), call.read_request()?.by_leader().at_once()).await
+async fn stored<Q: RpcQuery>(
+    call: &Call,
+    query: &Q,
+) -> Result<crate::call::read::Read<Q::Output>, Failure> {
+    call.ask(query, call.read_request()?.by_leader().at_once()).await
 }
 
 /// Answers with the row, or 404 without a body if there is none.
-fn one<T: Serialize>(call: &Call, found: &[Arc<T>], meta: &Meta) -> Result<Reply, Failure> {
-    let reply = match found.first() {
+fn one<T: Serialize>(call: &Call, found: Option<Arc<T>>, meta: &Meta) -> Result<Reply, Failure> {
+    let reply = match &found {
         Some(row) => call.json(row)?,
         None => Reply::bare(StatusCode::NOT_FOUND),
     };

@@ -3,10 +3,9 @@
 
 use http::StatusCode;
 use model::{Scope, Tenancy};
-use server::{Question, RowSet};
-use state::{Answer, Query};
+use state::query::{self, CatalogRows, CatalogTables};
 
-use super::ui_rows::{self, Rows, finish};
+use super::ui_rows::{self, finish};
 use crate::{
     call::Call,
     error::Failure,
@@ -22,13 +21,13 @@ use crate::{
 /// `/v1/internal/ui/services`. `?filter=` is applied to instances, before they are summed up.
 pub(super) async fn services(call: Call) -> Result<Reply, Failure> {
     let tenancy = call.scope().listed_tenancy()?;
-    let gateways = Query::AllGatewayServices { partition: tenancy.partition.clone() };
-    let instances = ui_rows::about(&call, &tenancy, RowSet::Instances);
-    let question = Question::All(vec![instances, gateways.into()]);
+    let gateways = query::AllGatewayServices { partition: tenancy.partition.clone() };
+    let instances = ui_rows::about(&call, &tenancy, CatalogTables::Instances);
+    let query = (instances, gateways);
     let call = &call;
-    let (reply, meta) = ui_rows::shared(call, question, "summaries", |rows| async move {
+    let (reply, meta) = ui_rows::shared(call, query, "summaries", |(rows, gateways)| async move {
         let mut services = summarise(&call.filtered(rows.instances, CHECK_SERVICE_NODE).await?);
-        link_gateways(&mut services, &rows.gateways);
+        link_gateways(&mut services, &gateways);
         call.printed(&services)
     })
     .await?;
@@ -37,10 +36,10 @@ pub(super) async fn services(call: Call) -> Result<Reply, Failure> {
 
 /// `/v1/internal/ui/nodes`: local nodes, then imported ones.
 pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
-    let question = ui_rows::about(&call, &call.scope().listed_tenancy()?, RowSet::Everything);
+    let query = ui_rows::about(&call, &call.scope().listed_tenancy()?, CatalogTables::All);
     let call = &call;
-    let (reply, meta) = ui_rows::shared(call, question, "nodes", |rows| async move {
-        let Rows { nodes, instances, checks, .. } = rows;
+    let (reply, meta) = ui_rows::shared(call, query, "nodes", |rows| async move {
+        let CatalogRows { nodes, instances, checks } = rows;
         call.printed(&call.filtered(join(nodes, instances, checks), NODE_ROW).await?)
     })
     .await?;
@@ -51,14 +50,15 @@ pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
 pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
     let ((scope, namespace), node) =
         (call.scope().listed_rows()?, call.named("Missing node name")?);
-    let question = Question::from_iter([
-        Query::Node { scope: scope.clone(), namespace: namespace.clone(), node: node.clone() },
-        Query::ChecksOfNode { scope, namespace, node },
-    ]);
-    let (answers, mut meta) = call.read_rows(question, call.read_request()?).await?;
-    let Ok([Answer::Node(found), Answer::Checks(checks)]) = <[Answer; 2]>::try_from(answers) else {
-        return Err(Failure::mismatch());
-    };
+    let query = (
+        query::NodeServices {
+            scope: scope.clone(),
+            namespace: namespace.clone(),
+            node: node.clone(),
+        },
+        query::NodeChecks { scope, namespace, node },
+    );
+    let ((found, checks), mut meta) = call.read(&query).await?.into_parts();
     // The header would tell a hidden node from one that is not there.
     meta.is_cut &= found.is_some();
     let reply = match found {
@@ -73,9 +73,9 @@ pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
 pub(super) async fn catalog_overview(call: Call) -> Result<Reply, Failure> {
     let Tenancy { partition, namespace } = call.scope().partition_wide()?;
     let scope = Scope { partition, peer: call.peer().into() };
-    let question = Question::Overview { scope, namespace };
-    let (answers, meta) = call.read_rows(question, call.read_request()?.at_once()).await?;
-    let Rows { nodes, instances, checks, .. } = Rows::of(answers)?;
+    let query = query::CatalogOverview { scope, namespace };
+    let (CatalogRows { nodes, instances, checks }, meta) =
+        call.read_now(&query).await?.into_parts();
     let overview = CatalogOverview::new(&nodes, &instances, &checks);
     call.with_peer_meta(call.json(&overview)?, &meta).await
 }

@@ -6,17 +6,14 @@ use model::{
     CheckServiceNode, ConfigEntry, Scope, Str, Tenancy, catalog::INGRESS_GATEWAY, discovery_chain,
     intention::by_precedence,
 };
-use server::{Question, RowSet};
-use state::{Answer, Query};
+use server::TopologyQuery;
+use state::query::{self, CatalogTables};
 
 use super::{
     intentions::default_policy,
-    ui_rows::{self, Rows, finish},
+    ui_rows::{self, finish},
 };
 use crate::{call::Call, error::Failure, response::reply::Reply, shape::ui_topology::World};
-
-/// Number of queries for config entries; they come before all others.
-const ENTRY_QUERIES: usize = 3;
 
 /// The service with its callers and the services that it calls. With `?peer=`, an imported service
 /// with its local callers.
@@ -30,14 +27,10 @@ pub(super) async fn service(call: Call) -> Result<Reply, Failure> {
         kind => return Err(Failure::bad_request(format!("Unsupported service kind {kind:?}"))),
     }
     let (request, tenancy) = (call.read_request()?, call.tenancy()?);
-    let (mut answers, meta) = call.read_rows(question(&call, &tenancy, &name), request).await?;
-    let rest = answers.split_off(ENTRY_QUERIES.min(answers.len()));
-    let Ok([Answer::Entries(intentions), Answer::Entry(service), Answer::Entry(global)]) =
-        <[Answer; ENTRY_QUERIES]>::try_from(answers)
-    else {
-        return Err(Failure::mismatch());
-    };
-    let Rows { instances, gateways, .. } = Rows::of(rest)?;
+    let read = call.ask(&question(&call, &tenancy, &name), request).await?;
+    let (((intentions, service, global), (gateways, local, catalogs)), meta) = read.into_parts();
+    let instances: Vec<_> = local.into_iter().flatten().chain(catalogs.instances).collect();
+    let gateways = gateways.unwrap_or_default();
     let protocol = match call.peer() {
         "" => of_entries(service.as_deref(), global.as_deref()),
         peer => of_imported(&instances, &name, &tenancy.namespace, peer),
@@ -58,8 +51,8 @@ pub(super) async fn service(call: Call) -> Result<Reply, Failure> {
 /// Asks for everything that the topology needs: intentions, the entries that set the service's
 /// protocol, and instances. Callers are always local, so with `?peer=` the local instances are read
 /// as well.
-fn question(call: &Call, tenancy: &Tenancy, name: &Str) -> Question {
-    let entry = |tenancy: &Tenancy, kind: &str, name: &str| Query::Entry {
+fn question(call: &Call, tenancy: &Tenancy, name: &Str) -> TopologyQuery {
+    let entry = |tenancy: &Tenancy, kind: &str, name: &str| query::ConfigEntryGet {
         tenancy: tenancy.clone(),
         kind: kind.into(),
         name: name.into(),
@@ -74,16 +67,14 @@ fn question(call: &Call, tenancy: &Tenancy, name: &Str) -> Question {
         // it, are about another one.
         _ => global.clone(),
     };
-    let mut questions =
-        vec![Query::Intentions(everywhere.clone()).into(), service.into(), global.into()];
-    if call.peer().is_empty() {
-        questions.push(Query::AllGatewayServices { partition: partition.clone() }.into());
-    } else {
-        let ours = RowSet::Instances.of(&Scope::local(partition), &everywhere.namespace);
-        questions.push(ours.into_iter().collect());
-    }
-    questions.push(ui_rows::about(call, &everywhere, RowSet::Instances));
-    Question::All(questions)
+    let is_local = call.peer().is_empty();
+    let gateways = is_local.then(|| query::AllGatewayServices { partition: partition.clone() });
+    let local = (!is_local).then(|| query::InstanceList {
+        scope: Scope::local(partition),
+        namespace: everywhere.namespace.clone(),
+    });
+    let catalogs = ui_rows::about(call, &everywhere, CatalogTables::Instances);
+    ((query::IntentionList { tenancy: everywhere }, service, global), (gateways, local, catalogs))
 }
 
 /// The protocol of a local service, by its config entries.

@@ -52,6 +52,6 @@ pub(super) async fn assign(call: Call) -> Result<Reply, Failure> {
             found: others.is_some(),
             unassigned_from: others.filter(|others| !others.is_empty()),
         }),
-        _ => Err(Failure::mismatch()),
+        _ => Err(Failure::internal("the store returned the reply of another command")),
     }
 }

@@ -8,7 +8,7 @@ use model::{
 };
 use serde::Serialize;
 use serde_json::{Value, json};
-use state::ExpandedToken;
+use state::query::ExpandedToken;
 
 use super::is_default;
 

@@ -10,7 +10,7 @@ use http::{Method, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use model::{Caller, acl::ANONYMOUS_ACCESSOR};
-use server::{Identity, Question};
+use server::Identity;
 use tokio::time::{Instant, sleep_until};
 use ui::{Page, Parts, Shell, Visitor, beat, page::Topic};
 
@@ -35,7 +35,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 struct Following {
     api: HttpApi,
     caller: Caller,
-    question: Question,
+    page: Page,
     /// Tells this page from others in [`crate::live_views::Views::view`].
     name: String,
     shell: Shell,
@@ -73,15 +73,14 @@ impl Visit {
             Visitor::Anybody => vec![Share::Address(self.client)],
             _ => vec![Share::Address(self.client), Share::Anonymous],
         })?;
-        let question = Question::Page(Box::new(page.clone()));
         // A refusal is an answer of its own, and no stream that ends at once.
-        page::ask(&self.api, &caller, &question).await?;
+        page::ask(&self.api, &caller, &page).await?;
         let (now, shell) = (Instant::now(), self.shell(visitor));
         let following = Following {
             api: self.api.clone(),
             name: view_name(&shell, &page),
             caller,
-            question,
+            page,
             shell,
             mark: params.get("mark").to_owned(),
             shown: None,
@@ -147,8 +146,8 @@ impl Following {
         // Found out before the page is read, so that no later change of the rights is missed.
         // Nobody with an unknown token has a page.
         let identity = self.api.agent().door().identify(&self.caller).ok()?;
-        let read = page::ask(&self.api, &self.caller, &self.question).await.ok()?;
-        let view = self.api.views().view(&self.name, &read.answer);
+        let read = page::ask(&self.api, &self.caller, &self.page).await.ok()?;
+        let view = self.api.views().view(&self.name, &read.result);
         let parts = view.parts(&self.shell);
         let nothing = Parts::default();
         let before = match &self.shown {

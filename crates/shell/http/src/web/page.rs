@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::StatusCode;
 use model::Caller;
-use server::{Answer, Question, ReadAnswer, ReadOptions};
+use server::{QueryResult, ReadOptions};
 use ui::{CONTENT_SECURITY_POLICY, Facts, Page, Shell};
 
 use super::{Visit, visitor::Guest};
@@ -30,12 +30,12 @@ impl Visit {
 
     async fn found(&self, caller: &Caller, shell: &Shell, page: Page) -> Result<Reply, Failure> {
         self.api.agent().rate_limiter().admit(agent::Rpc::Read("Internal.UIPage"))?;
-        let read = ask(&self.api, caller, &Question::Page(Box::new(page))).await?;
-        let Answer::Page(facts) = read.answer.answer() else { return Err(Failure::mismatch()) };
+        let read = ask(&self.api, caller, &page).await?;
+        let facts = read.result.value();
         let status = if facts.is_found() { StatusCode::OK } else { StatusCode::NOT_FOUND };
         // Readers who came by the same address see the same page, so it is drawn once for them.
         let body = read
-            .answer
+            .result
             .encoded(&form(shell), |_| Ok::<_, Failure>(facts.html(shell).into_bytes()))?;
         Ok(html(body).with_status(status))
     }
@@ -54,11 +54,11 @@ impl Visit {
 pub(super) async fn ask(
     api: &HttpApi,
     caller: &Caller,
-    question: &Question,
-) -> Result<ReadAnswer, Failure> {
+    page: &Page,
+) -> Result<QueryResult<Facts>, Failure> {
     tokio::select! {
         biased;
-        read = api.agent().door().ask(caller, question, ReadOptions::default()) => Ok(read?),
+        read = api.agent().door().query_local(caller, page, ReadOptions::default()) => Ok(read?),
         () = api.stopping() => Err(Failure::shutting_down()),
     }
 }

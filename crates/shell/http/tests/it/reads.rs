@@ -8,7 +8,7 @@ use http_body_util::Full;
 use model::{Caller, Scope};
 use serde_json::{Value, json};
 use server::ReadOptions;
-use state::{Query, ServiceQuery};
+use state::ServiceQuery;
 
 use crate::cluster::Cluster;
 
@@ -90,16 +90,16 @@ async fn an_answer_is_compressed_once_for_all_its_readers() {
     assert_eq!((packed.status, &*packed.headers["content-encoding"]), (200, "gzip"));
     assert_eq!(packed.headers["vary"], "Accept-Encoding");
 
-    let query = Query::Service(ServiceQuery {
+    let query = ServiceQuery {
         scope: Scope::local("default"),
         namespace: "default".into(),
         name: "web".into(),
         connect: false,
         tags: Vec::new(),
-    });
+    };
     let door = cluster.agent.door();
-    let read = door.ask(&Caller::Client(None), &query.into(), ReadOptions::default()).await;
-    let kept = read.unwrap().answer.encoded("gzip health", |_| Err("it was not kept")).unwrap();
+    let read = door.query(&Caller::Client(None), &query, ReadOptions::default()).await;
+    let kept = read.unwrap().result.encoded("gzip health", |_| Err("it was not kept")).unwrap();
     let mut text = String::new();
     GzDecoder::new(&*kept).read_to_string(&mut text).unwrap();
     assert_eq!(text, plain.body);

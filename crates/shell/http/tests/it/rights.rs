@@ -18,7 +18,7 @@ use log_lines::Line;
 use model::Scope;
 use product_tests::poll::PATIENCE;
 use serde_json::json;
-use state::{Answer, Query};
+use state::query;
 use table::{Row, rows};
 use tokio::time::timeout;
 
@@ -302,8 +302,8 @@ async fn who_sends_the_anonymous_token_is_nobody_else_than_who_sends_none() {
         assert_eq!(nodes.json()[0]["Node"], "alpha-node");
     }
     let (door, caller) = (closed.agent.door(), closed.agent.own_tokens().dns_caller());
-    let nodes = door.ask_at_hand(&caller, &Query::Nodes(Scope::default())).unwrap();
-    assert!(matches!(nodes, Answer::Nodes(rows) if rows.len() == 1));
+    let nodes = door.query_stale(&caller, &query::NodeList { scope: Scope::default() }).unwrap();
+    assert_eq!(nodes.len(), 1);
     closed.agent.shutdown().await;
 }
 

@@ -7,7 +7,6 @@ use http_api::ReplyBody;
 use http_body_util::{BodyExt, Full};
 use product_tests::poll::PATIENCE;
 use serde_json::{Value, json};
-use server::Question;
 use tokio::time::timeout;
 
 use crate::{acl::Guarded, cluster::Cluster};
@@ -116,7 +115,7 @@ async fn an_open_page_hears_of_changes_until_the_agent_stops() {
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_open_pages_cost_one_answer_and_it_is_never_old() {
     let cluster = Cluster::with("").await;
-    let question = || Question::Page(Box::new(ui::Page::parse("dc1/kv/", "").unwrap()));
+    let question = || ui::Page::parse("dc1/kv/", "").unwrap();
     let server = cluster.agent.server();
     let first = server.newest(&question());
     for _ in 0..10 {

@@ -6,7 +6,7 @@ use http::Request;
 use http_body_util::Full;
 use model::{Caller, Secret};
 use serde_json::{Value, json};
-use server::{Answer, CachedAnswer, Question, ReadOptions};
+use server::{CachedResult, ReadOptions};
 
 use crate::{acl::Guarded, cluster::Cluster};
 
@@ -22,16 +22,15 @@ async fn allow(guarded: &Guarded, prefix: &str) {
     guarded.put(&format!("/v1/kv/{prefix}-key"), json!(1)).await;
 }
 
-async fn open(guarded: &Guarded, secret: Option<&str>) -> Arc<CachedAnswer> {
+async fn open(guarded: &Guarded, secret: Option<&str>) -> Arc<CachedResult<ui::Facts>> {
     let caller = Caller::Client(secret.map(|secret| Secret::new(secret.to_owned())));
-    let question = Question::Page(Box::new(ui::Page::parse("dc1/kv/", "").unwrap()));
+    let page = ui::Page::parse("dc1/kv/", "").unwrap();
     let door = guarded.cluster.agent.door();
-    door.ask(&caller, &question, ReadOptions::default()).await.unwrap().answer
+    door.query_local(&caller, &page, ReadOptions::default()).await.unwrap().result
 }
 
-fn shows(page: &CachedAnswer, key: &str) -> bool {
-    let Answer::Page(facts) = page.answer() else { panic!("not a page") };
-    facts.html(&ui::Shell::new("dc1", "1")).contains(key)
+fn shows(page: &CachedResult<ui::Facts>, key: &str) -> bool {
+    page.value().html(&ui::Shell::new("dc1", "1")).contains(key)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -46,7 +45,7 @@ async fn a_page_is_shared_by_equal_permissions_and_by_no_others() {
     let anonymous = open(&guarded, None).await;
     assert!(Arc::ptr_eq(&of_red, &open(&guarded, Some(&twin)).await));
     assert!(Arc::ptr_eq(&anonymous, &open(&guarded, None).await));
-    let keys = |page: &CachedAnswer| (shows(page, "red-key"), shows(page, "blue-key"));
+    let keys = |page: &CachedResult<ui::Facts>| (shows(page, "red-key"), shows(page, "blue-key"));
     assert_eq!(keys(&of_red), (true, false));
     assert_eq!(keys(&of_blue), (false, true));
     assert_eq!(keys(&anonymous), (false, false));

@@ -6,7 +6,7 @@ use std::{fs, path::Path, time::Duration};
 use futures_util::stream;
 use model::{KvEntry, Tenancy};
 use openraft::RaftSnapshotBuilder;
-use state::{Answer, Command, Envelope, FORMAT, Query, RequestId, Store};
+use state::{Command, Envelope, FORMAT, RequestId, Store, query};
 
 use super::*;
 use crate::{
@@ -41,11 +41,8 @@ async fn apply(machine: &mut Machine, entries: impl IntoIterator<Item = Entry>) 
 }
 
 fn keys(store: &Store) -> Vec<String> {
-    let all = Query::KvPrefix { tenancy: Tenancy::default(), prefix: "".into() };
-    match store.answer(&all).0 {
-        Answer::Keys(keys) => keys.iter().map(|entry| entry.key.to_string()).collect(),
-        other => panic!("{other:?}"),
-    }
+    let all = query::KvList { tenancy: Tenancy::default(), prefix: "".into() };
+    store.query(&all).iter().map(|entry| entry.key.to_string()).collect()
 }
 
 fn machine() -> Machine {

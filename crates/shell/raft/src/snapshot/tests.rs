@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use model::{KvEntry, Tenancy};
 use openraft::BasicNode;
-use state::{Answer, Command, Envelope, FORMAT, Query, RequestId};
+use state::{Command, Envelope, FORMAT, RequestId, query};
 
 use super::*;
 use crate::types::{StoredMembership, log_id};
@@ -38,9 +38,9 @@ fn entry(index: u64) -> KvEntry {
     }
 }
 
-fn answer(store: &Store) -> (Answer, u64) {
-    let query = Query::KvPrefix { tenancy: Tenancy::default(), prefix: "".into() };
-    let (answer, index, _) = store.answer(&query);
+fn answer(store: &Store) -> (Vec<Arc<KvEntry>>, u64) {
+    let query = query::KvList { tenancy: Tenancy::default(), prefix: "".into() };
+    let (answer, index, _) = store.query_tracked(&query);
     (answer, index)
 }
 

@@ -8,7 +8,7 @@ use openraft::{
     RaftSnapshotBuilder,
     storage::{RaftLogStorage, RaftStateMachine},
 };
-use state::{Answer, Command, Query, Store};
+use state::{Command, Store, query};
 
 use crate::{
     Consensus, Health, Options, ProposeError, Storage,
@@ -62,13 +62,8 @@ async fn put(consensus: &Consensus, key: &str, value: &[u8]) -> Result<(), Propo
 }
 
 fn keys(store: &Store) -> BTreeMap<String, Vec<u8>> {
-    let query = Query::KvPrefix { tenancy: Tenancy::default(), prefix: "".into() };
-    match store.answer(&query).0 {
-        Answer::Keys(keys) => {
-            keys.iter().map(|entry| (entry.key.to_string(), entry.value.clone())).collect()
-        }
-        other => panic!("{other:?}"),
-    }
+    let query = query::KvList { tenancy: Tenancy::default(), prefix: "".into() };
+    store.query(&query).iter().map(|entry| (entry.key.to_string(), entry.value.clone())).collect()
 }
 
 async fn well(consensus: &Consensus) {

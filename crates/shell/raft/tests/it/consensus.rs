@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use model::{KvEntry, Tenancy};
 use raft::{Consensus, NotReady, OpenError, Options, ProposeError, Storage, rt};
-use state::{Answer, Command, Query, Reply, Store};
+use state::{Command, Reply, Store, query};
 
 const ADDRESS: &str = "10.0.0.1:8300";
 /// How long anything may take before a test fails.
@@ -70,13 +70,8 @@ async fn put(consensus: &Consensus, key: &str, value: &[u8]) {
 
 /// Every key below a prefix.
 fn keys(store: &Store, prefix: &str) -> BTreeMap<String, Vec<u8>> {
-    let query = Query::KvPrefix { tenancy: Tenancy::default(), prefix: prefix.into() };
-    match store.answer(&query).0 {
-        Answer::Keys(keys) => {
-            keys.iter().map(|entry| (entry.key.to_string(), entry.value.clone())).collect()
-        }
-        other => panic!("{other:?}"),
-    }
+    let query = query::KvList { tenancy: Tenancy::default(), prefix: prefix.into() };
+    store.query(&query).iter().map(|entry| (entry.key.to_string(), entry.value.clone())).collect()
 }
 
 /// The names of the files in a directory.

@@ -10,7 +10,8 @@ use model::{
 use parking_lot::Mutex;
 
 use crate::{
-    CachedAnswer, RpcError,
+    RpcError,
+    result_cache::ResultWatch,
     rt::{self, Instant},
     watch::Registration,
 };
@@ -35,7 +36,7 @@ pub struct Identity {
     registration: Option<Registration>,
     /// The last shared answers that these rights show as a whole, so that their rows are not looked
     /// at again.
-    seen: Mutex<Vec<Weak<CachedAnswer>>>,
+    seen: Mutex<Vec<Weak<ResultWatch>>>,
 }
 
 impl Identity {
@@ -110,13 +111,13 @@ impl Identity {
     }
 
     /// Whether it is known that all of an answer is shown.
-    pub(crate) fn sees_whole(&self, answer: &Arc<CachedAnswer>) -> bool {
+    pub(crate) fn sees_whole(&self, answer: &Arc<ResultWatch>) -> bool {
         let seen = self.seen.lock();
         seen.iter().any(|one| std::ptr::eq(one.as_ptr(), Arc::as_ptr(answer)))
     }
 
     /// Remembers that all of an answer is shown.
-    pub(crate) fn saw_whole(&self, answer: &Arc<CachedAnswer>) {
+    pub(crate) fn saw_whole(&self, answer: &Arc<ResultWatch>) {
         let mut seen = self.seen.lock();
         seen.retain(|one| one.strong_count() > 0);
         if seen.len() == MAX_SEEN {

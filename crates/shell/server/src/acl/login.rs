@@ -19,7 +19,7 @@ use model::{
     },
 };
 use serde::{Deserialize, Serialize};
-use state::{AclCommand, AclQuery, Answer, Query, RequestId};
+use state::{AclCommand, RequestId, query};
 
 use super::{TokenWriter, drawn, provider_keys::ProviderKeys};
 use crate::{RpcError, error::invalid, replica::Replica};
@@ -119,11 +119,8 @@ impl LoginManager {
     ) -> Result<Arc<Token>, RpcError> {
         let tenancy = method.tenancy();
         let rules =
-            AclQuery::BindingRules { tenancy: tenancy.clone(), method: method.name.clone() };
-        let rules = match self.replica.store().answer(&Query::Acl(rules)).0 {
-            Answer::AclBindingRules(rules) => rules,
-            _ => Vec::new(),
-        };
+            query::BindingRuleList { tenancy: tenancy.clone(), method: method.name.clone() };
+        let rules = self.replica.store().query(&rules);
         let rules = rules.iter().map(|rule| &**rule);
         let Binding { grants, roles } =
             bind(rules, caller, &self.replica.options().datacenter).map_err(invalid)?;
@@ -138,11 +135,8 @@ impl LoginManager {
     }
 
     fn auth_method(&self, place: &Tenancy, name: &Str) -> Option<Arc<AuthMethod>> {
-        let query = AclQuery::AuthMethod(place.clone(), name.clone());
-        match self.replica.store().answer(&Query::Acl(query)).0 {
-            Answer::AclAuthMethods(found) => found.into_iter().next(),
-            _ => None,
-        }
+        let query = query::AuthMethodGet { tenancy: place.clone(), name: name.clone() };
+        self.replica.store().query(&query)
     }
 
     /// Checks an auth method, also that its provider can be asked.
@@ -170,15 +164,12 @@ impl LoginManager {
         &self,
         request: RequestId,
         rule: &BindingRule,
-    ) -> Result<(AclCommand, AclQuery), RpcError> {
+    ) -> Result<(AclCommand, query::BindingRuleGet), RpcError> {
         let (id, create) = drawn(&rule.id, request, "Binding Rule ID invalid UUID")?;
         let mut rule = BindingRule { id, ..rule.clone() };
-        let query = AclQuery::BindingRule(rule.tenancy(), rule.id.clone());
+        let query = query::BindingRuleGet { tenancy: rule.tenancy(), id: rule.id.clone() };
         if !create && rule.auth_method.is_empty() {
-            let stored = match self.replica.store().answer(&Query::Acl(query.clone())).0 {
-                Answer::AclBindingRules(found) => found.into_iter().next(),
-                _ => None,
-            };
+            let stored = self.replica.store().query(&query);
             rule.auth_method = stored.map(|stored| stored.auth_method.clone()).unwrap_or_default();
         }
         let refused = |text: String| Err(RpcError::InvalidRequest(text));

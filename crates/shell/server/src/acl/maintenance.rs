@@ -6,7 +6,7 @@ use model::{
     Secret, Str, Tenancy,
     acl::{ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, Policy, Token, builtin_policies},
 };
-use state::{Accepted, AclCommand, AclQuery, Answer, Command, Query, TableId, WALL_CLOCK};
+use state::{Accepted, AclCommand, Command, TableId, WALL_CLOCK, query};
 
 use super::tokens::management;
 use crate::{RpcError, replica::Replica, tasks::Term};
@@ -65,11 +65,8 @@ async fn expire_tokens(replica: &Replica) -> Result<(), RpcError> {
 /// Writes the built-in policies, the token of those who have none, and the configured one.
 pub(crate) async fn write_builtin_acl(replica: &Replica) -> Result<(), RpcError> {
     for policy in builtin_policies() {
-        let query = AclQuery::Policy(Tenancy::default(), policy.id.clone());
-        let stored = match replica.store().answer(&Query::Acl(query)).0 {
-            Answer::AclPolicies(policies) => policies.into_iter().next(),
-            _ => None,
-        };
+        let query = query::PolicyGet { tenancy: Tenancy::default(), id: policy.id.clone() };
+        let stored = replica.store().query(&query);
         let policy = match stored {
             Some(stored) if stored.rules == policy.rules => continue,
             // Users may have changed its name and its description.

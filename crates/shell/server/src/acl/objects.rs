@@ -9,7 +9,7 @@ use model::{
     rights::{Access::Write, Required, Resource, Right, Rules},
 };
 use serde::{Deserialize, Serialize};
-use state::{AclCommand, AclQuery, Answer, Command, Query, RequestId, Store};
+use state::{AclCommand, Command, RequestId, Store, query};
 
 use super::{LoginManager, drawn};
 use crate::{RpcError, error::invalid, replica::Replica};
@@ -69,24 +69,34 @@ impl AclObjectWriter {
         self.replica.ready_soon().await?;
         let SetAclObject(object) = wanted;
         let place = object.tenancy();
-        let (command, query) = match object {
-            AclObject::Policy(policy) => self.policy_command(request, &policy)?,
-            AclObject::Role(role) => role_command(request, &role)?,
+        Ok(match object {
+            AclObject::Policy(policy) => AclObject::Policy(
+                self.commit_and_read(request, self.policy_command(request, &policy)?).await?,
+            ),
+            AclObject::Role(role) => {
+                AclObject::Role(self.commit_and_read(request, role_command(request, &role)?).await?)
+            }
             AclObject::AuthMethod(method) => {
                 let method = AuthMethod::clone(&method);
-                let query = AclQuery::AuthMethod(place, method.name.clone());
-                (self.logins.auth_method_command(method).await?, query)
+                let query = query::AuthMethodGet { tenancy: place, name: method.name.clone() };
+                let command = self.logins.auth_method_command(method).await?;
+                AclObject::AuthMethod(self.commit_and_read(request, (command, query)).await?)
             }
-            AclObject::BindingRule(rule) => self.logins.binding_rule_command(request, &rule)?,
-        };
+            AclObject::BindingRule(rule) => {
+                let write = self.logins.binding_rule_command(request, &rule)?;
+                AclObject::BindingRule(self.commit_and_read(request, write).await?)
+            }
+        })
+    }
+
+    /// Commits a command, then reads the object that it wrote.
+    async fn commit_and_read<T>(
+        &self,
+        request: RequestId,
+        (command, query): (AclCommand, impl query::StoreQuery<Rows = Option<T>>),
+    ) -> Result<T, RpcError> {
         self.replica.commit(request, Command::Acl(command)).await?;
-        let stored = match self.replica.store().answer(&Query::Acl(query)).0 {
-            Answer::AclPolicies(rows) => rows.into_iter().next().map(AclObject::Policy),
-            Answer::AclRoles(rows) => rows.into_iter().next().map(AclObject::Role),
-            Answer::AclAuthMethods(rows) => rows.into_iter().next().map(AclObject::AuthMethod),
-            Answer::AclBindingRules(rows) => rows.into_iter().next().map(AclObject::BindingRule),
-            _ => None,
-        };
+        let stored = self.replica.store().query(&query);
         stored.ok_or_else(|| RpcError::Conflict("it was deleted again at once".to_owned()))
     }
 
@@ -94,31 +104,30 @@ impl AclObjectWriter {
         &self,
         request: RequestId,
         policy: &Policy,
-    ) -> Result<(AclCommand, AclQuery), RpcError> {
+    ) -> Result<(AclCommand, query::PolicyGet), RpcError> {
         policy.validate().map_err(invalid)?;
         let (id, create) = drawn(&policy.id, request, "Policy ID invalid UUID")?;
         if policy.is_builtin() {
             check_builtin(policy, &self.replica.store())?;
         }
         Rules::parse_in(&policy.rules, &policy.tenancy()).map_err(invalid)?;
-        let query = AclQuery::Policy(policy.tenancy(), id.clone());
+        let query = query::PolicyGet { tenancy: policy.tenancy(), id: id.clone() };
         let policy = Policy { id, ..policy.clone() };
         Ok((AclCommand::PolicyPut { policy, create }, query))
     }
 }
 
-fn role_command(request: RequestId, role: &Role) -> Result<(AclCommand, AclQuery), RpcError> {
+fn role_command(request: RequestId, role: &Role) -> Result<(AclCommand, query::RoleGet), RpcError> {
     let (id, create) = drawn(&role.id, request, "Role ID invalid UUID")?;
     let role = Role { id, ..role.clone() }.normalised().map_err(invalid)?;
-    let query = AclQuery::Role(role.tenancy(), role.id.clone());
+    let query = query::RoleGet { tenancy: role.tenancy(), id: role.id.clone() };
     Ok((AclCommand::RolePut { role, create }, query))
 }
 
 /// Name and description of a built-in policy may be changed, and nothing else.
 fn check_builtin(policy: &Policy, store: &Store) -> Result<(), RpcError> {
-    let query = Query::Acl(AclQuery::Policy(policy.tenancy(), policy.id.clone()));
-    let Answer::AclPolicies(stored) = store.answer(&query).0 else { return Ok(()) };
-    let Some(stored) = stored.first() else { return Ok(()) };
+    let query = query::PolicyGet { tenancy: policy.tenancy(), id: policy.id.clone() };
+    let Some(stored) = store.query(&query) else { return Ok(()) };
     let refused =
         |what: &str| Err(RpcError::InvalidRequest(format!("Changing the {what} is not permitted")));
     if !policy.datacenters.is_empty() {

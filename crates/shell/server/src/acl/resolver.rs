@@ -15,7 +15,7 @@ use model::{
     Caller, Str,
     acl::{ANONYMOUS_SECRET, Policy, Token, fingerprint},
 };
-use state::{AclQuery, Answer, Query, Reader};
+use state::{Reader, query};
 
 use super::{
     identities::Identities,
@@ -92,16 +92,14 @@ impl AclResolver {
 }
 
 fn token_of(reader: &Reader<'_>, secret: &Str) -> Option<Arc<Token>> {
-    match reader.answer(&Query::Acl(AclQuery::OwnToken(secret.clone()))) {
-        Answer::AclTokens(mut tokens) => tokens.pop(),
-        _ => None,
-    }
+    reader.query(&query::TokenGetSelf { fingerprint: secret.clone() })
 }
 
 fn policies_of(reader: &Reader<'_>, token: &Token) -> Vec<Arc<Policy>> {
-    let expanded = AclQuery::ExpandedToken(token.tenancy(), token.accessor_id.clone());
-    match reader.answer(&Query::Acl(expanded)) {
-        Answer::AclExpandedToken(Some(expanded)) => expanded.policies,
-        _ => Vec::new(),
+    let expanded =
+        query::TokenGetExpanded { tenancy: token.tenancy(), accessor: token.accessor_id.clone() };
+    match reader.query(&expanded) {
+        Some(expanded) => expanded.policies,
+        None => Vec::new(),
     }
 }

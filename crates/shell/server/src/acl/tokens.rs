@@ -8,7 +8,7 @@ use model::{
     rights::{Access::Write, Required, Resource, Right},
 };
 use serde::{Deserialize, Serialize};
-use state::{AclCommand, AclQuery, AclRefusal, Answer, Command, Query, Refusal, RequestId};
+use state::{AclCommand, AclRefusal, Command, Refusal, RequestId, query};
 
 use crate::{
     RpcError,
@@ -192,11 +192,8 @@ impl TokenWriter {
     }
 
     fn stored_token(&self, place: &Tenancy, accessor: &str) -> Result<Arc<Token>, RpcError> {
-        let query = AclQuery::Token(place.clone(), accessor.into());
-        match self.replica.store().answer(&Query::Acl(query)).0 {
-            Answer::AclTokens(tokens) => tokens.into_iter().next().ok_or_else(no_token),
-            _ => Err(no_token()),
-        }
+        let query = query::TokenGet { tenancy: place.clone(), accessor: accessor.into() };
+        self.replica.store().query(&query).ok_or_else(no_token)
     }
 
     /// Makes the first token with all rights; later ones only for an operator who can write into
@@ -248,11 +245,8 @@ impl TokenWriter {
     async fn management_policy(&self) -> Result<(), RpcError> {
         let mut changes = self.replica.consensus().subscribe();
         let deadline = rt::now() + self.replica.options().hold;
-        let query = Query::Acl(AclQuery::Policy(Tenancy::default(), management().id));
-        let is_there = || match self.replica.store().answer(&query).0 {
-            Answer::AclPolicies(found) => !found.is_empty(),
-            _ => false,
-        };
+        let query = query::PolicyGet { tenancy: Tenancy::default(), id: management().id };
+        let is_there = || self.replica.store().query(&query).is_some();
         while !is_there() {
             if !matches!(rt::timeout_at(deadline, changes.next()).await, Ok(Some(_))) {
                 let text = "the built-in policies are not written yet; try again";

@@ -8,9 +8,7 @@ use model::{
     Scope, Secret, Str, Timestamp, agent::RowId, catalog::CONSUL, tenancy::ALL_NAMESPACES,
 };
 use serde_bytes::ByteBuf;
-use state::{
-    Answer, Archive, ArchiveError, Command, NODE_GRACE, Query, Restored, Store, pack_for_log,
-};
+use state::{Archive, ArchiveError, Command, NODE_GRACE, Restored, Store, pack_for_log, query};
 
 use super::upload::ArchiveUpload;
 use crate::{
@@ -219,12 +217,12 @@ fn about_former_servers(nodes: &[String]) -> Option<String> {
 /// What is to be said of services of this server's node that its agent does not have: it will take
 /// them out of the catalog.
 fn about_lost_services(store: &Store, node: &Str, known: &[(Str, Str)]) -> Option<String> {
-    let query = Query::Node {
+    let query = query::NodeServices {
         scope: Scope::default(),
         namespace: ALL_NAMESPACES.into(),
         node: node.clone(),
     };
-    let Answer::Node(Some((_, services))) = store.answer(&query).0 else { return None };
+    let (_, services) = store.query(&query)?;
     let is_known = |id: &RowId| {
         &*id.id == CONSUL || known.iter().any(|(place, own)| id.is_alike(&RowId::new(place, own)))
     };

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use model::{Caller, TxnError, TxnOperation, TxnResult, rights::Authorizer};
-use state::{Accepted, Command, Refusal, Seen, Sight, Store};
+use state::{Accepted, Command, Refusal, Sight, Store, query::AclVisible};
 
 use crate::{Consistency, Identity, RpcError, acl::AclResolver, replica::Replica, rt};
 
@@ -20,7 +20,7 @@ pub struct Transacted {
 impl Transacted {
     fn seen(mut results: Vec<TxnResult>, is_cut: bool, identity: &Identity) -> Self {
         let all = results.len();
-        results.retain(|row| identity.rights().is_none_or(|rights| row.is_seen_with(rights)));
+        results.retain(|row| identity.rights().is_none_or(|rights| row.is_visible_to(rights)));
         let is_cut = is_cut || results.len() < all;
         Self { is_cut: is_cut && identity.token().is_some(), results }
     }

@@ -9,7 +9,7 @@ use model::{
     rights::{Access::Write, Required, Resource, Right},
 };
 use serde::{Deserialize, Serialize};
-use state::{Answer, Command, Query, RequestId, Store};
+use state::{Command, RequestId, Store, query};
 
 use crate::{RpcError, replica::Replica};
 
@@ -78,10 +78,7 @@ fn destination(change: &IntentionChange, store: &Store) -> Result<Service, Inten
         Some(partition) => {
             let tenancy = Tenancy::everywhere(partition);
             let kind = ServiceIntentions::KIND.into();
-            match store.answer(&Query::Entries { tenancy, kind }).0 {
-                Answer::Entries(entries) => entries,
-                _ => Vec::new(),
-            }
+            store.query(&query::ConfigEntryList { tenancy, kind })
         }
         None => Vec::new(),
     };
@@ -90,8 +87,5 @@ fn destination(change: &IntentionChange, store: &Store) -> Result<Service, Inten
 
 fn entry_of(store: &Store, destination: &Service) -> Option<Arc<ConfigEntry>> {
     let Service { name, tenancy } = destination.clone();
-    match store.answer(&Query::Entry { tenancy, kind: ServiceIntentions::KIND.into(), name }).0 {
-        Answer::Entry(entry) => entry,
-        _ => None,
-    }
+    store.query(&query::ConfigEntryGet { tenancy, kind: ServiceIntentions::KIND.into(), name })
 }

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use model::{CheckServiceNode, Scope, tenancy::default_name};
-use state::{Answer, Query, ServiceQuery, Store};
+use state::{ServiceQuery, Store};
 
 use crate::ServerOptions;
 
@@ -36,14 +36,14 @@ fn both_ports(store: &Store) -> Vec<String> {
 }
 
 fn addresses(store: &Store, of: fn(&CheckServiceNode) -> Option<String>) -> Vec<String> {
-    let query = Query::Service(ServiceQuery {
+    let query = ServiceQuery {
         scope: Scope::default(),
         namespace: default_name(),
         name: "consul".into(),
         connect: false,
         tags: Vec::new(),
-    });
-    let (Answer::Instances(servers), ..) = store.answer(&query) else { return Vec::new() };
+    };
+    let servers = store.query(&query);
     let mut addresses: Vec<String> = servers.iter().filter_map(of).collect();
     addresses.sort();
     addresses.dedup();

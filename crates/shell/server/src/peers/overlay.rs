@@ -8,7 +8,7 @@ use model::{
     peering::{Freshness, Live, Peering, StoredPeering, StreamStatus},
 };
 use peering::{LinkStatus, ServiceName, StreamRecord, Verified, reported_state};
-use state::Answer;
+use state::query::LeaderView;
 
 use super::{
     Seen,
@@ -23,20 +23,23 @@ pub(crate) struct StreamOverlay {
     streams: Arc<Registry>,
 }
 
+impl LeaderView for StreamOverlay {
+    fn now(&self) -> Timestamp {
+        self.replica.now()
+    }
+
+    fn with_live_state(&self, row: &StoredPeering) -> StoredPeering {
+        self.live_state(row).0
+    }
+
+    fn with_stream_status(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {
+        self.with_live_stream(row)
+    }
+}
+
 impl StreamOverlay {
     pub(super) const fn new(replica: Replica, streams: Arc<Registry>) -> Self {
         Self { replica, streams }
-    }
-
-    /// The answer with the states and times of running streams.
-    pub(crate) fn with_live_streams(&self, answer: Answer) -> Answer {
-        match answer {
-            Answer::Peering(Some(row)) => Answer::Peering(Some(self.with_live_stream(&row))),
-            Answer::Peerings(rows) => {
-                Answer::Peerings(rows.iter().map(|row| self.with_live_stream(row)).collect())
-            }
-            other => other,
-        }
     }
 
     pub(crate) fn with_live_stream(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {

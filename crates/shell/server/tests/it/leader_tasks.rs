@@ -12,7 +12,7 @@ use server::{
     CreateSession, RenewSession, RestoreArchive, RpcError, SaveArchive, Server, ServerOptions,
     SetPreparedQuery,
 };
-use state::{Answer, Command, Envelope, FORMAT, Query, RequestId, Store};
+use state::{Command, Envelope, FORMAT, RequestId, Store, query};
 
 const FIRST: &str = "11111111-1111-1111-1111-111111111111";
 const SECOND: &str = "22222222-2222-2222-2222-222222222222";
@@ -67,9 +67,12 @@ fn options(directory: &Path, node_id: &str, acl: AclSettings) -> ServerOptions {
 
 /// The id of the node called `n`.
 fn node_id(server: &Server) -> Option<String> {
-    let query =
-        Query::Node { scope: Scope::default(), namespace: default_name(), node: "n".into() };
-    let Answer::Node(found) = server.store().answer(&query).0 else { panic!("wrong answer") };
+    let query = query::NodeServices {
+        scope: Scope::default(),
+        namespace: default_name(),
+        node: "n".into(),
+    };
+    let found = server.store().query(&query);
     found.map(|(node, _)| node.id.to_string())
 }
 
@@ -198,9 +201,12 @@ async fn a_restored_node_goes_when_its_agent_does_not_join_in_a_day_and_a_restar
     assert!(end().is_some(), "its time is not over");
     pass(Duration::from_secs(3_600)).await;
     until("the node goes", || end().is_none()).await;
-    let query =
-        Query::Node { scope: Scope::default(), namespace: default_name(), node: "away".into() };
-    assert_eq!(server.store().answer(&query).0, Answer::Node(None));
+    let query = query::NodeServices {
+        scope: Scope::default(),
+        namespace: default_name(),
+        node: "away".into(),
+    };
+    assert_eq!(server.store().query(&query), None);
     server.shutdown().await;
 }
 
@@ -242,8 +248,8 @@ async fn restores_at_once_wait_for_each_other() {
     let door = server.door();
     let (one, two) = tokio::join!(restore(&door, archive("one")), restore(&door, archive("two")));
     assert!(one.is_ok() && two.is_ok(), "{one:?} {two:?}");
-    let query = Query::KvPrefix { tenancy: model::Tenancy::default(), prefix: "".into() };
-    let Answer::Keys(keys) = server.store().answer(&query).0 else { panic!("wrong answer") };
+    let query = query::KvList { tenancy: model::Tenancy::default(), prefix: "".into() };
+    let keys = server.store().query(&query);
     assert_eq!(keys.len(), 1);
     server.shutdown().await;
 }

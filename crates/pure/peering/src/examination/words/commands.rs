@@ -2,7 +2,7 @@
 //! peering or a service of the same name, and their words are quoted, because peers choose some.
 
 use model::{QualifiedName, tenancy::DEFAULT};
-use state::{Answer, Query, Store};
+use state::{Store, query};
 use syntax::shell::quoted;
 
 use super::Known;
@@ -15,9 +15,9 @@ pub fn peering_command(store: &Store, verb: &str, partition: &str, name: &str) -
 /// ` -partition team`. Where there are several, the default one is named too: without the flag, the
 /// environment or the token decides.
 pub(super) fn partition_flag(store: &Store, partition: &str) -> String {
-    match store.answer(&Query::Partitions).0 {
-        Answer::Partitions(all) if all.len() == 1 && partition == DEFAULT => String::new(),
-        _ => format!(" -partition {}", quoted(partition)),
+    match store.query(&query::PartitionList).len() == 1 && partition == DEFAULT {
+        true => String::new(),
+        false => format!(" -partition {}", quoted(partition)),
     }
 }
 
@@ -39,9 +39,9 @@ impl Known<'_> {
     /// The command that exports a service to `peer`.
     pub(super) fn export(&self, service: &QualifiedName, peer: &str) -> String {
         let partition = partition_flag(self.store, self.partition);
-        let namespaces = Query::Namespaces { partition: self.partition.into() };
-        let namespace = match (self.store.answer(&namespaces).0, &*service.namespace) {
-            (Answer::Namespaces(all), DEFAULT) if all.len() == 1 => String::new(),
+        let namespaces = query::NamespaceList { partition: self.partition.into() };
+        let namespace = match (self.store.query(&namespaces), &*service.namespace) {
+            (all, DEFAULT) if all.len() == 1 => String::new(),
             (_, namespace) => format!(" -namespace {}", quoted(namespace)),
         };
         let (name, peer) = (quoted(&service.name), quoted(peer));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use model::{HealthCheck, Node, NodeService, peering::StoredPeering};
 use proptest::prelude::*;
 use serde_json::json;
-use state::{APPLY_VERSION, Envelope, FORMAT, Reply, RequestId};
+use state::{APPLY_VERSION, Envelope, FORMAT, Reply, RequestId, query};
 
 use super::*;
 
@@ -52,25 +52,24 @@ impl Cluster {
     }
 
     /// All rows of the peer with their indexes, and the index that a reader of each service sees.
-    fn rows(&self) -> (Answer, Vec<u64>) {
-        let all = Query::Imported {
+    fn rows(&self) -> (Option<Vec<CheckServiceNode>>, Vec<u64>) {
+        let all = query::ImportedInstances {
             partition: "default".into(),
             namespace: model::tenancy::ALL_NAMESPACES.into(),
             peer: "east".into(),
         };
         let scope = Scope::peer("default", "east");
-        let of = |name: &str| {
-            Query::Service(ServiceQuery {
-                scope: scope.clone(),
-                namespace: "default".into(),
-                name: name.into(),
-                connect: false,
-                tags: Vec::new(),
-            })
+        let of = |name: &str| ServiceQuery {
+            scope: scope.clone(),
+            namespace: "default".into(),
+            name: name.into(),
+            connect: false,
+            tags: Vec::new(),
         };
-        let nodes = self.store.answer(&Query::Nodes(scope.clone())).1;
-        let indexes = [self.store.answer(&of("web")).1, self.store.answer(&of("api")).1, nodes];
-        (self.store.answer(&all).0, indexes.into())
+        let nodes = self.store.query_tracked(&query::NodeList { scope: scope.clone() }).1;
+        let indexes =
+            [self.store.query_tracked(&of("web")).1, self.store.query_tracked(&of("api")).1, nodes];
+        (self.store.query(&all), indexes.into())
     }
 }
 
@@ -259,7 +258,7 @@ fn a_removed_instance_goes_alone() {
     let narrowed = narrowing.narrowed(&fewer, &cluster.store).unwrap();
     assert_eq!(services(Some(narrowed.clone())).unwrap()[0].instances, []);
     cluster.apply(narrowed);
-    let (Answer::Imported(Some(rows)), _) = cluster.rows() else { panic!("no rows") };
+    let (Some(rows), _) = cluster.rows() else { panic!("no rows") };
     assert_eq!(rows.len(), 21);
 }
 

@@ -5,7 +5,7 @@ mod reported;
 use model::Tenancy;
 
 use super::adopt;
-use crate::{Answer, Archive, ArchiveError, Query, official::kinds};
+use crate::{Archive, ArchiveError, official::kinds, query};
 
 const ARCHIVES: [&[u8]; 4] = [
     include_bytes!("../../../tests/archives/1.16-accepts.snap"),
@@ -46,10 +46,10 @@ fn a_former_root_comes_along_with_the_time_at_which_it_stopped_signing() {
 #[test]
 fn rows_keep_their_indexes_and_bytes() {
     let store = Archive::read(ARCHIVES[2]).unwrap().restored().unwrap().store;
-    let query = Query::Kv { tenancy: Tenancy::default(), key: "app/binary".into() };
-    let Answer::Keys(keys) = store.answer(&query).0 else { panic!() };
-    assert_eq!((keys[0].flags, keys[0].create_index, keys[0].modify_index), (u64::MAX, 54, 54));
-    assert_eq!(keys[0].value, (0..=255).collect::<Vec<u8>>());
+    let query = query::KvGet { tenancy: Tenancy::default(), key: "app/binary".into() };
+    let key = store.query(&query).unwrap();
+    assert_eq!((key.flags, key.create_index, key.modify_index), (u64::MAX, 54, 54));
+    assert_eq!(key.value, (0..=255).collect::<Vec<u8>>());
 }
 
 /// The rows of an archive.

@@ -7,7 +7,10 @@ use model::{
 use proptest::prelude::*;
 
 use super::*;
-use crate::{AclCommand, AclQuery, AclRefusal, Refusal, TokenFilter};
+use crate::{
+    AclCommand, AclRefusal, Refusal,
+    query::{self, TokenFilter},
+};
 
 fn run(store: &mut Store, command: AclCommand) -> Result<(), String> {
     let accepted = apply(store, Command::Acl(command)).reply.accepted();
@@ -41,18 +44,13 @@ fn put_token(store: &mut Store, token: Token) -> Result<(), String> {
 }
 
 fn tokens(store: &Store) -> Vec<Arc<Token>> {
-    let query = AclQuery::Tokens(Tenancy::default(), TokenFilter::default());
-    match store.answer(&Query::Acl(query)).0 {
-        Answer::AclTokens(tokens) => tokens,
-        other => panic!("{other:?}"),
-    }
+    let query = query::TokenList { tenancy: Tenancy::default(), filter: TokenFilter::default() };
+    store.query(&query)
 }
 
 fn texts(store: &Store, accessor: &str, datacenter: &str) -> Vec<String> {
-    let query = AclQuery::ExpandedToken(Tenancy::default(), accessor.into());
-    let Answer::AclExpandedToken(Some(found)) = store.answer(&Query::Acl(query)).0 else {
-        panic!("{accessor}")
-    };
+    let query = query::TokenGetExpanded { tenancy: Tenancy::default(), accessor: accessor.into() };
+    let Some(found) = store.query(&query) else { panic!("{accessor}") };
     let holding = found.policies.iter().filter(|policy| policy.holds_in(datacenter));
     holding.map(|policy| policy.rules.to_string()).collect()
 }
@@ -262,8 +260,8 @@ fn an_auth_method_takes_its_rules_and_tokens_along() {
         .unwrap();
     let left: Vec<_> = tokens(&store).iter().map(|token| token.accessor_id.to_string()).collect();
     assert_eq!(left, ["made", "other"]);
-    let rules = AclQuery::BindingRules { tenancy: place, method: "".into() };
-    let Answer::AclBindingRules(rules) = store.answer(&Query::Acl(rules)).0 else { panic!() };
+    let rules = query::BindingRuleList { tenancy: place, method: "".into() };
+    let rules = store.query(&rules);
     assert_eq!(rules.len(), 1);
     assert_eq!(run(&mut store, logout("other")), Ok(()));
     assert_eq!(run(&mut store, logout("other")).unwrap_err(), "ACL not found");

@@ -10,7 +10,7 @@ fn put(store: &mut Store, min_quorum: u64, cas: Option<u64>) -> Reply {
 }
 
 fn stored(store: &Store) -> Option<(u64, u64, u64)> {
-    let Answer::Autopilot(config) = store.answer(&Query::Autopilot).0 else { panic!() };
+    let config = store.query(&query::AutopilotGet);
     config.map(|config| (config.min_quorum, config.create_index, config.modify_index))
 }
 

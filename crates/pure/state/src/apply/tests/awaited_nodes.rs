@@ -59,24 +59,23 @@ fn restored(node_grace: u64) -> Store {
     store
 }
 
-fn names(store: &Store, query: &Query) -> Vec<Str> {
-    let Answer::Nodes(nodes) = store.answer(query).0 else { panic!("wrong answer") };
+fn names(store: &Store, query: &impl query::StoreQuery<Rows = Vec<Arc<Node>>>) -> Vec<Str> {
+    let nodes = store.query(query);
     nodes.iter().map(|node| node.node.clone()).collect()
 }
 
 fn nodes(store: &Store) -> Vec<Str> {
-    names(store, &Query::Nodes(Scope::default()))
+    names(store, &query::NodeList { scope: Scope::default() })
 }
 
 fn awaited(store: &Store) -> Vec<Str> {
-    names(store, &Query::AwaitedNodes { partition: "default".into() })
+    names(store, &query::AwaitedNodes { partition: "default".into() })
 }
 
 /// Whether the key `lock` is held.
 fn is_locked(store: &Store) -> bool {
-    let query = Query::Kv { tenancy: Tenancy::default(), key: "lock".into() };
-    let Answer::Keys(keys) = store.answer(&query).0 else { panic!("wrong answer") };
-    !keys[0].session.is_empty()
+    let query = query::KvGet { tenancy: Tenancy::default(), key: "lock".into() };
+    !store.query(&query).unwrap().session.is_empty()
 }
 
 #[test]

@@ -27,10 +27,7 @@ fn export_everything(store: &mut Store) {
 
 fn in_state(store: &Store, state: &str) -> usize {
     let (scope, namespace) = (Scope::default(), "default".into());
-    match store.answer(&Query::ChecksInState { scope, namespace, state: state.into() }).0 {
-        Answer::Checks(checks) => checks.len(),
-        other => panic!("{other:?}"),
-    }
+    store.query(&query::ChecksInState { scope, namespace, state: state.into() }).len()
 }
 
 #[test]
@@ -173,12 +170,12 @@ fn indexes_that_a_snapshot_lacks_are_filled() {
     apply(&mut store, register("n1", "Web", "other", "critical"));
     apply(&mut store, register("n1", "Web", "other", "passing"));
     let index = |store: &Store| {
-        let query = Query::ChecksInState {
+        let query = query::ChecksInState {
             scope: Scope::default(),
             namespace: "default".into(),
             state: "critical".into(),
         };
-        store.answer(&query).1
+        store.query_tracked(&query).1
     };
     let mut old = store.clone();
     old.checks_by_status = Table::new(crate::TableId::ChecksByStatus);
@@ -199,9 +196,9 @@ fn folders_of_keys_cost_what_there_are_of_them() {
         }
         apply(&mut store, kv_put("web/x", ""));
         let (prefix, separator) = ("".into(), "/".into());
-        let query = Query::KvListing { tenancy: Tenancy::default(), prefix, separator };
+        let query = query::KvListKeys { tenancy: Tenancy::default(), prefix, separator };
         visits::of(|| {
-            let Answer::Listed(listed) = store.answer(&query).0 else { panic!("another answer") };
+            let listed = store.query(&query);
             assert_eq!(listed.len(), 2);
         })
     };
@@ -222,8 +219,8 @@ fn keys_that_were_deleted_one_by_one_cost_a_reader_blocks() {
         let index = store.index();
         apply(&mut store, kv_put("other", ""));
         let (tenancy, prefix) = (Tenancy::default(), "app/".into());
-        let query = Query::KvPrefix { tenancy, prefix };
-        visits::of(|| assert_eq!(store.answer(&query).1, index))
+        let query = query::KvList { tenancy, prefix };
+        visits::of(|| assert_eq!(store.query_tracked(&query).1, index))
     };
     assert!(visited(2_000) < visited(100) + 1_000);
 }
@@ -247,7 +244,7 @@ fn keys_that_were_deleted_together_cost_a_reader_nothing() {
         apply(&mut store, kv_put("other", ""));
         let read = |prefix: &str| {
             let (tenancy, prefix) = (Tenancy::default(), prefix.into());
-            store.answer(&Query::KvPrefix { tenancy, prefix }).1
+            store.query_tracked(&query::KvList { tenancy, prefix }).1
         };
         for prefix in ["app/", "ap", "app/1/x"] {
             assert_eq!(read(prefix), index, "{prefix}");
@@ -295,10 +292,7 @@ fn the_intentions_about_a_service_cost_no_look_at_those_of_others() {
         }
         let services = ["db", "DB", "*", "unknown"].map(model::intention::Service::plain);
         visits::of(|| {
-            let Answer::Entries(found) = store.answer(&Query::IntentionsTo(services.into())).0
-            else {
-                panic!("no entries");
-            };
+            let found = store.query(&query::IntentionsTo { services: services.into() });
             assert_eq!(found.iter().map(|entry| &**entry.name()).collect::<Vec<_>>(), ["*", "Db"]);
         })
     };

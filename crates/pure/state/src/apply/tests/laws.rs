@@ -4,8 +4,12 @@
 use model::{Scope, Str, Tenancy, catalog::Deregistration};
 use proptest::prelude::*;
 
-use super::{tenancies::*, *};
-use crate::{Answer, Dependency, Query, ServiceQuery};
+use super::{
+    probe::{Probe, probes},
+    tenancies::*,
+    *,
+};
+use crate::{Dependency, ServiceQuery, query};
 
 /// Small worlds: few names, so that commands meet.
 fn any_command() -> impl Strategy<Value = Command> {
@@ -62,38 +66,42 @@ fn any_tenancy_command() -> impl Strategy<Value = Command> {
     ]
 }
 
-fn queries() -> Vec<Query> {
-    let mut queries = vec![Query::Partitions, Query::Partition { name: "team".into() }];
+fn queries() -> Vec<Box<dyn Probe>> {
+    let mut queries = probes![query::PartitionList, query::PartitionGet { name: "team".into() }];
     for (partition, namespace) in
         [("default", "default"), ("default", "team"), ("team", "default"), ("team", "*")]
     {
         let tenancy = tenancy(partition, namespace);
         let (scope, namespace) = (Scope::local(partition), tenancy.namespace.clone());
-        queries.extend([
-            Query::Nodes(scope.clone()),
-            Query::AllInstances { scope: scope.clone(), namespace: namespace.clone() },
-            Query::ServiceNames { scope: scope.clone(), namespace: namespace.clone() },
-            Query::KvPrefix { tenancy: tenancy.clone(), prefix: "a".into() },
-            Query::KvListing { tenancy: tenancy.clone(), prefix: "".into(), separator: "b".into() },
-            Query::ChecksInState {
+        queries.extend(probes![
+            query::NodeList { scope: scope.clone() },
+            query::InstanceList { scope: scope.clone(), namespace: namespace.clone() },
+            query::ServiceList { scope: scope.clone(), namespace: namespace.clone() },
+            query::KvList { tenancy: tenancy.clone(), prefix: "a".into() },
+            query::KvListKeys {
+                tenancy: tenancy.clone(),
+                prefix: "".into(),
+                separator: "b".into()
+            },
+            query::ChecksInState {
                 scope: scope.clone(),
                 namespace: namespace.clone(),
                 state: "passing".into(),
             },
-            Query::Exported { partition: partition.into() },
-            Query::Entries { tenancy: tenancy.clone(), kind: "exported-services".into() },
-            Query::Namespaces { partition: partition.into() },
-            Query::Namespace(tenancy.clone()),
+            query::ExportedServices { partition: partition.into() },
+            query::ConfigEntryList { tenancy: tenancy.clone(), kind: "exported-services".into() },
+            query::NamespaceList { partition: partition.into() },
+            query::NamespaceGet { tenancy: tenancy.clone() },
         ]);
         for name in ["a", "b", "ab"] {
             let name: Str = name.into();
-            queries.push(Query::Kv { tenancy: tenancy.clone(), key: name.clone() });
-            queries.push(Query::Node {
+            queries.push(Box::new(query::KvGet { tenancy: tenancy.clone(), key: name.clone() }));
+            queries.push(Box::new(query::NodeServices {
                 scope: scope.clone(),
                 namespace: namespace.clone(),
                 node: name.clone(),
-            });
-            queries.push(Query::Service(ServiceQuery {
+            }));
+            queries.push(Box::new(ServiceQuery {
                 scope: scope.clone(),
                 namespace: namespace.clone(),
                 name,
@@ -109,14 +117,14 @@ fn queries() -> Vec<Query> {
 pub(super) fn follow(
     mut store: Store,
     commands: Vec<Command>,
-    queries: &[Query],
+    queries: &[Box<dyn Probe>],
 ) -> Result<(), TestCaseError> {
     for command in commands {
-        let before: Vec<(Answer, u64, Vec<Dependency>)> =
-            queries.iter().map(|query| store.answer(query)).collect();
+        let before: Vec<(String, u64, Vec<Dependency>)> =
+            queries.iter().map(|query| query.probe(&store)).collect();
         let touched = apply(&mut store, command.clone()).touched;
         for (query, (answer, index, dependencies)) in queries.iter().zip(before) {
-            let (now, next, _) = store.answer(query);
+            let (now, next, _) = query.probe(&store);
             prop_assert!(next >= index, "{query:?} fell from {index} to {next} by {command:?}");
             if now != answer {
                 let fired = dependencies.iter().any(|d| touched.iter().any(|t| d.fires(t)));
@@ -154,7 +162,7 @@ proptest! {
         prop_assert_eq!(&bytes, &two.write_snapshot().unwrap());
         let restored = Store::read_snapshot(&bytes).unwrap();
         for query in queries() {
-            prop_assert_eq!(restored.answer(&query), one.answer(&query));
+            prop_assert_eq!(query.probe(&restored), query.probe(&one));
         }
     }
 

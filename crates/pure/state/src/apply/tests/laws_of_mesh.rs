@@ -8,7 +8,11 @@ use model::{
 use proptest::prelude::*;
 use serde_json::Value;
 
-use super::{laws::follow, *};
+use super::{
+    laws::follow,
+    probe::{Probe, probes},
+    *,
+};
 
 const NAMES: [&str; 3] = ["a", "B", "ab"];
 
@@ -114,36 +118,36 @@ fn any_command() -> impl Strategy<Value = Command> {
     ]
 }
 
-fn queries() -> Vec<Query> {
+fn queries() -> Vec<Box<dyn Probe>> {
     let (tenancy, partition) = (Tenancy::default, || "default".into());
-    let mut queries = vec![
-        Query::AllGatewayServices { partition: partition() },
-        Query::GatewayServices { tenancy: tenancy(), gateway: "in".into() },
-        Query::GatewayServices { tenancy: tenancy(), gateway: "out".into() },
-        Query::PreparedQueries { partition: partition() },
-        Query::Coordinates { partition: partition() },
+    let mut queries = probes![
+        query::AllGatewayServices { partition: partition() },
+        query::GatewayServices { tenancy: tenancy(), gateway: "in".into() },
+        query::GatewayServices { tenancy: tenancy(), gateway: "out".into() },
+        query::PreparedQueryList { partition: partition() },
+        query::CoordinateList { partition: partition() },
     ];
     for name in ["a", "b", "ab"] {
-        let through_mesh = Query::Service(ServiceQuery {
+        let through_mesh = ServiceQuery {
             scope: Scope::default(),
             namespace: "default".into(),
             name: name.into(),
             connect: true,
             tags: Vec::new(),
-        });
+        };
         let service = ServiceId { tenancy: tenancy(), name: name.into() };
         let overrides = Overrides::default();
-        queries.extend([
-            Query::Configured(Box::new(through_mesh.clone())),
+        queries.extend(probes![
+            query::MergeCentralConfig(through_mesh.clone()),
             through_mesh,
-            Query::Chain(ChainRequest { service, datacenter: "dc1".into(), overrides }),
-            Query::Ingress { tenancy: tenancy(), service: name.into() },
-            Query::VirtualAddress {
+            ChainRequest { service, datacenter: "dc1".into(), overrides },
+            query::IngressInstances { tenancy: tenancy(), service: name.into() },
+            query::VirtualAddressGet {
                 scope: Scope::default(),
                 namespace: "default".into(),
                 service: name.into(),
             },
-            Query::PreparedQueryFor { partition: partition(), name: name.into() },
+            query::PreparedQueryResolve { partition: partition(), name: name.into() },
         ]);
     }
     queries

@@ -42,12 +42,16 @@ fn names(store: &Store) -> Vec<&str> {
     store.nodes.rows.values().map(|row| &*row.value.node).collect()
 }
 
-fn lookup(text: &str) -> Query {
-    Query::NodeByNameOrId { scope: Scope::default(), namespace: "*".into(), node: text.into() }
+fn lookup(text: &str) -> query::NodeServicesByNameOrId {
+    query::NodeServicesByNameOrId {
+        scope: Scope::default(),
+        namespace: "*".into(),
+        node: text.into(),
+    }
 }
 
 fn found(store: &Store, text: &str) -> Option<String> {
-    let Answer::Node(found) = store.answer(&lookup(text)).0 else { panic!("wrong answer") };
+    let found = store.query(&lookup(text));
     found.map(|(node, _)| node.node.to_string())
 }
 
@@ -131,10 +135,10 @@ fn a_node_is_found_by_its_id_or_a_unique_prefix() {
 fn a_blocking_query_by_id_wakes_when_the_node_appears_or_is_renamed() {
     let mut store = current();
     for name in ["old", "new"] {
-        let (_, index, dependencies) = store.answer(&lookup(ID));
+        let (_, index, dependencies) = store.query_tracked(&lookup(ID));
         let touched = apply(&mut store, with_id(name, ID)).touched;
         assert!(touched.iter().any(|row| dependencies.iter().any(|on| on.fires(row))));
-        assert!(store.answer(&lookup(ID)).1 > index);
+        assert!(store.query_tracked(&lookup(ID)).1 > index);
     }
 }
 

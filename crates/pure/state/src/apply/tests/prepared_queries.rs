@@ -24,8 +24,8 @@ fn put(store: &mut Store, id: &str, create: bool, more: serde_json::Value) -> St
 
 /// The id of the query that answers a name.
 fn answering(store: &Store, name: &str) -> Option<String> {
-    let query = Query::PreparedQueryFor { partition: "default".into(), name: name.into() };
-    let Answer::PreparedQuery(found) = store.answer(&query).0 else { panic!("wrong answer") };
+    let query = query::PreparedQueryResolve { partition: "default".into(), name: name.into() };
+    let found = store.query(&query);
     found.ok().map(|query| query.id.to_string())
 }
 
@@ -78,9 +78,9 @@ fn the_template_with_the_longest_name_answers_what_no_query_is_called() {
     ] {
         assert_eq!(answering(&store, name).as_deref(), Some(id), "{name}");
     }
-    let by_id = Query::PreparedQueryFor { partition: "default".into(), name: ID.into() };
-    let refused = Answer::PreparedQuery(Err(crate::NoQuery::IdOfTemplate));
-    assert_eq!(store.answer(&by_id).0, refused);
+    let by_id = query::PreparedQueryResolve { partition: "default".into(), name: ID.into() };
+
+    assert_eq!(store.query(&by_id), Err(query::NoQuery::IdOfTemplate));
 }
 
 #[test]
@@ -96,8 +96,8 @@ fn a_query_ends_with_its_session() {
     assert_eq!(put(&mut store, OTHER, true, json!({"Name": "stays"})), "Done");
     let end = Command::SessionDestroy { tenancy: Tenancy::default(), id: SESSION.into() };
     apply(&mut store, end);
-    let all = Query::PreparedQueries { partition: "default".into() };
-    let Answer::PreparedQueries(left) = store.answer(&all).0 else { panic!("wrong answer") };
+    let all = query::PreparedQueryList { partition: "default".into() };
+    let left = store.query(&all);
     assert_eq!(left.iter().map(|query| &*query.id).collect::<Vec<_>>(), [OTHER]);
 }
 
@@ -105,8 +105,8 @@ fn a_query_ends_with_its_session() {
 fn who_watches_a_query_wakes_for_it_alone() {
     let mut store = Store::default();
     put(&mut store, ID, true, json!({"Name": "a"}));
-    let (_, index, watched) =
-        store.answer(&Query::PreparedQuery { partition: "default".into(), id: ID.into() });
+    let (_, index, watched) = store
+        .query_tracked(&query::PreparedQueryGet { partition: "default".into(), id: ID.into() });
     let wakes = |applied: &Applied| {
         applied.touched.iter().any(|touched| watched.iter().any(|one| one.fires(touched)))
     };
@@ -117,8 +117,8 @@ fn who_watches_a_query_wakes_for_it_alone() {
     assert!(!wakes(&write(&mut store, OTHER, true, "b")));
     assert!(!wakes(&write(&mut store, ID, false, "a")), "nothing has changed");
     assert!(wakes(&write(&mut store, ID, false, "c")));
-    let again = Query::PreparedQuery { partition: "default".into(), id: ID.into() };
-    assert!(store.answer(&again).1 > index);
+    let again = query::PreparedQueryGet { partition: "default".into(), id: ID.into() };
+    assert!(store.query_tracked(&again).1 > index);
 }
 
 #[test]
@@ -128,8 +128,8 @@ fn a_coordinate_comes_and_goes_with_its_node() {
         serde_json::from_value(json!({"Node": node, "Coord": {}})).unwrap()
     };
     let known = |store: &Store| {
-        let query = Query::Coordinates { partition: "default".into() };
-        let Answer::Coordinates(rows) = store.answer(&query).0 else { panic!("wrong answer") };
+        let query = query::CoordinateList { partition: "default".into() };
+        let rows = store.query(&query);
         rows.iter().map(|row| row.node.to_string()).collect::<Vec<_>>()
     };
     apply(&mut store, register("n", "web", "web-1", "passing"));

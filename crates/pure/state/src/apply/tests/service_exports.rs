@@ -27,12 +27,12 @@ fn written(meta: &Value) -> Command {
 
 /// What the partition exports, as `service to peer, peer`.
 fn exported(store: &Store) -> Vec<String> {
-    let query = Query::Entry {
+    let query = query::ConfigEntryGet {
         tenancy: Tenancy::default(),
         kind: "exported-services".into(),
         name: "default".into(),
     };
-    let Answer::Entry(entry) = store.answer(&query).0 else { panic!() };
+    let entry = store.query(&query);
     let Some(ConfigEntry::ExportedServices(ExportedServices { services, .. })) = entry.as_deref()
     else {
         return Vec::new();

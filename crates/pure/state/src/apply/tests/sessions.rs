@@ -2,7 +2,10 @@
 
 use model::{Session, Str, catalog::Deregistration};
 
-use super::*;
+use super::{
+    probe::{Probe, probes},
+    *,
+};
 
 const ID: &str = "6d1f0b52-8c3e-4a17-9d40-5e6f7a8b9c0d";
 const OTHER: &str = "7d1f0b52-8c3e-4a17-9d40-5e6f7a8b9c0d";
@@ -42,9 +45,9 @@ fn destroy(store: &mut Store, id: &str) -> Applied {
 
 /// The holder of a key and its `LockIndex`.
 fn holder(store: &Store, key: &str) -> Option<(Str, u64)> {
-    let query = Query::Kv { tenancy: Tenancy::default(), key: key.into() };
-    let (Answer::Keys(found), ..) = store.answer(&query) else { panic!("wrong answer") };
-    found.first().map(|entry| (entry.session.clone(), entry.lock_index))
+    let query = query::KvGet { tenancy: Tenancy::default(), key: key.into() };
+    let found = store.query(&query);
+    found.map(|entry| (entry.session.clone(), entry.lock_index))
 }
 
 fn held_by(id: &str, lock_index: u64) -> Option<(Str, u64)> {
@@ -103,8 +106,8 @@ fn keys_are_released_or_deleted_with_their_session() {
         destroy(&mut store, ID);
         assert_eq!((holder(&store, "a"), is_alive(&store, ID)), (left, false), "{behavior}");
         assert_eq!(holder(&store, "b"), held_by(OTHER, 1));
-        let query = Query::Kv { tenancy: Tenancy::default(), key: "a".into() };
-        assert!(store.answer(&query).1 > index, "who waits for the key wakes");
+        let query = query::KvGet { tenancy: Tenancy::default(), key: "a".into() };
+        assert!(store.query_tracked(&query).1 > index, "who waits for the key wakes");
         assert_eq!(destroy(&mut store, ID).touched, [], "it is gone already");
     }
 }
@@ -187,26 +190,30 @@ fn nothing_is_left_over_of_locks_whose_keys_or_sessions_are_gone() {
 #[test]
 fn the_end_of_a_session_raises_the_indexes_that_it_concerns_and_no_other() {
     let (here, everywhere) = (Tenancy::default(), Tenancy::everywhere("default"));
-    let one = |id: &str| Query::Session { tenancy: here.clone(), id: id.into() };
-    let of = |tenancy: &Tenancy, node: &str| Query::SessionsOfNode {
+    let one = |id: &str| query::SessionGet { tenancy: here.clone(), id: id.into() };
+    let of = |tenancy: &Tenancy, node: &str| query::NodeSessions {
         tenancy: tenancy.clone(),
         node: node.into(),
     };
-    let index = |store: &Store, query: &Query| store.answer(query).1;
+    let index = |store: &Store, query: &dyn Probe| query.probe(store).1;
     let mut store = store_with(json!({}));
     destroy(&mut store, ID);
-    let unconcerned = [one(ID), one(OTHER), of(&here, "elsewhere")];
-    let before = unconcerned.each_ref().map(|query| index(&store, query));
+    let unconcerned = probes![one(ID), one(OTHER), of(&here, "elsewhere")];
+    let indexes = |store: &Store| -> Vec<u64> {
+        unconcerned.iter().map(|query| index(store, &**query)).collect()
+    };
+    let before = indexes(&store);
     for number in 0..50 {
         let id = format!("{number:08}-8c3e-4a17-9d40-5e6f7a8b9c0d");
         apply(&mut store, Command::SessionCreate(session(&id, json!({}))));
         destroy(&mut store, &id);
-        let lists = [&here, &everywhere].map(|at| [Query::Sessions(at.clone()), of(at, "N")]);
-        for query in lists.iter().flatten().chain([&one(&id)]) {
-            assert_eq!(index(&store, query), store.index(), "{query:?}");
+        let lists = [&here, &everywhere]
+            .map(|at| probes![query::SessionList { tenancy: at.clone() }, of(at, "N")]);
+        for query in lists.iter().flatten().chain(&probes![one(&id)]) {
+            assert_eq!(index(&store, &**query), store.index(), "{query:?}");
         }
     }
-    assert_eq!(unconcerned.each_ref().map(|query| index(&store, query)), before);
+    assert_eq!(indexes(&store), before);
     assert_eq!(store.sessions_by_node.tombstones.len(), 1, "one for the node");
 }
 
@@ -222,12 +229,12 @@ fn a_check_can_tell_whether_there_is_a_session_of_some_name() {
     registration.checks.push(check);
     apply(&mut store, Command::Register(registration));
     let status = |store: &Store| {
-        let query = Query::ChecksOfNode {
+        let query = query::NodeChecks {
             scope: Scope::default(),
             namespace: "default".into(),
             node: "n".into(),
         };
-        let (Answer::Checks(checks), ..) = store.answer(&query) else { panic!("wrong answer") };
+        let checks = store.query(&query);
         let check = checks.iter().find(|check| &*check.check_id == "leader").unwrap();
         format!("{}: {}", check.status, check.output)
     };

@@ -3,7 +3,7 @@
 use model::{Namespace, Partition, Scope, Tenancy, tenancy::ALL_NAMESPACES};
 
 use super::*;
-use crate::{Answer, Query, ServiceQuery, exports::Affected};
+use crate::{ServiceQuery, exports::Affected, query};
 
 pub(super) fn tenancy(partition: &str, namespace: &str) -> Tenancy {
     Tenancy { partition: partition.into(), namespace: namespace.into() }
@@ -53,22 +53,22 @@ pub(super) fn export_in(tenancy: &Tenancy, service: &str, namespace: &str, peer:
 }
 
 fn ids(store: &Store, partition: &str, namespace: &str) -> Vec<String> {
-    let query = Query::Service(ServiceQuery {
+    let query = ServiceQuery {
         scope: Scope::local(partition),
         namespace: namespace.into(),
         name: "WEB".into(),
         connect: false,
         tags: Vec::new(),
-    });
-    let Answer::Instances(rows) = store.answer(&query).0 else { panic!("wrong answer") };
+    };
+    let rows = store.query(&query);
     let row = |row: &CheckServiceNode| format!("{} {}", row.service.id, row.status());
     rows.iter().map(row).collect()
 }
 
 fn value(store: &Store, tenancy: &Tenancy) -> Option<Vec<u8>> {
-    let query = Query::Kv { tenancy: tenancy.clone(), key: "k".into() };
-    let Answer::Keys(keys) = store.answer(&query).0 else { panic!("wrong answer") };
-    keys.first().map(|key| key.value.clone())
+    let query = query::KvGet { tenancy: tenancy.clone(), key: "k".into() };
+    let keys = store.query(&query);
+    keys.map(|key| key.value.clone())
 }
 
 /// A store with the partition `team` and, there and in `default`, the namespace `dev`.
@@ -100,8 +100,8 @@ fn the_same_names_live_side_by_side() {
         assert_eq!(ids(&store, partition, namespace), [format!("w {status}")], "{at}");
         assert_eq!(value(&store, &at), Some(number.to_string().into_bytes()), "{at}");
     }
-    let all = Query::AllInstances { scope: Scope::local("team"), namespace: ALL_NAMESPACES.into() };
-    let Answer::Instances(all) = store.answer(&all).0 else { panic!("wrong answer") };
+    let all = query::InstanceList { scope: Scope::local("team"), namespace: ALL_NAMESPACES.into() };
+    let all = store.query(&all);
     assert_eq!(all.len(), 2);
 }
 
@@ -111,9 +111,7 @@ fn names_of_services_nodes_and_checks_have_no_case() {
     apply(&mut store, register("Node-1", "Web", "Web-1", "critical"));
     apply(&mut store, register("node-1", "web", "web-1", "passing"));
     assert_eq!(ids(&store, "default", "default"), ["web-1 passing"]);
-    let Answer::Nodes(nodes) = store.answer(&Query::Nodes(Scope::default())).0 else {
-        panic!("wrong answer")
-    };
+    let nodes = store.query(&query::NodeList { scope: Scope::default() });
     assert_eq!(nodes.len(), 1);
 }
 

@@ -50,11 +50,8 @@ fn no_entry(kind: &str, name: &str) -> Command {
 /// The last part of a service's address.
 fn number(store: &Store, service: &str) -> Option<u8> {
     let (scope, namespace) = (Scope::default(), "default".into());
-    let query = Query::VirtualAddress { scope, namespace, service: service.into() };
-    match store.answer(&query).0 {
-        Answer::VirtualAddress(row) => row.map(|row| row.address().octets()[3]),
-        other => panic!("{other:?}"),
-    }
+    let query = query::VirtualAddressGet { scope, namespace, service: service.into() };
+    store.query(&query).map(|row| row.address().octets()[3])
 }
 
 /// The virtual addresses among those of an instance.

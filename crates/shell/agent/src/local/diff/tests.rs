@@ -8,7 +8,7 @@ use model::{
 };
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use state::{Answer, Envelope, FORMAT, Query, Reply, RequestId, Store};
+use state::{Envelope, FORMAT, Reply, RequestId, Store, query};
 
 use super::*;
 
@@ -264,13 +264,14 @@ fn checks_of_several_namespaces_are_written_apart() {
 /// Rows of the node in a real store.
 fn rows_of(store: &Store) -> CatalogRows {
     let scope = Scope::default();
-    let node = Query::Node { scope: scope.clone(), namespace: "*".into(), node: "n".into() };
-    let checks = Query::ChecksOfNode { scope, namespace: "*".into(), node: "n".into() };
-    let (node, services) = match store.answer(&node).0 {
-        Answer::Node(Some((node, services))) => (Some(node), services),
-        _ => (None, Vec::new()),
+    let node =
+        query::NodeServices { scope: scope.clone(), namespace: "*".into(), node: "n".into() };
+    let checks = query::NodeChecks { scope, namespace: "*".into(), node: "n".into() };
+    let (node, services) = match store.query(&node) {
+        Some((node, services)) => (Some(node), services),
+        None => (None, Vec::new()),
     };
-    let Answer::Checks(checks) = store.answer(&checks).0 else { panic!("no checks") };
+    let checks = store.query(&checks);
     CatalogRows { node, services, checks }
 }
 

@@ -10,7 +10,7 @@ use config::{RecursorStrategy, Soa};
 use dns::{Data, DomainName, RecordType, codec, recurse};
 use model::{Node, NodeService, Scope, catalog::Registration};
 use product_tests::{poll::PATIENCE, ports};
-use state::{Command, Envelope, FORMAT, Query, RequestId, Store};
+use state::{Command, Envelope, FORMAT, RequestId, Store};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream, UdpSocket},
@@ -70,11 +70,13 @@ fn store() -> Arc<Store> {
 /// A store that everybody may ask.
 struct Stored(Arc<Store>);
 
-impl Source for Stored {
-    fn ask(&self, query: &Query) -> Option<Answer> {
-        Some(self.0.answer(query).0)
+impl<Q: StoreQuery> TryLookup<Q> for Stored {
+    fn try_lookup(&self, query: &Q) -> Option<Q::Rows> {
+        Some(self.0.query(query))
     }
+}
 
+impl Source for Stored {
     fn execute(&self, wanted: Execution) -> Option<Result<Executed, NoQuery>> {
         Some(state::Reader::new(&self.0).execute(&wanted, &|_| true))
     }

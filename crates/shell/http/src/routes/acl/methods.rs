@@ -6,15 +6,11 @@ use http::Method;
 use model::acl::{AuthMethod, BindingRule};
 use serde_json::Value;
 use server::AclObject;
-use state::{AclCommand, AclQuery, Query};
+use state::{AclCommand, query};
 
 use super::{delete, one, placed, require_acl, same_id, write};
 use crate::{
-    call::{Call, read::rows},
-    error::Failure,
-    request::decode,
-    response::reply::Reply,
-    shape::acl::listed_method,
+    call::Call, error::Failure, request::decode, response::reply::Reply, shape::acl::listed_method,
 };
 
 const METHOD: &str = "auth method";
@@ -23,8 +19,8 @@ const RULE: &str = "binding rule";
 /// `GET /v1/acl/auth-methods`
 pub(crate) async fn methods(call: Call) -> Result<Reply, Failure> {
     require_acl(&call)?;
-    let query = Query::Acl(AclQuery::AuthMethods(call.scope().listed_tenancy()?));
-    let (methods, meta) = rows!(call.read(&query).await?, AclAuthMethods);
+    let query = query::AuthMethodList { tenancy: call.scope().listed_tenancy()? };
+    let (methods, meta) = call.read(&query).await?.into_parts();
     let listed: Vec<Value> = methods.iter().map(|method| listed_method(method)).collect();
     Ok(call.json(&listed)?.with_meta(&meta))
 }
@@ -46,9 +42,9 @@ pub(crate) async fn method(call: Call) -> Result<Reply, Failure> {
             delete(&call, METHOD, AclCommand::AuthMethodDelete { tenancy, name }).await
         }
         _ => {
-            let query = Query::Acl(AclQuery::AuthMethod(call.tenancy()?, name));
-            let (found, meta) = rows!(call.read(&query).await?, AclAuthMethods);
-            one(&call, METHOD, &found, &meta)
+            let query = query::AuthMethodGet { tenancy: call.tenancy()?, name };
+            let (found, meta) = call.read(&query).await?.into_parts();
+            one(&call, METHOD, found.as_ref(), &meta)
         }
     }
 }
@@ -76,8 +72,8 @@ async fn put_method(call: &Call, name: &str) -> Result<Reply, Failure> {
 pub(crate) async fn binding_rules(call: Call) -> Result<Reply, Failure> {
     require_acl(&call)?;
     let method = call.params.get("authmethod").into();
-    let query = AclQuery::BindingRules { tenancy: call.scope().listed_tenancy()?, method };
-    let (rules, meta) = rows!(call.read(&Query::Acl(query)).await?, AclBindingRules);
+    let query = query::BindingRuleList { tenancy: call.scope().listed_tenancy()?, method };
+    let (rules, meta) = call.read(&query).await?.into_parts();
     Ok(call.json(&rules)?.with_meta(&meta))
 }
 
@@ -98,9 +94,9 @@ pub(crate) async fn binding_rule(call: Call) -> Result<Reply, Failure> {
             delete(&call, RULE, AclCommand::BindingRuleDelete { tenancy, id }).await
         }
         _ => {
-            let query = Query::Acl(AclQuery::BindingRule(call.tenancy()?, id));
-            let (found, meta) = rows!(call.read(&query).await?, AclBindingRules);
-            one(&call, RULE, &found, &meta)
+            let query = query::BindingRuleGet { tenancy: call.tenancy()?, id };
+            let (found, meta) = call.read(&query).await?.into_parts();
+            one(&call, RULE, found.as_ref(), &meta)
         }
     }
 }

@@ -5,15 +5,11 @@ use std::sync::Arc;
 use http::Method;
 use model::acl::Policy;
 use server::AclObject;
-use state::{AclCommand, AclQuery, Query};
+use state::{AclCommand, query};
 
 use super::{delete, one, placed, require_acl, same_id, write};
 use crate::{
-    call::{Call, read::rows},
-    error::Failure,
-    request::decode,
-    response::reply::Reply,
-    shape::acl::ListedPolicy,
+    call::Call, error::Failure, request::decode, response::reply::Reply, shape::acl::ListedPolicy,
 };
 
 const NOUN: &str = "policy";
@@ -22,8 +18,8 @@ const UNDECODABLE: &str = "Policy decoding failed: ";
 /// `GET /v1/acl/policies`
 pub(crate) async fn policies(call: Call) -> Result<Reply, Failure> {
     require_acl(&call)?;
-    let query = Query::Acl(AclQuery::Policies(call.scope().listed_tenancy()?));
-    let (policies, meta) = rows!(call.read(&query).await?, AclPolicies);
+    let query = query::PolicyList { tenancy: call.scope().listed_tenancy()? };
+    let (policies, meta) = call.read(&query).await?.into_parts();
     let listed: Vec<ListedPolicy<'_>> = policies.iter().map(|policy| (&**policy).into()).collect();
     Ok(call.json(&listed)?.with_meta(&meta))
 }
@@ -41,9 +37,12 @@ pub(crate) async fn create_policy(call: Call) -> Result<Reply, Failure> {
 /// `GET /v1/acl/policy/name/NAME`
 pub(crate) async fn policy_named(call: Call) -> Result<Reply, Failure> {
     require_acl(&call)?;
-    let query = AclQuery::PolicyNamed(call.tenancy()?, call.named("Missing policy Name")?);
-    let (found, meta) = rows!(call.read(&Query::Acl(query)).await?, AclPolicies);
-    Ok(with_warnings(one(&call, NOUN, &found, &meta)?, found.first()))
+    let query = query::PolicyGetByName {
+        tenancy: call.tenancy()?,
+        name: call.named("Missing policy Name")?,
+    };
+    let (found, meta) = call.read(&query).await?.into_parts();
+    Ok(with_warnings(one(&call, NOUN, found.as_ref(), &meta)?, found.as_ref()))
 }
 
 /// `GET`, `PUT`, `DELETE /v1/acl/policy/UUID`
@@ -62,9 +61,9 @@ pub(crate) async fn policy(call: Call) -> Result<Reply, Failure> {
             delete(&call, NOUN, AclCommand::PolicyDelete { tenancy, id }).await
         }
         _ => {
-            let query = Query::Acl(AclQuery::Policy(call.tenancy()?, id));
-            let (found, meta) = rows!(call.read(&query).await?, AclPolicies);
-            Ok(with_warnings(one(&call, NOUN, &found, &meta)?, found.first()))
+            let query = query::PolicyGet { tenancy: call.tenancy()?, id };
+            let (found, meta) = call.read(&query).await?.into_parts();
+            Ok(with_warnings(one(&call, NOUN, found.as_ref(), &meta)?, found.as_ref()))
         }
     }
 }

@@ -5,15 +5,10 @@ use std::sync::Arc;
 use http::Method;
 use model::acl::Role;
 use server::AclObject;
-use state::{AclCommand, AclQuery, Query};
+use state::{AclCommand, query};
 
 use super::{delete, one, placed, require_acl, same_id, write};
-use crate::{
-    call::{Call, read::rows},
-    error::Failure,
-    request::decode,
-    response::reply::Reply,
-};
+use crate::{call::Call, error::Failure, request::decode, response::reply::Reply};
 
 const NOUN: &str = "role";
 const UNDECODABLE: &str = "Role decoding failed: ";
@@ -21,11 +16,11 @@ const UNDECODABLE: &str = "Role decoding failed: ";
 /// `GET /v1/acl/roles`
 pub(crate) async fn roles(call: Call) -> Result<Reply, Failure> {
     require_acl(&call)?;
-    let query = AclQuery::Roles {
+    let query = query::RoleList {
         tenancy: call.scope().listed_tenancy()?,
         policy: call.params.get("policy").into(),
     };
-    let (roles, meta) = rows!(call.read(&Query::Acl(query)).await?, AclRoles);
+    let (roles, meta) = call.read(&query).await?.into_parts();
     Ok(call.json(&roles)?.with_meta(&meta))
 }
 
@@ -38,9 +33,10 @@ pub(crate) async fn create_role(call: Call) -> Result<Reply, Failure> {
 /// `GET /v1/acl/role/name/NAME`
 pub(crate) async fn role_named(call: Call) -> Result<Reply, Failure> {
     require_acl(&call)?;
-    let query = AclQuery::RoleNamed(call.tenancy()?, call.named("Missing role Name")?);
-    let (found, meta) = rows!(call.read(&Query::Acl(query)).await?, AclRoles);
-    one(&call, NOUN, &found, &meta)
+    let query =
+        query::RoleGetByName { tenancy: call.tenancy()?, name: call.named("Missing role Name")? };
+    let (found, meta) = call.read(&query).await?.into_parts();
+    one(&call, NOUN, found.as_ref(), &meta)
 }
 
 /// `GET`, `PUT`, `DELETE /v1/acl/role/UUID`
@@ -54,9 +50,9 @@ pub(crate) async fn role(call: Call) -> Result<Reply, Failure> {
             delete(&call, NOUN, AclCommand::RoleDelete { tenancy, id }).await
         }
         _ => {
-            let query = Query::Acl(AclQuery::Role(call.tenancy()?, id));
-            let (found, meta) = rows!(call.read(&query).await?, AclRoles);
-            one(&call, NOUN, &found, &meta)
+            let query = query::RoleGet { tenancy: call.tenancy()?, id };
+            let (found, meta) = call.read(&query).await?.into_parts();
+            one(&call, NOUN, found.as_ref(), &meta)
         }
     }
 }

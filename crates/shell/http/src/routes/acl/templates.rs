@@ -1,7 +1,7 @@
 //! `/v1/acl/templated-polic…`: what the built-in templates are, and what they stand for.
 
 use model::acl::{Template, TemplatedPolicy};
-use state::{AclQuery, Query};
+use state::query::{self, KeyListPolicy, Query};
 
 use super::{invalid, require_acl};
 use crate::{
@@ -53,6 +53,7 @@ pub(crate) async fn preview(call: Call) -> Result<Reply, Failure> {
 /// Templates are part of the program, but only those who may read policies are shown them.
 async fn require_right(call: &Call) -> Result<(), Failure> {
     require_acl(call)?;
-    let required = Query::Acl(AclQuery::Policies(call.tenancy()?)).requires();
+    let required = query::PolicyList { tenancy: call.tenancy()? }
+        .required_permissions(KeyListPolicy::Disabled);
     Ok(call.door().require(&call.caller, &required)?)
 }

@@ -1,18 +1,23 @@
 //! `/v1/acl/token…` and `/v1/acl/bootstrap`
 
+use std::sync::Arc;
+
 use http::{Method, StatusCode};
 use model::{
     Caller, Secret, Str,
     acl::{Token, fingerprint},
 };
 use serde_json::json;
-use server::{BootstrapAcl, SetToken};
-use state::{AclCommand, AclQuery, Query, TokenFilter};
+use server::{BootstrapAcl, RpcQuery, SetToken};
+use state::{
+    AclCommand,
+    query::{self, TokenFilter},
+};
 use syntax::duration::GoDuration;
 
 use super::{delete, placed, require_acl};
 use crate::{
-    call::{Call, read::rows},
+    call::Call,
     error::Failure,
     request::decode,
     response::reply::Reply,
@@ -67,8 +72,8 @@ pub(crate) async fn tokens(call: Call) -> Result<Reply, Failure> {
         let text = "can only filter by one of policy, role, serviceName, or methodName at a time";
         return Err(Failure::internal(text));
     }
-    let query = Query::Acl(AclQuery::Tokens(call.scope().listed_tenancy()?, filter));
-    let (tokens, meta) = rows!(call.read(&query).await?, AclTokens);
+    let query = query::TokenList { tenancy: call.scope().listed_tenancy()?, filter };
+    let (tokens, meta) = call.read(&query).await?.into_parts();
     let shown = ShownToken::listed(&tokens, call.door().now());
     Ok(call.json(&shown)?.with_meta(&meta))
 }
@@ -88,7 +93,7 @@ pub(crate) async fn own_token(call: Call) -> Result<Reply, Failure> {
     let is_known = known.is_ok();
     let secret = secret(&call.caller).filter(|_| is_known);
     let secret = secret.ok_or_else(|| absent("does not exist"))?;
-    show(&call, AclQuery::OwnToken(fingerprint(secret))).await
+    show(&call, query::TokenGetSelf { fingerprint: fingerprint(secret) }).await
 }
 
 /// `GET`, `PUT`, `DELETE /v1/acl/token/ACCESSOR`, `PUT /v1/acl/token/ACCESSOR/clone`
@@ -112,7 +117,7 @@ pub(crate) async fn token(call: Call) -> Result<Reply, Failure> {
             delete(&call, "token", AclCommand::TokenDelete { tenancy, accessor, asked_with }).await
         }
         _ if call.params.has("expanded") => expanded(&call, accessor).await,
-        _ => show(&call, AclQuery::Token(call.tenancy()?, accessor)).await,
+        _ => show(&call, query::TokenGet { tenancy: call.tenancy()?, accessor }).await,
     }
 }
 
@@ -137,18 +142,21 @@ async fn copy(call: &Call, accessor: Str) -> Result<Reply, Failure> {
     .await
 }
 
-async fn show(call: &Call, query: AclQuery) -> Result<Reply, Failure> {
-    let (found, meta) = rows!(call.read(&Query::Acl(query)).await?, AclTokens);
-    let token = found.first().ok_or_else(|| absent("does not exist"))?;
+async fn show(
+    call: &Call,
+    query: impl RpcQuery<Output = Option<Arc<Token>>>,
+) -> Result<Reply, Failure> {
+    let (found, meta) = call.read(&query).await?.into_parts();
+    let token = found.ok_or_else(|| absent("does not exist"))?;
     if token.is_expired(call.door().now()) {
         return Err(absent("has expired"));
     }
-    Ok(call.json(&ShownToken::from(&**token))?.with_meta(&meta))
+    Ok(call.json(&ShownToken::from(&*token))?.with_meta(&meta))
 }
 
 async fn expanded(call: &Call, accessor: Str) -> Result<Reply, Failure> {
-    let query = Query::Acl(AclQuery::ExpandedToken(call.tenancy()?, accessor));
-    let (found, meta) = rows!(call.read(&query).await?, AclExpandedToken);
+    let query = query::TokenGetExpanded { tenancy: call.tenancy()?, accessor };
+    let (found, meta) = call.read(&query).await?.into_parts();
     let expanded = found.ok_or_else(|| absent("does not exist"))?;
     if expanded.token.is_expired(call.door().now()) {
         return Err(absent("has expired"));

@@ -9,8 +9,8 @@ use super::*;
 async fn a_blocked_reader_wakes_for_its_rows_only() {
     let consensus = opened(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
     put(&consensus, "mine/a", b"1").await;
-    let query = Query::KvPrefix { tenancy: Tenancy::default(), prefix: "mine/".into() };
-    let (_, _, dependencies) = consensus.store().answer(&query);
+    let query = query::KvList { tenancy: Tenancy::default(), prefix: "mine/".into() };
+    let (_, _, dependencies) = consensus.store().query_tracked(&query);
     let registration = consensus.watchers().register(&dependencies);
     put(&consensus, "yours/a", b"1").await;
     assert!(!registration.has_changed());
@@ -31,21 +31,21 @@ async fn no_change_is_missed_by_a_blocking_query() {
         .map(|_| {
             let consensus = consensus.clone();
             tokio::spawn(async move {
-                let query = Query::Kv { tenancy: Tenancy::default(), key: "counter".into() };
+                let query = query::KvGet { tenancy: Tenancy::default(), key: "counter".into() };
                 let mut seen = (Vec::new(), 0);
                 while seen.0 != LAST.to_be_bytes() {
-                    let (_, _, dependencies) = consensus.store().answer(&query);
+                    let (_, _, dependencies) = consensus.store().query_tracked(&query);
                     let registration = consensus.watchers().register(&dependencies);
-                    let (answer, index, _) = consensus.store().answer(&query);
+                    let (entry, index, _) = consensus.store().query_tracked(&query);
                     if index == seen.1 {
                         let woken =
                             rt::timeout_at(rt::now() + PATIENCE, registration.changed()).await;
                         woken.unwrap_or_else(|_| panic!("asleep at {seen:?}"));
                         continue;
                     }
-                    let Answer::Keys(keys) = answer else { panic!("{answer:?}") };
+
                     assert!(index > seen.1, "an index never falls");
-                    seen = (keys.first().map_or(Vec::new(), |entry| entry.value.clone()), index);
+                    seen = (entry.map_or(Vec::new(), |entry| entry.value.clone()), index);
                 }
             })
         })

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::Str;
 use serde::{Deserialize, Serialize};
-use state::{Answer, Command, Query, RequestId};
+use state::{Command, RequestId, query};
 
 use crate::{RpcError, peers::PeeringManager, rt};
 
@@ -32,16 +32,16 @@ pub(crate) async fn delete_peering(
     peerings.require_peering()?;
     let DeletePeering { partition, name } = wanted;
     let mut changes = peerings.replica.consensus().subscribe();
-    let query = Query::Peering { partition: partition.clone(), name: name.clone() };
+    let query = query::PeeringGet { partition: partition.clone(), name: name.clone() };
     let command = Command::PeeringDelete { partition, name: name.clone() };
     if !peerings.replica.commit(request, command).await?.is_done() {
         return Ok(());
     }
     tracing::info!("the peering with {name} was deleted here");
     let deadline = rt::now() + PATIENCE;
-    let is_there = || match peerings.replica.store().answer(&query).0 {
-        Answer::Peering(Some(row)) => !row.peering.state.is_live(),
-        _ => false,
+    let is_there = || match peerings.replica.store().query(&query) {
+        Some(row) => !row.peering.state.is_live(),
+        None => false,
     };
     while is_there() {
         match rt::timeout_at(deadline, changes.next()).await {

@@ -8,7 +8,7 @@ use model::{
     peering::{Peering, RemoteInfo, StoredPeering, StreamStatus},
 };
 use serde::{Deserialize, Serialize};
-use state::{Answer, Command, Query, Refusal, RequestId};
+use state::{Command, Refusal, RequestId, query};
 use uuid::Uuid;
 
 use super::exchange::exchange_secret;
@@ -82,11 +82,8 @@ async fn refuse_own_token(peerings: &PeeringManager, token: &PeeringToken) -> Re
 }
 
 fn stored(peerings: &PeeringManager, partition: &Str, name: &Str) -> Option<Arc<StoredPeering>> {
-    let query = Query::Peering { partition: partition.clone(), name: name.clone() };
-    match peerings.replica.store().answer(&query).0 {
-        Answer::Peering(stored) => stored,
-        _ => None,
-    }
+    let query = query::PeeringGet { partition: partition.clone(), name: name.clone() };
+    peerings.replica.store().query(&query)
 }
 
 /// Refuses a name that the store would refuse after the exchange, because the exchange uses up

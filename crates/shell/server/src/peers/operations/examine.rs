@@ -11,7 +11,7 @@ use model::{
 };
 use peering::{Facts, Line, examine, unused_name};
 use serde::{Deserialize, Serialize};
-use state::{Answer, Query};
+use state::query;
 
 use crate::{
     RpcError,
@@ -63,10 +63,8 @@ pub(crate) async fn examine_peerings(
 ) -> Result<Vec<Diagnosis>, RpcError> {
     peerings.require_peering()?;
     peerings.replica.ready_soon().await?;
-    let query = Query::Peerings { partition: wanted.partition.clone() };
-    let (Answer::Peerings(mut rows), ..) = peerings.replica.store().answer(&query) else {
-        return Err(RpcError::Internal("the peerings cannot be read".into()));
-    };
+    let query = query::PeeringList { partition: wanted.partition.clone() };
+    let mut rows = peerings.replica.store().query(&query);
     let names: Vec<Str> = rows.iter().map(|row| row.peering.name.clone()).collect();
     let mut unused = unused_names(peerings, &wanted.partition, &names);
     if !wanted.name.is_empty() {
@@ -84,10 +82,8 @@ pub(crate) async fn examine_peerings(
 
 /// Names that services are exported to, though no peering has them.
 fn unused_names(peerings: &PeeringManager, partition: &Str, names: &[Str]) -> BTreeSet<Str> {
-    let query = Query::Exported { partition: partition.clone() };
-    let (Answer::Exported(rows), ..) = peerings.replica.store().answer(&query) else {
-        return BTreeSet::new();
-    };
+    let query = query::ExportedServices { partition: partition.clone() };
+    let rows = peerings.replica.store().query(&query);
     let peers = rows.into_iter().flat_map(|row| row.consumers.peers);
     peers.filter(|peer| !names.contains(peer)).collect()
 }

@@ -10,7 +10,7 @@ use model::{
 };
 use peering::identity::sent_name;
 use serde::{Deserialize, Serialize};
-use state::{Answer, Command, Query, RequestId};
+use state::{Command, RequestId, query};
 use uuid::Uuid;
 
 use super::establish::clear_ended;
@@ -100,8 +100,8 @@ pub(crate) async fn generate_token(
     peerings.replica.commit(request, command).await?;
     tracing::info!("a token for a peering with {peer_name} was made");
     // The peering may have existed before; then the token needs the id of the stored row.
-    let stored = Query::Peering { partition: partition.clone(), name: peer_name };
-    let (Answer::Peering(Some(stored)), ..) = peerings.replica.store().answer(&stored) else {
+    let stored = query::PeeringGet { partition: partition.clone(), name: peer_name };
+    let Some(stored) = peerings.replica.store().query(&stored) else {
         return Err(RpcError::Conflict("the peering was deleted meanwhile; try again".into()));
     };
     // The stored secret is the one that holds: that of a request's first attempt, if its answer

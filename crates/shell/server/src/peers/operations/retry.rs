@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::Str;
 use serde::{Deserialize, Serialize};
-use state::{Answer, Query};
+use state::query;
 
 use crate::{
     RpcError,
@@ -40,9 +40,7 @@ pub(crate) async fn retry_peering(
     peerings.require_peering()?;
     peerings.replica.ready_soon().await?;
     let RetryPeering { partition, name } = wanted;
-    let (Answer::Peering(Some(row)), ..) =
-        peerings.replica.store().answer(&Query::Peering { partition, name })
-    else {
+    let Some(row) = peerings.replica.store().query(&query::PeeringGet { partition, name }) else {
         return Ok(false);
     };
     let (id, name) = (&row.peering.id, &row.peering.name);

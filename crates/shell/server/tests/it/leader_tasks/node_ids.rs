@@ -5,7 +5,7 @@ use std::{fs, path::Path, time::Duration};
 use model::{Scope, acl::AclSettings, catalog::Registration};
 use raft::{Consensus, Options, Storage, rt};
 use server::{Server, ServerOptions};
-use state::{Answer, Command, Query, Reply};
+use state::{Command, Reply, query};
 
 use super::{FIRST, SECOND, options, started, until};
 
@@ -13,9 +13,7 @@ use super::{FIRST, SECOND, options, started, until};
 const BEFORE_RENAMES: u32 = 4;
 
 fn names(server: &Server) -> Vec<String> {
-    let Answer::Nodes(nodes) = server.store().answer(&Query::Nodes(Scope::default())).0 else {
-        panic!("wrong answer")
-    };
+    let nodes = server.store().query(&query::NodeList { scope: Scope::default() });
     nodes.iter().map(|node| node.node.to_string()).collect()
 }
 

@@ -6,7 +6,7 @@ use model::{
 };
 use serde_json::{Value, json};
 
-use crate::{AclQuery, Answer, Query, Restored, apply::adopt::adopt, official::kinds};
+use crate::{Restored, apply::adopt::adopt, official::kinds, query};
 
 fn restored(rows: &[(u8, Value)]) -> Restored {
     let mut state = b"\x81\xa9LastIndex\x01".to_vec();
@@ -28,8 +28,9 @@ fn token(mut fields: Value) -> (u8, Value) {
 
 /// Whether the token may write something in `dc1`.
 fn may_write(restored: &Restored, resource: Resource, name: &str) -> bool {
-    let query = Query::Acl(AclQuery::ExpandedToken(Tenancy::default(), "accessor".into()));
-    let Answer::AclExpandedToken(Some(token)) = restored.store.answer(&query).0 else { panic!() };
+    let query =
+        query::TokenGetExpanded { tenancy: Tenancy::default(), accessor: "accessor".into() };
+    let Some(token) = restored.store.query(&query) else { panic!() };
     let policies = token.policies.iter().filter(|policy| policy.holds_in("dc1"));
     let rules: Vec<Rules> = policies.map(|policy| policy.load_rules().unwrap()).collect();
     let (access, names, tenancy) = (Access::Write, Names::One(name.into()), Tenancy::default());

@@ -1,0 +1,44 @@
+//! The queries that DNS resolution runs, as an object-safe interface.
+
+use state::{
+    ServiceQuery, Store,
+    query::{
+        IngressInstances, NamespaceGet, NodeList, NodeServices, NodeServicesByNameOrId, StoreQuery,
+        VirtualAddressGet,
+    },
+};
+
+/// Runs queries of one type. One generic implementation makes a type a [`Source`].
+pub trait Lookup<Q: StoreQuery> {
+    /// Returns an empty result if the query is denied or fails.
+    fn lookup(&self, query: &Q) -> Q::Rows;
+}
+
+/// Catalog data for a [`crate::Responder`]: a [`Store`], or a client of the cluster.
+pub trait Source:
+    Lookup<ServiceQuery>
+    + Lookup<IngressInstances>
+    + Lookup<NodeList>
+    + Lookup<NodeServices>
+    + Lookup<NodeServicesByNameOrId>
+    + Lookup<VirtualAddressGet>
+    + Lookup<NamespaceGet>
+{
+}
+
+impl<T> Source for T where
+    T: Lookup<ServiceQuery>
+        + Lookup<IngressInstances>
+        + Lookup<NodeList>
+        + Lookup<NodeServices>
+        + Lookup<NodeServicesByNameOrId>
+        + Lookup<VirtualAddressGet>
+        + Lookup<NamespaceGet>
+{
+}
+
+impl<Q: StoreQuery> Lookup<Q> for Store {
+    fn lookup(&self, query: &Q) -> Q::Rows {
+        self.query(query)
+    }
+}

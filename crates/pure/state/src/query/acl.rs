@@ -1,0 +1,484 @@
+//! Queries for policies, roles, tokens, auth methods and binding rules.
+
+mod expanded;
+mod read;
+
+use std::sync::Arc;
+
+use model::{
+    Str, Tenancy,
+    acl::{AuthMethod, BindingRule, Policy, Role, Token, fingerprint},
+    rights::{
+        Access::{self, Read, Write},
+        Names, Required, Resource, Right,
+    },
+};
+use serde::{Deserialize, Serialize};
+
+use super::{AclFilter, Filter, KeyListPolicy, StoreQuery};
+use crate::{Key, Reader, keys::acl_key};
+
+/// All policies, by name.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PolicyList {
+    pub tenancy: Tenancy,
+}
+
+impl StoreQuery for PolicyList {
+    type Rows = Vec<Arc<Policy>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        let mut policies = reader.rows(&reader.store.acl_policies, &self.tenancy);
+        policies.sort_by(|a, b| a.name.cmp(&b.name));
+        policies
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Acl, Read, &self.tenancy)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.objects(rows))
+    }
+}
+
+/// One policy, by ID.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PolicyGet {
+    pub tenancy: Tenancy,
+    pub id: Str,
+}
+
+impl StoreQuery for PolicyGet {
+    type Rows = Option<Arc<Policy>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.policy(&self.tenancy, &self.id)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Acl, Read, &self.tenancy)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.object(rows))
+    }
+}
+
+/// One policy, by name.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PolicyGetByName {
+    pub tenancy: Tenancy,
+    pub name: Str,
+}
+
+impl StoreQuery for PolicyGetByName {
+    type Rows = Option<Arc<Policy>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.policy_named(&self.tenancy, &self.name)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Acl, Read, &self.tenancy)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.object(rows))
+    }
+}
+
+/// Roles, by name.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RoleList {
+    pub tenancy: Tenancy,
+    /// Only roles linked to this policy ID; empty for all.
+    pub policy: Str,
+}
+
+impl StoreQuery for RoleList {
+    type Rows = Vec<Arc<Role>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.roles(&self.tenancy, &self.policy)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Acl, Read, &self.tenancy)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.objects(rows))
+    }
+}
+
+/// One role, by ID.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RoleGet {
+    pub tenancy: Tenancy,
+    pub id: Str,
+}
+
+impl StoreQuery for RoleGet {
+    type Rows = Option<Arc<Role>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.role(&self.tenancy, &self.id)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Acl, Read, &self.tenancy)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.object(rows))
+    }
+}
+
+/// One role, by name.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RoleGetByName {
+    pub tenancy: Tenancy,
+    pub name: Str,
+}
+
+impl StoreQuery for RoleGetByName {
+    type Rows = Option<Arc<Role>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.role_named(&self.tenancy, &self.name)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Acl, Read, &self.tenancy)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.object(rows))
+    }
+}
+
+/// The tokens that match a filter.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TokenList {
+    pub tenancy: Tenancy,
+    pub filter: TokenFilter,
+}
+
+impl StoreQuery for TokenList {
+    type Rows = Vec<Arc<Token>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.tokens(&self.tenancy, &self.filter)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Acl, Read, &self.tenancy)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.objects(rows))
+    }
+}
+
+/// One token, by accessor ID.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TokenGet {
+    pub tenancy: Tenancy,
+    pub accessor: Str,
+}
+
+impl StoreQuery for TokenGet {
+    type Rows = Option<Arc<Token>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.token(&acl_key(&self.tenancy, &self.accessor))
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Acl, Read, &self.tenancy)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.object(rows))
+    }
+}
+
+/// The token with a given secret. Knowing the secret is sufficient authorization.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TokenGetSelf {
+    /// The [`fingerprint`] of the secret.
+    pub fingerprint: Str,
+}
+
+impl StoreQuery for TokenGetSelf {
+    type Rows = Option<Arc<Token>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        let key = reader.get(&reader.store.acl_token_ids, &Key::of(&[&self.fingerprint]))?;
+        // The index also holds accessor IDs, which must not authenticate.
+        reader.token(key).filter(|token| fingerprint(token.secret_id.expose()) == self.fingerprint)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::none()
+    }
+}
+
+/// One token with its effective policies and roles.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TokenGetExpanded {
+    pub tenancy: Tenancy,
+    pub accessor: Str,
+}
+
+impl StoreQuery for TokenGetExpanded {
+    type Rows = Option<ExpandedToken>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.expanded_token(&self.tenancy, &self.accessor)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Acl, Read, &self.tenancy)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| {
+            rows.map(|found| ExpandedToken { token: acl.redact(found.token), ..found })
+        })
+    }
+}
+
+/// All auth methods.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct AuthMethodList {
+    pub tenancy: Tenancy,
+}
+
+impl StoreQuery for AuthMethodList {
+    type Rows = Vec<Arc<AuthMethod>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.rows(&reader.store.acl_auth_methods, &self.tenancy)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Acl, Read, &self.tenancy)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.objects(rows))
+    }
+}
+
+/// One auth method, by name.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct AuthMethodGet {
+    pub tenancy: Tenancy,
+    pub name: Str,
+}
+
+impl StoreQuery for AuthMethodGet {
+    type Rows = Option<Arc<AuthMethod>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        let key = acl_key(&self.tenancy, &self.name.to_lowercase());
+        reader.get(&reader.store.acl_auth_methods, &key).cloned()
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Acl, Read, &self.tenancy)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.object(rows))
+    }
+}
+
+/// Binding rules.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct BindingRuleList {
+    pub tenancy: Tenancy,
+    /// Only the rules of this auth method; empty for all.
+    pub method: Str,
+}
+
+impl StoreQuery for BindingRuleList {
+    type Rows = Vec<Arc<BindingRule>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        let mut rules = reader.rows(&reader.store.acl_binding_rules, &self.tenancy);
+        rules.retain(|rule| {
+            self.method.is_empty() || rule.auth_method.eq_ignore_ascii_case(&self.method)
+        });
+        rules
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Acl, Read, &self.tenancy)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.objects(rows))
+    }
+}
+
+/// One binding rule, by ID.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct BindingRuleGet {
+    pub tenancy: Tenancy,
+    pub id: Str,
+}
+
+impl StoreQuery for BindingRuleGet {
+    type Rows = Option<Arc<BindingRule>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.get(&reader.store.acl_binding_rules, &acl_key(&self.tenancy, &self.id)).cloned()
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Acl, Read, &self.tenancy)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.object(rows))
+    }
+}
+
+/// Criteria of a [`TokenList`]. An empty field matches every token.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TokenFilter {
+    /// ID of a linked policy.
+    pub policy: Str,
+    /// ID of a linked role.
+    pub role: Str,
+    /// The auth method that issued the token.
+    pub auth_method: Str,
+    /// Service name in a service identity or templated policy.
+    pub service: Str,
+}
+
+/// The result of [`TokenGetExpanded`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExpandedToken {
+    pub token: Arc<Token>,
+    /// Includes the policies of its roles, and those rendered from identities and templates.
+    pub policies: Vec<Arc<Policy>>,
+    pub roles: Vec<Arc<Role>>,
+}
+
+/// An ACL object. Reading it requires `acl:read` in its tenancy; its secrets require `acl:write`.
+trait AclObject: Sized {
+    fn home(&self) -> Tenancy;
+
+    /// A copy without secrets; `None` for a type that has none.
+    fn without_secrets(&self) -> Option<Self>;
+}
+
+impl AclObject for Policy {
+    fn home(&self) -> Tenancy {
+        self.tenancy()
+    }
+
+    fn without_secrets(&self) -> Option<Self> {
+        None
+    }
+}
+
+impl AclObject for Role {
+    fn home(&self) -> Tenancy {
+        self.tenancy()
+    }
+
+    fn without_secrets(&self) -> Option<Self> {
+        None
+    }
+}
+
+impl AclObject for BindingRule {
+    fn home(&self) -> Tenancy {
+        self.tenancy()
+    }
+
+    fn without_secrets(&self) -> Option<Self> {
+        None
+    }
+}
+
+impl AclObject for Token {
+    fn home(&self) -> Tenancy {
+        self.tenancy()
+    }
+
+    fn without_secrets(&self) -> Option<Self> {
+        Some(self.redacted())
+    }
+}
+
+impl AclObject for AuthMethod {
+    fn home(&self) -> Tenancy {
+        self.tenancy()
+    }
+
+    fn without_secrets(&self) -> Option<Self> {
+        Some(self.redacted())
+    }
+}
+
+impl AclFilter<'_> {
+    pub(super) fn has_acl_access(&self, access: Access, tenancy: Tenancy) -> bool {
+        let (resource, names) = (Resource::Acl, Names::Unnamed);
+        self.authorizer.allows(&Right { resource, access, names, tenancy })
+    }
+
+    fn objects<T: AclObject>(&self, rows: Vec<Arc<T>>) -> Vec<Arc<T>> {
+        let visible = self.retain(rows, |row| self.has_acl_access(Read, row.home()));
+        visible.into_iter().map(|row| self.redact(row)).collect()
+    }
+
+    fn object<T: AclObject>(&self, row: Option<Arc<T>>) -> Option<Arc<T>> {
+        self.retain_one(row, |row| self.has_acl_access(Read, row.home()))
+            .map(|row| self.redact(row))
+    }
+
+    fn redact<T: AclObject>(&self, row: Arc<T>) -> Arc<T> {
+        if self.has_acl_access(Write, row.home()) {
+            return row;
+        }
+        row.without_secrets().map_or(row, Arc::new)
+    }
+}

@@ -1,0 +1,161 @@
+//! Table access for ACL queries. Links get the current names of their targets; dangling links are
+//! dropped.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use model::{
+    Secret, Str, Tenancy, Timestamp,
+    acl::{Link, Policy, Role, TemplatedPolicy, Token, fingerprint},
+};
+
+use super::TokenFilter;
+use crate::{
+    Key, Reader, Store,
+    keys::{acl_key, acl_prefix},
+    table::Table,
+};
+
+impl Reader<'_> {
+    pub(super) fn policy(&self, tenancy: &Tenancy, id: &str) -> Option<Arc<Policy>> {
+        self.get(&self.store.acl_policies, &acl_key(tenancy, id)).cloned()
+    }
+
+    pub(super) fn policy_named(&self, tenancy: &Tenancy, name: &str) -> Option<Arc<Policy>> {
+        let id = self.get(&self.store.acl_policy_names, &acl_key(tenancy, &name.to_lowercase()))?;
+        self.policy(tenancy, id)
+    }
+
+    pub(super) fn role(&self, tenancy: &Tenancy, id: &str) -> Option<Arc<Role>> {
+        let role = self.get(&self.store.acl_roles, &acl_key(tenancy, id))?;
+        let policies = self.linked_policies(tenancy, &role.grants.policies);
+        Some(Arc::new(with_policies(role, policies.iter().map(|policy| link_to(policy)).collect())))
+    }
+
+    pub(super) fn role_named(&self, tenancy: &Tenancy, name: &str) -> Option<Arc<Role>> {
+        let id = self.get(&self.store.acl_role_names, &acl_key(tenancy, &name.to_lowercase()))?;
+        self.role(tenancy, id)
+    }
+
+    pub(super) fn roles(&self, tenancy: &Tenancy, policy: &str) -> Vec<Arc<Role>> {
+        let mut roles = self.rows(&self.store.acl_roles, tenancy);
+        roles.retain(|role| policy.is_empty() || has_link(&role.grants.policies, policy));
+        roles.sort_by(|a, b| a.name.cmp(&b.name));
+        self.named_roles(tenancy, roles)
+    }
+
+    pub(super) fn token(&self, key: &Key) -> Option<Arc<Token>> {
+        let mut token = Token::clone(self.get(&self.store.acl_tokens, key)?);
+        let tenancy = token.tenancy();
+        let policies = self.linked_policies(&tenancy, &token.grants.policies);
+        token.grants.policies = policies.iter().map(|policy| link_to(policy)).collect();
+        let roles = token.roles.iter().filter_map(|link| self.role(&tenancy, &link.id));
+        token.roles = roles.map(|role| link_to_role(&role)).collect();
+        Some(Arc::new(token))
+    }
+
+    pub(super) fn rows<V>(&self, table: &Table<V>, tenancy: &Tenancy) -> Vec<Arc<V>> {
+        let prefix = acl_prefix(tenancy);
+        self.watch(table, &prefix);
+        table.range(&prefix).map(|(_, row)| row.value.clone()).collect()
+    }
+
+    fn named_roles(&self, tenancy: &Tenancy, roles: Vec<Arc<Role>>) -> Vec<Arc<Role>> {
+        let policies = names(&self.rows(&self.store.acl_policies, tenancy), link_to);
+        let named = |role: Arc<Role>| {
+            Arc::new(with_policies(&role, named(&role.grants.policies, &policies)))
+        };
+        roles.into_iter().map(named).collect()
+    }
+
+    pub(super) fn linked_policies(&self, tenancy: &Tenancy, links: &[Link]) -> Vec<Arc<Policy>> {
+        links.iter().filter_map(|link| self.policy(tenancy, &link.id)).collect()
+    }
+
+    pub(super) fn tokens(&self, tenancy: &Tenancy, filter: &TokenFilter) -> Vec<Arc<Token>> {
+        let TokenFilter { policy, role, auth_method, service } = filter;
+        let mut tokens = self.rows(&self.store.acl_tokens, tenancy);
+        tokens.retain(|token| {
+            (policy.is_empty() || has_link(&token.grants.policies, policy))
+                && (role.is_empty() || has_link(&token.roles, role))
+                && (auth_method.is_empty() || token.auth_method.eq_ignore_ascii_case(auth_method))
+                && (service.is_empty() || speaks_for(token, service))
+        });
+        let policies = names(&self.rows(&self.store.acl_policies, tenancy), link_to);
+        let roles = names(&self.rows(&self.store.acl_roles, tenancy), link_to_role);
+        let with_names = |token: Arc<Token>| {
+            let mut token = Token::clone(&token);
+            token.grants.policies = named(&token.grants.policies, &policies);
+            token.roles = named(&token.roles, &roles);
+            Arc::new(token)
+        };
+        tokens.into_iter().map(with_names).collect()
+    }
+}
+
+/// Untracked token lookups.
+impl Store {
+    /// The unexpired token with this secret.
+    pub fn acl_token(&self, secret: &str, now: Timestamp) -> Option<Arc<Token>> {
+        let key = self.acl_token_ids.get(&Key::of(&[&fingerprint(secret)]))?;
+        let token = self.acl_tokens.get(key)?;
+        // The index also holds accessor IDs, which must not authenticate.
+        let is_secret = token.secret_id.matches(&Secret::new(secret.to_owned()));
+        (is_secret && !token.is_expired(now)).then(|| token.clone())
+    }
+
+    /// The unexpired token with this accessor ID.
+    pub fn acl_token_by_accessor(&self, accessor: &str, now: Timestamp) -> Option<Arc<Token>> {
+        let key = self.acl_token_ids.get(&Key::of(&[&fingerprint(accessor)]))?;
+        let token = self.acl_tokens.get(key)?;
+        (*token.accessor_id == *accessor && !token.is_expired(now)).then(|| token.clone())
+    }
+
+    /// True once the ACL system has been bootstrapped.
+    pub fn acl_is_bootstrapped(&self) -> bool {
+        self.acl_bootstrap_index().is_some()
+    }
+
+    /// The index of the last bootstrap.
+    pub fn acl_bootstrap_index(&self) -> Option<u64> {
+        self.acl_bootstrap.get(&Key::of(&[])).map(|index| **index)
+    }
+
+    /// The earliest expiration time of any token.
+    pub fn next_acl_token_end(&self) -> Option<Timestamp> {
+        let (_, row) = self.acl_token_ends.rows.get_min()?;
+        self.acl_tokens.get(&row.value)?.expiration_time
+    }
+}
+
+fn speaks_for(token: &Token, service: &str) -> bool {
+    let name = |template: TemplatedPolicy| Some(template.template_variables?.name);
+    let own = token.grants.service_identities.iter().map(|identity| identity.service_name.clone());
+    let templates = token.grants.templated_policies.iter().cloned().filter_map(name);
+    own.chain(templates).any(|name| name.eq_ignore_ascii_case(service))
+}
+
+fn has_link(links: &[Link], id: &str) -> bool {
+    links.iter().any(|link| *link.id == *id)
+}
+
+fn link_to(policy: &Policy) -> Link {
+    Link { id: policy.id.clone(), name: policy.name.clone() }
+}
+
+fn link_to_role(role: &Role) -> Link {
+    Link { id: role.id.clone(), name: role.name.clone() }
+}
+
+fn names<V>(rows: &[Arc<V>], link: fn(&V) -> Link) -> BTreeMap<Str, Link> {
+    rows.iter().map(|row| link(row)).map(|link| (link.id.clone(), link)).collect()
+}
+
+fn named(links: &[Link], names: &BTreeMap<Str, Link>) -> Vec<Link> {
+    links.iter().filter_map(|link| names.get(&link.id)).cloned().collect()
+}
+
+fn with_policies(role: &Role, policies: Vec<Link>) -> Role {
+    let mut role = role.clone();
+    role.grants.policies = policies;
+    role
+}

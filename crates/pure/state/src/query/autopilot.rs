@@ -1,0 +1,34 @@
+//! The autopilot configuration query.
+
+use std::sync::Arc;
+
+use model::{
+    AutopilotConfig, Tenancy,
+    rights::{Access::Read, Required, Resource, Right},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{Filter, KeyListPolicy, StoreQuery};
+use crate::{Key, Reader};
+
+/// The autopilot configuration; `None` until the first leader has written it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct AutopilotGet;
+
+impl StoreQuery for AutopilotGet {
+    type Rows = Option<Arc<AutopilotConfig>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.get(&reader.store.autopilot, &Key::of(&[])).cloned()
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Operator, Read, &Tenancy::default())
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::none()
+    }
+}

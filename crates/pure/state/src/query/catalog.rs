@@ -1,0 +1,366 @@
+//! Catalog and health queries.
+
+mod read;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use model::{
+    CheckServiceNode, HealthCheck, Node, NodeService, Scope, Str, Tenancy,
+    rights::{Access::Read, Required, Resource, Right},
+    tenancy::ALL_NAMESPACES,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{AclFilter, AclVisible, Filter, KeyListPolicy, StoreQuery};
+use crate::{Reader, ServiceQuery};
+
+/// A node and its service instances.
+pub type NodeWithServices = (Arc<Node>, Vec<Arc<NodeService>>);
+
+/// All nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NodeList {
+    pub scope: Scope,
+}
+
+impl StoreQuery for NodeList {
+    type Rows = Vec<Arc<Node>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.nodes(&self.scope)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::visible_rows()
+    }
+}
+
+/// Nodes restored from a snapshot whose agents have not joined yet.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct AwaitedNodes {
+    pub partition: Str,
+}
+
+impl StoreQuery for AwaitedNodes {
+    type Rows = Vec<Arc<Node>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.awaited_nodes(&self.partition)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::visible_rows()
+    }
+}
+
+/// Service names, each with the tags of its instances.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ServiceList {
+    pub scope: Scope,
+    pub namespace: Str,
+}
+
+impl StoreQuery for ServiceList {
+    type Rows = BTreeMap<Str, Vec<Str>>;
+
+    const CACHEABLE: bool = true;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.service_names(&self.scope, &self.namespace)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|query, rows, acl| acl.service_names(query, rows))
+    }
+}
+
+/// A node and its instances.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NodeServices {
+    pub scope: Scope,
+    pub namespace: Str,
+    pub node: Str,
+}
+
+impl StoreQuery for NodeServices {
+    type Rows = Option<NodeWithServices>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.node_with_services(&self.scope, &self.namespace, &self.node)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.node(rows?))
+    }
+
+    fn size(rows: &Self::Rows) -> usize {
+        rows.as_ref().map_or(0, |(_, services)| services.len() + 1)
+    }
+}
+
+/// Like [`NodeServices`], but falls back to the only node whose ID starts with `node`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NodeServicesByNameOrId {
+    pub scope: Scope,
+    pub namespace: Str,
+    /// A name or an ID or an ID prefix of at least two characters.
+    pub node: Str,
+}
+
+impl StoreQuery for NodeServicesByNameOrId {
+    type Rows = Option<NodeWithServices>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.node_by_name_or_id(&self.scope, &self.namespace, &self.node)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.node(rows?))
+    }
+
+    fn size(rows: &Self::Rows) -> usize {
+        rows.as_ref().map_or(0, |(_, services)| services.len() + 1)
+    }
+}
+
+/// All instances, ordered by node name and service ID.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct InstanceList {
+    pub scope: Scope,
+    pub namespace: Str,
+}
+
+impl StoreQuery for InstanceList {
+    type Rows = Vec<CheckServiceNode>;
+
+    const CACHEABLE: bool = true;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.all_instances(&self.scope, &self.namespace)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::visible_rows()
+    }
+}
+
+impl StoreQuery for ServiceQuery {
+    type Rows = Vec<CheckServiceNode>;
+
+    const CACHEABLE: bool = true;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.reached_instances(self)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        if !self.connect || !self.scope.peer.is_empty() {
+            return Required::Nothing;
+        }
+        // The proxies have other names, so filtering them would not protect the service.
+        let (partition, namespace) = (self.scope.partition.clone(), self.namespace.clone());
+        Right::to(Resource::Service, Read, &Tenancy { partition, namespace }, &self.name).quietly()
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::visible_rows()
+    }
+}
+
+/// All instances of a kind such as `mesh-gateway`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct InstancesOfKind {
+    pub scope: Scope,
+    pub kind: Str,
+}
+
+impl StoreQuery for InstancesOfKind {
+    type Rows = Vec<CheckServiceNode>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.instances_of_kind(&self.scope, &self.kind)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::visible_rows()
+    }
+}
+
+/// All instances imported from one peer; `None` if there is no such peering.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ImportedInstances {
+    pub partition: Str,
+    pub namespace: Str,
+    pub peer: Str,
+}
+
+impl StoreQuery for ImportedInstances {
+    type Rows = Option<Vec<CheckServiceNode>>;
+
+    const CACHEABLE: bool = true;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.imported(&self.partition, &self.namespace, &self.peer)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| rows.map(|rows| acl.visible(rows)))
+    }
+
+    fn size(rows: &Self::Rows) -> usize {
+        rows.as_ref().map_or(1, Vec::len)
+    }
+}
+
+/// The checks of a node and of its instances.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NodeChecks {
+    pub scope: Scope,
+    pub namespace: Str,
+    pub node: Str,
+}
+
+impl StoreQuery for NodeChecks {
+    type Rows = Vec<Arc<HealthCheck>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.checks_of_node(&self.scope, &self.namespace, &self.node)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::visible_rows()
+    }
+}
+
+/// The checks of the instances of a service.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ServiceChecks {
+    pub scope: Scope,
+    pub namespace: Str,
+    pub service: Str,
+}
+
+impl StoreQuery for ServiceChecks {
+    type Rows = Vec<Arc<HealthCheck>>;
+
+    const CACHEABLE: bool = true;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.checks_of_service(&self.scope, &self.namespace, &self.service)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::visible_rows()
+    }
+}
+
+/// Checks by status. Node checks appear in every namespace.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ChecksInState {
+    pub scope: Scope,
+    pub namespace: Str,
+    /// A check status or `any`.
+    pub state: Str,
+}
+
+impl StoreQuery for ChecksInState {
+    type Rows = Vec<Arc<HealthCheck>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.checks_in_state(&self.scope, &self.namespace, &self.state)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::visible_rows()
+    }
+}
+
+impl AclFilter<'_> {
+    fn node(&self, (node, services): NodeWithServices) -> Option<NodeWithServices> {
+        let node = self.retain_one(Some(node), |node| node.is_visible_to(self.authorizer))?;
+        Some((node, self.visible(services)))
+    }
+
+    /// Keeps the services that have a visible instance, with the tags of those instances only.
+    fn service_names(
+        &self,
+        ServiceList { scope, namespace }: &ServiceList,
+        mut names: BTreeMap<Str, Vec<Str>>,
+    ) -> BTreeMap<Str, Vec<Str>> {
+        let total = names.len();
+        let is_one_local_namespace = scope.is_local() && &**namespace != ALL_NAMESPACES;
+        if is_one_local_namespace && self.authorizer.sees_nodes_of(scope, namespace) {
+            names.retain(|name, _| self.authorizer.sees_service(scope, namespace, name));
+        } else {
+            names.clear();
+            for row in self.visible(self.reader.all_instances(scope, namespace)) {
+                let tags = names.entry(row.service.service.clone()).or_default();
+                tags.extend(row.service.tags.iter().cloned());
+            }
+            for tags in names.values_mut() {
+                tags.sort();
+                tags.dedup();
+            }
+        }
+        self.reader.cut(names.len() < total);
+        names
+    }
+}

@@ -1,0 +1,289 @@
+//! Table access for catalog queries. Instances are found through the index rows of their service,
+//! so a blocking query wakes only for its own rows.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    iter::Peekable,
+    sync::Arc,
+};
+
+use model::{
+    CheckServiceNode, HealthCheck, Node, NodeService, Scope, Str,
+    tenancy::{DEFAULT, covers},
+};
+
+use crate::{
+    Key, Reader,
+    keys::{
+        check_key_of_index, check_key_of_status, checks_of_instance, fold, instance_of_kind_index,
+        instance_of_name_index, kind_prefix, name_prefix, namespace_prefix, node_id_prefix,
+        node_key, node_of_id_index, scope_prefix, status_prefix,
+    },
+    service_query::ServiceQuery,
+};
+
+/// Minimum length of a prefix that finds a node by its ID, in characters.
+const MIN_ID_PREFIX: usize = 2;
+
+impl Reader<'_> {
+    pub(in crate::query) fn nodes(&self, scope: &Scope) -> Vec<Arc<Node>> {
+        let rows = self.range(&self.store.nodes, &scope_prefix(scope));
+        rows.into_iter().map(|(_, row)| row.clone()).collect()
+    }
+
+    pub(in crate::query) fn awaited_nodes(&self, partition: &str) -> Vec<Arc<Node>> {
+        let rows = self.range(&self.store.awaited_nodes, &scope_prefix(&Scope::local(partition)));
+        rows.into_iter().filter_map(|(key, _)| self.get(&self.store.nodes, key).cloned()).collect()
+    }
+
+    pub(in crate::query) fn service_names(
+        &self,
+        scope: &Scope,
+        namespace: &str,
+    ) -> BTreeMap<Str, Vec<Str>> {
+        let mut names: BTreeMap<Str, BTreeSet<Str>> = BTreeMap::new();
+        for (_, service) in self.range(&self.store.services, &scope_prefix(scope)) {
+            if covers(namespace, &service.namespace) {
+                names.entry(service.service.clone()).or_default().extend(service.tags.clone());
+            }
+        }
+        names.into_iter().map(|(name, tags)| (name, tags.into_iter().collect())).collect()
+    }
+
+    pub(in crate::query) fn node_with_services(
+        &self,
+        scope: &Scope,
+        namespace: &str,
+        node: &str,
+    ) -> Option<(Arc<Node>, Vec<Arc<NodeService>>)> {
+        let key = node_key(scope, node);
+        let row = self.get(&self.store.nodes, &key)?.clone();
+        let services = self.range(&self.store.services, &key).into_iter().map(|(_, row)| row);
+        let services = services.filter(|service| covers(namespace, &service.namespace)).cloned();
+        Some((row, services.collect()))
+    }
+
+    /// A name wins over an ID, and a prefix that several IDs share finds nothing.
+    pub(in crate::query) fn node_by_name_or_id(
+        &self,
+        scope: &Scope,
+        namespace: &str,
+        node: &str,
+    ) -> Option<(Arc<Node>, Vec<Arc<NodeService>>)> {
+        let named = self.node_with_services(scope, namespace, node);
+        if named.is_some() || node.len() < MIN_ID_PREFIX {
+            return named;
+        }
+        let matches = self.range(&self.store.nodes_by_id, &node_id_prefix(scope, node));
+        let [(key, _)] = matches[..] else { return None };
+        let found = self.get(&self.store.nodes, &node_of_id_index(key)?)?;
+        self.node_with_services(scope, namespace, &found.node)
+    }
+
+    /// One instance with its node, not filtered by ACLs. Depends on these two rows only.
+    pub fn node_with_service(
+        &self,
+        scope: &Scope,
+        node: &str,
+        namespace: &str,
+        id: &str,
+    ) -> Option<(Arc<Node>, Arc<NodeService>)> {
+        let key = crate::keys::service_key(scope, node, namespace, id);
+        let service = self.get(&self.store.services, &key)?.clone();
+        Some((self.get(&self.store.nodes, &node_key(scope, node))?.clone(), service))
+    }
+
+    /// All instances of a scope, ordered by node name, namespace and service ID. Depends on entire
+    /// ranges rather than on single rows.
+    pub(crate) fn all_instances(&self, scope: &Scope, namespace: &str) -> Vec<CheckServiceNode> {
+        let prefix = scope_prefix(scope);
+        let nodes = self.range(&self.store.nodes, &prefix);
+        // All three tables are sorted by node, so one merge pass joins them.
+        let mut services = self.range(&self.store.services, &prefix).into_iter().peekable();
+        let mut checks = self.range(&self.store.checks, &prefix).into_iter().peekable();
+        let mut instances = Vec::with_capacity(services.len());
+        for (key, node) in nodes {
+            let here = ChecksOfNode::new(below(&mut checks, key));
+            let own: Vec<&Arc<HealthCheck>> = here.of(DEFAULT, "").collect();
+            for service in below(&mut services, key) {
+                if !covers(namespace, &service.namespace) {
+                    continue;
+                }
+                let all = own.iter().copied().chain(here.of(&service.namespace, &service.id));
+                let checks = in_order(all.cloned().collect());
+                let (node, service) = (node.clone(), service.clone());
+                instances.push(CheckServiceNode { node, service, checks });
+            }
+        }
+        instances
+    }
+
+    /// Instances ordered by node name and service ID.
+    pub(crate) fn service_instances(&self, query: &ServiceQuery) -> Vec<CheckServiceNode> {
+        let ServiceQuery { scope, namespace, name, connect, tags } = query;
+        let table = if *connect {
+            &self.store.services_by_destination
+        } else {
+            &self.store.services_by_name
+        };
+        // Proxies need not have the tags of their services.
+        let is_tagged = |service: &NodeService| {
+            let has = |tag: &Str| service.tags.iter().any(|own| own.eq_ignore_ascii_case(tag));
+            *connect || tags.iter().all(has)
+        };
+        self.range(table, &name_prefix(scope, namespace, name))
+            .into_iter()
+            .filter_map(|(key, _)| self.instance(scope, &instance_of_name_index(key)?))
+            .filter(|instance| is_tagged(&instance.service))
+            .collect()
+    }
+
+    /// Instances of a kind such as `mesh-gateway`, ordered by service name, node name and service
+    /// ID.
+    pub(crate) fn instances_of_kind(&self, scope: &Scope, kind: &str) -> Vec<CheckServiceNode> {
+        self.range(&self.store.services_by_kind, &kind_prefix(scope, kind))
+            .into_iter()
+            .filter_map(|(key, _)| self.instance(scope, &instance_of_kind_index(key)?))
+            .collect()
+    }
+
+    fn instance(&self, scope: &Scope, key: &Key) -> Option<CheckServiceNode> {
+        let service = self.get(&self.store.services, key)?;
+        let row = self.get(&self.store.nodes, &node_of(key)?)?;
+        let mut checks = self.checks_of(scope, &row.node, DEFAULT, "");
+        // An instance's checks are indexed below its own key.
+        checks.extend(self.checks_at(key));
+        let (node, service) = (row.clone(), service.clone());
+        Some(CheckServiceNode { node, service, checks: in_order(checks) })
+    }
+
+    /// The checks of an instance, or the node's own checks if `service_id` is empty.
+    fn checks_of(
+        &self,
+        scope: &Scope,
+        node: &str,
+        namespace: &str,
+        service_id: &str,
+    ) -> Vec<Arc<HealthCheck>> {
+        self.checks_at(&checks_of_instance(scope, node, namespace, service_id))
+    }
+
+    fn checks_at(&self, prefix: &Key) -> Vec<Arc<HealthCheck>> {
+        self.range(&self.store.checks_by_instance, prefix)
+            .into_iter()
+            .filter_map(|(key, _)| check_key_of_index(key))
+            .filter_map(|key| self.get(&self.store.checks, &key).cloned())
+            .collect()
+    }
+
+    pub(in crate::query) fn checks_of_node(
+        &self,
+        scope: &Scope,
+        namespace: &str,
+        node: &str,
+    ) -> Vec<Arc<HealthCheck>> {
+        let rows = self.range(&self.store.checks, &node_key(scope, node)).into_iter();
+        rows.map(|(_, row)| row)
+            .filter(|check| is_in_namespace(check, namespace))
+            .cloned()
+            .collect()
+    }
+
+    pub(in crate::query) fn checks_of_service(
+        &self,
+        scope: &Scope,
+        namespace: &str,
+        service: &str,
+    ) -> Vec<Arc<HealthCheck>> {
+        self.range(&self.store.services_by_name, &name_prefix(scope, namespace, service))
+            .into_iter()
+            .filter_map(|(key, _)| instance_of_name_index(key))
+            .flat_map(|key| self.range(&self.store.checks_by_instance, &key))
+            .filter_map(|(key, _)| self.get(&self.store.checks, &check_key_of_index(key)?).cloned())
+            .collect()
+    }
+
+    pub(in crate::query) fn checks_in_state(
+        &self,
+        scope: &Scope,
+        namespace: &str,
+        state: &str,
+    ) -> Vec<Arc<HealthCheck>> {
+        let checks: Vec<&Arc<HealthCheck>> = match state {
+            "any" => {
+                let all = self.range(&self.store.checks, &scope_prefix(scope));
+                all.into_iter().map(|(_, check)| check).collect()
+            }
+            state => self
+                .range(&self.store.checks_by_status, &status_prefix(scope, state))
+                .into_iter()
+                .filter_map(|(key, _)| self.get(&self.store.checks, &check_key_of_status(key)?))
+                .collect(),
+        };
+        checks.into_iter().filter(|check| is_in_namespace(check, namespace)).cloned().collect()
+    }
+
+    pub(in crate::query) fn imported(
+        &self,
+        partition: &str,
+        namespace: &str,
+        peer: &str,
+    ) -> Option<Vec<CheckServiceNode>> {
+        self.peering(partition, peer)?;
+        let scope = Scope::peer(partition, peer);
+        let prefix = namespace_prefix(&scope, namespace);
+        Some(
+            self.range(&self.store.services_by_name, &prefix)
+                .into_iter()
+                .filter_map(|(key, _)| self.instance(&scope, &instance_of_name_index(key)?))
+                .collect(),
+        )
+    }
+}
+
+/// The checks of one node, sorted by lowercase service ID and namespace. Node checks have an empty
+/// service ID.
+struct ChecksOfNode<'r>(Vec<(InstanceId<'r>, &'r Arc<HealthCheck>)>);
+
+type InstanceId<'r> = (Cow<'r, str>, &'r str);
+
+impl<'r> ChecksOfNode<'r> {
+    fn new(checks: impl Iterator<Item = &'r Arc<HealthCheck>>) -> Self {
+        let keyed = checks.map(|check| ((fold(&check.service_id), &*check.namespace), check));
+        let mut checks: Vec<_> = keyed.collect();
+        checks.sort_by(|(a, _), (b, _)| a.cmp(b));
+        Self(checks)
+    }
+
+    fn of(&self, namespace: &str, id: &str) -> impl Iterator<Item = &'r Arc<HealthCheck>> {
+        let wanted = (fold(id), namespace);
+        let first = self.0.partition_point(|(instance, _)| *instance < wanted);
+        let found = self.0.iter().skip(first).take_while(move |(instance, _)| *instance == wanted);
+        found.map(|(_, check)| *check)
+    }
+}
+
+/// Node checks have no namespace and appear in all of them.
+fn is_in_namespace(check: &HealthCheck, namespace: &str) -> bool {
+    check.service_id.is_empty() || covers(namespace, &check.namespace)
+}
+
+/// Advances a sorted iterator to the rows under the key `node`, and yields them.
+fn below<'r, V: 'r>(
+    rows: &mut Peekable<impl Iterator<Item = (&'r Key, &'r Arc<V>)>>,
+    node: &Key,
+) -> impl Iterator<Item = &'r Arc<V>> {
+    while rows.next_if(|(key, _)| *key < node).is_some() {}
+    std::iter::from_fn(move || rows.next_if(|(key, _)| key.starts_with(node)).map(|(_, row)| row))
+}
+
+fn in_order(mut checks: Vec<Arc<HealthCheck>>) -> Vec<Arc<HealthCheck>> {
+    checks.sort_by(|a, b| a.check_id.cmp(&b.check_id));
+    checks
+}
+
+/// The node key within an instance key.
+fn node_of(instance: &Key) -> Option<Key> {
+    instance.pick::<5>(&[0, 1, 2])
+}

@@ -1,0 +1,300 @@
+//! Queries for config entries, intentions and exported services.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use model::{
+    ConfigEntry, Scope, ServiceExport, Str, Tenancy,
+    config_entry::{EntryKind, ServiceIntentions, rights::to_read as to_read_entry},
+    intention::Service,
+    rights::{
+        Access::{Read, Write},
+        Required, Resource, Right,
+    },
+    tenancy::ALL_NAMESPACES,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{AclFilter, Filter, KeyListPolicy, StoreQuery, visibility::to_read};
+use crate::{
+    Key, Reader,
+    exports::Exported,
+    keys::{config_key, config_prefix, service_export_key},
+};
+
+/// One config entry.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ConfigEntryGet {
+    pub tenancy: Tenancy,
+    pub kind: Str,
+    pub name: Str,
+}
+
+impl StoreQuery for ConfigEntryGet {
+    type Rows = Option<Arc<ConfigEntry>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.entry(&self.tenancy, &self.kind, &self.name)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        to_read_entry(&self.tenancy, &self.kind, &self.name)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::none()
+    }
+}
+
+/// All config entries of a kind.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ConfigEntryList {
+    pub tenancy: Tenancy,
+    pub kind: Str,
+}
+
+impl StoreQuery for ConfigEntryList {
+    type Rows = Vec<Arc<ConfigEntry>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.entries(&self.tenancy, &self.kind)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |entry| acl.shows_entry(entry)))
+    }
+}
+
+/// All `service-intentions` entries. An intention is visible from either of its ends.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct IntentionList {
+    pub tenancy: Tenancy,
+}
+
+impl StoreQuery for IntentionList {
+    type Rows = Vec<Arc<ConfigEntry>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.entries(&self.tenancy, "service-intentions")
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| {
+            rows.into_iter().filter_map(|row| acl.intentions(row)).collect()
+        })
+    }
+}
+
+/// Like [`IntentionList`], but only the entries for these destinations and for `*`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct IntentionsTo {
+    pub services: Vec<Service>,
+}
+
+impl StoreQuery for IntentionsTo {
+    type Rows = Vec<Arc<ConfigEntry>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.intentions_to(&self.services)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| {
+            rows.into_iter().filter_map(|row| acl.intentions(row)).collect()
+        })
+    }
+}
+
+/// The services that a partition exports, with their consumers.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ExportedServices {
+    pub partition: Str,
+}
+
+impl StoreQuery for ExportedServices {
+    type Rows = Vec<Exported>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.exported(&self.partition)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Mesh, Read, &Tenancy::of_partition(&self.partition))
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::none()
+    }
+}
+
+/// The services that a partition exports to one peer.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ExportedToPeer {
+    pub partition: Str,
+    pub peer: Str,
+}
+
+impl StoreQuery for ExportedToPeer {
+    type Rows = Vec<Exported>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        let mut exported = reader.exported(&self.partition);
+        exported.retain(|service| service.consumers.peers.contains(&self.peer));
+        exported
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |row| acl.shows_exported(row)))
+    }
+}
+
+/// `ExportedServices` resources of the v2 API.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ServiceExportList {
+    pub tenancy: Tenancy,
+    /// A name prefix; with `is_exact` the full name.
+    pub name: Str,
+    pub is_exact: bool,
+}
+
+impl StoreQuery for ServiceExportList {
+    type Rows = Vec<Arc<ServiceExport>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.service_exports(&self.tenancy, &self.name, self.is_exact)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |row| acl.shows_export(row)))
+    }
+}
+
+impl AclFilter<'_> {
+    fn shows_entry(&self, entry: &ConfigEntry) -> bool {
+        let own = entry.tenancy();
+        let tenancy =
+            Tenancy { partition: own.partition().clone(), namespace: own.namespace().clone() };
+        self.allows(&to_read_entry(&tenancy, entry.kind(), entry.name()))
+    }
+
+    fn shows_exported(&self, row: &Exported) -> bool {
+        let tenancy = Tenancy::of_partition(&row.partition);
+        self.allows(&Right::to_all(Resource::Mesh, Write, &tenancy))
+            || self.authorizer.sees_service(
+                &Scope::local(&row.partition),
+                &row.namespace,
+                &row.service,
+            )
+    }
+
+    fn shows_export(&self, row: &ServiceExport) -> bool {
+        let scope = Scope::local(&row.partition);
+        row.services.iter().all(|name| self.authorizer.sees_service(&scope, &row.namespace, name))
+    }
+
+    /// Keeps the entire entry if its destination is readable, else only the readable local sources.
+    fn intentions(&self, row: Arc<ConfigEntry>) -> Option<Arc<ConfigEntry>> {
+        let entry = ServiceIntentions::of(&row)?;
+        let may_read = |partition: &Str, namespace: &Str, name: &Str| {
+            self.authorizer.allows(&to_read(Resource::Intention, partition, namespace, name))
+        };
+        let tenancy = &entry.tenancy;
+        if may_read(tenancy.partition(), tenancy.namespace(), &entry.name) {
+            return Some(row);
+        }
+        let mut entry = entry.clone();
+        let or = |named: &Str, own: &Str| if named.is_empty() { own } else { named }.clone();
+        entry.sources = self.retain(entry.sources, |source| {
+            let partition = or(&source.partition, tenancy.partition());
+            let namespace = or(&source.namespace, tenancy.namespace());
+            source.peer.is_empty() && may_read(&partition, &namespace, &source.name)
+        });
+        (!entry.sources.is_empty()).then(|| Arc::new(ConfigEntry::ServiceIntentions(entry)))
+    }
+}
+
+impl Reader<'_> {
+    pub(crate) fn entry(
+        &self,
+        tenancy: &Tenancy,
+        kind: &str,
+        name: &str,
+    ) -> Option<Arc<ConfigEntry>> {
+        self.get(&self.store.config, &config_key(tenancy, kind, name)).cloned()
+    }
+
+    pub(super) fn entries(&self, tenancy: &Tenancy, kind: &str) -> Vec<Arc<ConfigEntry>> {
+        let rows = self
+            .range(&self.store.config, &config_prefix(tenancy, kind))
+            .into_iter()
+            .map(|(_, row)| row);
+        rows.filter(|row| row.kind() == kind).cloned().collect()
+    }
+
+    /// The `service-intentions` entries that can match these destinations, without duplicates.
+    pub(super) fn intentions_to(&self, services: &[Service]) -> Vec<Arc<ConfigEntry>> {
+        let mut keys = BTreeSet::new();
+        for Service { name, tenancy } in services {
+            let everywhere = Tenancy::everywhere(&tenancy.partition);
+            for (tenancy, name) in [(tenancy, &**name), (tenancy, "*"), (&everywhere, "*")] {
+                keys.insert(config_key(tenancy, "service-intentions", name));
+            }
+        }
+        keys.iter().filter_map(|key| self.get(&self.store.config, key).cloned()).collect()
+    }
+
+    pub(super) fn service_exports(
+        &self,
+        tenancy: &Tenancy,
+        name: &str,
+        is_exact: bool,
+    ) -> Vec<Arc<ServiceExport>> {
+        let table = &self.store.service_exports;
+        if is_exact {
+            return self
+                .get(table, &service_export_key(tenancy, name))
+                .cloned()
+                .into_iter()
+                .collect();
+        }
+        let prefix = match &*tenancy.namespace {
+            ALL_NAMESPACES => Key::of(&[&tenancy.partition]),
+            namespace => Key::of(&[&tenancy.partition, namespace]),
+        };
+        let rows = self.range(table, &prefix).into_iter().map(|(_, row)| row.clone());
+        rows.filter(|row| row.name.to_lowercase().starts_with(&name.to_lowercase())).collect()
+    }
+}

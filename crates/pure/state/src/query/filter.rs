@@ -1,0 +1,105 @@
+//! ACL filtering of query results.
+
+use model::{
+    Caller,
+    rights::{Authorizer, Required},
+};
+
+use super::{AclVisible, StoreQuery};
+use crate::Reader;
+
+type Apply<Q> = fn(&Q, <Q as StoreQuery>::Rows, &AclFilter<'_>) -> <Q as StoreQuery>::Rows;
+
+/// The rule by which a query's result is reduced to the part that a token may read.
+#[derive(Debug)]
+pub struct Filter<Q: StoreQuery> {
+    apply: Option<Apply<Q>>,
+    keeps_all: fn(&Q::Rows, &Authorizer) -> bool,
+}
+
+impl<Q: StoreQuery> Filter<Q> {
+    /// No filtering: the query's required permissions cover the entire result.
+    pub(super) fn none() -> Self {
+        Self { apply: None, keeps_all: |_, _| false }
+    }
+
+    /// Removes or redacts rows with `apply`.
+    pub(super) fn with(apply: Apply<Q>) -> Self {
+        Self { apply: Some(apply), keeps_all: |_, _| false }
+    }
+
+    /// Keeps the rows that are [`AclVisible`].
+    pub(super) fn visible_rows<T: AclVisible>() -> Self
+    where
+        Q: StoreQuery<Rows = Vec<T>>,
+    {
+        Self {
+            apply: Some(|_, rows, acl| acl.visible(rows)),
+            keeps_all: |rows, authorizer| rows.iter().all(|row| row.is_visible_to(authorizer)),
+        }
+    }
+
+    /// The same filter for a query that wraps `Q`; `apply` must delegate to it.
+    pub(super) fn wrapped<W: StoreQuery<Rows = Q::Rows>>(self, apply: Apply<W>) -> Filter<W> {
+        Filter { apply: self.apply.and(Some(apply)), keeps_all: self.keeps_all }
+    }
+
+    pub(super) fn is_none(&self) -> bool {
+        self.apply.is_none()
+    }
+
+    pub(super) fn apply(&self, query: &Q, rows: Q::Rows, acl: &AclFilter<'_>) -> Q::Rows {
+        match self.apply {
+            Some(apply) => apply(query, rows, acl),
+            None => rows,
+        }
+    }
+
+    /// True only if [`Self::apply`] would certainly change nothing.
+    pub(super) fn keeps_all(&self, rows: &Q::Rows, authorizer: &Authorizer) -> bool {
+        (self.keeps_all)(rows, authorizer)
+    }
+}
+
+/// Applies a token's rules to rows, and records in the reader if any was removed.
+#[derive(Debug)]
+pub struct AclFilter<'r> {
+    pub(super) reader: &'r Reader<'r>,
+    pub(super) authorizer: &'r Authorizer,
+}
+
+impl<'r> AclFilter<'r> {
+    /// `None` if the reader is unrestricted.
+    pub(super) fn of(reader: &'r Reader<'r>) -> Option<Self> {
+        Some(Self { reader, authorizer: reader.rights? })
+    }
+
+    pub(super) fn allows(&self, required: &Required) -> bool {
+        required.is_met(&Caller::ANONYMOUS, &|right| self.authorizer.allows(right))
+    }
+
+    pub(super) fn retain<T>(&self, mut rows: Vec<T>, is_visible: impl Fn(&T) -> bool) -> Vec<T> {
+        let total = rows.len();
+        rows.retain(is_visible);
+        self.reader.cut(rows.len() < total);
+        rows
+    }
+
+    /// Like [`Self::retain`], for a single row.
+    pub(super) fn retain_one<T>(
+        &self,
+        row: Option<T>,
+        is_visible: impl Fn(&T) -> bool,
+    ) -> Option<T> {
+        let is_hidden = row.as_ref().is_some_and(|row| !is_visible(row));
+        self.reader.cut(is_hidden);
+        row.filter(|_| !is_hidden)
+    }
+
+    pub(super) fn visible<T: AclVisible>(&self, rows: Vec<T>) -> Vec<T> {
+        self.retain(rows, |row| row.is_visible_to(self.authorizer))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,268 @@
+//! Queries for gateways and their linked services, which a gateway lists by name or with `*`.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use model::{
+    CheckServiceNode, ConfigEntry, GatewayService, Scope, Str, Tenancy,
+    catalog::{CONSUL, INGRESS_GATEWAY, ServiceName, TERMINATING_GATEWAY},
+    config_entry::Entries,
+    discovery_chain::{ServiceId, protocol},
+    gateway_service::{ANY_SERVICE, behind_gateway},
+    rights::{Access::Read, Required, Resource, Right},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{AclFilter, Filter, KeyListPolicy, StoreQuery};
+use crate::{
+    Reader, ServiceQuery,
+    keys::{instance_of_name_index, name_prefix, namespace_prefix},
+};
+
+/// The services linked to a gateway.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct GatewayServices {
+    pub tenancy: Tenancy,
+    pub gateway: Str,
+}
+
+impl StoreQuery for GatewayServices {
+    type Rows = Vec<GatewayService>;
+
+    const CACHEABLE: bool = true;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.gateway_services(&self.tenancy, &self.gateway)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to(Resource::Service, Read, &self.tenancy, &self.gateway)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |row| acl.shows_linked_service(row)))
+    }
+}
+
+/// The services linked to any gateway of a partition, grouped by gateway.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct AllGatewayServices {
+    pub partition: Str,
+}
+
+impl StoreQuery for AllGatewayServices {
+    type Rows = Vec<GatewayService>;
+
+    const CACHEABLE: bool = true;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.all_gateway_services(&self.partition)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |row| acl.shows_linked_service(row)))
+    }
+}
+
+/// The instances of the ingress gateways that route to a service.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct IngressInstances {
+    pub tenancy: Tenancy,
+    pub service: Str,
+}
+
+impl StoreQuery for IngressInstances {
+    type Rows = Vec<CheckServiceNode>;
+
+    const CACHEABLE: bool = true;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.gateways_to(INGRESS_GATEWAY, &self.tenancy, &self.service)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to(Resource::Service, Read, &self.tenancy, &self.service).quietly()
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::visible_rows()
+    }
+}
+
+impl AclFilter<'_> {
+    fn shows_linked_service(&self, row: &GatewayService) -> bool {
+        let ServiceName { name, namespace, partition } = &row.service;
+        self.authorizer.sees_service(&Scope::local(partition), namespace, name)
+    }
+}
+
+/// `ServiceKind` of a service with catalog instances.
+const SERVICE: &str = "service";
+/// `ServiceKind` of an external destination defined in `service-defaults`.
+const DESTINATION: &str = "destination";
+
+impl Reader<'_> {
+    /// The services behind a gateway, sorted by name and port.
+    pub(super) fn gateway_services(&self, tenancy: &Tenancy, gateway: &str) -> Vec<GatewayService> {
+        let kinds = [INGRESS_GATEWAY, TERMINATING_GATEWAY];
+        let entries = kinds.into_iter().filter_map(|kind| self.entry(tenancy, kind, gateway));
+        let named: Vec<GatewayService> =
+            entries.flat_map(|entry: Arc<ConfigEntry>| GatewayService::named_by(&entry)).collect();
+        let key = |row: &GatewayService| (row.service.clone(), row.port);
+        let (all, single): (Vec<_>, Vec<_>) =
+            named.into_iter().partition(GatewayService::is_wildcard);
+        let mut rows: BTreeMap<_, GatewayService> = BTreeMap::new();
+        for mut row in single {
+            if &*row.gateway_kind == TERMINATING_GATEWAY {
+                row.service_kind = self.kind_behind_gateway(&row.service.clone().into()).into();
+            }
+            rows.insert(key(&row), row);
+        }
+        for wildcard in all {
+            for row in self.expand_wildcard(&wildcard) {
+                // An explicit entry takes precedence over the wildcard.
+                rows.entry(key(&row)).or_insert(row);
+            }
+        }
+        rows.into_values().collect()
+    }
+
+    pub(super) fn all_gateway_services(&self, partition: &str) -> Vec<GatewayService> {
+        let mut gateways: Vec<ServiceId> = [INGRESS_GATEWAY, TERMINATING_GATEWAY]
+            .into_iter()
+            .flat_map(|kind| self.entries_of_all(partition, kind))
+            .map(|entry| {
+                let (partition, namespace) =
+                    (entry.tenancy().partition().clone(), entry.tenancy().namespace().clone());
+                ServiceId { tenancy: Tenancy { partition, namespace }, name: entry.name().clone() }
+            })
+            .collect();
+        gateways.sort();
+        gateways.dedup();
+        gateways.iter().flat_map(|id| self.gateway_services(&id.tenancy, &id.name)).collect()
+    }
+
+    /// The entries of a kind in all namespaces of a partition.
+    fn entries_of_all(&self, partition: &str, kind: &str) -> Vec<Arc<ConfigEntry>> {
+        let namespaces = self.namespaces(partition).into_iter();
+        let tenancies = namespaces.map(|namespace| Tenancy {
+            partition: partition.into(),
+            namespace: namespace.name.clone(),
+        });
+        tenancies.flat_map(|tenancy| self.entries(&tenancy, kind)).collect()
+    }
+
+    /// Expands a wildcard row into one row per matching service.
+    fn expand_wildcard(&self, wildcard: &GatewayService) -> Vec<GatewayService> {
+        let ServiceId { tenancy, .. } = wildcard.service.clone().into();
+        let scope = Scope::local(&tenancy.partition);
+        let names =
+            self.range(&self.store.service_names, &namespace_prefix(&scope, &tenancy.namespace));
+        let names = names.into_iter().map(|(_, row)| row.name.clone());
+        let in_catalog = names
+            .map(|name| ServiceId { tenancy: tenancy.clone(), name })
+            .filter(|service| self.matches_wildcard(&wildcard.gateway_kind, service))
+            .map(|service| (service.name, SERVICE));
+        let defaults = self.entries(&tenancy, "service-defaults");
+        let outside = defaults.iter().filter(|entry| is_destination(entry));
+        let outside = outside.map(|entry| (entry.name().clone(), DESTINATION));
+        let all = in_catalog.chain(outside).filter(|(name, _)| {
+            &*wildcard.gateway_kind != INGRESS_GATEWAY
+                || self.protocol_of(&tenancy, name) == *wildcard.protocol
+        });
+        all.map(|(name, kind)| {
+            let kind = if &*wildcard.gateway_kind == TERMINATING_GATEWAY { kind } else { "" };
+            GatewayService { service_kind: kind.into(), ..wildcard.for_one(&name) }
+        })
+        .collect()
+    }
+
+    /// An ingress wildcard matches services in the mesh; a terminating one matches services with an
+    /// instance outside it.
+    fn matches_wildcard(&self, gateway_kind: &str, service: &ServiceId) -> bool {
+        let ServiceId { tenancy, name } = service;
+        if &**name == CONSUL {
+            return false;
+        }
+        let key = name_prefix(&Scope::local(&tenancy.partition), &tenancy.namespace, name);
+        if gateway_kind == INGRESS_GATEWAY {
+            return !self.range(&self.store.services_by_destination, &key).is_empty();
+        }
+        let instances = self.range(&self.store.services_by_name, &key).into_iter();
+        let mut instances = instances.filter_map(|(key, _)| instance_of_name_index(key));
+        instances.any(|key| {
+            let service = self.get(&self.store.services, &key);
+            service.is_some_and(|service| service.kind.is_empty() && !service.connect.native)
+        })
+    }
+
+    fn kind_behind_gateway(&self, service: &ServiceId) -> &'static str {
+        let ServiceId { tenancy, name } = service;
+        let key = name_prefix(&Scope::local(&tenancy.partition), &tenancy.namespace, name);
+        if !self.range(&self.store.services_by_name, &key).is_empty() {
+            return SERVICE;
+        }
+        if self.is_external(service) { DESTINATION } else { "" }
+    }
+
+    /// True if `service-defaults` defines an external destination for the service.
+    fn is_external(&self, ServiceId { tenancy, name }: &ServiceId) -> bool {
+        let defaults = self.service_defaults(tenancy, name);
+        defaults.is_some_and(|defaults| defaults.destination.is_some())
+    }
+
+    fn protocol_of(&self, tenancy: &Tenancy, service: &str) -> String {
+        let own = self.service_defaults(tenancy, service);
+        protocol(own, self.proxy_defaults(&tenancy.partition))
+    }
+
+    /// The instances of a service. A mesh lookup includes the terminating gateways in front of it.
+    pub(super) fn reached_instances(&self, query: &ServiceQuery) -> Vec<CheckServiceNode> {
+        let mut found = self.service_instances(query);
+        if query.connect && query.scope.is_local() {
+            let (partition, namespace) = (query.scope.partition.clone(), query.namespace.clone());
+            let tenancy = Tenancy { partition, namespace };
+            found.extend(self.gateways_to(TERMINATING_GATEWAY, &tenancy, &query.name));
+        }
+        found
+    }
+
+    /// The instances of all gateways of a kind that route to a service.
+    pub(super) fn gateways_to(
+        &self,
+        kind: &str,
+        tenancy: &Tenancy,
+        service: &Str,
+    ) -> Vec<CheckServiceNode> {
+        let service = ServiceId { tenancy: tenancy.clone(), name: service.clone() };
+        let gateways = self.entries_of_all(&tenancy.partition, kind);
+        let routes_to_service = |entry: &&Arc<ConfigEntry>| {
+            behind_gateway(entry).iter().any(|named| {
+                named.tenancy == service.tenancy
+                    && (named.name.eq_ignore_ascii_case(&service.name)
+                        || &*named.name == ANY_SERVICE
+                            && (self.matches_wildcard(kind, &service)
+                                || self.is_external(&service)))
+            })
+        };
+        let found = gateways.iter().filter(routes_to_service);
+        found
+            .flat_map(|entry| {
+                self.service_instances(&ServiceQuery {
+                    scope: Scope::local(&tenancy.partition),
+                    namespace: entry.tenancy().namespace().clone(),
+                    name: entry.name().clone(),
+                    connect: false,
+                    tags: Vec::new(),
+                })
+            })
+            .collect()
+    }
+}
+
+fn is_destination(entry: &ConfigEntry) -> bool {
+    matches!(entry, ConfigEntry::ServiceDefaults(defaults) if defaults.destination.is_some())
+}

@@ -1,0 +1,231 @@
+//! KV queries.
+
+use std::sync::Arc;
+
+use model::{
+    KvEntry, Str, Tenancy,
+    rights::{
+        Access::{List, Read},
+        Required, Resource, Right,
+    },
+};
+use serde::{Deserialize, Serialize};
+
+use super::{Filter, KeyListPolicy, StoreQuery};
+use crate::{
+    Reader,
+    keys::{kv_key, kv_prefix},
+};
+
+/// One key.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct KvGet {
+    pub tenancy: Tenancy,
+    pub key: Str,
+}
+
+impl StoreQuery for KvGet {
+    type Rows = Option<Arc<KvEntry>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.get(&reader.store.kv, &kv_key(&self.tenancy, &self.key)).cloned()
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to(Resource::Key, Read, &self.tenancy, &self.key)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::none()
+    }
+}
+
+/// All entries under a prefix, in key order.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct KvList {
+    pub tenancy: Tenancy,
+    pub prefix: Str,
+}
+
+impl StoreQuery for KvList {
+    type Rows = Vec<Arc<KvEntry>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.keys(&self.tenancy, &self.prefix)
+    }
+
+    fn permissions(&self, key_list: KeyListPolicy) -> Required {
+        to_list(key_list, &self.tenancy, &self.prefix)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::visible_rows()
+    }
+}
+
+/// Keys and folders directly below a prefix.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct KvListKeys {
+    pub tenancy: Tenancy,
+    pub prefix: Str,
+    /// Ends a folder name; empty for a flat list.
+    pub separator: Str,
+}
+
+impl StoreQuery for KvListKeys {
+    type Rows = Vec<Listed>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.listing(&self.tenancy, &self.prefix, &self.separator)
+    }
+
+    fn permissions(&self, key_list: KeyListPolicy) -> Required {
+        to_list(key_list, &self.tenancy, &self.prefix)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        // A folder is visible if any key in it is.
+        Filter::<Self>::with(|query, _, acl| {
+            let keys = acl.visible(acl.reader.keys(&query.tenancy, &query.prefix));
+            listed(keys, &query.prefix, &query.separator)
+        })
+    }
+}
+
+fn to_list(key_list: KeyListPolicy, tenancy: &Tenancy, prefix: &Str) -> Required {
+    match key_list {
+        KeyListPolicy::Enabled => Right::to(Resource::Key, List, tenancy, prefix),
+        KeyListPolicy::Disabled => Required::Nothing,
+    }
+}
+
+/// Keys of one folder that are skipped one by one before seeking past it. A seek costs about this
+/// many steps.
+const STEPS: usize = 20;
+
+/// A key or a folder in a listing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Listed {
+    /// A folder's name ends with the separator.
+    pub name: Str,
+    /// `None` for a folder.
+    pub entry: Option<Arc<KvEntry>>,
+}
+
+impl Reader<'_> {
+    fn keys(&self, tenancy: &Tenancy, prefix: &str) -> Vec<Arc<KvEntry>> {
+        let rows = self.range(&self.store.kv, &kv_prefix(tenancy, prefix));
+        rows.into_iter().map(|(_, row)| row.clone()).collect()
+    }
+
+    /// Keys and folders directly below `prefix`, in key order.
+    fn listing(&self, tenancy: &Tenancy, prefix: &str, separator: &str) -> Vec<Listed> {
+        let (table, all) = (&self.store.kv, kv_prefix(tenancy, prefix));
+        self.watch(table, &all);
+        let mut listed = Vec::new();
+        let mut rows = table.range_from(&all, all.clone()).peekable();
+        while let Some((_, row)) = rows.next() {
+            let Some(name) = folder(&row.value.key, prefix, separator) else {
+                listed.push(Listed { name: row.value.key.clone(), entry: Some(row.value.clone()) });
+                continue;
+            };
+            listed.push(Listed { name: name.into(), entry: None });
+            let folder = kv_prefix(tenancy, name);
+            let mut steps = 0;
+            while rows.next_if(|(key, _)| key.starts_with(&folder)).is_some() {
+                steps += 1;
+                if steps == STEPS {
+                    let Some(behind) = folder.behind() else { return listed };
+                    rows = table.range_from(&all, behind).peekable();
+                    break;
+                }
+            }
+        }
+        listed
+    }
+}
+
+/// Groups sorted entries into the keys and folders directly below `prefix`.
+fn listed(entries: Vec<Arc<KvEntry>>, prefix: &str, separator: &str) -> Vec<Listed> {
+    let mut listed: Vec<Listed> = Vec::new();
+    for entry in entries {
+        let name = folder(&entry.key, prefix, separator).map(Str::from);
+        match name {
+            None => listed.push(Listed { name: entry.key.clone(), entry: Some(entry) }),
+            Some(name) if listed.last().is_some_and(|last| last.name == name) => {}
+            Some(name) => listed.push(Listed { name, entry: None }),
+        }
+    }
+    listed
+}
+
+/// The key up to and including the first separator after the prefix.
+fn folder<'k>(key: &'k str, prefix: &str, separator: &str) -> Option<&'k str> {
+    let at = key.get(prefix.len()..)?.find(separator).filter(|_| !separator.is_empty())?;
+    key.get(..prefix.len() + at + separator.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::Store;
+
+    fn store(keys: &[&str]) -> Store {
+        let mut store = Store::default();
+        for (index, key) in keys.iter().enumerate() {
+            let entry = serde_json::json!({"Key": key, "Value": null});
+            let entry: KvEntry = serde_json::from_value(entry).unwrap();
+            store.kv.put(index as u64 + 1, kv_key(&Tenancy::default(), key), entry);
+        }
+        store
+    }
+
+    fn names(store: &Store, prefix: &str, separator: &str) -> (Vec<String>, u64) {
+        let (prefix, separator) = (prefix.into(), separator.into());
+        let query = KvListKeys { tenancy: Tenancy::default(), prefix, separator };
+        let (listed, index, _) = store.query_tracked(&query);
+        (listed.into_iter().map(|row| row.name.to_string()).collect(), index)
+    }
+
+    #[test]
+    fn keys_are_cut_after_the_separator() {
+        let keys = ["a/1", "a/b/2", "a/b/3", "a/c/", "d", "gr\u{fc}n/a"];
+        let store = store(&keys);
+        assert_eq!(names(&store, "", "").0, keys);
+        assert_eq!(names(&store, "", "/").0, ["a/", "d", "gr\u{fc}n/"]);
+        assert_eq!(
+            names(&store, "a/", "/"),
+            (["a/1", "a/b/", "a/c/"].map(str::to_owned).into(), 4)
+        );
+        assert_eq!(names(&store, "a", "/").0, ["a/"]);
+        assert_eq!(names(&store, "gr", "\u{fc}n").0, ["gr\u{fc}n"]);
+    }
+
+    proptest! {
+        #[test]
+        fn long_folders_are_passed_as_short_ones_are(
+            sizes in prop::collection::vec(0..3 * STEPS, 0..6),
+            prefix in "(f|f0/)?",
+        ) {
+            let keys: Vec<String> = sizes
+                .iter()
+                .enumerate()
+                .flat_map(|(folder, size)| (0..*size).map(move |key| format!("f{folder}/{key:02}")))
+                .collect();
+            let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+            let below = keys.iter().filter(|key| key.starts_with(&prefix));
+            let mut wanted: Vec<&str> =
+                below.map(|key| folder(key, &prefix, "/").unwrap_or(key)).collect();
+            wanted.dedup();
+            prop_assert_eq!(names(&store(&keys), &prefix, "/").0, wanted);
+        }
+    }
+}

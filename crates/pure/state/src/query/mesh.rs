@@ -1,0 +1,161 @@
+//! Service mesh queries: discovery chains, virtual IPs and central proxy configuration.
+
+use std::sync::Arc;
+
+use model::{
+    CheckServiceNode, ConfigEntry, NodeService, Scope, Str, Tenancy,
+    catalog::VirtualAddress,
+    central_config::merged,
+    config_entry::Entries,
+    discovery_chain::{Chain, ChainRequest, NoChain, ServiceId},
+    rights::{Access::Read, Required, Resource, Right},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{Filter, KeyListPolicy, NodeWithServices, Rows, StoreQuery};
+use crate::{
+    Key, Reader,
+    keys::{config_key, name_prefix},
+};
+
+impl StoreQuery for ChainRequest {
+    type Rows = Result<Chain, NoChain>;
+
+    const CACHEABLE: bool = true;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.chain(self)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to(Resource::Service, Read, &self.service.tenancy, &self.service.name)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::none()
+    }
+}
+
+impl Rows for Result<Chain, NoChain> {
+    fn denied() -> Self {
+        Err(NoChain::Hidden)
+    }
+
+    fn size(&self) -> usize {
+        self.as_ref().map_or(1, |chain| chain.nodes.len())
+    }
+}
+
+/// The virtual IPs of a service, which need not have instances.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct VirtualAddressGet {
+    pub scope: Scope,
+    pub namespace: Str,
+    pub service: Str,
+}
+
+impl StoreQuery for VirtualAddressGet {
+    type Rows = Option<Arc<VirtualAddress>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.virtual_address(&self.scope, &self.namespace, &self.service)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        let (partition, namespace) = (self.scope.partition.clone(), self.namespace.clone());
+        Right::to(Resource::Service, Read, &Tenancy { partition, namespace }, &self.service)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::none()
+    }
+}
+
+/// The result of `Q`, with `proxy-defaults` and `service-defaults` merged into each proxy.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct MergeCentralConfig<Q>(pub Q);
+
+impl<Q: StoreQuery<Rows: ServiceRows>> StoreQuery for MergeCentralConfig<Q> {
+    type Rows = Q::Rows;
+
+    const CACHEABLE: bool = true;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        let mut rows = self.0.read(reader);
+        for service in rows.services_mut() {
+            if let Some(proxy) = merged(reader, service) {
+                *service = Arc::new(proxy);
+            }
+        }
+        rows
+    }
+
+    fn permissions(&self, key_list: KeyListPolicy) -> Required {
+        self.0.permissions(key_list)
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        self.0
+            .filter()
+            .wrapped::<Self>(|Self(query), rows, acl| query.filter().apply(query, rows, acl))
+    }
+
+    fn size(rows: &Self::Rows) -> usize {
+        Q::size(rows)
+    }
+}
+
+/// A result that contains service instances.
+pub trait ServiceRows {
+    fn services_mut(&mut self) -> impl Iterator<Item = &mut Arc<NodeService>>;
+}
+
+impl ServiceRows for Vec<CheckServiceNode> {
+    fn services_mut(&mut self) -> impl Iterator<Item = &mut Arc<NodeService>> {
+        self.iter_mut().map(|row| &mut row.service)
+    }
+}
+
+impl ServiceRows for Option<NodeWithServices> {
+    fn services_mut(&mut self) -> impl Iterator<Item = &mut Arc<NodeService>> {
+        self.iter_mut().flat_map(|(_, services)| services)
+    }
+}
+
+/// Chain compilation reads entries through the reader, so the result depends on each of them.
+impl Entries for Reader<'_> {
+    fn entry(&self, tenancy: &Tenancy, kind: &str, name: &str) -> Option<&ConfigEntry> {
+        self.get(&self.store.config, &config_key(tenancy, kind, name)).map(|entry| &**entry)
+    }
+
+    fn entries(&self, kind: &str) -> Vec<&ConfigEntry> {
+        self.watch(&self.store.config, &Key::of(&[]));
+        self.store.config.entries(kind)
+    }
+}
+
+impl Reader<'_> {
+    pub(super) fn chain(&self, request: &ChainRequest) -> Result<Chain, NoChain> {
+        let ca = self.ca().ok_or(NoChain::NoAuthority)?;
+        let mut chain = request.compile(self, &ca.trust_domain().into())?;
+        let ServiceId { tenancy, name } = &request.service;
+        let scope = Scope::local(&tenancy.partition);
+        if let Some(row) = self.virtual_address(&scope, &tenancy.namespace, name) {
+            chain.auto_virtual_ips = Some(vec![row.address().to_string().into()]);
+            chain.manual_virtual_ips = Some(row.manual.clone());
+        }
+        Ok(chain)
+    }
+
+    pub(super) fn virtual_address(
+        &self,
+        scope: &Scope,
+        namespace: &Str,
+        service: &Str,
+    ) -> Option<Arc<VirtualAddress>> {
+        let key = name_prefix(scope, namespace, service);
+        self.get(&self.store.virtual_addresses, &key).cloned()
+    }
+}

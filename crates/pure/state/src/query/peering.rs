@@ -1,0 +1,269 @@
+//! Queries for peerings, trust bundles and the CA.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use model::{
+    QualifiedName, Scope, Str, Tenancy,
+    connect::{CaConfiguration, CaRoots, CaState},
+    peering::{PeeringSecrets, StoredPeering, TrustBundle},
+    rights::{
+        Access::{Read, Write},
+        Required, Resource, Right,
+    },
+    tenancy::ALL_PARTITIONS,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{Filter, KeyListPolicy, LeaderView, Query, StoreQuery};
+use crate::{
+    Key, Reader, Store,
+    keys::{peering_key, scope_prefix},
+};
+
+/// One peering.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PeeringGet {
+    pub partition: Str,
+    /// Case-insensitive.
+    pub name: Str,
+}
+
+impl StoreQuery for PeeringGet {
+    type Rows = Option<Arc<StoredPeering>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.peering(&self.partition, &self.name)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Peering, Read, &Tenancy::of_partition(&self.partition))
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::none()
+    }
+
+    fn add_stream_status(row: &Self::Rows, leader: &dyn LeaderView) -> Option<Self::Rows> {
+        Some(row.as_ref().map(|row| leader.with_stream_status(row)))
+    }
+}
+
+/// The peerings of a partition.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PeeringList {
+    /// May be [`ALL_PARTITIONS`]; the list is then filtered instead of denied.
+    pub partition: Str,
+}
+
+impl StoreQuery for PeeringList {
+    type Rows = Vec<Arc<StoredPeering>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.peerings(&self.partition)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        match &*self.partition {
+            ALL_PARTITIONS => Required::Nothing,
+            _ => Right::to_all(Resource::Peering, Read, &Tenancy::of_partition(&self.partition)),
+        }
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        if &*self.partition != ALL_PARTITIONS {
+            return Filter::none();
+        }
+        Filter::<Self>::with(|_, rows, acl| {
+            acl.retain(rows, |row| {
+                let tenancy = Tenancy::of_partition(&row.peering.partition);
+                acl.allows(&Right::to_all(Resource::Peering, Read, &tenancy))
+            })
+        })
+    }
+
+    fn add_stream_status(rows: &Self::Rows, leader: &dyn LeaderView) -> Option<Self::Rows> {
+        Some(rows.iter().map(|row| leader.with_stream_status(row)).collect())
+    }
+}
+
+/// The live state of the peering through which a scope is imported. It omits the `StreamStatus`, so
+/// its cost does not grow with the number of services.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PeerState {
+    pub scope: Scope,
+}
+
+impl Query for PeerState {
+    type Output = Option<Arc<StoredPeering>>;
+
+    const READS_STREAMS: bool = true;
+
+    fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Self::Output {
+        let Scope { partition, peer } = self.scope.clone();
+        let row = reader.query(&PeeringGet { partition, name: peer })?;
+        Some(Arc::new(leader.with_live_state(&row)))
+    }
+
+    fn required_permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Peering, Read, &Tenancy::of_partition(&self.scope.partition))
+    }
+
+    fn is_filtered(&self) -> bool {
+        false
+    }
+
+    fn is_cacheable(&self) -> bool {
+        false
+    }
+
+    fn row_count(_: &Self::Output) -> usize {
+        1
+    }
+}
+
+/// A peer's CA roots.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TrustBundleGet {
+    pub partition: Str,
+    pub peer: Str,
+}
+
+impl StoreQuery for TrustBundleGet {
+    type Rows = Option<Arc<TrustBundle>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.get(&reader.store.trust_bundles, &peering_key(&self.partition, &self.peer)).cloned()
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Right::to_all(Resource::Mesh, Read, &Tenancy::of_partition(&self.partition))
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::none()
+    }
+}
+
+/// The public CA roots; `None` until the CA is initialized.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct CaRootsGet;
+
+impl StoreQuery for CaRootsGet {
+    type Rows = Option<CaRoots>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.ca().map(|ca| ca.public())
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::none()
+    }
+}
+
+/// The CA configuration; `None` until the CA is initialized.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct CaConfigurationGet;
+
+impl StoreQuery for CaConfigurationGet {
+    type Rows = Option<CaConfiguration>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.ca_configuration()
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        // Write access, because the configuration may contain provider credentials.
+        Right::to_all(Resource::Operator, Write, &Tenancy::default())
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::none()
+    }
+}
+
+impl Reader<'_> {
+    pub(crate) fn peering(&self, partition: &str, name: &str) -> Option<Arc<StoredPeering>> {
+        self.get(&self.store.peerings, &peering_key(partition, name)).cloned()
+    }
+
+    pub(super) fn peerings(&self, partition: &str) -> Vec<Arc<StoredPeering>> {
+        let prefix = match partition {
+            ALL_PARTITIONS => Key::of(&[]),
+            partition => Key::of(&[partition]),
+        };
+        let rows = self.range(&self.store.peerings, &prefix);
+        rows.into_iter().map(|(_, row)| row.clone()).collect()
+    }
+
+    pub(super) fn ca(&self) -> Option<Arc<CaState>> {
+        self.get(&self.store.ca, &Key::of(&[])).cloned()
+    }
+
+    pub(super) fn ca_configuration(&self) -> Option<CaConfiguration> {
+        let ca = self.ca()?;
+        Some(CaConfiguration {
+            config: ca.config.clone(),
+            create_index: ca.create_index,
+            modify_index: self.store.ca_index(),
+        })
+    }
+}
+
+/// Untracked reads for leader tasks. They include secrets that no API returns.
+impl Store {
+    /// The CA, including its private key.
+    pub fn ca_state(&self) -> Option<Arc<CaState>> {
+        self.ca.get(&Key::of(&[])).cloned()
+    }
+
+    /// The index of the last CA write; 0 without a CA.
+    pub fn ca_index(&self) -> u64 {
+        self.ca.index_of(&Key::of(&[]))
+    }
+
+    /// True if any peering or peering tombstone exists.
+    pub fn has_peerings(&self) -> bool {
+        !self.peerings.rows.is_empty() || self.farewells().next().is_some()
+    }
+
+    /// Every peering of every partition.
+    pub fn all_peerings(&self) -> Vec<Arc<StoredPeering>> {
+        self.peerings.rows.values().map(|row| row.value.clone()).collect()
+    }
+
+    /// Looks a peering up by its local ID.
+    pub fn peering_with_id(&self, id: &str) -> Option<Arc<StoredPeering>> {
+        self.peerings.get(self.peerings_by_id.get(&Key::of(&[id]))?).cloned()
+    }
+
+    /// The services imported from a peer, excluding proxies and gateways.
+    pub fn imported_from(&self, partition: &str, peer: &str) -> BTreeSet<QualifiedName> {
+        let prefix = scope_prefix(&Scope::peer(partition, peer));
+        let typical = self.services.range(&prefix).filter(|(_, row)| row.value.kind.is_empty());
+        typical
+            .map(|(_, row)| QualifiedName {
+                namespace: row.value.namespace.clone(),
+                name: row.value.service.clone(),
+            })
+            .collect()
+    }
+
+    /// A peering's secrets.
+    pub fn peering_secrets(&self, id: &str) -> Option<Arc<PeeringSecrets>> {
+        self.secrets.get(&Key::of(&[id])).cloned()
+    }
+}

@@ -1,0 +1,239 @@
+//! Lookups of prepared query definitions. Running one is [`crate::Execution`].
+
+use std::sync::Arc;
+
+use model::{
+    PreparedQuery, Secret, Str, Tenancy,
+    acl::is_uuid,
+    prepared_query::TemplateError,
+    rights::{
+        Access::{Read, Write},
+        Names, Required, Resource, Right,
+    },
+};
+use serde::{Deserialize, Serialize};
+
+use super::{AclFilter, Filter, KeyListPolicy, Rows, StoreQuery};
+use crate::{
+    Key, Reader, Store,
+    keys::{query_key, query_name_key},
+};
+
+/// One prepared query, by ID.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PreparedQueryGet {
+    pub partition: Str,
+    pub id: Str,
+}
+
+impl StoreQuery for PreparedQueryGet {
+    type Rows = Result<Arc<PreparedQuery>, NoQuery>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.prepared_query(&self.partition, &self.id)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        // The ID of an unnamed query is its credential.
+        Filter::<Self>::with(|_, rows, acl| {
+            let row = rows?;
+            let is_visible = !row.is_named() || acl.shows_query(&row);
+            is_visible.then(|| acl.redact_query(row)).ok_or(NoQuery::Hidden)
+        })
+    }
+}
+
+/// The prepared query that a name or ID resolves to, rendered if it is a template.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PreparedQueryResolve {
+    pub partition: Str,
+    pub name: Str,
+}
+
+impl StoreQuery for PreparedQueryResolve {
+    type Rows = Result<Arc<PreparedQuery>, NoQuery>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.query_for(&self.partition, &self.name)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| {
+            let row = rows?;
+            acl.shows_query(&row).then(|| acl.redact_query(row)).ok_or(NoQuery::Hidden)
+        })
+    }
+}
+
+/// All prepared queries.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PreparedQueryList {
+    pub partition: Str,
+}
+
+impl StoreQuery for PreparedQueryList {
+    type Rows = Vec<Arc<PreparedQuery>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.prepared_queries(&self.partition)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, mut rows, acl| {
+            // Hidden unnamed queries are not reported as filtered, which would reveal them.
+            rows.retain(|row| row.is_named() || acl.shows_query(row));
+            let visible = acl.retain(rows, |row| acl.shows_query(row));
+            visible.into_iter().map(|row| acl.redact_query(row)).collect()
+        })
+    }
+}
+
+impl Rows for Result<Arc<PreparedQuery>, NoQuery> {
+    fn denied() -> Self {
+        Err(NoQuery::Hidden)
+    }
+
+    fn size(&self) -> usize {
+        1
+    }
+}
+
+impl AclFilter<'_> {
+    fn shows_query(&self, query: &PreparedQuery) -> bool {
+        let tenancy = Tenancy::of_partition(&query.partition);
+        let names = Names::One(query.name.clone());
+        let right = Right { resource: Resource::Query, access: Read, names, tenancy };
+        query.is_named() && self.authorizer.allows(&right) || self.manages_queries(query)
+    }
+
+    fn manages_queries(&self, query: &PreparedQuery) -> bool {
+        self.has_acl_access(Write, Tenancy::of_partition(&query.partition))
+    }
+
+    /// Hides the query's token from callers without `acl:write`.
+    fn redact_query(&self, query: Arc<PreparedQuery>) -> Arc<PreparedQuery> {
+        match query.token.expose().is_empty() || self.manages_queries(&query) {
+            true => query,
+            false => Arc::new(query.redacted()),
+        }
+    }
+}
+
+/// A failed prepared query lookup. The messages are Consul's.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum NoQuery {
+    /// No query has this name or ID.
+    #[error("Query not found")]
+    Unknown,
+    /// The query exists, but ACLs hide it.
+    #[error("Permission denied")]
+    Hidden,
+    /// A template was requested by ID, so there is no name to render it with.
+    #[error("prepared query templates can only be resolved up by name, not by ID")]
+    IdOfTemplate,
+    /// Rendering the template failed.
+    #[error("{0}")]
+    Template(String),
+}
+
+impl From<TemplateError> for NoQuery {
+    fn from(error: TemplateError) -> Self {
+        Self::Template(error.to_string())
+    }
+}
+
+impl Reader<'_> {
+    pub(super) fn prepared_query(
+        &self,
+        partition: &str,
+        id: &str,
+    ) -> Result<Arc<PreparedQuery>, NoQuery> {
+        let row = self.get(&self.store.prepared_queries, &query_key(partition, id));
+        row.cloned().ok_or(NoQuery::Unknown)
+    }
+
+    pub(super) fn prepared_queries(&self, partition: &str) -> Vec<Arc<PreparedQuery>> {
+        let rows = self.range(&self.store.prepared_queries, &Key::of(&[partition]));
+        rows.into_iter().map(|(_, row)| row.clone()).collect()
+    }
+
+    /// Resolves a name or ID to a query. A template is rendered for the name.
+    pub(crate) fn query_for(
+        &self,
+        partition: &str,
+        name: &str,
+    ) -> Result<Arc<PreparedQuery>, NoQuery> {
+        if name.is_empty() {
+            return Err(NoQuery::Unknown);
+        }
+        // IDs take precedence, so a query cannot be hijacked by one named like its ID.
+        if is_uuid(name)
+            && let Ok(query) = self.prepared_query(partition, name)
+        {
+            return if query.is_template() { Err(NoQuery::IdOfTemplate) } else { Ok(query) };
+        }
+        let names = &self.store.prepared_query_names;
+        let id = match self.get(names, &query_name_key(partition, name)) {
+            Some(id) => id.clone(),
+            None => self.template_for(partition, name).ok_or(NoQuery::Unknown)?,
+        };
+        let query = self.prepared_query(partition, &id)?;
+        match query.is_template() {
+            true => Ok(Arc::new(query.rendered(name)?)),
+            false => Ok(query),
+        }
+    }
+
+    /// The ID of the template whose name is the longest prefix of `name`.
+    fn template_for(&self, partition: &str, name: &str) -> Option<Arc<Str>> {
+        let templates = &self.store.prepared_query_templates;
+        // Any new template could become the longest match.
+        self.watch(templates, &Key::of(&[partition]));
+        let mut begin = name.to_lowercase();
+        loop {
+            // Any matching prefix sorts at or before this row, so it is also a prefix of the row.
+            let (key, id) = templates.last_until(&Key::of(&[partition, &begin]))?;
+            let [of, prefix] = key.parts_exact::<2>()?;
+            if of != partition {
+                return None;
+            }
+            if begin.starts_with(&prefix) {
+                return Some(id.clone());
+            }
+            let both = begin.char_indices().zip(prefix.chars());
+            let common = both.take_while(|((_, one), other)| one == other).last();
+            begin.truncate(common.map_or(0, |((at, last), _)| at + last.len_utf8()));
+        }
+    }
+}
+
+impl Store {
+    /// True if a prepared query has this ID.
+    pub fn has_prepared_query(&self, partition: &str, id: &str) -> bool {
+        self.prepared_queries.get(&query_key(partition, id)).is_some()
+    }
+
+    /// The token stored in the query that `name` resolves to, if any.
+    pub fn token_of_query(&self, partition: &str, name: &str) -> Option<Secret<String>> {
+        let query = Reader::new(self).query_for(partition, name).ok()?;
+        Some(query.token.clone()).filter(|token| !token.expose().is_empty())
+    }
+}

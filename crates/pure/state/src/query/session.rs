@@ -1,0 +1,93 @@
+//! Session queries.
+
+use std::sync::Arc;
+
+use model::{Session, Str, Tenancy, rights::Required};
+use serde::{Deserialize, Serialize};
+
+use super::{AclVisible, Filter, KeyListPolicy, StoreQuery};
+use crate::{
+    Reader,
+    keys::{session_key, session_of_node_index, session_prefix, sessions_of_node},
+};
+
+/// One session.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SessionGet {
+    pub tenancy: Tenancy,
+    pub id: Str,
+}
+
+impl StoreQuery for SessionGet {
+    type Rows = Option<Arc<Session>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.get(&reader.store.sessions, &session_key(&self.tenancy, &self.id)).cloned()
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| {
+            acl.retain_one(rows, |row| row.is_visible_to(acl.authorizer))
+        })
+    }
+}
+
+/// All sessions.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SessionList {
+    pub tenancy: Tenancy,
+}
+
+impl StoreQuery for SessionList {
+    type Rows = Vec<Arc<Session>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        let rows = reader.range(&reader.store.sessions, &session_prefix(&self.tenancy));
+        rows.into_iter().map(|(_, session)| session.clone()).collect()
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::visible_rows()
+    }
+}
+
+/// The sessions of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NodeSessions {
+    pub tenancy: Tenancy,
+    pub node: Str,
+}
+
+impl StoreQuery for NodeSessions {
+    type Rows = Vec<Arc<Session>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        let prefix = sessions_of_node(&self.tenancy, &self.node);
+        let rows = reader.range(&reader.store.sessions_by_node, &prefix);
+        // Sessions are immutable, so depending on the index rows is enough.
+        let sessions = rows.into_iter().filter_map(|(key, _)| session_of_node_index(key));
+        sessions.filter_map(|key| reader.store.sessions.get(&key).cloned()).collect()
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::visible_rows()
+    }
+}

@@ -1,0 +1,156 @@
+//! Partition and namespace queries. The built-in defaults are returned like stored rows.
+
+use std::sync::Arc;
+
+use model::{
+    Namespace, Partition, Str, Tenancy,
+    rights::{Access::Read, Required, Resource, Right},
+    tenancy::DEFAULT,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{AclFilter, Filter, KeyListPolicy, StoreQuery};
+use crate::{Key, Reader};
+
+/// One partition.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PartitionGet {
+    pub name: Str,
+}
+
+impl StoreQuery for PartitionGet {
+    type Rows = Option<Arc<Partition>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.partition(&self.name)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.retain_one(rows, |row| acl.shows_partition(row)))
+    }
+}
+
+/// All partitions, by name.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PartitionList;
+
+impl StoreQuery for PartitionList {
+    type Rows = Vec<Arc<Partition>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        let rows = reader.range(&reader.store.partitions, &Key::of(&[]));
+        let rows = rows.into_iter().map(|(_, row)| row.clone());
+        let mut all: Vec<_> = rows.chain([Arc::new(Partition::builtin())]).collect();
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+        all
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |row| acl.shows_partition(row)))
+    }
+}
+
+/// One namespace.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NamespaceGet {
+    pub tenancy: Tenancy,
+}
+
+impl StoreQuery for NamespaceGet {
+    type Rows = Option<Arc<Namespace>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.namespace(&self.tenancy)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.retain_one(rows, |row| acl.shows_namespace(row)))
+    }
+}
+
+/// All namespaces of a partition, by name.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NamespaceList {
+    pub partition: Str,
+}
+
+impl StoreQuery for NamespaceList {
+    type Rows = Vec<Arc<Namespace>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        reader.namespaces(&self.partition)
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.retain(rows, |row| acl.shows_namespace(row)))
+    }
+}
+
+/// A partition or namespace is visible to operators, and to tokens with any rule for it.
+impl AclFilter<'_> {
+    fn shows_partition(&self, row: &Partition) -> bool {
+        &*row.name == DEFAULT
+            || self.allows(&Right::to_all(Resource::Operator, Read, &Tenancy::default()))
+            || self.authorizer.speaks_about(&row.name, None)
+    }
+
+    fn shows_namespace(&self, row: &Namespace) -> bool {
+        let tenancy = Tenancy::of_partition(&row.partition);
+        &*row.name == DEFAULT
+            || self.allows(&Right::to_all(Resource::Operator, Read, &tenancy))
+            || self.authorizer.speaks_about(&row.partition, Some(&row.name))
+    }
+}
+
+impl Reader<'_> {
+    fn partition(&self, name: &str) -> Option<Arc<Partition>> {
+        if name == DEFAULT {
+            return Some(Arc::new(Partition::builtin()));
+        }
+        self.get(&self.store.partitions, &Key::of(&[name])).cloned()
+    }
+
+    pub(super) fn namespace(&self, tenancy: &Tenancy) -> Option<Arc<Namespace>> {
+        self.partition(&tenancy.partition)?;
+        if &*tenancy.namespace == DEFAULT {
+            return Some(Arc::new(Namespace::builtin(&tenancy.partition)));
+        }
+        let key = Key::of(&[&tenancy.partition, &tenancy.namespace]);
+        self.get(&self.store.namespaces, &key).cloned()
+    }
+
+    pub(super) fn namespaces(&self, partition: &str) -> Vec<Arc<Namespace>> {
+        if self.partition(partition).is_none() {
+            return Vec::new();
+        }
+        let rows = self.range(&self.store.namespaces, &Key::of(&[partition]));
+        let rows = rows.into_iter().map(|(_, row)| row.clone());
+        let mut all: Vec<_> = rows.chain([Arc::new(Namespace::builtin(partition))]).collect();
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+        all
+    }
+}

@@ -1,0 +1,102 @@
+//! The ACL rule that makes each type of row visible.
+
+use std::sync::Arc;
+
+use model::{
+    CheckServiceNode, HealthCheck, KvEntry, Node, NodeCoordinate, NodeService, Scope, Session, Str,
+    Tenancy, TxnResult,
+    rights::{Access::Read, Authorizer, Names, Resource, Right},
+};
+
+/// A row that is returned only to tokens that may read it.
+pub trait AclVisible {
+    fn is_visible_to(&self, authorizer: &Authorizer) -> bool;
+}
+
+impl<T: AclVisible> AclVisible for Arc<T> {
+    fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
+        T::is_visible_to(self, authorizer)
+    }
+}
+
+impl AclVisible for KvEntry {
+    fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
+        authorizer.allows(&to_read(Resource::Key, &self.partition, &self.namespace, &self.key))
+    }
+}
+
+impl AclVisible for Session {
+    fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
+        authorizer.allows(&to_read(Resource::Session, &self.partition, &self.namespace, &self.node))
+    }
+}
+
+impl AclVisible for Node {
+    fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
+        authorizer.sees_node(&scope(&self.partition, &self.peer_name), &self.node)
+    }
+}
+
+impl AclVisible for NodeCoordinate {
+    fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
+        authorizer.sees_node(&Scope::local(&self.partition), &self.node)
+    }
+}
+
+impl AclVisible for NodeService {
+    fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
+        let scope = scope(&self.partition, &self.peer_name);
+        authorizer.sees_service(&scope, &self.namespace, &self.service)
+    }
+}
+
+impl AclVisible for CheckServiceNode {
+    fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
+        let scope = scope(&self.node.partition, &self.node.peer_name);
+        authorizer.sees_node_of(&scope, &self.service.namespace, &self.node.node)
+            && self.service.is_visible_to(authorizer)
+    }
+}
+
+impl AclVisible for HealthCheck {
+    /// A service check requires read access to both its node and its service.
+    fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
+        let scope = scope(&self.partition, &self.peer_name);
+        authorizer.sees_node_of(&scope, &self.namespace, &self.node)
+            && shows_service_of(self, &scope, authorizer)
+    }
+}
+
+impl AclVisible for TxnResult {
+    /// The caller supplied the node name, so a service check requires only `service:read`.
+    fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
+        match self {
+            Self::Kv(row) => row.is_visible_to(authorizer),
+            Self::Node(row) => row.is_visible_to(authorizer),
+            Self::Service(row) => row.is_visible_to(authorizer),
+            Self::Check(row) => {
+                let scope = scope(&row.partition, &row.peer_name);
+                match row.service_id.is_empty() {
+                    true => authorizer.sees_node(&scope, &row.node),
+                    false => shows_service_of(row, &scope, authorizer),
+                }
+            }
+        }
+    }
+}
+
+/// True for a node check.
+fn shows_service_of(check: &HealthCheck, scope: &Scope, authorizer: &Authorizer) -> bool {
+    check.service_id.is_empty()
+        || authorizer.sees_service(scope, &check.namespace, &check.service_name)
+}
+
+/// The permission to read one named resource.
+pub(super) fn to_read(resource: Resource, partition: &Str, namespace: &Str, name: &Str) -> Right {
+    let tenancy = Tenancy { partition: partition.clone(), namespace: namespace.clone() };
+    Right { resource, access: Read, names: Names::One(name.clone()), tenancy }
+}
+
+fn scope(partition: &Str, peer: &Str) -> Scope {
+    Scope { partition: partition.clone(), peer: peer.clone() }
+}

@@ -1,0 +1,251 @@
+//! Runs queries against the local store: caching, blocking and ACL filtering.
+//!
+//! Callers are authorized before they get here. Waiting is not generic, so it is compiled once
+//! rather than for each type of query; the generic steps are synchronous and short.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use model::{Timestamp, rights::Authorizer};
+use raft::rt;
+use state::{
+    Reader,
+    query::{LeaderView, Query},
+};
+
+use crate::{
+    Identity, RpcError,
+    peers::StreamOverlay,
+    replica::Replica,
+    result_cache::{CachedResult, ResultCache, ResultWatch},
+};
+
+/// Consul's consistency modes for reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum Consistency {
+    /// Served by the leader, within its lease.
+    #[default]
+    Default,
+    /// Served by any server from its local store.
+    Stale,
+    /// Served by the leader after it has confirmed its leadership.
+    Consistent,
+}
+
+/// The blocking and consistency parameters of a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub struct ReadOptions {
+    /// Block until the result's index exceeds this; 0 does not block.
+    pub min_index: u64,
+    /// Maximum time to block.
+    pub wait: Duration,
+    /// Selects the servers that may respond.
+    pub consistency: Consistency,
+}
+
+impl ReadOptions {
+    /// A non-blocking read of the local store.
+    pub const STALE: Self =
+        Self { min_index: 0, wait: Duration::ZERO, consistency: Consistency::Stale };
+}
+
+/// The result of a query, with the metadata that becomes Consul's response headers.
+#[derive(Clone, Debug)]
+pub struct QueryResult<T> {
+    /// May be shared with other readers.
+    pub result: Arc<CachedResult<T>>,
+    /// The index to block on next; never 0. It also rises when the caller's permissions change.
+    pub index: u64,
+    /// True if the cluster has a leader.
+    pub known_leader: bool,
+    /// Time since the responding server last heard from the leader.
+    pub last_contact: Duration,
+    /// The result includes every write committed before this time, by the server's clock.
+    pub at: Timestamp,
+    /// The time of the response, by the same clock.
+    pub now: Timestamp,
+    /// True if ACLs removed something. Never set for anonymous callers.
+    pub filtered_by_acls: bool,
+}
+
+/// Looks up the current result of the query that a reader blocks on.
+pub(crate) type Poll<'q> = dyn FnMut() -> Option<Arc<ResultWatch>> + Send + 'q;
+
+/// The read side of a server.
+#[derive(Debug)]
+pub(crate) struct QueryEngine {
+    replica: Replica,
+    leader: StreamOverlay,
+    cache: ResultCache,
+    blocked_readers: AtomicU64,
+}
+
+impl QueryEngine {
+    pub(crate) fn new(replica: Replica, leader: StreamOverlay) -> Self {
+        Self { replica, leader, cache: ResultCache::default(), blocked_readers: AtomicU64::new(0) }
+    }
+
+    /// Number of blocking queries that are waiting now.
+    pub(crate) fn blocked_readers(&self) -> u64 {
+        self.blocked_readers.load(Ordering::Relaxed)
+    }
+
+    /// Number of distinct rows and ranges watched for blocked readers and cached results.
+    pub(crate) fn watched_keys(&self) -> usize {
+        self.replica.consensus().watchers().watched_keys()
+    }
+
+    /// The current, unfiltered result, shared with all readers of an equal query.
+    pub(crate) fn cached<Q: Query>(&self, query: &Q) -> Arc<CachedResult<Q::Output>> {
+        self.cache.get(query, || {
+            let streams = Q::READS_STREAMS.then(|| self.leader.seen());
+            let (value, index, registration) =
+                self.replica.watched(|reader| query.run(reader, &self.leader));
+            (value, ResultWatch::new(index, registration, streams))
+        })
+    }
+
+    /// Waits for a leader unless the read is stale. A blocking read then waits until the index of
+    /// the polled result exceeds `options.min_index`, or `options.wait` has passed.
+    pub(crate) async fn wait(
+        &self,
+        options: ReadOptions,
+        poll: &mut Poll<'_>,
+    ) -> Result<(), RpcError> {
+        self.replica.metrics().count("rpc.query");
+        if options.consistency != Consistency::Stale {
+            self.replica.ready_soon().await?;
+        }
+        if options.min_index == 0 {
+            return Ok(());
+        }
+        let deadline = rt::now() + options.wait;
+        while let Some(watch) = poll().filter(|watch| watch.index() <= options.min_index) {
+            let _blocked = Blocked::new(&self.blocked_readers);
+            // The timeout alone would never fire if every result were outdated immediately.
+            if rt::timeout_at(deadline, watch.changed()).await.is_err() || rt::now() >= deadline {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// The current, unfiltered result. `polled` is the last one seen by [`Self::wait`], if any.
+    pub(crate) fn read<Q: Query>(
+        &self,
+        query: &Q,
+        polled: Option<Arc<CachedResult<Q::Output>>>,
+    ) -> QueryResult<Q::Output> {
+        let at = self.leader.now();
+        let mut result = match polled {
+            Some(polled) if polled.is_current() => polled,
+            None if !query.is_cacheable() => {
+                let store = self.replica.store();
+                let reader = Reader::new(&store);
+                let value = query.run(&reader, &self.leader);
+                CachedResult::unshared(value, reader.finish().0)
+            }
+            _ => self.cached(query),
+        };
+        let index = result.index();
+        if let Some(live) = Q::with_stream_status(result.value(), &self.leader) {
+            result = CachedResult::unshared(live, index);
+        }
+        QueryResult {
+            result,
+            index,
+            known_leader: self.replica.consensus().knows_leader(),
+            last_contact: Duration::ZERO,
+            at,
+            now: self.leader.now(),
+            filtered_by_acls: false,
+        }
+    }
+
+    /// The output for a caller with these permissions, without an index; `None` is unrestricted.
+    pub(crate) fn read_stale<Q: Query>(
+        &self,
+        query: &Q,
+        authorizer: Option<&Arc<Authorizer>>,
+    ) -> Q::Output {
+        match authorizer {
+            Some(authorizer) => self.run_restricted(query, authorizer).0,
+            None if query.is_cacheable() => self.cached(query).into_value(),
+            None => query.run(&Reader::new(&self.replica.store()), &self.leader),
+        }
+    }
+
+    /// Reduces an unfiltered result to the part that `identity` may read.
+    pub(crate) fn filter<Q: Query>(
+        &self,
+        query: &Q,
+        read: QueryResult<Q::Output>,
+        identity: &Identity,
+    ) -> QueryResult<Q::Output> {
+        let (result, is_filtered) = self.visible_part(query, read.result, identity);
+        let filtered_by_acls = is_filtered && identity.token().is_some();
+        QueryResult { result, index: read.index.max(identity.index()), filtered_by_acls, ..read }
+    }
+
+    /// Callers who may read everything keep sharing the unfiltered result and its encodings.
+    fn visible_part<Q: Query>(
+        &self,
+        query: &Q,
+        all: Arc<CachedResult<Q::Output>>,
+        identity: &Identity,
+    ) -> (Arc<CachedResult<Q::Output>>, bool) {
+        let Some(authorizer) = identity.rights().filter(|_| query.is_filtered()) else {
+            return (all, false);
+        };
+        if Q::SHARES_FILTERED_RESULTS {
+            return all.filtered_results().get(authorizer, || {
+                let (value, is_filtered) = self.run_restricted(query, authorizer);
+                (all.filtered(value), is_filtered)
+            });
+        }
+        if all.watch().is_some_and(|watch| identity.sees_whole(watch)) {
+            return (all, false);
+        }
+        if !query.is_fully_visible(all.value(), authorizer) {
+            let (value, is_filtered) = self.run_restricted(query, authorizer);
+            let value = Q::with_stream_status(&value, &self.leader).unwrap_or(value);
+            // This run may have read a newer store, from which a hidden row of `all` is gone. An
+            // unfiltered run therefore does not prove that `all` is safe to return.
+            if is_filtered || value != *all.value() {
+                return (all.filtered(value), is_filtered);
+            }
+        }
+        if let Some(watch) = all.watch() {
+            identity.saw_whole(watch);
+        }
+        (all, false)
+    }
+
+    /// Runs a query with a token's permissions. Also returns whether ACLs removed anything.
+    fn run_restricted<Q: Query>(&self, query: &Q, authorizer: &Authorizer) -> (Q::Output, bool) {
+        let store = self.replica.store();
+        let reader = Reader::with_rights(&store, authorizer);
+        (query.run(&reader, &self.leader), reader.is_cut())
+    }
+}
+
+/// Counts one blocked reader until dropped, which includes cancellation.
+struct Blocked<'e>(&'e AtomicU64);
+
+impl<'e> Blocked<'e> {
+    fn new(count: &'e AtomicU64) -> Self {
+        count.fetch_add(1, Ordering::Relaxed);
+        Self(count)
+    }
+}
+
+impl Drop for Blocked<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}

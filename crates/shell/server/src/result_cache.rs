@@ -1,0 +1,234 @@
+//! Shares results between equal queries. A result is computed once and served until something that
+//! it read changes, and all blocking readers of a query wait on one watch registration.
+//!
+//! This is the only place where the type of a query or a result is erased.
+
+mod cached_result;
+mod filtered_results;
+
+use std::{
+    any::{Any, TypeId},
+    collections::{HashMap, VecDeque},
+    fmt::Debug,
+    hash::{Hash, Hasher},
+    sync::Arc,
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use raft::rt::{self, Instant, channel::Semaphore};
+use state::query::Query;
+
+pub(crate) use cached_result::ResultWatch;
+pub use cached_result::{CachedResult, Encodings};
+
+/// Total number of rows that cached results may hold or watch. A watched row takes about 200 bytes.
+const MAX_ROWS: usize = 200_000;
+/// Fixed cost of an entry, in rows.
+const ENTRY_COST: usize = 8;
+/// Lifetime of an entry. Without it, one-off lookups of unknown names would stay forever, because
+/// nothing invalidates them. A hot query pays for it with one more run.
+const ENTRY_TTL: Duration = Duration::from_secs(60);
+/// Total size of cached encodings. Beyond it, results are encoded for each reader.
+const MAX_ENCODED_BYTES: usize = 128 * 1024 * 1024;
+
+#[derive(Debug)]
+pub(crate) struct ResultCache {
+    entries: Mutex<Entries>,
+    /// One permit per byte of cached encodings.
+    encoding_budget: Arc<Semaphore>,
+}
+
+impl Default for ResultCache {
+    fn default() -> Self {
+        let encoding_budget = Arc::new(Semaphore::new(MAX_ENCODED_BYTES));
+        Self { entries: Mutex::default(), encoding_budget }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Entries {
+    by_query: HashMap<Arc<dyn Key>, Entry>,
+    /// Keys with their insertion times, oldest first.
+    order: VecDeque<(Instant, Arc<dyn Key>)>,
+    /// Sum of the entries' costs.
+    cost: usize,
+}
+
+#[derive(Debug)]
+struct Entry {
+    slot: Arc<AnySlot>,
+    cost: usize,
+}
+
+/// The latest result of one query. It is computed under the lock, so concurrent readers wait for it
+/// instead of repeating the work.
+type Slot<T> = Mutex<Option<Arc<CachedResult<T>>>>;
+
+/// A [`Slot`] for the output type of the query under which it is stored.
+type AnySlot = dyn Any + Send + Sync;
+
+/// A query of any type as a map key. A lookup borrows the query; only an insertion clones it.
+trait Key: Any + Debug + Send + Sync {
+    fn equals(&self, other: &dyn Key) -> bool;
+    fn hash_into(&self, hasher: &mut dyn Hasher);
+    fn new_entry(&self) -> (Arc<dyn Key>, Arc<AnySlot>);
+}
+
+impl<Q: Query> Key for Q {
+    fn equals(&self, other: &dyn Key) -> bool {
+        (other as &dyn Any).downcast_ref() == Some(self)
+    }
+
+    fn hash_into(&self, mut hasher: &mut dyn Hasher) {
+        (TypeId::of::<Q>(), self).hash(&mut hasher);
+    }
+
+    fn new_entry(&self) -> (Arc<dyn Key>, Arc<AnySlot>) {
+        (Arc::new(self.clone()), Arc::new(Slot::<Q::Output>::default()))
+    }
+}
+
+impl PartialEq for dyn Key {
+    fn eq(&self, other: &Self) -> bool {
+        self.equals(other)
+    }
+}
+
+impl Eq for dyn Key {}
+
+impl Hash for dyn Key {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.hash_into(hasher);
+    }
+}
+
+impl ResultCache {
+    /// Returns the cached result if it is current, and otherwise caches the one from `run`.
+    pub(crate) fn get<Q: Query>(
+        &self,
+        query: &Q,
+        run: impl FnOnce() -> (Q::Output, ResultWatch),
+    ) -> Arc<CachedResult<Q::Output>> {
+        let compute = || {
+            let (value, watch) = run();
+            CachedResult::shared(value, watch, Arc::clone(&self.encoding_budget))
+        };
+        let erased = self.slot(query);
+        // Equal keys have the same type, so this always succeeds.
+        let Some(slot) = erased.downcast_ref::<Slot<Q::Output>>() else { return compute() };
+        let mut cached = slot.lock();
+        if let Some(current) = cached.as_ref().filter(|result| result.is_current()) {
+            return Arc::clone(current);
+        }
+        let result = compute();
+        let outdated = cached.replace(Arc::clone(&result));
+        drop(cached);
+        drop(outdated);
+        self.charge(query, &erased, result.watched_keys() + Q::row_count(result.value()));
+        result
+    }
+
+    fn slot(&self, query: &dyn Key) -> Arc<AnySlot> {
+        let mut entries = self.entries.lock();
+        if let Some(entry) = entries.by_query.get(query) {
+            return Arc::clone(&entry.slot);
+        }
+        let (key, slot) = query.new_entry();
+        entries.by_query.insert(Arc::clone(&key), Entry { slot: Arc::clone(&slot), cost: 0 });
+        entries.order.push_back((rt::now(), key));
+        slot
+    }
+
+    /// Records the cost of a new result, then evicts expired entries, and the oldest ones while the
+    /// cache is over budget. Blocked readers keep their own reference to an evicted result.
+    fn charge(&self, query: &dyn Key, slot: &Arc<AnySlot>, rows: usize) {
+        let mut entries = self.entries.lock();
+        let entry = entries.by_query.get_mut(query).filter(|entry| Arc::ptr_eq(&entry.slot, slot));
+        let Some(entry) = entry else { return };
+        let previous = std::mem::replace(&mut entry.cost, rows + ENTRY_COST);
+        entries.cost = entries.cost + rows + ENTRY_COST - previous;
+        // Dropped after the lock is released, because unregistering many watches is slow.
+        let mut evicted = Vec::new();
+        let now = rt::now();
+        while entries.order.len() > 1
+            && let Some((inserted, _)) = entries.order.front()
+            && (entries.cost > MAX_ROWS || now.duration_since(*inserted) >= ENTRY_TTL)
+        {
+            let oldest = entries.order.pop_front();
+            let Some(entry) = oldest.and_then(|(_, key)| entries.by_query.remove(&*key)) else {
+                break;
+            };
+            entries.cost -= entry.cost;
+            evicted.push(entry);
+        }
+        drop(entries);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft::watch::Watchers;
+    use state::query::{CoordinateList, PeeringList, Rows, StoreQuery};
+
+    use super::*;
+
+    fn get<Q: StoreQuery>(cache: &ResultCache, query: &Q) -> Arc<CachedResult<Q::Rows>> {
+        let registration = Watchers::default().register(&[]);
+        cache.get(query, || (Q::Rows::denied(), ResultWatch::new(1, registration, None)))
+    }
+
+    fn peerings(partition: &str) -> PeeringList {
+        PeeringList { partition: partition.into() }
+    }
+
+    #[tokio::test]
+    async fn encodings_stay_within_their_budget() {
+        let encoding_budget = Arc::new(Semaphore::new(10));
+        let cache = ResultCache { encoding_budget, ..Default::default() };
+        let encode = |result: &CachedResult<_>, bytes: &'static str| {
+            result.encoded("json", |_| Ok::<_, ()>(bytes.into())).unwrap()
+        };
+        let (first, second) = (get(&cache, &peerings("first")), get(&cache, &peerings("second")));
+        assert_eq!(encode(&first, "12345678"), "12345678");
+        assert_eq!(encode(&first, "anew"), "12345678", "the encoding is cached");
+        assert_eq!(encode(&second, "1234"), "1234");
+        assert_eq!(encode(&second, "anew"), "anew", "the budget is exhausted");
+        drop((first, cache.entries.lock().by_query.clear()));
+        assert_eq!(encode(&second, "1234"), "1234");
+        assert_eq!(encode(&second, "anew"), "1234");
+    }
+
+    #[tokio::test]
+    async fn a_filtered_result_does_not_share_the_encodings_of_the_unfiltered_one() {
+        let all = get(&ResultCache::default(), &peerings("default"));
+        all.encoded("json", |_| Ok::<_, ()>("all".into())).unwrap();
+        let filtered = all.filtered(Vec::new());
+        assert_eq!(filtered.encoded("json", |_| Ok::<_, ()>("part".into())).unwrap(), "part");
+    }
+
+    #[tokio::test]
+    async fn queries_of_different_types_with_equal_fields_have_separate_entries() {
+        let cache = ResultCache::default();
+        get(&cache, &peerings("default"));
+        get(&cache, &CoordinateList { partition: "default".into() });
+        assert_eq!(cache.entries.lock().by_query.len(), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn entries_expire() {
+        let cache = ResultCache::default();
+        let first = get(&cache, &peerings("unknown-0"));
+        for number in 0..100 {
+            get(&cache, &peerings(&format!("unknown-{number}")));
+        }
+        assert!(Arc::ptr_eq(&first, &get(&cache, &peerings("unknown-0"))));
+        assert_eq!(cache.entries.lock().by_query.len(), 100);
+        tokio::time::advance(ENTRY_TTL).await;
+        get(&cache, &peerings("new"));
+        let entries = cache.entries.lock();
+        assert_eq!((entries.by_query.len(), entries.order.len(), entries.cost), (1, 1, ENTRY_COST));
+        drop(entries);
+        assert!(first.is_current(), "a reader can still block on an evicted result");
+    }
+}

@@ -1,0 +1,211 @@
+//! A query result that readers may share, with its cached encodings and its change notification.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use raft::{
+    rt::channel::{OwnedSemaphorePermit, Semaphore},
+    watch::Registration,
+};
+
+use super::filtered_results::FilteredResults;
+use crate::peers::Seen;
+
+/// Maximum number of encodings cached per result. The first ones stay.
+const MAX_ENCODINGS: usize = 8;
+/// Larger encodings are not cached.
+const MAX_ENCODING_BYTES: usize = 1024 * 1024;
+/// Encodings with longer names are not cached.
+const MAX_NAME_BYTES: usize = 1024;
+
+/// The value and index of a query result.
+#[derive(Debug)]
+pub struct CachedResult<T> {
+    value: T,
+    index: u64,
+    /// `None` for a result that bypassed the cache.
+    watch: Option<Arc<ResultWatch>>,
+    encodings: Encodings,
+    filtered_results: FilteredResults<Self>,
+}
+
+impl<T> CachedResult<T> {
+    /// A result for a single reader. It is not watched and caches no encodings.
+    pub(crate) fn unshared(value: T, index: u64) -> Arc<Self> {
+        Self::new(value, index, None, Encodings(None))
+    }
+
+    pub(super) fn shared(value: T, watch: ResultWatch, budget: Arc<Semaphore>) -> Arc<Self> {
+        let encodings = Encodings(Some(Arc::new(EncodingCache { budget, all: Mutex::default() })));
+        Self::new(value, watch.index, Some(Arc::new(watch)), encodings)
+    }
+
+    /// An ACL-filtered version of this result. It shares the index and the watch, but never the
+    /// encodings, which contain the hidden rows.
+    pub(crate) fn filtered(&self, value: T) -> Arc<Self> {
+        Self::new(value, self.index, self.watch.clone(), Encodings(None))
+    }
+
+    fn new(
+        value: T,
+        index: u64,
+        watch: Option<Arc<ResultWatch>>,
+        encodings: Encodings,
+    ) -> Arc<Self> {
+        let filtered_results = FilteredResults::default();
+        Arc::new(Self { value, index, watch, encodings, filtered_results })
+    }
+
+    /// The query's output.
+    pub const fn value(&self) -> &T {
+        &self.value
+    }
+
+    /// Takes the value, and clones it only if the result is shared.
+    pub fn into_value(self: Arc<Self>) -> T
+    where
+        T: Clone,
+    {
+        Arc::try_unwrap(self).map_or_else(|shared| shared.value.clone(), |own| own.value)
+    }
+
+    /// The index of the last change to the rows read; never 0.
+    pub const fn index(&self) -> u64 {
+        self.index
+    }
+
+    /// Encodes the value, once for all readers that pass the same `name`.
+    ///
+    /// # Errors
+    /// Those of `encode`.
+    pub fn encoded<E>(
+        &self,
+        name: &str,
+        encode: impl FnOnce(&T) -> Result<Vec<u8>, E>,
+    ) -> Result<Bytes, E> {
+        self.encodings.get_or_insert(name, || encode(&self.value))
+    }
+
+    /// The cache behind [`Self::encoded`], for derived encodings such as a compressed body.
+    pub const fn encodings(&self) -> &Encodings {
+        &self.encodings
+    }
+
+    /// Resolves when the result may be outdated; never for a result that bypassed the cache.
+    pub async fn changed(&self) {
+        match &self.watch {
+            Some(watch) => watch.changed().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    pub(crate) const fn watch(&self) -> Option<&Arc<ResultWatch>> {
+        self.watch.as_ref()
+    }
+
+    pub(crate) const fn filtered_results(&self) -> &FilteredResults<Self> {
+        &self.filtered_results
+    }
+
+    pub(crate) fn is_current(&self) -> bool {
+        self.watch.as_ref().is_some_and(|watch| watch.is_current())
+    }
+
+    pub(super) fn watched_keys(&self) -> usize {
+        self.watch.as_ref().map_or(0, |watch| watch.registration.watched())
+    }
+}
+
+/// Detects that a cached result is outdated. Its address identifies that version of the result.
+#[derive(Debug)]
+pub(crate) struct ResultWatch {
+    index: u64,
+    registration: Registration,
+    /// `None` unless the result includes the status of peering streams.
+    streams: Option<Seen>,
+}
+
+impl ResultWatch {
+    pub(crate) const fn new(index: u64, registration: Registration, streams: Option<Seen>) -> Self {
+        Self { index, registration, streams }
+    }
+
+    pub(crate) const fn index(&self) -> u64 {
+        self.index
+    }
+
+    fn is_current(&self) -> bool {
+        !self.registration.has_changed() && self.streams.as_ref().is_none_or(Seen::is_current)
+    }
+
+    pub(crate) async fn changed(&self) {
+        let Some(streams) = &self.streams else { return self.registration.changed().await };
+        // Boxed to keep the future of ordinary blocking queries small.
+        Box::pin(async {
+            tokio::select! {
+                () = self.registration.changed() => {}
+                () = streams.changed() => {}
+            }
+        })
+        .await;
+    }
+}
+
+/// The encoded forms of one result, by name. Clones share them.
+#[derive(Clone, Debug)]
+pub struct Encodings(Option<Arc<EncodingCache>>);
+
+#[derive(Debug)]
+struct EncodingCache {
+    /// One permit per byte, shared by all results.
+    budget: Arc<Semaphore>,
+    all: Mutex<Vec<Encoding>>,
+}
+
+#[derive(Debug)]
+struct Encoding {
+    name: Box<str>,
+    bytes: Bytes,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Encodings {
+    /// Returns the encoding called `name`, from `encode` unless it is cached.
+    ///
+    /// # Errors
+    /// Those of `encode`.
+    pub fn get_or_insert<E>(
+        &self,
+        name: &str,
+        encode: impl FnOnce() -> Result<Vec<u8>, E>,
+    ) -> Result<Bytes, E> {
+        match self.get(name) {
+            Some(cached) => Ok(cached),
+            None => Ok(self.insert(name, encode()?)),
+        }
+    }
+
+    /// The cached encoding called `name`, if any.
+    pub fn get(&self, name: &str) -> Option<Bytes> {
+        let all = self.0.as_ref()?.all.lock();
+        all.iter().find(|cached| *cached.name == *name).map(|cached| cached.bytes.clone())
+    }
+
+    fn insert(&self, name: &str, bytes: Vec<u8>) -> Bytes {
+        let bytes = Bytes::from(bytes);
+        if let Some(cache) = &self.0
+            && bytes.len() <= MAX_ENCODING_BYTES
+            && name.len() <= MAX_NAME_BYTES
+            && let Ok(size) = u32::try_from(bytes.len())
+            && let Ok(permit) = Arc::clone(&cache.budget).try_acquire_many_owned(size)
+        {
+            let mut all = cache.all.lock();
+            // Another reader may have inserted the same encoding meanwhile.
+            if all.len() < MAX_ENCODINGS && all.iter().all(|cached| *cached.name != *name) {
+                all.push(Encoding { name: name.into(), bytes: bytes.clone(), _permit: permit });
+            }
+        }
+        bytes
+    }
+}

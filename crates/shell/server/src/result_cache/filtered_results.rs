@@ -1,0 +1,67 @@
+//! ACL-filtered versions of one result, shared by callers whose permissions are equal.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use model::rights::Authorizer;
+
+/// A filtered result, and whether ACLs removed anything from it. The reference is weak, so a result
+/// takes memory only while a reader holds it.
+type Slot<T> = Mutex<(Weak<T>, bool)>;
+
+/// One slot for each set of permissions in use. It belongs to one version of the unfiltered
+/// result.
+#[derive(Debug)]
+pub(crate) struct FilteredResults<T> {
+    slots: Mutex<Vec<Entry<T>>>,
+}
+
+#[derive(Debug)]
+struct Entry<T> {
+    permissions: Arc<Authorizer>,
+    slot: Arc<Slot<T>>,
+}
+
+impl<T> Default for FilteredResults<T> {
+    fn default() -> Self {
+        Self { slots: Mutex::default() }
+    }
+}
+
+impl<T> FilteredResults<T> {
+    /// The result for `permissions`, from `filter` unless a caller with equal rules holds one.
+    /// `filter` runs under the slot's lock, so concurrent callers wait instead of repeating it.
+    pub(crate) fn get(
+        &self,
+        permissions: &Arc<Authorizer>,
+        filter: impl FnOnce() -> (Arc<T>, bool),
+    ) -> (Arc<T>, bool) {
+        let slot = self.slot(permissions);
+        let mut cached = locked(&slot);
+        if let Some(result) = cached.0.upgrade() {
+            return (result, cached.1);
+        }
+        let (result, is_filtered) = filter();
+        *cached = (Arc::downgrade(&result), is_filtered);
+        (result, is_filtered)
+    }
+
+    fn slot(&self, permissions: &Arc<Authorizer>) -> Arc<Slot<T>> {
+        let mut slots = locked(&self.slots);
+        // A slot without another owner is not locked, so this never waits for a filter.
+        slots.retain(|entry| {
+            Arc::strong_count(&entry.slot) > 1 || locked(&entry.slot).0.strong_count() > 0
+        });
+        // The rules are compared in full: a hash collision would leak a result to the wrong token.
+        if let Some(entry) = slots.iter().find(|entry| entry.permissions == *permissions) {
+            return Arc::clone(&entry.slot);
+        }
+        let slot = Arc::new(Slot::default());
+        slots.push(Entry { permissions: Arc::clone(permissions), slot: Arc::clone(&slot) });
+        slot
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // A panic while the lock was held leaves the values usable.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

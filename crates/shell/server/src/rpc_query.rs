@@ -1,0 +1,150 @@
+//! The wire format of queries and their results, generated from one list.
+//!
+//! A query's variant name and field names are its encoding between agents and servers. UI pages are
+//! queries too, but run only on the local server and are not listed.
+
+use serde::{Deserialize, Serialize};
+use state::query::{self, Query};
+
+/// A query that can be sent to a server.
+pub trait RpcQuery: Query + Into<QueryRequest> {
+    /// Wraps a result for the wire.
+    fn into_response(output: Self::Output) -> QueryResponse;
+
+    /// Unwraps a result; `None` if the server responded to a different kind of query.
+    fn from_response(response: QueryResponse) -> Option<Self::Output>;
+}
+
+/// The inputs of a service's topology. First the intentions, `service-defaults` and
+/// `proxy-defaults`; then the gateway links (for a local service), the local instances (for an
+/// imported one), and the instances of the catalogs in view.
+pub type TopologyQuery = (
+    (query::IntentionList, query::ConfigEntryGet, query::ConfigEntryGet),
+    (Option<query::AllGatewayServices>, Option<query::InstanceList>, query::CatalogDump),
+);
+
+macro_rules! rpc_queries {
+    ($($name:ident: $query:ty,)*) => {
+        /// Any [`RpcQuery`].
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[allow(missing_docs, reason = "each variant is documented by its query type")]
+        pub enum QueryRequest {
+            $($name(Box<$query>),)*
+        }
+
+        /// The result of the [`QueryRequest`] variant with the same name.
+        #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+        #[allow(missing_docs, reason = "each variant is documented by its query type")]
+        pub enum QueryResponse {
+            $($name(Box<<$query as Query>::Output>),)*
+        }
+
+        #[cfg(test)]
+        const VARIANTS: &[&str] = &[$(stringify!($name)),*];
+
+        $(
+            impl From<$query> for QueryRequest {
+                fn from(query: $query) -> Self {
+                    Self::$name(Box::new(query))
+                }
+            }
+
+            impl RpcQuery for $query {
+                fn into_response(output: Self::Output) -> QueryResponse {
+                    QueryResponse::$name(Box::new(output))
+                }
+
+                fn from_response(response: QueryResponse) -> Option<Self::Output> {
+                    match response {
+                        QueryResponse::$name(output) => Some(*output),
+                        _ => None,
+                    }
+                }
+            }
+        )*
+    };
+}
+
+rpc_queries! {
+    PolicyList: query::PolicyList,
+    PolicyGet: query::PolicyGet,
+    PolicyGetByName: query::PolicyGetByName,
+    RoleList: query::RoleList,
+    RoleGet: query::RoleGet,
+    RoleGetByName: query::RoleGetByName,
+    TokenList: query::TokenList,
+    TokenGet: query::TokenGet,
+    TokenGetSelf: query::TokenGetSelf,
+    TokenGetExpanded: query::TokenGetExpanded,
+    AuthMethodList: query::AuthMethodList,
+    AuthMethodGet: query::AuthMethodGet,
+    BindingRuleList: query::BindingRuleList,
+    BindingRuleGet: query::BindingRuleGet,
+    AutopilotGet: query::AutopilotGet,
+    NodeList: query::NodeList,
+    AwaitedNodes: query::AwaitedNodes,
+    ServiceList: query::ServiceList,
+    NodeServices: query::NodeServices,
+    NodeServicesByNameOrId: query::NodeServicesByNameOrId,
+    InstanceList: query::InstanceList,
+    ServiceInstances: state::ServiceQuery,
+    InstancesOfKind: query::InstancesOfKind,
+    ImportedInstances: query::ImportedInstances,
+    NodeChecks: query::NodeChecks,
+    ServiceChecks: query::ServiceChecks,
+    ChecksInState: query::ChecksInState,
+    ConfigEntryGet: query::ConfigEntryGet,
+    ConfigEntryList: query::ConfigEntryList,
+    IntentionList: query::IntentionList,
+    IntentionsTo: query::IntentionsTo,
+    ExportedServices: query::ExportedServices,
+    ExportedToPeer: query::ExportedToPeer,
+    ServiceExportList: query::ServiceExportList,
+    CoordinateList: query::CoordinateList,
+    NodeCoordinates: query::NodeCoordinates,
+    GatewayServices: query::GatewayServices,
+    AllGatewayServices: query::AllGatewayServices,
+    IngressInstances: query::IngressInstances,
+    KvGet: query::KvGet,
+    KvList: query::KvList,
+    KvListKeys: query::KvListKeys,
+    DiscoveryChain: model::discovery_chain::ChainRequest,
+    VirtualAddressGet: query::VirtualAddressGet,
+    CatalogDump: query::CatalogDump,
+    CatalogOverview: query::CatalogOverview,
+    AllImportedInstances: query::AllImportedInstances,
+    PeeringGet: query::PeeringGet,
+    PeeringList: query::PeeringList,
+    PeerState: query::PeerState,
+    TrustBundleGet: query::TrustBundleGet,
+    CaRootsGet: query::CaRootsGet,
+    CaConfigurationGet: query::CaConfigurationGet,
+    PreparedQueryGet: query::PreparedQueryGet,
+    PreparedQueryResolve: query::PreparedQueryResolve,
+    PreparedQueryList: query::PreparedQueryList,
+    SessionGet: query::SessionGet,
+    SessionList: query::SessionList,
+    NodeSessions: query::NodeSessions,
+    PartitionGet: query::PartitionGet,
+    PartitionList: query::PartitionList,
+    NamespaceGet: query::NamespaceGet,
+    NamespaceList: query::NamespaceList,
+    PreparedQueryExecute: state::Execution,
+    ProxyPlan: mesh::Question,
+    ServiceCallers: mesh::CallersQuery,
+    MergedServiceInstances: query::MergeCentralConfig<state::ServiceQuery>,
+    MergedIngressInstances: query::MergeCentralConfig<query::IngressInstances>,
+    MergedNodeServices: query::MergeCentralConfig<query::NodeServicesByNameOrId>,
+    ConfigEntryLists: Vec<query::ConfigEntryList>,
+    ServicesOfNodes: Vec<query::NodeServices>,
+    NodeWithChecks: (query::NodeServices, query::NodeChecks),
+    ServicesAndNodes: (query::ServiceList, query::NodeList),
+    ServicesAndPeerings: (query::ServiceList, query::PeeringList),
+    GatewayAndInstances: (query::GatewayServices, query::InstanceList),
+    GatewayAndIntentions: (query::GatewayServices, query::IntentionList),
+    CatalogAndGateways: (query::CatalogDump, query::AllGatewayServices),
+    ServiceTopology: TopologyQuery,
+}
+
+#[cfg(test)]
+mod tests;
