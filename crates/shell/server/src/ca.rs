@@ -18,10 +18,11 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use model::{Timestamp, connect::CaState};
 use pki::{PeeringCertificate, ServiceRequest};
+use raft::rt;
 use state::{Command, RequestId, TableId};
 use uuid::Uuid;
 
-use crate::{RpcError, replica::Replica, rt, tasks::Term};
+use crate::{RpcError, replica::Replica, tasks::Term};
 use rotation::{changed, with_advice};
 use signing_limiter::Pace;
 

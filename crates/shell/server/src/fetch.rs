@@ -18,11 +18,12 @@ use hyper::{
     rt::{Read, Write},
 };
 use hyper_util::{client::proxy::matcher::Intercept, rt::TokioIo};
+use raft::rt;
 use tokio_rustls::{TlsConnector, rustls::pki_types::ServerName};
 
 use self::proxy::ChooseProxy;
+
 pub(crate) use self::retry::Retry;
-use crate::rt;
 
 /// How long an answer may take.
 const PATIENCE: Duration = Duration::from_secs(15);

@@ -17,6 +17,8 @@ mod tombstones;
 
 use std::sync::Arc;
 
+use raft::rt;
+
 use crate::{
     acl::maintenance::keep_acl,
     archives::SnapshotRestorer,
@@ -26,7 +28,6 @@ use crate::{
     membership::Membership,
     peers::PeeringManager,
     replica::Replica,
-    rt,
     sessions::SessionManager,
     tasks::{RETRY, Tasks, Term},
 };

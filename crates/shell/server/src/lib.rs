@@ -68,7 +68,6 @@ pub use peers::operations::{
 };
 pub use query_engine::{Consistency, QueryResult, ReadOptions};
 pub use raft::OpenError;
-use raft::{rt, watch};
 pub use result_cache::{CachedResult, Encodings};
 pub use rpc_query::{QueryRequest, QueryResponse, RpcQuery, TopologyQuery};
 pub use server::Server;

@@ -9,20 +9,22 @@
 //! entries, and again until the cluster has agreed on the command's version. The store remembers
 //! replies by request ID, so a command that is committed twice under one ID is applied once.
 
-use crate::{
-    RpcError, ServerOptions,
-    command_metrics::name_of,
-    rt::{self, Instant},
-    watch::Registration,
-};
-use metrics::Metrics;
-use model::{Str, Timestamp};
-use raft::{Consensus, OpenError, Storage, clock::Clock};
-use state::{Accepted, Command, Dependency, Reader, Reply, RequestId, Store};
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering},
 };
+
+use metrics::Metrics;
+use model::{Str, Timestamp};
+use raft::{
+    Consensus, OpenError, Storage,
+    clock::Clock,
+    rt::{self, Instant},
+    watch::Registration,
+};
+use state::{Accepted, Command, Dependency, Reader, Reply, RequestId, Store};
+
+use crate::{RpcError, ServerOptions, command_metrics::name_of};
 
 /// A handle to the local Raft node and its store. Clones share them.
 #[derive(Clone, Debug)]

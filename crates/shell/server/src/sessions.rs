@@ -14,14 +14,13 @@ use model::{
     Session, Str, Tenancy,
     rights::{Access::Write, Required, Resource, Right},
 };
-use raft::Change;
+use raft::{Change, rt};
 use serde::{Deserialize, Serialize};
 use state::{Command, RequestId, Store, TableId};
 
 use crate::{
     RpcError,
     replica::{Replica, uuid_of},
-    rt,
     tasks::{RETRY, Term},
 };
 use timers::SessionTimers;

@@ -1,8 +1,8 @@
 //! Lifetimes of background work: the whole server's, and one term of leadership.
 
-use crate::rt;
-use raft::Subscription;
 use std::time::Duration;
+
+use raft::{Subscription, rt};
 use tokio_util::{
     sync::{CancellationToken, DropGuard},
     task::TaskTracker,

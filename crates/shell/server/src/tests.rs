@@ -11,10 +11,11 @@ use model::{
     rights::DefaultPolicy,
     tenancy::default_name,
 };
+use raft::rt;
 use serde_json::{Value, json};
 use state::{Accepted, Command, query};
 
-use crate::{CreateSession, RestoreArchive, SaveArchive, Server, ServerOptions, SetToken, rt};
+use crate::{CreateSession, RestoreArchive, SaveArchive, Server, ServerOptions, SetToken};
 
 const ROOT: &str = "7a1c0de0-0000-4000-8000-000000000001";
 /// One hour, in milliseconds.

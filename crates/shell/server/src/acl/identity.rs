@@ -8,13 +8,12 @@ use model::{
     rights::{ANONYMOUS, Authorizer, Lack, Required, Right},
 };
 use parking_lot::Mutex;
-
-use crate::{
-    RpcError,
-    result_cache::ResultWatch,
+use raft::{
     rt::{self, Instant},
     watch::Registration,
 };
+
+use crate::{RpcError, result_cache::ResultWatch};
 
 /// Number of answers of which somebody remembers to have seen all: those asked for again and again.
 const MAX_SEEN: usize = 8;

@@ -5,8 +5,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use model::acl::login::{KeySet, KeySource};
 use parking_lot::{Mutex, MutexGuard};
-
-use crate::rt::{self, Instant};
+use raft::rt::{self, Instant};
 
 /// Age at which a set is refreshed, and so how long a key counts after a reachable provider has
 /// withdrawn it.

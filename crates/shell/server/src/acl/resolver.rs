@@ -15,13 +15,14 @@ use model::{
     Caller, Str,
     acl::{ANONYMOUS_SECRET, Policy, Token, fingerprint},
 };
+use raft::rt;
 use state::{Reader, query};
 
 use super::{
     identities::Identities,
     identity::{Identity, end_of},
 };
-use crate::{RpcError, replica::Replica, rt};
+use crate::{RpcError, replica::Replica};
 
 /// Secrets that were words of the old access control. No token has one of them.
 const WORDS: [&str; 3] = ["allow", "deny", "manage"];

@@ -7,6 +7,7 @@ use model::{
     acl::{Link, Token, is_uuid},
     rights::{Access::Write, Required, Resource, Right},
 };
+use raft::rt;
 use serde::{Deserialize, Serialize};
 use state::{AclCommand, AclRefusal, Command, Refusal, RequestId, query};
 
@@ -14,7 +15,6 @@ use crate::{
     RpcError,
     error::invalid,
     replica::{Replica, uuid_of},
-    rt,
 };
 
 /// In this file of the data directory an operator who has lost all tokens writes the index of the

@@ -10,8 +10,7 @@ use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
 };
-
-use crate::rt::{self, channel::mpsc};
+use raft::rt::{self, channel::mpsc};
 
 /// Maximum size of a chunk, in bytes. A few chunks are buffered.
 const CHUNK_BYTES: usize = 128 << 10;
@@ -78,7 +77,7 @@ impl Write for ChunkWriter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rt::channel::oneshot;
+    use raft::rt::channel::oneshot;
 
     /// A stream without an end, and the number of chunks after which its writer was stopped.
     fn endless(

@@ -7,19 +7,14 @@ use std::{sync::Arc, time::Duration};
 use model::{
     Scope, Secret, Str, Timestamp, agent::RowId, catalog::CONSUL, tenancy::ALL_NAMESPACES,
 };
+use raft::rt::{self, channel::Mutex};
 use serde_bytes::ByteBuf;
 use state::{Archive, ArchiveError, Command, NODE_GRACE, Restored, Store, pack_for_log, query};
 
 use super::upload::ArchiveUpload;
 use crate::{
-    RpcError,
-    acl::maintenance::write_builtin_acl,
-    initial_state::InitialState,
-    membership::Membership,
-    peers::PeeringManager,
-    replica::Replica,
-    rt::{self, channel::Mutex},
-    tasks::Tasks,
+    RpcError, acl::maintenance::write_builtin_acl, initial_state::InitialState,
+    membership::Membership, peers::PeeringManager, replica::Replica, tasks::Tasks,
 };
 
 /// Size of the parts that go through the log, in bytes: as large as the largest values of keys.

@@ -4,14 +4,11 @@ use std::{fmt, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
+use raft::rt::{self, channel::Semaphore};
 use state::MAX_STATE_BYTES;
 
 use super::download;
-use crate::{
-    RpcError,
-    replica::Replica,
-    rt::{self, channel::Semaphore},
-};
+use crate::{RpcError, replica::Replica};
 
 /// How long a client may read nothing before its download is aborted.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);

@@ -9,12 +9,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use raft::rt::{self, channel::OwnedMutexGuard};
 use state::{ArchiveSource, MAX_ARCHIVE_BYTES};
 
-use crate::{
-    RpcError,
-    rt::{self, channel::OwnedMutexGuard},
-};
+use crate::RpcError;
 
 /// Number of bytes that are collected before they are written to the file.
 const BUFFER_BYTES: usize = 1 << 20;
@@ -117,7 +115,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::rt::channel::Mutex;
+    use raft::rt::channel::Mutex;
 
     async fn upload(data_dir: &Path, size: u64) -> ArchiveUpload {
         let lock = Arc::new(Mutex::new(())).lock_owned().await;

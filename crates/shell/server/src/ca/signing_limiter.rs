@@ -5,14 +5,12 @@ use std::{sync::Arc, time::Duration};
 
 use model::connect::SigningLimit;
 use parking_lot::Mutex;
-
-use crate::{
-    RpcError,
-    rt::{
-        self, Instant,
-        channel::{OwnedSemaphorePermit, Semaphore},
-    },
+use raft::rt::{
+    self, Instant,
+    channel::{OwnedSemaphorePermit, Semaphore},
 };
+
+use crate::RpcError;
 
 /// How long a request may wait for its turn. Agents ask again by themselves, later.
 const PATIENCE: Duration = Duration::from_millis(500);

@@ -4,9 +4,10 @@
 use std::sync::Arc;
 
 use model::{Caller, TxnError, TxnOperation, TxnResult, rights::Authorizer};
+use raft::rt;
 use state::{Accepted, Command, Refusal, Sight, Store, query::AclVisible};
 
-use crate::{Consistency, Identity, RpcError, acl::AclResolver, replica::Replica, rt};
+use crate::{Consistency, Identity, RpcError, acl::AclResolver, replica::Replica};
 
 /// What a transaction yields.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,6 +1,8 @@
 //! Names stored ACL objects that do not grant what they seem to, once per term of leadership.
 
-use crate::{replica::Replica, rt};
+use raft::rt;
+
+use crate::replica::Replica;
 
 pub(super) async fn log_acl_warnings(replica: &Replica) {
     let store = replica.store();

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use model::Str;
+use raft::rt;
 use state::{Accepted, Command, TableId};
 
-use crate::{RpcError, replica::Replica, rt, tasks::Term};
+use crate::{RpcError, replica::Replica, tasks::Term};
 
 /// Pause after each look, so that a clock that is a little behind that of the store causes no storm
 /// of looks.

@@ -1,6 +1,8 @@
 //! Names stored discovery chains that do not compile, once per term of leadership.
 
-use crate::{replica::Replica, rt};
+use raft::rt;
+
+use crate::replica::Replica;
 
 pub(super) async fn log_chain_warnings(replica: &Replica) {
     let store = replica.store();

@@ -9,10 +9,11 @@ use model::{
     peering::PeeringSwitch,
     tenancy::default_name,
 };
+use raft::rt;
 use serde_json::json;
 
 use super::*;
-use crate::{Server, ServerOptions, rt};
+use crate::{Server, ServerOptions};
 
 async fn server() -> Server {
     let server = Server::open(ServerOptions {

@@ -9,6 +9,7 @@ use model::{
     peering::{RemoteInfo, StoredPeering},
 };
 use peering::{Link, LinkOptions, Role};
+use raft::rt::{self, channel::mpsc};
 use state::{Command, Refusal};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -23,10 +24,7 @@ use super::{
     PeeringManager,
     pump::{OUTBOUND_FRAMES, Pump},
 };
-use crate::{
-    RpcError,
-    rt::{self, channel::mpsc},
-};
+use crate::RpcError;
 
 /// Longest wait for the first message of a stream.
 const OPEN_WITHIN: Duration = Duration::from_secs(10);

@@ -7,6 +7,7 @@ use std::{
 
 use hyper_util::rt::TokioIo;
 use model::{Str, Timestamp, peering::Finding};
+use raft::rt;
 use tokio::net::TcpStream;
 use tokio_rustls::{
     TlsConnector,
@@ -14,8 +15,6 @@ use tokio_rustls::{
 };
 use tonic::transport::{Channel, Endpoint, Uri};
 use wire_grpc::{MAX_MESSAGE_BYTES, PeerStreamServiceClient};
-
-use crate::rt;
 
 /// Longest time for the TCP connection. A lost first packet is sent again after one second and
 /// after three.

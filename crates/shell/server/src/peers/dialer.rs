@@ -8,6 +8,7 @@ use model::{
     peering::{Farewell, Finding, StoredPeering},
 };
 use peering::{Backoff, Event, Link, LinkOptions, Role, examination::refusal, link::DRAIN_MS};
+use raft::rt::{self, channel::mpsc};
 use state::{Command, Store};
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 use tokio_util::sync::CancellationToken;
@@ -21,7 +22,6 @@ use super::{
     pump::{End, OUTBOUND_FRAMES, Outbound, Pump},
     streams::DialFailure,
 };
-use crate::rt::{self, channel::mpsc};
 
 /// Wait before the first dial, so that the client who established can read `ESTABLISHING`, as with
 /// official builds.

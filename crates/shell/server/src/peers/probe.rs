@@ -8,12 +8,12 @@ use model::{
     peering::{Finding, StoredPeering},
 };
 use peering::reported_state::FRESH_MS;
+use raft::rt;
 
 use super::{
     PeeringManager,
     channel::{self, Target},
 };
-use crate::rt;
 
 /// How long a peer may take to say anything on its stream once it was asked.
 const ANSWER: Duration = Duration::from_secs(5);

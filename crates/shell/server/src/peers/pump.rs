@@ -9,19 +9,19 @@ use peering::{
     Arrival, Effect, Event, ExportsChanged, ImportStep, ImportWriter, ImportWriterOptions, Link,
     Termination, WriteAttempt, WriteError,
 };
-use raft::{Change, Subscription};
-use state::exports::Affected;
-use tonic::{Code, Status, Streaming};
-use wire::peerstream::ReplicationMessage;
-
-use super::{PeeringManager, streams::Control};
-use crate::{
-    RpcError,
+use raft::{
+    Change, Subscription,
     rt::{
         self, Instant,
         channel::mpsc::{self, error::TrySendError},
     },
 };
+use state::exports::Affected;
+use tonic::{Code, Status, Streaming};
+use wire::peerstream::ReplicationMessage;
+
+use super::{PeeringManager, streams::Control};
+use crate::RpcError;
 
 /// Capacity of the queue of frames that wait for the transport.
 pub(crate) const OUTBOUND_FRAMES: usize = 16;

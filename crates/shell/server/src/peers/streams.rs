@@ -12,8 +12,7 @@ use std::{
 use model::{Str, peering::Finding};
 use parking_lot::{Mutex, MutexGuard};
 use peering::{Arrival, LinkStatus, StreamRecord};
-
-use crate::rt::{
+use raft::rt::{
     self, Instant,
     channel::{Notify, mpsc, watch},
 };

@@ -1,8 +1,9 @@
 //! ACL-filtered versions of one result, shared by callers whose permissions are equal.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use model::rights::Authorizer;
+use parking_lot::{Mutex, MutexGuard};
 
 /// A filtered result, and whether ACLs removed anything from it. The reference is weak, so a result
 /// takes memory only while a reader holds it.
@@ -62,6 +63,5 @@ impl<T> FilteredResults<T> {
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // A panic while the lock was held leaves the values usable.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::Session;
 use parking_lot::{Mutex, MutexGuard};
+use raft::rt::Instant;
 use state::{Key, Store, TableId, Touched};
-
-use crate::rt::Instant;
 
 /// How many times its time to live a session lasts: a renewal may be late by as much.
 const GRACE: u32 = 2;
@@ -142,7 +141,7 @@ mod tests {
     use state::{Command, Envelope, FORMAT, RequestId};
 
     use super::*;
-    use crate::rt;
+    use raft::rt;
 
     const TTL: Duration = Duration::from_secs(10);
 

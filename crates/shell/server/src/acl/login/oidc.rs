@@ -10,6 +10,7 @@ use model::{
         login::{Attributes, ClientAuth, Jwt, Method, OidcLogin, OidcSettings},
     },
 };
+use raft::rt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -19,7 +20,6 @@ use crate::{
     acl::provider_keys::ProviderKeys,
     error::invalid,
     fetch::{Fetch, Retry, shown_url},
-    rt,
 };
 
 /// A wish to log in with a browser.

@@ -5,12 +5,12 @@ use model::acl::login::{
     Attributes, AwsIamSettings, Jwt, JwtSettings, KeySet, KeySource, KubernetesSettings, Method,
     ServiceAccount, SignedRequest, aws_error,
 };
+use raft::rt;
 use serde_json::Value;
 
 use crate::{
     acl::provider_keys::ProviderKeys,
     fetch::{Fetch, Fetched, Retry, shown_url},
-    rt,
 };
 
 /// Where OpenID providers say what they offer.

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use model::Str;
+use raft::rt;
 use serde::{Deserialize, Serialize};
 use state::{Command, RequestId, query};
 
-use crate::{RpcError, peers::PeeringManager, rt};
+use crate::{RpcError, peers::PeeringManager};
 
 /// How long the removal is waited for. A large one goes on by itself, and shows as `DELETING`.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use model::{PeeringToken, Secret, peering::Finding};
+use raft::rt::{self, Instant};
 use tonic::{Code, Status};
 use wire::peerstream::ExchangeSecretRequest;
 
@@ -13,7 +14,6 @@ use crate::{
         addresses::is_own,
         channel::{self, ConnectError, NO_ANSWER, Target},
     },
-    rt::{self, Instant},
 };
 
 /// How long addresses are tried, all together.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use model::Str;
+use raft::rt;
 use serde::{Deserialize, Serialize};
 use state::query;
 
@@ -13,7 +14,6 @@ use crate::{
         probe::{dial_now, is_answered},
         streams::Control,
     },
-    rt,
 };
 
 /// How long a stream on which nothing comes may take to end.
