@@ -15,7 +15,7 @@ use metrics::Metrics;
 use model::{ConfigEntry, Node, Timestamp, release::COMPATIBLE_VERSION};
 use parking_lot::Mutex;
 use pki::ListenerTls;
-use server::{Door, Server, ServerOptions};
+use server::{ClusterClient, Server, ServerOptions};
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -24,7 +24,7 @@ use crate::{
     StartError,
     configuration::{auto_reload::FileWatcher, bootstrap_entries, load::load},
     leaf_certs,
-    local::{Local, LocalError, Settings, cluster_catalog::CatalogDoor},
+    local::{Local, LocalError, Settings, cluster_catalog::ClusterCatalog},
     net::{
         dns::{self, Asking, Dns, DnsSockets},
         grpc::Grpc,
@@ -67,7 +67,7 @@ struct Shared {
     /// The files of the API's sockets, until it ends.
     socket_files: Mutex<Option<SocketFiles>>,
     server: Server,
-    door: Door,
+    cluster: ClusterClient,
     metrics: Arc<Metrics>,
     local: Local,
     leaves: Leaves,
@@ -164,8 +164,8 @@ impl Agent {
             sidecar_ports: config.ports.sidecar.clone(),
             central_config: config.central_service_config,
         })?;
-        let door = server.door();
-        let leaves = Leaves::new(door.clone(), config.node.datacenter.as_str().into());
+        let cluster = server.cluster();
+        let leaves = Leaves::new(cluster.clone(), config.node.datacenter.as_str().into());
         let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
         for warning in &tls.warnings {
             tracing::warn!("{warning}");
@@ -190,7 +190,7 @@ impl Agent {
         let metrics = Arc::clone(&server.options().metrics);
         let rate_limiter = RateLimiter::new(Arc::clone(&metrics), config.limits.requests);
         let asking = Asking {
-            door: door.clone(),
+            cluster: cluster.clone(),
             tokens: own_tokens.clone(),
             limiter: rate_limiter.clone(),
             metrics: Arc::clone(&metrics),
@@ -208,7 +208,7 @@ impl Agent {
                 data_dir: Mutex::new(held),
                 socket_files: Mutex::default(),
                 server: server.clone(),
-                door,
+                cluster,
                 metrics,
                 local,
                 leaves,
@@ -248,7 +248,7 @@ impl Agent {
         let (agent, stop) = (self.clone(), self.stopping().child_token());
         self.spawn(async move {
             let partition = agent.local().node().partition.clone();
-            let catalog = Arc::new(CatalogDoor { door: agent.door().clone(), partition });
+            let catalog = Arc::new(ClusterCatalog { cluster: agent.cluster().clone(), partition });
             agent.local().run(catalog, stop).await;
         });
         self.write_entries(config_entries);
@@ -263,7 +263,7 @@ impl Agent {
         std::mem::replace(&mut *earlier, stop.clone()).cancel();
         let agent = self.clone();
         self.spawn(async move {
-            let writing = Box::pin(bootstrap_entries::write(entries, agent.door()));
+            let writing = Box::pin(bootstrap_entries::write(entries, agent.cluster()));
             // Entries that are not written before the agent stops are written after the next start.
             stop.run_until_cancelled(writing).await;
         });
@@ -273,7 +273,7 @@ impl Agent {
     fn leave_former(&self, former: Former) {
         let agent = self.clone();
         self.spawn(async move {
-            let leaving = Box::pin(former.leave(agent.local().node(), agent.door()));
+            let leaving = Box::pin(former.leave(agent.local().node(), agent.cluster()));
             // Partitions that are not left before the agent stops are left after the next start.
             agent.stopping().run_until_cancelled(leaving).await;
         });
@@ -320,18 +320,18 @@ impl Agent {
         }
         let agent = self.clone();
         self.spawn(async move {
-            let telling = coordinate::keep(agent.local().node(), agent.door());
+            let telling = coordinate::keep(agent.local().node(), agent.cluster());
             agent.stopping().run_until_cancelled(telling).await;
         });
     }
 
     /// The way into the cluster: for questions, commands and operations.
-    pub fn door(&self) -> &Door {
-        &self.shared.door
+    pub fn cluster(&self) -> &ClusterClient {
+        &self.shared.cluster
     }
 
     /// The server inside this agent, for facts about itself. Whoever wants something of the cluster
-    /// goes through [`Self::door`].
+    /// goes through [`Self::cluster`].
     pub fn server(&self) -> &Server {
         &self.shared.server
     }

@@ -10,8 +10,8 @@ impl Agent {
     /// Fires an event. It gets its id here.
     ///
     /// # Errors
-    /// [`RpcError::InvalidRequest`] when there cannot be such an event, and [`RpcError::PermissionDenied`] when
-    /// the caller lacks the right to its name.
+    /// [`RpcError::InvalidRequest`] when there cannot be such an event, and
+    /// [`RpcError::PermissionDenied`] when the caller lacks the right to its name.
     pub fn fire(&self, caller: &Caller, event: UserEvent) -> Result<UserEvent, RpcError> {
         let event = UserEvent { id: Uuid::new_v4().to_string().into(), ..event };
         // First, so that only a caller with permission has patterns compiled.

@@ -19,7 +19,7 @@ use model::{
     rights::{Access::Write, Resource, Right},
 };
 use parking_lot::{Mutex, MutexGuard};
-use server::{Door, ReadOptions, RpcError, SignLeaf};
+use server::{ClusterClient, ReadOptions, RpcError, SignLeaf};
 use state::query;
 use tokio::{
     sync::{Mutex as AsyncMutex, watch},
@@ -39,7 +39,7 @@ pub struct Leaves {
 
 #[derive(Debug)]
 struct Shared {
-    door: Door,
+    cluster: ClusterClient,
     datacenter: Str,
     slots: Mutex<BTreeMap<Service, Arc<Slot>>>,
 }
@@ -55,8 +55,8 @@ struct Slot {
 }
 
 impl Leaves {
-    pub(crate) fn new(door: Door, datacenter: Str) -> Self {
-        Self { shared: Arc::new(Shared { door, datacenter, slots: Mutex::default() }) }
+    pub(crate) fn new(cluster: ClusterClient, datacenter: Str) -> Self {
+        Self { shared: Arc::new(Shared { cluster, datacenter, slots: Mutex::default() }) }
     }
 
     /// The certificate of a service, signed by the active root.
@@ -96,7 +96,7 @@ impl Leaves {
         let slot = self.slot(service);
         let mut newest = slot.newest.subscribe();
         let is_other = |leaf: &Option<Arc<Leaf>>| leaf.as_ref().is_none_or(|l| l.index != index);
-        let identity = self.shared.door.identify(caller)?;
+        let identity = self.shared.cluster.identify(caller)?;
         tokio::select! {
             // An error means that the time is up.
             _ = timeout(wait, newest.wait_for(is_other)) => {}
@@ -117,7 +117,7 @@ impl Leaves {
         Service { name, tenancy }: &Service,
     ) -> Result<(), RpcError> {
         let right = Right::to(Resource::Service, Write, tenancy, name);
-        self.shared.door.require(caller, &right)
+        self.shared.cluster.require(caller, &right)
     }
 
     /// Makes a key, and has the leader sign it.
@@ -133,7 +133,7 @@ impl Leaves {
         let key =
             pki::request_service(&uri).map_err(|error| RpcError::Internal(error.to_string()))?;
         let request = SignLeaf { csr_pem: key.csr_pem };
-        let signed = self.shared.door.operate(&Caller::Agent, request).await?;
+        let signed = self.shared.cluster.operate(&Caller::Agent, request).await?;
         let earlier = slot.newest().map_or(0, |leaf| leaf.index);
         let leaf = Leaf::new(signed, key.private_key, earlier, rand::random());
         let leaf = Arc::new(leaf);
@@ -142,8 +142,11 @@ impl Leaves {
     }
 
     async fn roots(&self) -> Result<CaRoots, RpcError> {
-        let read =
-            self.shared.door.query(&Caller::Agent, &query::CaRootsGet, ReadOptions::STALE).await?;
+        let read = self
+            .shared
+            .cluster
+            .query(&Caller::Agent, &query::CaRootsGet, ReadOptions::STALE)
+            .await?;
         match read.result.into_value() {
             Some(roots) => Ok(roots),
             None => Err(RpcError::Unavailable("CA has not finished initializing".into())),

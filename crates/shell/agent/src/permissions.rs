@@ -46,7 +46,7 @@ impl Agent {
     /// [`RpcError::PermissionDenied`], which names the right.
     pub fn permit(&self, caller: &Caller, act: Act<'_>) -> Result<(), RpcError> {
         let node = self.local().node();
-        self.door().require(caller, &act.requires(&node.partition, &node.node))
+        self.cluster().require(caller, &act.requires(&node.partition, &node.node))
     }
 
     /// Returns the ACL checks for changes to this node's services and health checks.

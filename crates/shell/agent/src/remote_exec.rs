@@ -59,7 +59,7 @@ pub(crate) async fn run(agent: &Agent, payload: &[u8]) -> Result<(), ExecError> 
     let caller = agent.own_tokens().agent_caller();
     let key = asked.key("job");
     let query = query::KvGet { tenancy: Tenancy::default(), key: key.as_str().into() };
-    let found = agent.door().query_stale(&caller, &query).ok().flatten();
+    let found = agent.cluster().query_stale(&caller, &query).ok().flatten();
     let entry = found.ok_or(ExecError::NoJob(key))?;
     let job = Job::read(&entry.value).ok_or(ExecError::Unreadable("job"))?;
     let place = asked.key(&agent.local().node().node);
@@ -108,7 +108,8 @@ impl Reply<'_> {
             create_index: 0,
             modify_index: 0,
         };
-        let written = self.agent.door().command(&self.caller, Command::KvAcquire { entry }).await;
+        let written =
+            self.agent.cluster().command(&self.caller, Command::KvAcquire { entry }).await;
         match written {
             Ok(accepted) if accepted.is_done() => Ok(()),
             Ok(_) => Err(ExecError::Over),

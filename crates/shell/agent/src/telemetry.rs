@@ -76,7 +76,7 @@ impl Agent {
     /// The gauges without prefix and host name.
     async fn unnamed_gauges(&self) -> Vec<Gauge> {
         let mut gauges = gauges::of_agent(self);
-        gauges.extend(peerings::peerings(self.door()).await);
+        gauges.extend(peerings::peerings(self.cluster()).await);
         gauges
     }
 }

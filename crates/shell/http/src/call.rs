@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Method};
 use model::{Caller, Str, Tenancy, tolerant::Fields};
 use serde::Serialize;
-use server::{Door, Identity, Operate, RpcError};
+use server::{ClusterClient, Identity, Operate, RpcError};
 use state::{Accepted, Command};
 use syntax::strconv::parse_bool;
 
@@ -63,8 +63,8 @@ pub(crate) struct Call {
 
 impl Call {
     /// The way into the cluster.
-    pub(crate) fn door(&self) -> &Door {
-        self.api.agent().door()
+    pub(crate) fn cluster(&self) -> &ClusterClient {
+        self.api.agent().cluster()
     }
 
     /// Refuses the client if it lacks the right for something that the agent does itself.
@@ -74,17 +74,17 @@ impl Call {
 
     /// Who the client is, and what it may see.
     pub(crate) fn identity(&self) -> Result<Arc<Identity>, Failure> {
-        Ok(self.door().identify(&self.caller)?)
+        Ok(self.cluster().identify(&self.caller)?)
     }
 
     /// Has a command carried out on behalf of the client.
     pub(crate) async fn command(&self, command: Command) -> Result<Accepted, RpcError> {
-        self.door().command(&self.caller, command).await
+        self.cluster().command(&self.caller, command).await
     }
 
     /// Has the leader do something on behalf of the client.
     pub(crate) async fn operate<O: Operate>(&self, wanted: O) -> Result<O::Outcome, RpcError> {
-        self.door().operate(&self.caller, wanted).await
+        self.cluster().operate(&self.caller, wanted).await
     }
 
     /// Name of this agent's datacenter.

@@ -152,13 +152,13 @@ impl HttpApi {
             }
             token.secret
         });
-        let door = self.agent().door();
-        let caller = match door.has_access_control() {
+        let cluster = self.agent().cluster();
+        let caller = match cluster.has_access_control() {
             true => self.agent().own_tokens().caller(token),
             false => Caller::Client(token),
         };
-        if door.has_access_control() && !endpoint.is_open {
-            door.identify(&caller)?;
+        if cluster.has_access_control() && !endpoint.is_open {
+            cluster.identify(&caller)?;
         }
         let mut call = Call {
             api: self.clone(),

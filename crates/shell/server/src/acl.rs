@@ -1,7 +1,7 @@
 //! Access control on the server: resolving tokens, and writing ACL objects.
 //!
-//! [`AclResolver`] is on the path of every request and only reads. The writers run on the leader, as
-//! operations, because they draw IDs and secrets or call identity providers, none of which the
+//! [`AclResolver`] is on the path of every request and only reads. The writers run on the leader,
+//! as operations, because they draw IDs and secrets or call identity providers, none of which the
 //! deterministic state store may do:
 //!
 //! - [`TokenWriter`] creates, updates and clones tokens, and bootstraps the first one.

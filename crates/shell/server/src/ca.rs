@@ -3,8 +3,8 @@
 //!
 //! Roots and the signing key are replicated in the store, so any leader can sign. [`CaManager`]
 //! itself holds only this server's certificate and the rate limiter for leaf signing. Keys are
-//! generated and leaves are signed on blocking threads, outside the state machine; a command carries
-//! the finished result.
+//! generated and leaves are signed on blocking threads, outside the state machine; a command
+//! carries the finished result.
 //!
 //! A rotation is a check-and-set on the index of the CA. The old root cross-signs the new one and
 //! stays trusted for two leaf lifetimes, after which the leader task removes it. The same task

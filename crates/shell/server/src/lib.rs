@@ -1,6 +1,6 @@
 //! A Consul server: the replicated store, and everything that the leader does with it.
 //!
-//! Agents send queries, commands and operations through a [`Door`], which authorizes them.
+//! Agents send queries, commands and operations through a [`ClusterClient`], which authorizes them.
 //! Peered clusters connect through [`Server::grpc_routes`]. [`Server`] only builds the components
 //! below and stops them; each owns its state and is given the ones that it uses.
 //!
@@ -21,7 +21,7 @@
 //! kinds are reported as [`RpcError`].
 
 // Wiring and entry points.
-mod door;
+mod cluster_client;
 mod gateway_certificate;
 mod grpc;
 mod leader_tasks;
@@ -55,7 +55,7 @@ mod tasks;
 pub use acl::{AclObject, BeginOidc, BootstrapAcl, Identity, LogIn, Proof, SetAclObject, SetToken};
 pub use archives::{ArchiveUpload, RestoreArchive, SaveArchive, SavedArchive};
 pub use ca::{SetCa, SignLeaf, SignedLeaf};
-pub use door::{Door, Transacted};
+pub use cluster_client::{ClusterClient, Transacted};
 pub use error::RpcError;
 pub use operation::{
     ChangeIntention, Operate, Operation, Outcome, RemoveServer, SetPreparedQuery,

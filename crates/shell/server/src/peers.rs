@@ -1,8 +1,8 @@
 //! Cluster peering on the server: tokens, replication streams and their status.
 //!
 //! The protocol is the sans-I/O [`peering::Link`]; this module supplies connections, time and
-//! commits. [`PeeringManager`] owns the only state outside the store, the registry of streams, and is
-//! handed to every part:
+//! commits. [`PeeringManager`] owns the only state outside the store, the registry of streams, and
+//! is handed to every part:
 //!
 //! ```text
 //! operations ──► store ──► reconcile ──► dialer ──┐
@@ -10,11 +10,11 @@
 //!                       gRPC listener ──► acceptor┘      └────► streams ──► overlay ──► readers
 //! ```
 //!
-//! Operations (generate, establish, delete) only commit rows. The leader task in `reconcile` watches
-//! those rows, runs one dial loop for each peering that this cluster dials, and cleans up after
-//! deleted ones. Once a stream is open, dialer and acceptor are alike: each commits a new import
-//! epoch and hands the stream to a `pump`. The store rejects imports of older epochs, so a stream
-//! that was replaced cannot overwrite newer data.
+//! Operations (generate, establish, delete) only commit rows. The leader task in `reconcile`
+//! watches those rows, runs one dial loop for each peering that this cluster dials, and cleans up
+//! after deleted ones. Once a stream is open, dialer and acceptor are alike: each commits a new
+//! import epoch and hands the stream to a `pump`. The store rejects imports of older epochs, so a
+//! stream that was replaced cannot overwrite newer data.
 //!
 //! Stream status changes with every heartbeat and is therefore not replicated. Pumps publish it in
 //! the registry, and [`StreamOverlay`] merges it into peering rows when they are read.

@@ -2,8 +2,8 @@
 //!
 //! [`Replica`] is the one dependency that every component of the server shares. It reads the newest
 //! store, waits for leadership, and commits commands through the local Raft node. It checks no ACLs
-//! and never forwards: a leader task or a peering stream that outlives its term must fail instead of
-//! writing through the next leader. Forwarding belongs in [`crate::Door`].
+//! and never forwards: a leader task or a peering stream that outlives its term must fail instead
+//! of writing through the next leader. Forwarding belongs in [`crate::ClusterClient`].
 //!
 //! A commit waits up to `rpc_hold_timeout` until this server leads and has applied all earlier
 //! entries, and again until the cluster has agreed on the command's version. The store remembers

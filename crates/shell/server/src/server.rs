@@ -9,11 +9,11 @@ use state::{Store, query::Query};
 use tonic::service::Routes;
 
 use crate::{
-    CachedResult, Door, RpcError, ServerOptions,
+    CachedResult, ClusterClient, RpcError, ServerOptions,
     acl::{AclObjectWriter, AclResolver, LoginManager, TokenWriter},
     archives::{SnapshotRestorer, SnapshotSaver},
     ca::CaManager,
-    door::LocalBackend,
+    cluster_client::LocalBackend,
     grpc,
     initial_state::InitialState,
     leader_tasks::LeaderTasks,
@@ -29,13 +29,13 @@ use crate::{
 
 /// A running server. Clones share it.
 ///
-/// Requests go through [`Self::door`]. The other methods concern this process only: its lifecycle,
-/// its listeners and its gauges.
+/// Requests go through [`Self::cluster`]. The other methods concern this process only: its
+/// lifecycle, its listeners and its gauges.
 #[derive(Clone, Debug)]
 pub struct Server {
     replica: Replica,
     tasks: Tasks,
-    client: Door,
+    client: ClusterClient,
     ca: Arc<CaManager>,
     peerings: PeeringManager,
     membership: Membership,
@@ -84,7 +84,7 @@ impl Server {
             sessions: sessions.clone(),
             status: status.clone(),
         };
-        let client = Door::local(LocalBackend {
+        let client = ClusterClient::local(LocalBackend {
             replica: replica.clone(),
             acl: AclResolver::new(replica.clone()),
             queries: queries.clone(),
@@ -119,7 +119,7 @@ impl Server {
     }
 
     /// A client that sends its requests to this server.
-    pub fn door(&self) -> Door {
+    pub fn cluster(&self) -> ClusterClient {
         self.client.clone()
     }
 

@@ -77,7 +77,13 @@ async fn pass(span: Duration) {
 }
 
 async fn run(server: &Server, command: Value) -> Accepted {
-    server.door().backend().replica.command(serde_json::from_value(command).unwrap()).await.unwrap()
+    server
+        .cluster()
+        .backend()
+        .replica
+        .command(serde_json::from_value(command).unwrap())
+        .await
+        .unwrap()
 }
 
 /// The time `millis` from now by the machine's clock.
@@ -94,11 +100,11 @@ async fn token(server: &Server, millis: i64) -> Token {
     let mut token = Token::new(&Tenancy::default(), "".into(), Secret::default());
     token.expiration_time = Some(from_now(millis));
     let wanted = SetToken::Create { token, ttl: 0 };
-    Token::clone(&server.door().operate(&Caller::Server, wanted).await.unwrap())
+    Token::clone(&server.cluster().operate(&Caller::Server, wanted).await.unwrap())
 }
 
 fn works(server: &Server, token: &Token) -> bool {
-    server.door().identify(&Caller::Client(Some(token.secret_id.clone()))).is_ok()
+    server.cluster().identify(&Caller::Client(Some(token.secret_id.clone()))).is_ok()
 }
 
 fn is_stored(server: &Server, token: &Token) -> bool {
@@ -107,7 +113,7 @@ fn is_stored(server: &Server, token: &Token) -> bool {
 
 fn assert_usable(server: &Server) {
     let root = Caller::Client(Some(Secret::new(ROOT.to_owned())));
-    server.door().identify(&root).unwrap();
+    server.cluster().identify(&root).unwrap();
     assert!(server.store().query(&query::AutopilotGet).is_some());
     assert!(server.store().ca_state().is_some());
 }
@@ -115,7 +121,7 @@ fn assert_usable(server: &Server) {
 #[tokio::test]
 async fn the_leader_is_named_only_when_token_autopilot_and_ca_exist() {
     let server = Server::open(options(None)).await.unwrap();
-    until("a leader is named", || server.door().status().leader.is_some()).await;
+    until("a leader is named", || server.cluster().status().leader.is_some()).await;
     assert_usable(&server);
     server.shutdown().await;
 }
@@ -132,7 +138,7 @@ async fn a_ca_that_cannot_be_created_does_not_hide_the_leader() {
     let ca = CaSettings { private_key: Some(Secret::new("x".to_owned())), ..CaSettings::default() };
     let server = Server::open(ServerOptions { ca, ..options(None) }).await.unwrap();
     server.initialised().await;
-    assert!(server.door().status().leader.is_some() && server.store().ca_state().is_none());
+    assert!(server.cluster().status().leader.is_some() && server.store().ca_state().is_none());
     server.shutdown().await;
 }
 
@@ -144,7 +150,7 @@ async fn tokens_follow_a_clock_that_is_stepped_forward() {
     rt::CLOCK_ERROR.set(48 * HOUR);
     assert!(!works(&server, &old));
     let new = token(&server, HOUR).await;
-    assert!(is_now(new.create_time) && is_now(server.door().backend().replica.leads_since()));
+    assert!(is_now(new.create_time) && is_now(server.cluster().backend().replica.leads_since()));
     until("the expired token is removed", || !is_stored(&server, &old)).await;
     assert!(works(&server, &new));
     server.shutdown().await;
@@ -159,10 +165,16 @@ async fn a_log_time_that_is_ahead_removes_no_valid_token() {
     let server = started(Some(directory.path())).await;
     let (long, short) = (token(&server, 8 * HOUR).await, token(&server, HOUR).await);
     rt::CLOCK_ERROR.set(2 * HOUR);
-    server.door().backend().replica.command(Command::Acl(state::AclCommand::Expire)).await.unwrap();
+    server
+        .cluster()
+        .backend()
+        .replica
+        .command(Command::Acl(state::AclCommand::Expire))
+        .await
+        .unwrap();
     assert!(!is_stored(&server, &short) && works(&server, &long));
     let update = SetToken::Update { token: long.clone(), ttl: 0 };
-    server.door().operate(&Caller::Server, update).await.unwrap();
+    server.cluster().operate(&Caller::Server, update).await.unwrap();
     server.shutdown().await;
 
     // Replaying the log gives the same result at any later time.
@@ -192,13 +204,19 @@ async fn lose_lock(server: &Server) {
     let (id, is_acquired) = acquire(server).await;
     assert!(is_acquired);
     let tenancy = Tenancy::default();
-    server.door().backend().replica.command(Command::SessionDestroy { tenancy, id }).await.unwrap();
+    server
+        .cluster()
+        .backend()
+        .replica
+        .command(Command::SessionDestroy { tenancy, id })
+        .await
+        .unwrap();
 }
 
 async fn acquire(server: &Server) -> (model::Str, bool) {
     let session = json!({"ID": "", "Node": "n", "LockDelay": 60_000 * NANOS});
     let session = CreateSession(serde_json::from_value(session).unwrap());
-    let id = server.door().operate(&Caller::Server, session).await.unwrap();
+    let id = server.cluster().operate(&Caller::Server, session).await.unwrap();
     let reply = run(server, json!({"KvAcquire": {"entry": {"Key": "lock", "Session": id}}})).await;
     (id, reply == Accepted::Bool(true))
 }
@@ -220,16 +238,17 @@ async fn a_lock_delay_of_a_snapshot_from_the_future_ends_within_a_minute() {
     rt::CLOCK_ERROR.set(48 * HOUR);
     let source = started(None).await;
     lose_lock(&source).await;
-    let saved = source.door().save_archive(&Caller::Server, SaveArchive { is_stale: false }).await;
+    let saved =
+        source.cluster().save_archive(&Caller::Server, SaveArchive { is_stale: false }).await;
     let chunks: Vec<_> =
         futures_util::TryStreamExt::try_collect(saved.unwrap().chunks).await.unwrap();
     source.shutdown().await;
     rt::CLOCK_ERROR.set(0);
     let server = started(None).await;
-    let door = server.door();
-    let upload = door.begin_restore(&Caller::Server).await.unwrap();
+    let client = server.cluster();
+    let upload = client.begin_restore(&Caller::Server).await.unwrap();
     let upload = upload.append(&chunks.concat()).await.unwrap();
-    door.finish_restore(&Caller::Server, upload, RestoreArchive::default()).await.unwrap();
+    client.finish_restore(&Caller::Server, upload, RestoreArchive::default()).await.unwrap();
     assert!(!acquire(&server).await.1);
     pass(Duration::from_secs(61)).await;
     assert!(acquire(&server).await.1);

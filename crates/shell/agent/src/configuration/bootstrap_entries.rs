@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use model::{Caller, ConfigEntry, Str, Tenancy};
-use server::{Door, RpcError};
+use server::{ClusterClient, RpcError};
 use state::{Accepted, Command, Refusal, query};
 
 /// Time between two rounds of attempts.
@@ -21,12 +21,12 @@ struct Waiting {
 
 /// Writes the entries as soon as there is a leader, each once its partition exists. An entry that
 /// the store refuses is named in the log.
-pub(crate) async fn write(entries: Vec<ConfigEntry>, door: &Door) {
+pub(crate) async fn write(entries: Vec<ConfigEntry>, cluster: &ClusterClient) {
     let mut waiting: Vec<Waiting> = entries.into_iter().map(Waiting::new).collect();
     loop {
         let mut left = Vec::new();
         for mut entry in waiting {
-            if !entry.settle(door).await {
+            if !entry.settle(cluster).await {
                 left.push(entry);
             }
         }
@@ -50,12 +50,12 @@ impl Waiting {
     }
 
     /// Tries to write the entry. True when nothing is left to do for it.
-    async fn settle(&mut self, door: &Door) -> bool {
+    async fn settle(&mut self, cluster: &ClusterClient) -> bool {
         let Self { kind, name, command, is_told } = self;
-        if is_there(command, door) {
+        if is_there(command, cluster) {
             return true;
         }
-        match door.command(&Caller::Agent, command.clone()).await {
+        match cluster.command(&Caller::Agent, command.clone()).await {
             Ok(Accepted::Bool(false)) => {}
             Ok(_) => tracing::info!(%kind, %name, "wrote a configuration entry of the files"),
             // The partition may be this agent's own: then the node, too, waits for it.
@@ -77,9 +77,9 @@ impl Waiting {
 }
 
 /// Whether the store has an entry of that kind and name, whatever it says.
-fn is_there(command: &Command, door: &Door) -> bool {
+fn is_there(command: &Command, cluster: &ClusterClient) -> bool {
     let Command::ConfigPut { tenancy, entry, .. } = command else { return false };
     let (kind, name) = (entry.kind().into(), entry.name().clone());
     let query = query::ConfigEntryGet { tenancy: tenancy.clone(), kind, name };
-    matches!(door.query_stale(&Caller::Agent, &query), Ok(Some(_)))
+    matches!(cluster.query_stale(&Caller::Agent, &query), Ok(Some(_)))
 }

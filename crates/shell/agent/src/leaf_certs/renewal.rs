@@ -32,7 +32,7 @@ pub(crate) async fn keep(leaves: &Leaves) {
         // Ends early when the roots change.
         let options =
             ReadOptions { min_index: seen, wait: pause.min(LOOK), consistency: Consistency::Stale };
-        match leaves.shared.door.query(&Caller::Agent, &query::CaRootsGet, options).await {
+        match leaves.shared.cluster.query(&Caller::Agent, &query::CaRootsGet, options).await {
             Ok(read) => seen = read.index,
             Err(_) => tokio::time::sleep(PAUSE).await,
         }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use model::{Caller, Scope, Str, Tenancy, central_config::KnownEntries, tenancy::ALL_NAMESPACES};
-use server::{Door, ReadOptions, RpcError};
+use server::{ClusterClient, ReadOptions, RpcError};
 use state::{Command, Refusal, query};
 
 use crate::local::{Catalog, CatalogRows, Written};
@@ -13,14 +13,14 @@ const WAIT: Duration = Duration::from_secs(600);
 
 /// The rows of one partition.
 #[derive(Debug)]
-pub(crate) struct CatalogDoor {
+pub(crate) struct ClusterCatalog {
     /// The way into the cluster.
-    pub(crate) door: Door,
+    pub(crate) cluster: ClusterClient,
     /// The agent's partition.
     pub(crate) partition: Str,
 }
 
-impl Catalog for CatalogDoor {
+impl Catalog for ClusterCatalog {
     async fn node_rows(&self, node: &str) -> Result<CatalogRows, String> {
         let scope = Scope::local(&self.partition);
         let (namespace, node) = (Str::from(ALL_NAMESPACES), Str::from(node));
@@ -32,7 +32,7 @@ impl Catalog for CatalogDoor {
             },
             query::NodeChecks { scope, namespace, node },
         );
-        let read = self.door.query(&Caller::Agent, &query, ReadOptions::STALE).await;
+        let read = self.cluster.query(&Caller::Agent, &query, ReadOptions::STALE).await;
         let (found, checks) = read.map_err(|error| error.to_string())?.result.into_value();
         let (node, services) = found.unzip();
         Ok(CatalogRows { node, services: services.unwrap_or_default(), checks })
@@ -50,17 +50,17 @@ impl Catalog for CatalogDoor {
         };
         let queries: Vec<_> = partitions.iter().flat_map(of_partition).collect();
         let options = ReadOptions { min_index: seen, wait: WAIT, ..ReadOptions::STALE };
-        let read = self.door.query(&Caller::Agent, &queries, options).await;
+        let read = self.cluster.query(&Caller::Agent, &queries, options).await;
         let read = read.map_err(|error| error.to_string())?;
         Ok((read.index, read.result.into_value().into_iter().flatten().collect()))
     }
 
     fn has_partition(&self) -> bool {
-        self.door.require_partition(&self.partition).is_ok()
+        self.cluster.require_partition(&self.partition).is_ok()
     }
 
     async fn apply(&self, command: Command) -> Result<Written, String> {
-        match self.door.command(&Caller::Agent, command).await {
+        match self.cluster.command(&Caller::Agent, command).await {
             Ok(_) => Ok(Ok(())),
             Err(RpcError::Rejected(refusal)) => Ok(Err(refusal)),
             // Trying again would not help: the command stays too large.

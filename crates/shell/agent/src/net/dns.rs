@@ -25,7 +25,7 @@ use dns::{
 use metrics::Metrics;
 use model::{Caller, Str};
 use parking_lot::RwLock;
-use server::Door;
+use server::ClusterClient;
 use state::{
     Executed, Execution, ServiceQuery,
     query::{self, NoQuery, Rows, StoreQuery},
@@ -66,7 +66,7 @@ pub(crate) struct Dns {
 #[derive(Clone, Debug)]
 pub(crate) struct Asking {
     /// The way into the cluster.
-    pub(crate) door: Door,
+    pub(crate) cluster: ClusterClient,
     /// The agent's tokens.
     pub(crate) tokens: OwnTokens,
     /// A DNS request that reads the store counts as one read.
@@ -143,14 +143,14 @@ trait TryLookup<Q: StoreQuery> {
 
 impl<Q: StoreQuery> TryLookup<Q> for Asking {
     fn try_lookup(&self, query: &Q) -> Option<Q::Rows> {
-        let Self { door, tokens, .. } = self;
-        if !door.has_access_control() {
-            return door.query_stale(&Caller::ANONYMOUS, query).ok();
+        let Self { cluster, tokens, .. } = self;
+        if !cluster.has_access_control() {
+            return cluster.query_stale(&Caller::ANONYMOUS, query).ok();
         }
         let caller = tokens.dns_caller();
-        door.identify(&caller).ok()?;
+        cluster.identify(&caller).ok()?;
         // A client without the right to see something is answered as if it did not exist.
-        Some(door.query_stale(&caller, query).unwrap_or_else(|_| Q::Rows::denied()))
+        Some(cluster.query_stale(&caller, query).unwrap_or_else(|_| Q::Rows::denied()))
     }
 }
 
@@ -160,7 +160,7 @@ impl Source for Asking {
     }
 
     fn execute(&self, wanted: Execution) -> Option<Result<Executed, NoQuery>> {
-        self.door.execute_stale(&self.tokens.dns_caller(), &wanted).ok()
+        self.cluster.execute_stale(&self.tokens.dns_caller(), &wanted).ok()
     }
 
     fn admits(&self, read: &'static str) -> bool {

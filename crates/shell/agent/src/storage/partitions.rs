@@ -8,11 +8,11 @@ use std::{
 };
 
 use model::{Caller, Node, Str};
-use server::{Door, RpcError};
+use server::{ClusterClient, RpcError};
 
 use crate::{
     StartError,
-    local::{Catalog, cluster_catalog::CatalogDoor, departure},
+    local::{Catalog, cluster_catalog::ClusterCatalog, departure},
     storage::small_file,
 };
 
@@ -48,11 +48,11 @@ impl Former {
 
     /// Removes the rows of `node` from its former partitions, as soon as there is a leader. The
     /// node is in its new partition already.
-    pub(crate) async fn leave(self, node: &Node, door: &Door) {
+    pub(crate) async fn leave(self, node: &Node, cluster: &ClusterClient) {
         let Some(file) = self.file.filter(|_| !self.partitions.is_empty()) else { return };
         let mut is_told = false;
         for partition in &self.partitions {
-            while let Err(error) = leave(partition, node, door).await {
+            while let Err(error) = leave(partition, node, cluster).await {
                 if !std::mem::replace(&mut is_told, true) {
                     tracing::warn!(%error, %partition, "this node is still registered in its former partition; leaving it is tried again");
                 }
@@ -66,13 +66,13 @@ impl Former {
     }
 }
 
-async fn leave(partition: &Str, node: &Node, door: &Door) -> Result<(), RpcError> {
+async fn leave(partition: &Str, node: &Node, cluster: &ClusterClient) -> Result<(), RpcError> {
     // Until the server is ready, its store may lack the newest rows.
-    door.ready().await?;
-    let catalog = CatalogDoor { door: door.clone(), partition: partition.clone() };
+    cluster.ready().await?;
+    let catalog = ClusterCatalog { cluster: cluster.clone(), partition: partition.clone() };
     let rows = catalog.node_rows(&node.node).await.map_err(RpcError::Internal)?;
     for command in departure(node, partition, &rows) {
-        door.command(&Caller::Agent, command).await?;
+        cluster.command(&Caller::Agent, command).await?;
     }
     Ok(())
 }

@@ -61,7 +61,7 @@ fn of_process() -> Vec<Gauge> {
 }
 
 fn of_servers(agent: &Agent) -> Vec<Gauge> {
-    let (status, server) = (agent.door().status(), agent.server());
+    let (status, server) = (agent.cluster().status(), agent.server());
     let leads = status.servers.iter().any(|one| one.is_leader && &*one.id == agent.node_id());
     let servers = status.servers.len();
     let voters = status.servers.iter().filter(|one| one.is_voter).count();
@@ -79,9 +79,9 @@ fn of_servers(agent: &Agent) -> Vec<Gauge> {
 }
 
 fn of_rows(agent: &Agent) -> Vec<Gauge> {
-    let usage = agent.door().usage();
+    let usage = agent.cluster().usage();
     let mut gauges = vec![
-        Gauge::new("members.servers", agent.door().status().servers.len()),
+        Gauge::new("members.servers", agent.cluster().status().servers.len()),
         Gauge::new("members.clients", 0_u64),
         Gauge::new("state.nodes", usage.nodes),
         Gauge::new("state.services", usage.services),
@@ -109,7 +109,7 @@ fn of_rows(agent: &Agent) -> Vec<Gauge> {
 fn of_certificates(agent: &Agent) -> Vec<Gauge> {
     let left = |end: Timestamp| end.0.saturating_sub(now().0).max(0) / 1_000_000_000;
     let mut gauges = Vec::new();
-    if let Ok(Some(roots)) = agent.door().query_stale(&Caller::Agent, &query::CaRootsGet)
+    if let Ok(Some(roots)) = agent.cluster().query_stale(&Caller::Agent, &query::CaRootsGet)
         && let Some(root) = roots.roots.iter().find(|root| root.active)
     {
         // The root itself signs.

@@ -6,17 +6,17 @@ use model::{
     peering::{Freshness, StoredPeering},
     tenancy::{ALL_PARTITIONS, DEFAULT},
 };
-use server::Door;
+use server::ClusterClient;
 use state::query;
 
 use super::gauges::{Gauge, Labels};
 
 /// The gauges of all peerings; none where peering is off, or while nobody leads.
-pub(super) async fn peerings(door: &Door) -> Vec<Gauge> {
+pub(super) async fn peerings(cluster: &ClusterClient) -> Vec<Gauge> {
     let query = query::PeeringList { partition: ALL_PARTITIONS.into() };
     // The agent asks for itself: metrics name the peers, and have a right of their own.
     let options = server::ReadOptions::STALE;
-    let Ok(answer) = door.query(&Caller::Agent, &query, options).await else {
+    let Ok(answer) = cluster.query(&Caller::Agent, &query, options).await else {
         return Vec::new();
     };
     answer.result.value().iter().flat_map(|row| gauges(row, answer.now)).collect()

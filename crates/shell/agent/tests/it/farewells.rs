@@ -14,7 +14,7 @@ use super::peering::{
 
 async fn delete(server: &Server, name: &str) {
     let delete = Command::PeeringDelete { partition: "default".into(), name: name.into() };
-    server.door().command(&Caller::Server, delete).await.unwrap();
+    server.cluster().command(&Caller::Server, delete).await.unwrap();
     wait_for_state(server, name, None).await;
 }
 
@@ -136,14 +136,14 @@ async fn what_is_stored_of_a_peer_that_is_away_is_counted_after_a_restart() {
 
     let two = home.start().await;
     let query = query::PeeringGet { partition: "default".into(), name: "alpha".into() };
-    let door = two.server().door();
-    let read = door.query(&Caller::Server, &query, ReadOptions::default()).await.unwrap();
+    let client = two.server().cluster();
+    let read = client.query(&Caller::Server, &query, ReadOptions::default()).await.unwrap();
     let Some(row) = read.result.into_value() else { panic!("no peering") };
     assert_eq!(row.peering.stream_status.imported_services, ["web".into()]);
 
     // Each read of imported rows asks this: it must not count them.
     let state = query::PeerState { scope: Scope::peer("default", "alpha") };
-    let read = door.query(&Caller::Agent, &state, ReadOptions::default()).await.unwrap();
+    let read = client.query(&Caller::Agent, &state, ReadOptions::default()).await.unwrap();
     let Some(short) = read.result.into_value() else { panic!("no peering") };
     assert_eq!(short.peering.state, PeeringState::Failing);
     assert!(short.live.is_some() && short.peering.stream_status.imported_services.is_empty());

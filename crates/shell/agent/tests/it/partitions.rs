@@ -22,7 +22,7 @@ async fn token(server: &Server, partition: &str, peer: &str) -> Secret<String> {
         meta: Default::default(),
         server_external_addresses: Vec::new(),
     };
-    server.door().operate(&Caller::Server, request).await.unwrap().token
+    server.cluster().operate(&Caller::Server, request).await.unwrap().token
 }
 
 async fn establish(server: &Server, partition: &str, peer: &str, token: Secret<String>) {
@@ -32,7 +32,7 @@ async fn establish(server: &Server, partition: &str, peer: &str, token: Secret<S
         peering_token: token,
         meta: Default::default(),
     };
-    server.door().operate(&Caller::Server, request).await.unwrap();
+    server.cluster().operate(&Caller::Server, request).await.unwrap();
 }
 
 /// Registers an instance of `web` and exports it.
@@ -52,7 +52,7 @@ async fn offer(server: &Server, tenancy: &Tenancy, id: &str, peer: &str) {
         service: Some(service),
         checks: vec![check],
     };
-    server.door().command(&Caller::Server, Command::Register(registration)).await.unwrap();
+    server.cluster().command(&Caller::Server, Command::Register(registration)).await.unwrap();
     let services = json!([{"Name": "web", "Namespace": tenancy.namespace.to_string(),
                            "Consumers": [{"Peer": peer}]}]);
     let json = json!({"Kind": "exported-services", "Name": tenancy.partition.to_string(), "Services": services});
@@ -60,7 +60,7 @@ async fn offer(server: &Server, tenancy: &Tenancy, id: &str, peer: &str) {
     entry.set_tenancy(tenancy);
     entry.normalise().unwrap();
     let command = Command::ConfigPut { tenancy: tenancy.clone(), entry, cas: None };
-    server.door().command(&Caller::Server, command).await.unwrap();
+    server.cluster().command(&Caller::Server, command).await.unwrap();
 }
 
 /// Ids, with their namespaces, of everything that a partition imported from a peer. Waits until
@@ -75,7 +75,7 @@ async fn imported(server: &Server, partition: &str, peer: &str, count: usize) ->
     let mut min_index = 0;
     loop {
         let options = ReadOptions { min_index, wait: PATIENCE, ..ReadOptions::default() };
-        let read = server.door().query(&Caller::Server, &query, options).await.unwrap();
+        let read = server.cluster().query(&Caller::Server, &query, options).await.unwrap();
         let rows = read.result.value().iter().flatten();
         let ids: Vec<String> =
             rows.map(|row| format!("{}/{}", row.service.namespace, row.service.id)).collect();
@@ -91,10 +91,10 @@ async fn partitioned(agent: &Agent) {
     for name in ["red", "blue"] {
         let partition = Partition { name: name.into(), ..Partition::builtin() };
         let put = Command::PartitionPut { partition, create: true };
-        agent.server().door().command(&Caller::Server, put).await.unwrap();
+        agent.server().cluster().command(&Caller::Server, put).await.unwrap();
         let namespace = Namespace { name: "dev".into(), ..Namespace::builtin(name) };
         let put = Command::NamespacePut { namespace, create: true };
-        agent.server().door().command(&Caller::Server, put).await.unwrap();
+        agent.server().cluster().command(&Caller::Server, put).await.unwrap();
     }
 }
 
@@ -139,7 +139,7 @@ async fn one_name_two_clusters() {
     assert!(imported(hub.server(), "default", NAME, 0).await.is_empty());
 
     let delete = Command::PartitionDelete { name: "red".into() };
-    hub.server().door().command(&Caller::Server, delete).await.unwrap();
+    hub.server().cluster().command(&Caller::Server, delete).await.unwrap();
     let deadline = Instant::now() + PATIENCE;
     while hub.server().store().has_partition("red") {
         assert!(Instant::now() < deadline, "red is still there: {:?}", states(hub.server()));

@@ -68,7 +68,7 @@ pub(super) async fn register(server: &Server, id: &str, status: CheckStatus) {
         service: Some(NodeService { port: 80, ..NodeService::new(id.into(), "web".into()) }),
         checks: vec![check],
     };
-    server.door().command(&Caller::Server, Command::Register(registration)).await.unwrap();
+    server.cluster().command(&Caller::Server, Command::Register(registration)).await.unwrap();
 }
 
 pub(super) async fn export(server: &Server, services: serde_json::Value) {
@@ -76,7 +76,7 @@ pub(super) async fn export(server: &Server, services: serde_json::Value) {
     let mut entry = ConfigEntry::decode(&json).unwrap();
     entry.normalise().unwrap();
     let command = Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None };
-    server.door().command(&Caller::Server, command).await.unwrap();
+    server.cluster().command(&Caller::Server, command).await.unwrap();
 }
 
 pub(super) fn web_for(peer: &str) -> serde_json::Value {
@@ -96,7 +96,7 @@ pub(super) async fn wait_for_web(server: &Server, peer: &str, expected: &[(&str,
     let mut min_index = 0;
     loop {
         let options = ReadOptions { min_index, wait: PATIENCE, ..ReadOptions::default() };
-        let read = server.door().query(&Caller::Server, &query, options).await.unwrap();
+        let read = server.cluster().query(&Caller::Server, &query, options).await.unwrap();
         let rows = read.result.value();
         let found: Vec<(&str, CheckStatus)> =
             rows.iter().map(|row| (&*row.service.id, row.status())).collect();
@@ -113,7 +113,7 @@ pub(super) async fn wait_for_state(server: &Server, name: &str, expected: Option
     let deadline = Instant::now() + PATIENCE;
     loop {
         let read =
-            server.door().query(&Caller::Server, &query, ReadOptions::default()).await.unwrap();
+            server.cluster().query(&Caller::Server, &query, ReadOptions::default()).await.unwrap();
         let row = read.result.into_value();
         let state = row.map(|row| row.peering.state);
         if state == expected {
@@ -131,7 +131,7 @@ pub(super) async fn token(server: &Server, peer: &str) -> String {
         meta: Default::default(),
         server_external_addresses: Vec::new(),
     };
-    server.door().operate(&Caller::Server, request).await.unwrap().token.expose().clone()
+    server.cluster().operate(&Caller::Server, request).await.unwrap().token.expose().clone()
 }
 
 pub(super) async fn establish(server: &Server, peer: &str, token: &str) -> Result<(), RpcError> {
@@ -141,7 +141,7 @@ pub(super) async fn establish(server: &Server, peer: &str, token: &str) -> Resul
         peering_token: Secret::new(token.to_owned()),
         meta: Default::default(),
     };
-    server.door().operate(&Caller::Server, request).await
+    server.cluster().operate(&Caller::Server, request).await
 }
 
 pub(super) async fn peer_up(alpha: &Server, beta: &Server) {
@@ -175,12 +175,12 @@ async fn a_service_crosses_both_ways_changes_and_goes() {
     wait_for_web(alpha, "beta", &[("web-1", Passing), ("web-2", Passing)]).await;
 
     let delete = Command::PeeringDelete { partition: "default".into(), name: "alpha".into() };
-    beta.door().command(&Caller::Server, delete).await.unwrap();
+    beta.cluster().command(&Caller::Server, delete).await.unwrap();
     wait_for_state(beta, "alpha", None).await;
     wait_for_state(alpha, "beta", Some(PeeringState::Terminated)).await;
     wait_for_web(alpha, "beta", &[]).await;
     let delete = Command::PeeringDelete { partition: "default".into(), name: "beta".into() };
-    alpha.door().command(&Caller::Server, delete).await.unwrap();
+    alpha.cluster().command(&Caller::Server, delete).await.unwrap();
     wait_for_state(alpha, "beta", None).await;
     one.shutdown().await;
     two.shutdown().await;
@@ -194,7 +194,7 @@ async fn the_generator_deletes_and_the_same_names_peer_again() {
     for _ in 0..2 {
         peer_up(alpha, beta).await;
         let delete = Command::PeeringDelete { partition: "default".into(), name: "beta".into() };
-        alpha.door().command(&Caller::Server, delete).await.unwrap();
+        alpha.cluster().command(&Caller::Server, delete).await.unwrap();
         wait_for_state(alpha, "beta", None).await;
         wait_for_state(beta, "alpha", Some(PeeringState::Terminated)).await;
     }

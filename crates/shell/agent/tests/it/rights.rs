@@ -58,11 +58,11 @@ async fn make_token(agent: &Agent, secret: &str, partition: &str, policy: &str) 
     token.grants =
         serde_json::from_value(json!({"Policies": [{"ID": "", "Name": policy}]})).unwrap();
     let command = Command::Acl(AclCommand::TokenPut { token, create: true });
-    agent.door().command(&Caller::Server, command).await.unwrap();
+    agent.cluster().command(&Caller::Server, command).await.unwrap();
 }
 
 async fn write(agent: &Agent, command: Value) {
     let read = serde_json::from_value(command.clone());
     let command = read.unwrap_or_else(|error| panic!("{error}: {command}"));
-    agent.door().command(&Caller::Server, command).await.unwrap();
+    agent.cluster().command(&Caller::Server, command).await.unwrap();
 }

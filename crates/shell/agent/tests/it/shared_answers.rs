@@ -28,7 +28,7 @@ async fn register(server: &Server, id: &str, port: u16) {
         service: Some(NodeService { port, ..NodeService::new(id.into(), "web".into()) }),
         checks: Vec::new(),
     };
-    server.door().command(&Caller::Server, Command::Register(registration)).await.unwrap();
+    server.cluster().command(&Caller::Server, Command::Register(registration)).await.unwrap();
 }
 
 fn ports(rows: &[model::CheckServiceNode]) -> Vec<u16> {
@@ -53,7 +53,7 @@ async fn what_was_acknowledged_is_in_the_next_answer() {
     for port in 1..300 {
         register(server, "web-1", port).await;
         assert_eq!(ports(server.newest(&query()).value()), [port]);
-        let at_hand = server.door().query_stale(&Caller::ANONYMOUS, &query()).unwrap();
+        let at_hand = server.cluster().query_stale(&Caller::ANONYMOUS, &query()).unwrap();
         assert_eq!(ports(&at_hand), [port]);
     }
     asking.abort();
@@ -119,7 +119,7 @@ async fn one_answer_is_made_and_encoded_for_all_readers_of_a_question() {
         let (server, question) = (server.clone(), query());
         let options = ReadOptions { min_index: index, wait: PATIENCE, ..ReadOptions::default() };
         readers.spawn(async move {
-            server.door().query(&Caller::Server, &question, options).await.unwrap()
+            server.cluster().query(&Caller::Server, &question, options).await.unwrap()
         });
     }
     for _ in 0..1_000 {

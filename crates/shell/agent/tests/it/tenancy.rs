@@ -57,7 +57,7 @@ async fn an_agent_registers_when_its_partition_is_created() {
     assert_eq!(rows(&agent, "ops"), (Vec::new(), Vec::new()));
     let partition = Partition { name: "ops".into(), ..Partition::builtin() };
     let create = Command::PartitionPut { partition, create: true };
-    agent.server().door().command(&Caller::Server, create).await.unwrap();
+    agent.server().cluster().command(&Caller::Server, create).await.unwrap();
     agent.local().flush(Instant::now() + PATIENCE).await.unwrap();
     let all = (vec!["web".to_owned()], vec!["serfHealth".to_owned(), "service:web".to_owned()]);
     until(&agent, |agent| rows(agent, "ops") == all).await;
@@ -107,7 +107,7 @@ async fn an_agent_that_moves_to_another_partition_leaves_the_former_one() {
     for name in ["ops", "dev"] {
         let partition = Partition { name: name.into(), ..Partition::builtin() };
         let create = Command::PartitionPut { partition, create: true };
-        agent.server().door().command(&Caller::Server, create).await.unwrap();
+        agent.server().cluster().command(&Caller::Server, create).await.unwrap();
     }
     until(&agent, |agent| rows(agent, "ops") == all).await;
     agent.shutdown().await;

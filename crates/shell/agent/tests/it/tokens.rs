@@ -31,7 +31,7 @@ async fn a_token_that_cannot_be_made_leaves_no_row() {
         server_external_addresses: Vec::new(),
     };
     let refused =
-        agent.server().door().operate(&Caller::Server, request).await.unwrap_err().to_string();
+        agent.server().cluster().operate(&Caller::Server, request).await.unwrap_err().to_string();
     assert!(refused.contains("ports.grpc_tls"), "{refused}");
     wait_for_state(agent.server(), "beta", None).await;
     agent.shutdown().await;
@@ -48,7 +48,7 @@ async fn addresses_given_by_hand_are_dialed_by_their_names() {
         meta: Default::default(),
         server_external_addresses: vec![format!("localhost:{port}")],
     };
-    let made = one.server().door().operate(&Caller::Server, request).await.unwrap();
+    let made = one.server().cluster().operate(&Caller::Server, request).await.unwrap();
     assert_eq!(made.warnings, Vec::<String>::new());
     establish(two.server(), "alpha", made.token.expose()).await.unwrap();
     wait_for_state(two.server(), "alpha", Some(PeeringState::Active)).await;

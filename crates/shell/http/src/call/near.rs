@@ -24,7 +24,7 @@ impl Near<'_> {
         let known = |node: &str| {
             let (partition, node) = (self.partition.clone(), node.into());
             let query = query::NodeCoordinates { partition, node };
-            self.call.door().query_stale(&Caller::Agent, &query).unwrap_or_default()
+            self.call.cluster().query_stale(&Caller::Agent, &query).unwrap_or_default()
         };
         let known: Vec<_> = nodes.into_iter().flat_map(known).collect();
         if let Some(distances) = Distances::new(&self.node, &known) {

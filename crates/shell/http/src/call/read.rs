@@ -144,7 +144,7 @@ impl Call {
         let options = request.options(rand::random());
         tokio::select! {
             biased;
-            answer = self.door().query(caller, question, options) => Ok(answer?),
+            answer = self.cluster().query(caller, question, options) => Ok(answer?),
             () = self.api.stopping() => Err(Failure::shutting_down()),
         }
     }

@@ -32,7 +32,7 @@ impl HttpApi {
         };
         let sent = token::find(&params, request.headers()).map(|token| token.secret);
         // Somebody with an unknown token is nobody; the answer will say so.
-        let identity = agent.door().identify(&agent.own_tokens().caller(sent));
+        let identity = agent.cluster().identify(&agent.own_tokens().caller(sent));
         let who = identity.map(|identity| Auditor::from(&*identity)).unwrap_or_default();
         let header = |name| {
             let value = request.headers().get(name);

@@ -14,12 +14,12 @@ pub(super) async fn admit(
 ) -> Result<OwnedSemaphorePermit, Failure> {
     // A path that is not clean may be redirected, and then names another key.
     let writes_key = takes == Takes::Value && call.method == Method::PUT && call.clean.is_none();
-    if writes_key && call.door().has_access_control() {
+    if writes_key && call.cluster().has_access_control() {
         // Before that, the store may still lack the token's policies.
-        Box::pin(call.door().ready()).await?;
+        Box::pin(call.cluster().ready()).await?;
         let key = call.rest.as_str().into();
         let required = Right::to(Resource::Key, Access::Write, &call.tenancy()?, &key);
-        call.door().require(&call.caller, &required)?;
+        call.cluster().require(&call.caller, &required)?;
     }
     let identity = call.identity().ok();
     let accessor = identity.and_then(|identity| Some(identity.token()?.accessor_id.clone()));

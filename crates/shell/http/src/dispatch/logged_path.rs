@@ -81,7 +81,7 @@ impl HttpApi {
 
     fn has_token(&self, place: Tenancy, id: &str) -> bool {
         let query = query::TokenGet { tenancy: place, accessor: id.into() };
-        let found = self.agent().door().query_stale(&Caller::Agent, &query);
+        let found = self.agent().cluster().query_stale(&Caller::Agent, &query);
         matches!(found, Ok(Some(_)))
     }
 }

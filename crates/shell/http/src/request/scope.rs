@@ -166,7 +166,7 @@ impl ScopeResolver<'_> {
     fn partition_of(&self, asked: &Asked) -> Result<Str, Failure> {
         let named = asked.partition.as_ref();
         let name = named.map_or_else(|| self.own_partition(), |named| named.name.clone());
-        if self.agent.door().has_partition(&name) {
+        if self.agent.cluster().has_partition(&name) {
             return Ok(name);
         }
         if let Some(named) = named.filter(|_| &*name == ALL_PARTITIONS) {
@@ -201,7 +201,7 @@ impl ScopeResolver<'_> {
         // A peer's namespaces are its own, so ours need not have one of that name. Writes are
         // always to our own rows, even with `?peer=`.
         let of_peer = self.is_read && !self.peer.is_empty();
-        if of_peer || self.agent.door().has_namespace(&tenancy) {
+        if of_peer || self.agent.cluster().has_namespace(&tenancy) {
             return Ok(tenancy);
         }
         let elsewhere = match model::Partition::is_builtin(partition) {

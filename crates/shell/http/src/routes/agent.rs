@@ -51,7 +51,7 @@ pub(super) async fn members(call: Call) -> Result<Reply, Failure> {
     let mut members: Vec<Member> = own.into_iter().filter(|_| is_seen).collect();
     if !wan {
         let absent = query::AwaitedNodes { partition: call.scope().own_partition() };
-        let nodes = call.door().query_stale(&call.caller, &absent)?;
+        let nodes = call.cluster().query_stale(&call.caller, &absent)?;
         members.extend(nodes.iter().map(|node| Member::failed(node)));
     }
     let members = call.filtered(members, MEMBER).await?;

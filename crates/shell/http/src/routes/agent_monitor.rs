@@ -48,7 +48,7 @@ pub(super) async fn follow(call: Call) -> Result<Reply, Failure> {
 impl Following {
     async fn next(&mut self) -> Option<String> {
         let line = loop {
-            let identity = self.agent.door().identify(&self.caller).ok()?;
+            let identity = self.agent.cluster().identify(&self.caller).ok()?;
             self.agent.permit(&self.caller, Act::Observe).ok()?;
             tokio::select! {
                 line = self.reader.next() => break line?,

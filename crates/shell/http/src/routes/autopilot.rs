@@ -63,7 +63,7 @@ fn read(fields: &mut Fields<'_, '_>) -> AutopilotConfig {
 /// `GET /v1/operator/autopilot/health`: 429 if a server is not well.
 pub(super) async fn health(call: Call) -> Result<Reply, Failure> {
     call.require_datacenter()?;
-    let health = Health::from(call.door().health(&call.caller).await?);
+    let health = Health::from(call.cluster().health(&call.caller).await?);
     let status = if health.healthy { StatusCode::OK } else { StatusCode::TOO_MANY_REQUESTS };
     Ok(call.json(&health)?.with_status(status))
 }
@@ -71,5 +71,5 @@ pub(super) async fn health(call: Call) -> Result<Reply, Failure> {
 /// `GET /v1/operator/autopilot/state`
 pub(super) async fn state(call: Call) -> Result<Reply, Failure> {
     call.require_datacenter()?;
-    call.json(&State::from(call.door().health(&call.caller).await?))
+    call.json(&State::from(call.cluster().health(&call.caller).await?))
 }

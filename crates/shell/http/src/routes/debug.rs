@@ -49,7 +49,7 @@ const INDEX: &str = r#"<!DOCTYPE html>
 /// `enable_debug` is on. Refusals have no text, as officially.
 pub(super) async fn profile(call: Call) -> Result<Reply, Failure> {
     let agent = call.api.agent();
-    if !agent.config().enable_debug && !agent.door().has_access_control() {
+    if !agent.config().enable_debug && !agent.cluster().has_access_control() {
         return Ok(Reply::bare(StatusCode::NOT_FOUND));
     }
     if call.permit(Act::ObserveMachine).is_err() {
@@ -158,7 +158,7 @@ fn tasks(agent: &Agent) -> String {
 /// What memory is for, and how much the store has of everything.
 fn memory(agent: &Agent, name: &str, as_text: bool) -> Result<Reply, Failure> {
     let resident = profiles::resident().map_err(|error| Failure::internal(error.to_string()))?;
-    let usage = agent.door().usage();
+    let usage = agent.cluster().usage();
     let config_entries = usage.config_entries.values().sum();
     let rows = [
         ("nodes", usage.nodes),

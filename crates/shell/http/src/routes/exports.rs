@@ -71,7 +71,7 @@ async fn read<Q: RpcQuery<Output = Vec<Exported>>>(
 /// `/v1/imported-services`: the typical services of every peer, sorted by service and peer. Proxies
 /// and gateways are left out. The answer has the shape that the newest official client expects.
 pub(super) async fn imported(call: Call) -> Result<Reply, Failure> {
-    call.door().require_peering()?;
+    call.cluster().require_peering()?;
     let Tenancy { partition, namespace } = call.scope().partition_wide()?;
     let query = query::AllImportedInstances { partition: partition.clone(), namespace };
     let (instances, meta) = call.read(&query).await?.into_parts();

@@ -60,7 +60,7 @@ pub(super) async fn gateways(call: Call) -> Result<Reply, Failure> {
 
 async fn own(call: &Call) -> Result<(FederationState, Meta), Failure> {
     let right = Right::to_all(Resource::Operator, Access::Read, &Tenancy::default());
-    call.door().require(&call.caller, &right)?;
+    call.cluster().require(&call.caller, &right)?;
     let (mesh_gateways, meta) = read(call).await?;
     let state = FederationState {
         datacenter: call.datacenter().clone(),

@@ -99,7 +99,7 @@ fn found(
     if caller.peer.is_empty() {
         ends.push(to_read(&caller.service));
     }
-    call.door().require(&call.caller, &Required::Any(ends).quietly())?;
+    call.cluster().require(&call.caller, &Required::Any(ends).quietly())?;
     Ok(call.json(&Intention::from(intention))?.with_meta(meta))
 }
 

@@ -65,7 +65,7 @@ pub(super) async fn matching(call: Call) -> Result<Reply, Failure> {
         .collect::<Result<_, Failure>>()?;
     for Service { name, tenancy } in &services {
         let right = Right::to(Resource::Intention, Access::Read, tenancy, name);
-        call.door().require(&call.caller, &right)?;
+        call.cluster().require(&call.caller, &right)?;
     }
     let partition = only_partition(&services)?;
     let key = ("match", by_source, &services);

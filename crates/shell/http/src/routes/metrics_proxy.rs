@@ -30,7 +30,7 @@ pub(super) async fn fetch(call: Call) -> Result<Reply, Failure> {
         Required::Right(Right { resource, access, names, tenancy: Tenancy::default() })
     };
     let all = Required::All(vec![every(Resource::Node), every(Resource::Service)]);
-    call.door().require(&call.caller, &all)?;
+    call.cluster().require(&call.caller, &all)?;
     // A token is for the agent, wherever it stands.
     let query = call.params.pairs().filter(|(name, _)| *name != "token");
     let answer = ask(proxy, &call.rest, query, &call.headers).await.map_err(|error| {

@@ -14,7 +14,7 @@ use crate::{
 /// `GET /v1/operator/raft/configuration`
 pub(super) async fn raft_configuration(call: Call) -> Result<Reply, Failure> {
     call.require_datacenter()?;
-    call.json(&RaftConfiguration::from(call.door().configuration(&call.caller)?))
+    call.json(&RaftConfiguration::from(call.cluster().configuration(&call.caller)?))
 }
 
 /// `GET /v1/operator/usage`: how many nodes and services there are. Imported ones are counted only

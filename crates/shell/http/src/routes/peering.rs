@@ -80,7 +80,7 @@ pub(super) async fn establish(call: Call) -> Result<Reply, Failure> {
 /// `GET`, `DELETE /v1/peering/NAME`
 pub(super) async fn one(call: Call) -> Result<Reply, Failure> {
     let name = call.named("Must specify a name to fetch.")?;
-    call.door().require_peering()?;
+    call.cluster().require_peering()?;
     let partition = call.partition()?;
     if call.method == Method::DELETE {
         call.operate(DeletePeering { partition, name }).await?;
@@ -118,7 +118,7 @@ pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
     if !call.rest.is_empty() {
         return Err(Failure::not_found(UNKNOWN));
     }
-    call.door().require_peering()?;
+    call.cluster().require_peering()?;
     let query = query::PeeringList { partition: call.scope().listed_partition()? };
     let (stored, meta) = read_by_leader(&call, &query).await?.into_parts();
     if call.params.has(DETAILS) {

@@ -37,10 +37,10 @@ async fn answer(call: &Call, who: Who) -> Result<Reply, Failure> {
     let plan = answer.value();
     if let Err(NoPlan::Denied(sidecar)) = plan {
         // Yields the 403 that names the missing permission.
-        call.door().require(&call.caller, &sidecar.requires())?;
+        call.cluster().require(&call.caller, &sidecar.requires())?;
         return Err(Failure::new(http::StatusCode::FORBIDDEN, "Permission denied".to_owned()));
     }
     let plan = plan.as_ref().map_err(|reason| Failure::not_found(reason.to_string()))?;
-    call.door().require(&call.caller, &plan.requires())?;
+    call.cluster().require(&call.caller, &plan.requires())?;
     Ok(call.json(plan)?.with_meta(&meta))
 }

@@ -33,8 +33,8 @@ pub(super) async fn archive(call: Call) -> Result<Reply, Failure> {
 async fn save(call: &Call) -> Result<Reply, Failure> {
     call.require_datacenter()?;
     let wanted = SaveArchive { is_stale: call.params.has("stale") };
-    let saved = call.door().save_archive(&call.caller, wanted).await?;
-    let knows_leader = call.door().status().leader.is_some();
+    let saved = call.cluster().save_archive(&call.caller, wanted).await?;
+    let knows_leader = call.cluster().status().leader.is_some();
     let download = Some(StreamBody::new(saved.chunks.map_ok(Frame::data)).boxed_unsync());
     // The official client wants these three.
     let reply = Reply { download, ..Reply::of_type(ARCHIVE, "") }
@@ -57,7 +57,7 @@ async fn restore(mut call: Call) -> Result<Reply, Failure> {
         }
     };
     let wanted = wanted.beside(call.api.agent().local().services(ALL_NAMESPACES).into_keys());
-    Ok(restored(&call.door().finish_restore(&call.caller, upload, wanted).await?))
+    Ok(restored(&call.cluster().finish_restore(&call.caller, upload, wanted).await?))
 }
 
 /// Checks the request and its permission, and only then reads the archive.
@@ -73,7 +73,7 @@ async fn receive(
     if let Some(text) = call.params.value("node-grace") {
         wanted = wanted.keeping_nodes_for(grace(text)?);
     }
-    let mut upload = call.door().begin_restore(&call.caller).await?;
+    let mut upload = call.cluster().begin_restore(&call.caller).await?;
     ArchiveUpload::check_size(body.announced_size())?;
     while let Some(chunk) = body.next_chunk().await? {
         upload = upload.append(&chunk).await?;

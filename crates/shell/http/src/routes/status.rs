@@ -4,12 +4,12 @@ use crate::{call::Call, error::Failure, response::reply::Reply};
 
 pub(super) async fn leader(call: Call) -> Result<Reply, Failure> {
     call.require_datacenter()?;
-    call.json(&call.door().status().leader.unwrap_or_default())
+    call.json(&call.cluster().status().leader.unwrap_or_default())
 }
 
 pub(super) async fn peers(call: Call) -> Result<Reply, Failure> {
     call.require_datacenter()?;
-    let servers = call.door().status().servers;
+    let servers = call.cluster().status().servers;
     let voters = servers.into_iter().filter(|server| server.is_voter);
     call.json(&voters.map(|server| server.address).collect::<Vec<_>>())
 }

@@ -40,9 +40,9 @@ pub(super) async fn transact(call: Call) -> Result<Reply, Failure> {
     let rpc = if only_reads { Rpc::Read("Txn.Read") } else { Rpc::Write("Txn.Apply") };
     call.api.agent().rate_limiter().admit(rpc)?;
     let consistency = call.read_request()?.consistency;
-    let outcome = call.door().transact(&call.caller, wanted, consistency).await?;
+    let outcome = call.cluster().transact(&call.caller, wanted, consistency).await?;
     let is_cut = outcome.as_ref().is_ok_and(|done| done.is_cut);
-    let read = only_reads.then(|| (call.door().status().leader.is_some(), is_cut));
+    let read = only_reads.then(|| (call.cluster().status().leader.is_some(), is_cut));
     answered(&call, &outcome.map(|done| done.results), read)
 }
 

@@ -11,7 +11,7 @@ pub(crate) type Stats = BTreeMap<&'static str, BTreeMap<&'static str, String>>;
 /// Everything for `Stats`. `services` and `checks` are the numbers of this agent's own services and
 /// checks.
 pub(crate) fn stats(agent: &Agent, services: usize, checks: usize) -> Stats {
-    let (status, node_id) = (agent.door().status(), agent.node_id());
+    let (status, node_id) = (agent.cluster().status(), agent.node_id());
     let own = status.servers.iter().find(|server| &*server.id == node_id);
     let leader = own.is_some_and(|server| server.is_leader);
     let address = own.map_or("", |server| &server.address);
@@ -52,7 +52,7 @@ pub(crate) fn stats(agent: &Agent, services: usize, checks: usize) -> Stats {
             section(&[
                 (
                     "acl",
-                    text(if agent.door().has_access_control() { "enabled" } else { "disabled" }),
+                    text(if agent.cluster().has_access_control() { "enabled" } else { "disabled" }),
                 ),
                 ("bootstrap", agent.config().elects_itself().to_string()),
                 ("known_datacenters", text("1")),

@@ -118,7 +118,7 @@ impl Following {
                 () = api.stopping() => return None,
                 () = sleep_until(self.next_beat) => {
                     self.next_beat = Instant::now() + BEAT;
-                    return Some(beat(self.api.agent().door().now()));
+                    return Some(beat(self.api.agent().cluster().now()));
                 }
                 () = self.due() => {}
             }
@@ -145,7 +145,7 @@ impl Following {
     async fn update(&mut self) -> Option<String> {
         // Found out before the page is read, so that no later change of the rights is missed.
         // Nobody with an unknown token has a page.
-        let identity = self.api.agent().door().identify(&self.caller).ok()?;
+        let identity = self.api.agent().cluster().identify(&self.caller).ok()?;
         let read = page::ask(&self.api, &self.caller, &self.page).await.ok()?;
         let view = self.api.views().view(&self.name, &read.result);
         let parts = view.parts(&self.shell);

@@ -15,7 +15,7 @@ const CALLBACK: &str = "oidc/callback";
 impl Visit {
     pub(super) async fn page(&self) -> Reply {
         let Guest { caller, visitor } = self.guest();
-        let (shell, now) = (self.shell(visitor), self.api.agent().door().now());
+        let (shell, now) = (self.shell(visitor), self.api.agent().cluster().now());
         let Some(page) = self.named(&self.path, &self.query) else {
             let facts = Facts::nowhere(self.datacenter(), &self.path, now);
             return html(facts.html(&shell)).with_status(StatusCode::NOT_FOUND);
@@ -58,7 +58,7 @@ pub(super) async fn ask(
 ) -> Result<QueryResult<Facts>, Failure> {
     tokio::select! {
         biased;
-        read = api.agent().door().query_local(caller, page, ReadOptions::default()) => Ok(read?),
+        read = api.agent().cluster().query_local(caller, page, ReadOptions::default()) => Ok(read?),
         () = api.stopping() => Err(Failure::shutting_down()),
     }
 }

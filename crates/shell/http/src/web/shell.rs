@@ -17,7 +17,7 @@ pub(super) fn host(uri: &Uri, headers: &HeaderMap) -> Option<String> {
 
 impl Visit {
     pub(super) fn shell(&self, visitor: Visitor) -> Shell {
-        let peering = match self.api.agent().door().require_peering() {
+        let peering = match self.api.agent().cluster().require_peering() {
             Ok(()) => Switch::On,
             Err(_) => Switch::Off { setting: "peering { enabled = true }".into() },
         };

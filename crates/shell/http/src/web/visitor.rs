@@ -18,16 +18,16 @@ impl Visit {
     /// A token counts in a header only. In an address it would stay in histories and logs, and so
     /// pages take none from there.
     pub(super) fn guest(&self) -> Guest {
-        let (door, own) = (self.api.agent().door(), self.api.agent().own_tokens());
+        let (cluster, own) = (self.api.agent().cluster(), self.api.agent().own_tokens());
         let anonymous = |visitor| Guest { caller: own.caller(None), visitor };
-        if !door.has_access_control() {
+        if !cluster.has_access_control() {
             return anonymous(Visitor::Anybody);
         }
         let Some(token) = token::find(&Params::default(), &self.headers) else {
             return anonymous(Visitor::Anonymous);
         };
         let caller = own.caller(Some(token.secret));
-        let (accessor, name) = match door.identify(&caller) {
+        let (accessor, name) = match cluster.identify(&caller) {
             Ok(identity) => {
                 let name = identity.token().map(|token| token.description.clone());
                 (identity.accessor().clone(), name.unwrap_or_default())

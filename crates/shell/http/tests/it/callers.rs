@@ -34,7 +34,7 @@ async fn peer(cluster: &Cluster, name: &str) {
 
 async fn run(cluster: &Cluster, command: &Value) -> Accepted {
     let command: Command = serde_json::from_value(command.clone()).unwrap();
-    cluster.agent.door().command(&Caller::Server, command).await.unwrap()
+    cluster.agent.cluster().command(&Caller::Server, command).await.unwrap()
 }
 
 /// The same caller as `?source=` names it; none for one that no name leads to.

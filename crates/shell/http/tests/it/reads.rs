@@ -97,8 +97,8 @@ async fn an_answer_is_compressed_once_for_all_its_readers() {
         connect: false,
         tags: Vec::new(),
     };
-    let door = cluster.agent.door();
-    let read = door.query(&Caller::Client(None), &query, ReadOptions::default()).await;
+    let client = cluster.agent.cluster();
+    let read = client.query(&Caller::Client(None), &query, ReadOptions::default()).await;
     let kept = read.unwrap().result.encoded("gzip health", |_| Err("it was not kept")).unwrap();
     let mut text = String::new();
     GzDecoder::new(&*kept).read_to_string(&mut text).unwrap();

@@ -301,8 +301,8 @@ async fn who_sends_the_anonymous_token_is_nobody_else_than_who_sends_none() {
         let nodes = closed.call("GET", "/v1/catalog/nodes", String::new(), secret).await;
         assert_eq!(nodes.json()[0]["Node"], "alpha-node");
     }
-    let (door, caller) = (closed.agent.door(), closed.agent.own_tokens().dns_caller());
-    let nodes = door.query_stale(&caller, &query::NodeList { scope: Scope::default() }).unwrap();
+    let (client, caller) = (closed.agent.cluster(), closed.agent.own_tokens().dns_caller());
+    let nodes = client.query_stale(&caller, &query::NodeList { scope: Scope::default() }).unwrap();
     assert_eq!(nodes.len(), 1);
     closed.agent.shutdown().await;
 }

@@ -25,8 +25,8 @@ async fn allow(guarded: &Guarded, prefix: &str) {
 async fn open(guarded: &Guarded, secret: Option<&str>) -> Arc<CachedResult<ui::Facts>> {
     let caller = Caller::Client(secret.map(|secret| Secret::new(secret.to_owned())));
     let page = ui::Page::parse("dc1/kv/", "").unwrap();
-    let door = guarded.cluster.agent.door();
-    door.query_local(&caller, &page, ReadOptions::default()).await.unwrap().result
+    let client = guarded.cluster.agent.cluster();
+    client.query_local(&caller, &page, ReadOptions::default()).await.unwrap().result
 }
 
 fn shows(page: &CachedResult<ui::Facts>, key: &str) -> bool {

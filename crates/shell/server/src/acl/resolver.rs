@@ -1,9 +1,9 @@
 //! Finding out who asks: from a secret to the rights of its token.
 //!
 //! A secret is hashed and looked up in [`Identities`]. On a miss the token, its roles and their
-//! policies are read from one version of the store, and a watch is registered on exactly those rows.
-//! The resulting [`Identity`] is valid until that watch fires or the token expires. There is no TTL:
-//! a revocation applies to the next request, and wakes the token's blocking queries through
+//! policies are read from one version of the store, and a watch is registered on exactly those
+//! rows. The resulting [`Identity`] is valid until that watch fires or the token expires. There is
+//! no TTL: a revocation applies to the next request, and wakes the token's blocking queries through
 //! [`Identity::changed`]. Compiled rules are cached separately, by content, so tokens with the same
 //! policies share one authorizer.
 //!

@@ -37,7 +37,8 @@ impl Pace {
     /// Waits for a turn.
     ///
     /// # Errors
-    /// [`RpcError::RateLimited`], in the official words, when it would take longer than half a second.
+    /// [`RpcError::RateLimited`], in the official words, when it would take longer than half a
+    /// second.
     pub(crate) async fn turn(&self, limit: SigningLimit) -> Result<Turn, RpcError> {
         let late = || RpcError::RateLimited("Rate limit reached, try again later".to_owned());
         match limit {

@@ -57,7 +57,8 @@ async fn token(server: &Server, request: RequestId) -> String {
         meta: BTreeMap::new(),
         server_external_addresses: vec!["10.0.0.1:8503".to_owned()],
     };
-    let outcome = server.door().backend().operations.operate(request, wanted.into()).await.unwrap();
+    let outcome =
+        server.cluster().backend().operations.operate(request, wanted.into()).await.unwrap();
     GenerateToken::outcome(outcome).unwrap().token.expose().clone()
 }
 
@@ -87,7 +88,13 @@ async fn an_intention_that_is_created_twice_by_one_request_is_there_once() {
     let wanted = ChangeIntention(change);
     let request = rt::request_id();
     for _ in 0..2 {
-        server.door().backend().operations.operate(request, wanted.clone().into()).await.unwrap();
+        server
+            .cluster()
+            .backend()
+            .operations
+            .operate(request, wanted.clone().into())
+            .await
+            .unwrap();
     }
     server.shutdown().await;
 }

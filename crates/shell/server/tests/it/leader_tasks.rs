@@ -111,7 +111,7 @@ async fn a_server_that_could_not_be_registered_is_registered_later() {
         service_id: "".into(),
         check_id: "".into(),
     });
-    server.door().command(&Caller::Server, command).await.unwrap();
+    server.cluster().command(&Caller::Server, command).await.unwrap();
     pass(Duration::from_secs(60)).await;
     until("it is registered", || node_id(&server).as_deref() == Some(SECOND)).await;
     server.shutdown().await;
@@ -123,17 +123,17 @@ async fn a_session_that_nobody_renews_ends_and_one_that_is_renewed_stays() {
     let server = started(directory.path(), FIRST).await;
     // Before that, the duties have not begun.
     until("it has its certificate", || server.certificate().is_ready()).await;
-    let (door, tenancy) = (server.door(), model::Tenancy::default());
+    let (client, tenancy) = (server.cluster(), model::Tenancy::default());
     let mut ids = Vec::new();
     for _ in 0..2 {
         let wanted = serde_json::json!({"ID": "", "Node": "n", "TTL": "10s"});
         let wanted = CreateSession(serde_json::from_value(wanted).unwrap());
-        ids.push(door.operate(&Caller::Server, wanted).await.unwrap());
+        ids.push(client.operate(&Caller::Server, wanted).await.unwrap());
     }
     let is_there = |id: &model::Str| server.store().session(&tenancy, id).is_some();
     pass(Duration::from_secs(15)).await;
     let wanted = RenewSession { tenancy: tenancy.clone(), id: ids[0].clone() };
-    assert!(door.operate(&Caller::Server, wanted).await.unwrap().is_some());
+    assert!(client.operate(&Caller::Server, wanted).await.unwrap().is_some());
     pass(Duration::from_secs(6)).await;
     until("the other one ends", || !is_there(&ids[1])).await;
     assert!(is_there(&ids[0]));
@@ -160,14 +160,14 @@ async fn who_may_do_something_follows_from_the_last_write_from_the_first_moment_
     // The last one is known to be written when the next one is.
     for number in 0..20 {
         let query = query("", &format!("theirs-{number}"));
-        id = server.door().operate(&Caller::Server, query).await.unwrap();
+        id = server.cluster().operate(&Caller::Server, query).await.unwrap();
     }
     copy(first.path(), crashed.path());
     server.shutdown().await;
 
     let server = started_with(crashed.path(), FIRST, acl()).await;
     // One without a name belongs to whoever knows its id; this one has a name.
-    let taken = server.door().operate(&Caller::ANONYMOUS, query(&id, "")).await;
+    let taken = server.cluster().operate(&Caller::ANONYMOUS, query(&id, "")).await;
     assert!(matches!(taken, Err(RpcError::PermissionDenied(_))), "{taken:?}");
     server.shutdown().await;
 }
@@ -183,21 +183,22 @@ async fn a_restored_node_goes_when_its_agent_does_not_join_in_a_day_and_a_restar
         "node": {"Node": "away", "Address": "10.0.0.1"}, "service": {"ID": "web", "Service": "web"},
         "checks": [{"Node": "away", "CheckID": "serfHealth", "Status": "passing"}],
     }});
-    let door = server.door();
-    door.command(&Caller::Server, serde_json::from_value(register).unwrap()).await.unwrap();
-    let saved = door.save_archive(&Caller::Server, SaveArchive { is_stale: false }).await.unwrap();
+    let client = server.cluster();
+    client.command(&Caller::Server, serde_json::from_value(register).unwrap()).await.unwrap();
+    let saved =
+        client.save_archive(&Caller::Server, SaveArchive { is_stale: false }).await.unwrap();
     let chunks: Vec<_> = futures_util::TryStreamExt::try_collect(saved.chunks).await.unwrap();
-    let remarks = restore(&door, chunks.concat()).await.unwrap();
+    let remarks = restore(&client, chunks.concat()).await.unwrap();
     let remark = "1 node of another agent: kept with all services until ";
     assert!(remarks.len() == 1 && remarks[0].starts_with(remark), "{remarks:?}");
     server.shutdown().await;
-    drop((door, server));
+    drop((client, server));
 
     let server = started(directory.path(), FIRST).await;
     until("it has its certificate", || server.certificate().is_ready()).await;
     let end = || server.store().next_node_end();
     pass(Duration::from_secs(23 * 3_600)).await;
-    server.door().command(&Caller::Server, Command::NodesExpire).await.unwrap();
+    server.cluster().command(&Caller::Server, Command::NodesExpire).await.unwrap();
     assert!(end().is_some(), "its time is not over");
     pass(Duration::from_secs(3_600)).await;
     until("the node goes", || end().is_none()).await;
@@ -221,22 +222,25 @@ fn archive(key: &str) -> Vec<u8> {
     archive
 }
 
-async fn restore(door: &server::Door, archive: Vec<u8>) -> Result<Vec<String>, RpcError> {
-    let upload = door.begin_restore(&Caller::Server).await?.append(&archive).await?;
-    door.finish_restore(&Caller::Server, upload, RestoreArchive::default()).await
+async fn restore(
+    client: &server::ClusterClient,
+    archive: Vec<u8>,
+) -> Result<Vec<String>, RpcError> {
+    let upload = client.begin_restore(&Caller::Server).await?.append(&archive).await?;
+    client.finish_restore(&Caller::Server, upload, RestoreArchive::default()).await
 }
 
 #[tokio::test]
 async fn a_restore_is_finished_after_its_client_has_left() {
     let directory = tempfile::tempdir().unwrap();
     let server = started(directory.path(), FIRST).await;
-    let door = server.door();
-    let upload = door.begin_restore(&Caller::Server).await.unwrap();
+    let client = server.cluster();
+    let upload = client.begin_restore(&Caller::Server).await.unwrap();
     let upload = upload.append(&archive("one")).await.unwrap();
-    let finishing = door.finish_restore(&Caller::Server, upload, RestoreArchive::default());
+    let finishing = client.finish_restore(&Caller::Server, upload, RestoreArchive::default());
     assert!(futures_util::FutureExt::now_or_never(finishing).is_none());
     // The next restore can begin once that one has ended.
-    drop(door.begin_restore(&Caller::Server).await.unwrap());
+    drop(client.begin_restore(&Caller::Server).await.unwrap());
     assert!(server.store().restored_at() > 0 && !server.store().is_being_restored());
     server.shutdown().await;
 }
@@ -245,8 +249,9 @@ async fn a_restore_is_finished_after_its_client_has_left() {
 async fn restores_at_once_wait_for_each_other() {
     let directory = tempfile::tempdir().unwrap();
     let server = started(directory.path(), FIRST).await;
-    let door = server.door();
-    let (one, two) = tokio::join!(restore(&door, archive("one")), restore(&door, archive("two")));
+    let client = server.cluster();
+    let (one, two) =
+        tokio::join!(restore(&client, archive("one")), restore(&client, archive("two")));
     assert!(one.is_ok() && two.is_ok(), "{one:?} {two:?}");
     let query = query::KvList { tenancy: model::Tenancy::default(), prefix: "".into() };
     let keys = server.store().query(&query);

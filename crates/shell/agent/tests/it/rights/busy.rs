@@ -17,8 +17,9 @@ async fn a_token_with_long_rules_is_found_while_others_write_all_the_time() {
             write(&agent, json!({"KvPut": {"entry": entry, "cas": null}})).await;
         }
     };
-    let (door, caller) = (agent.door().clone(), Caller::Client(Some(Secret::new("right".into()))));
-    let finding = spawn_blocking(move || door.identify(&caller));
+    let (client, caller) =
+        (agent.cluster().clone(), Caller::Client(Some(Secret::new("right".into()))));
+    let finding = spawn_blocking(move || client.identify(&caller));
     tokio::select! {
         () = writing => panic!("the writes have ended"),
         found = timeout(PATIENCE, finding) => {

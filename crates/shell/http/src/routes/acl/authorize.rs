@@ -58,7 +58,7 @@ pub(crate) async fn authorize(call: Call) -> Result<Reply, Failure> {
         rows.iter().map(|row| read(row, &own)).collect::<Result<_, _>>()?;
     let mut answers = Vec::with_capacity(asked.len());
     for (asked, required) in asked {
-        let allow = match call.door().require(&call.caller, &required) {
+        let allow = match call.cluster().require(&call.caller, &required) {
             Ok(()) => true,
             Err(RpcError::PermissionDenied(_)) => false,
             // A token that is not there has no rights that could be told.

@@ -52,7 +52,7 @@ pub(crate) async fn begin_oidc(call: Call) -> Result<Reply, Failure> {
     };
     let (tenancy, method, (redirect, nonce, meta)) = read_body(&call, read)?;
     let wanted = BeginOidc { tenancy, method, redirect, nonce, meta };
-    let url = call.door().operate(&Caller::ANONYMOUS, wanted).await?;
+    let url = call.cluster().operate(&Caller::ANONYMOUS, wanted).await?;
     call.json(&Begun { url })
 }
 
@@ -74,7 +74,7 @@ fn read_body<T>(
 
 async fn token_for(call: &Call, wanted: LogIn) -> Result<Reply, Failure> {
     // An old token says nothing about who asks for a new one.
-    let token = call.door().operate(&Caller::ANONYMOUS, wanted).await?;
+    let token = call.cluster().operate(&Caller::ANONYMOUS, wanted).await?;
     call.json(&ShownToken::from(&*token))
 }
 

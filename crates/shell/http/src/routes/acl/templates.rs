@@ -55,5 +55,5 @@ async fn require_right(call: &Call) -> Result<(), Failure> {
     require_acl(call)?;
     let required = query::PolicyList { tenancy: call.tenancy()? }
         .required_permissions(KeyListPolicy::Disabled);
-    Ok(call.door().require(&call.caller, &required)?)
+    Ok(call.cluster().require(&call.caller, &required)?)
 }

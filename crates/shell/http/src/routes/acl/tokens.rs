@@ -36,7 +36,7 @@ pub(crate) async fn bootstrap(call: Call) -> Result<Reply, Failure> {
         }
     };
     let secret = (!secret.is_empty()).then(|| Secret::new(secret.to_string()));
-    let token = call.door().operate(&Caller::ANONYMOUS, BootstrapAcl { secret }).await?;
+    let token = call.cluster().operate(&Caller::ANONYMOUS, BootstrapAcl { secret }).await?;
     call.json(&FirstToken::from(&*token))
 }
 
@@ -74,7 +74,7 @@ pub(crate) async fn tokens(call: Call) -> Result<Reply, Failure> {
     }
     let query = query::TokenList { tenancy: call.scope().listed_tenancy()?, filter };
     let (tokens, meta) = call.read(&query).await?.into_parts();
-    let shown = ShownToken::listed(&tokens, call.door().now());
+    let shown = ShownToken::listed(&tokens, call.cluster().now());
     Ok(call.json(&shown)?.with_meta(&meta))
 }
 
@@ -89,7 +89,7 @@ pub(crate) async fn create_token(call: Call) -> Result<Reply, Failure> {
 pub(crate) async fn own_token(call: Call) -> Result<Reply, Failure> {
     require_acl(&call)?;
     // An unknown token is told apart here from one without rights.
-    let known = call.door().identify(&call.caller);
+    let known = call.cluster().identify(&call.caller);
     let is_known = known.is_ok();
     let secret = secret(&call.caller).filter(|_| is_known);
     let secret = secret.ok_or_else(|| absent("does not exist"))?;
@@ -148,7 +148,7 @@ async fn show(
 ) -> Result<Reply, Failure> {
     let (found, meta) = call.read(&query).await?.into_parts();
     let token = found.ok_or_else(|| absent("does not exist"))?;
-    if token.is_expired(call.door().now()) {
+    if token.is_expired(call.cluster().now()) {
         return Err(absent("has expired"));
     }
     Ok(call.json(&ShownToken::from(&*token))?.with_meta(&meta))
@@ -158,7 +158,7 @@ async fn expanded(call: &Call, accessor: Str) -> Result<Reply, Failure> {
     let query = query::TokenGetExpanded { tenancy: call.tenancy()?, accessor };
     let (found, meta) = call.read(&query).await?.into_parts();
     let expanded = found.ok_or_else(|| absent("does not exist"))?;
-    if expanded.token.is_expired(call.door().now()) {
+    if expanded.token.is_expired(call.cluster().now()) {
         return Err(absent("has expired"));
     }
     let config = call.api.agent().config();

@@ -190,7 +190,7 @@ async fn imported_rows_are_hidden_wherever_there_are_rows() {
         "checks": [],
     }}))
     .unwrap();
-    closed.agent.door().command(&Caller::Server, import).await.unwrap();
+    closed.agent.cluster().command(&Caller::Server, import).await.unwrap();
     let by_name = r#"service "far" { policy = "read" } node "far" { policy = "read" }
         peering = "write" operator = "write""#;
     let by_name = closed.token("by-name", by_name, json!({})).await;

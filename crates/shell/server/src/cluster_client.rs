@@ -1,9 +1,14 @@
-//! The way into the cluster for everything that runs on a machine: the HTTP API, DNS, and the agent
-//! with its own services. (Streams with peers end in the server itself.) Every caller says who it
-//! is, and only here it is decided what it may do. Behind the door is the server inside this agent.
+//! The interface through which an agent's HTTP API, DNS server and background tasks use the
+//! cluster. Peering streams do not pass here; they end in the server.
 //!
-//! A request gets its id here, where it enters the cluster, and keeps it. So it is applied once,
-//! however often it is sent.
+//! A request is a query, a command (one log entry) or an operation (work on the leader that ends
+//! in a command). Each names its [`Caller`]. [`ClusterClient`] resolves the caller's token and
+//! checks the permissions that the request declares, so the components behind it check none.
+//! Writes first wait for a ready leader, because their permissions depend on current rows.
+//!
+//! A write gets its request ID here, where it enters the cluster, and is applied once under that
+//! ID however often it is sent. This makes the client the place for forwarding and retries. Its
+//! only backend is the server in the same process, [`LocalBackend`].
 
 mod transact;
 
@@ -37,9 +42,9 @@ pub use transact::Transacted;
 /// A store without rows.
 static NO_ROWS: LazyLock<Store> = LazyLock::new(Store::default);
 
-/// The way into the cluster. Clones lead to the same place.
+/// A handle for authorized requests to the cluster. Clones share the backend.
 #[derive(Clone, Debug)]
-pub struct Door {
+pub struct ClusterClient {
     local: Arc<LocalBackend>,
 }
 
@@ -56,7 +61,7 @@ pub(crate) struct LocalBackend {
     pub(crate) restorer: Arc<SnapshotRestorer>,
 }
 
-impl Door {
+impl ClusterClient {
     #[cfg(test)]
     pub(crate) fn backend(&self) -> &LocalBackend {
         &self.local
@@ -156,8 +161,8 @@ impl Door {
     /// Carries out a command. When it returns, the change is on disk.
     ///
     /// # Errors
-    /// [`RpcError::PermissionDenied`] when the caller lacks a right, [`RpcError::Rejected`] when the
-    /// store refuses the command, and others when the log could not take it.
+    /// [`RpcError::PermissionDenied`] when the caller lacks a right, [`RpcError::Rejected`] when
+    /// the store refuses the command, and others when the log could not take it.
     pub async fn command(&self, caller: &Caller, command: Command) -> Result<Accepted, RpcError> {
         // Before that the store may be an older one, with other names in it.
         self.local.replica.ready_soon().await?;
@@ -175,7 +180,8 @@ impl Door {
     /// [`crate::Operation`].
     ///
     /// # Errors
-    /// [`RpcError::PermissionDenied`] when the caller lacks a right, and the errors of the operation.
+    /// [`RpcError::PermissionDenied`] when the caller lacks a right, and the errors of the
+    /// operation.
     pub async fn operate<O: Operate>(
         &self,
         caller: &Caller,
@@ -227,8 +233,8 @@ impl Door {
     /// How the cluster's servers are, for those who may know them.
     ///
     /// # Errors
-    /// [`RpcError::PermissionDenied`] when the caller is no operator. [`RpcError::NoLeader`] when there
-    /// is no leader for some seconds.
+    /// [`RpcError::PermissionDenied`] when the caller is no operator. [`RpcError::NoLeader`] when
+    /// there is no leader for some seconds.
     pub async fn health(&self, caller: &Caller) -> Result<Vec<ServerHealth>, RpcError> {
         let right = Right::to_all(Resource::Operator, Access::Read, &Tenancy::default());
         self.require(caller, &right)?;
@@ -288,8 +294,8 @@ impl Door {
     /// Takes an archive of all that the cluster knows.
     ///
     /// # Errors
-    /// [`RpcError::PermissionDenied`] without `acl:write`. [`RpcError::NoLeader`] when the leader is
-    /// asked for and there is none.
+    /// [`RpcError::PermissionDenied`] without `acl:write`. [`RpcError::NoLeader`] when the leader
+    /// is asked for and there is none.
     pub async fn save_archive(
         &self,
         caller: &Caller,
