@@ -1,8 +1,8 @@
-//! Texts of policies (`model::rights::Rules`).
+//! Texts of policies (`model::acl::Rules`).
 
 use model::{
     Tenancy,
-    rights::{Access, Authorizer, DefaultPolicy, Names, Resource, Right, Rules},
+    acl::{Access, Authorizer, DefaultPolicy, Names, Resource, Right, Rules},
 };
 
 use crate::law;

@@ -1,9 +1,7 @@
 //! Services and checks as they are registered with an agent (`model::agent`).
 
-use model::{
-    agent::{AgentService, CheckDefinition, ServiceDefinition},
-    tolerant::Problem,
-};
+use model::agent::{AgentService, CheckDefinition, ServiceDefinition};
+use syntax::decoder::Problem;
 
 use crate::law;
 

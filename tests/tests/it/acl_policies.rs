@@ -123,7 +123,7 @@ fn generated_policies_grant_no_more_than_in_consul() {
                 names.push(name);
                 accepted.push(text);
             } else {
-                let warnings = model::rights::Rules::warnings(&text, &model::Tenancy::default());
+                let warnings = model::acl::Rules::warnings(&text, &model::Tenancy::default());
                 let is_extension = warnings.iter().any(|line| line.contains("rejects this form"));
                 let is_unexpected = is_accepted_here && !is_extension;
                 failures.extend(is_unexpected.then(|| format!("accepted only here: {text}")));

@@ -27,9 +27,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use model::AutopilotConfig;
-use model::acl::AclSettings;
+use model::acl::{AclSettings, DefaultPolicy};
 use model::peering::PeeringSwitch;
-use model::rights::DefaultPolicy;
 
 use crate::environment::Environment;
 use crate::error::ConfigError;

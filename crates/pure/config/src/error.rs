@@ -145,7 +145,7 @@ pub enum ConfigError {
     #[error("node_meta invalid: {0}")]
     NodeMeta(MetaProblem),
     /// `log_level` is no level.
-    #[error("Invalid log level: {}{}. Valid log levels are: [TRACE DEBUG INFO WARN ERR ERROR]", .0, model::stray_space::note(.0))]
+    #[error("Invalid log level: {}{}. Valid log levels are: [TRACE DEBUG INFO WARN ERR ERROR]", .0, syntax::whitespace::note(.0))]
     LogLevel(String),
     /// Something about an address.
     #[error(transparent)]

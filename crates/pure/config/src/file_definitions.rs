@@ -5,10 +5,10 @@ use model::{
     ConfigEntry, Str, Tenancy,
     agent::{CheckDefinition, ServiceDefinition},
     config_entry::DecodeError,
-    stray_space,
     tenancy::DEFAULT,
 };
 use serde_json::Value;
+use syntax::whitespace;
 
 use crate::agent_config::{AgentConfig, Definition};
 use crate::error::ConfigError;
@@ -55,7 +55,7 @@ impl FileDefinitions {
         }
         for typed in typed.services.iter().chain(&typed.config_entries) {
             let placed = |text| Warning::StraySpace { text, origin: typed.origin.clone() };
-            read.warnings.extend(stray_space::warning(&typed.object).map(placed));
+            read.warnings.extend(whitespace::warning(&typed.object).map(placed));
         }
         Ok(read)
     }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use model::{
+    acl::{Access::Read, Required, Resource, Right},
     intention::{Caller, Service},
-    rights::{Access::Read, Required, Resource, Right},
 };
 use serde::{Deserialize, Serialize};
 use state::{

@@ -4,6 +4,7 @@
 use std::fmt::Write;
 
 use model::{Tenancy, tenancy::DEFAULT};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 pub use model::connect::{ServiceId, SpiffeId, service_sni, trust_domain};
 
@@ -31,17 +32,21 @@ pub fn peered_sni(name: &str, tenancy: &Tenancy, peer: &str, trust_domain: &str)
 
 /// Adds `/KIND/NAME`; what a part of a path cannot hold is percent-encoded, as official agents do.
 fn push(uri: &mut String, kind: &str, name: &str) {
-    let _ = write!(uri, "/{kind}/");
-    for byte in name.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' => uri.push(char::from(byte)),
-            b'-' | b'_' | b'.' | b'~' | b'$' | b'&' | b'+' | b',' | b':' | b';' | b'=' | b'@' => {
-                uri.push(char::from(byte));
-            }
-            // Writing to a String cannot fail.
-            _ => drop(write!(uri, "%{byte:02X}")),
-        }
-    }
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'_')
+        .remove(b'.')
+        .remove(b'~')
+        .remove(b'$')
+        .remove(b'&')
+        .remove(b'+')
+        .remove(b',')
+        .remove(b':')
+        .remove(b';')
+        .remove(b'=')
+        .remove(b'@');
+    // Writing to a String cannot fail.
+    let _ = write!(uri, "/{kind}/{}", utf8_percent_encode(name, ESCAPED));
 }
 
 #[cfg(test)]

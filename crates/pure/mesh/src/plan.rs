@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::{Str, Tenancy, rights::Required};
+use model::{Str, Tenancy, acl::Required};
 use serde::{Deserialize, Serialize};
 
 use crate::{

@@ -8,12 +8,12 @@ use std::{
 
 use model::{
     CheckServiceNode, CheckStatus, ConfigEntry, Scope, Str, Tenancy,
+    acl::Required,
     catalog::{PeerMeta, TERMINATING_GATEWAY},
     connect::ServiceId,
     intention::{Service, names},
     peering::TrustBundle,
     prepared_query::NEAR_ADDRESS,
-    rights::Required,
     tenancy::covers,
 };
 use serde::{Deserialize, Serialize};

@@ -4,11 +4,11 @@ use std::{fmt, time::Duration};
 
 use model::{
     Node, NodeService, Str, Tenancy,
-    catalog::{ConnectProxy, Upstream},
-    rights::{
+    acl::{
         Access::{Read, Write},
         Required, Resource, Right,
     },
+    catalog::{ConnectProxy, Upstream},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

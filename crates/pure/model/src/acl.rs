@@ -1,6 +1,7 @@
-//! Access control's objects: policies and roles, the tokens that link to them, and the ways to log
-//! in for a token.
+//! ACL objects (policies, roles, tokens, auth methods, binding rules) and the authorizer that
+//! evaluates their rules. The `auth` crate implements logins.
 
+mod authorization;
 mod digest;
 mod name;
 mod rule_text;
@@ -18,23 +19,25 @@ mod binding_rule;
 
 mod place;
 
-pub mod login;
-
 mod builtin;
 mod settings;
 
 pub use auth_method::{AuthMethod, MethodConfig};
+pub use authorization::{
+    ANONYMOUS, Access, Authorizer, DefaultPolicy, Lack, Level, Names, Required, Resource,
+    Rewritten, Right, Rules, RulesError,
+};
 pub use binding_rule::BindingRule;
 pub use builtin::{ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, builtin_policies};
 pub use digest::{ContentHash, fingerprint, hmac};
 pub use grants::{Grants, Holder, Link};
 pub use identity::{NodeIdentity, ServiceIdentity};
-pub use name::{RESERVED_IDS, is_uuid};
+pub use name::{RESERVED_IDS, check_policy, is_identity, is_role, is_uuid};
 pub use policy::Policy;
 pub use role::Role;
 pub use settings::AclSettings;
 pub use template::{TEMPLATES, Template, TemplateVariables, TemplatedPolicy};
-pub use token::{LONGEST_TOKEN_TTL, REDACTED, SHORTEST_TOKEN_TTL, Token};
+pub use token::{LONGEST_TOKEN_TTL, MAX_TOKEN_NAME, REDACTED, SHORTEST_TOKEN_TTL, Token};
 
 /// An object that cannot be: the reason in the official words, which clients look for.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,7 +46,7 @@ pub struct InvalidObject(pub String);
 
 impl InvalidObject {
     /// Refuses with this reason.
-    pub(crate) fn because<T>(reason: impl Into<String>) -> Result<T, Self> {
+    pub fn because<T>(reason: impl Into<String>) -> Result<T, Self> {
         Err(Self(reason.into()))
     }
 }

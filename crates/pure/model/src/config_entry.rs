@@ -101,11 +101,9 @@ pub use tcp_route::{TcpRoute, TcpService};
 pub use terminating_gateway::{LinkedService, TerminatingGateway};
 pub use unwritable::UnwritableKind;
 
-use crate::{
-    Str, Tenancy,
-    shown::shown,
-    tolerant::{Fields, Problems, is_spelling_of, read_object},
-};
+use syntax::decoder::{Fields, Problems, is_spelling_of, read_object};
+
+use crate::{Str, Tenancy, shown};
 
 /// Why an entry is not accepted as written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -117,7 +115,7 @@ pub enum DecodeError {
     #[error("Kind value in payload is not a string")]
     KindIsNoText,
     /// A kind that nobody knows.
-    #[error("invalid config entry kind: {}{}{}", shown(.0), crate::stray_space::note(.0), proposal(.0, known_kinds()))]
+    #[error("invalid config entry kind: {}{}{}", shown(.0), syntax::whitespace::note(.0), proposal(.0, known_kinds()))]
     UnknownKind(String),
     /// A kind of a newer Consul release.
     #[error("config entries of kind {0:?} are not supported")]

@@ -8,7 +8,7 @@ use crate::{
     config_entry::{
         IngressGateway, IngressListener, IngressService, LinkedService, TerminatingGateway,
     },
-    discovery_chain::ServiceId,
+    mesh::discovery_chain::ServiceId,
     shape,
 };
 

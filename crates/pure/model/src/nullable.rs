@@ -3,8 +3,7 @@
 use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-use crate::tolerant::Fields;
+use syntax::decoder::Fields;
 
 /// A list or map that, like Go's, tells `null` from empty when it is printed or stored. For every
 /// other purpose it is the collection itself.
@@ -81,9 +80,10 @@ impl<'de, C: Default + PartialEq + Deserialize<'de>> Deserialize<'de> for Nullab
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
+    use syntax::decoder::decode;
 
     use super::*;
-    use crate::{Str, tolerant::decode};
+    use crate::Str;
 
     fn tags(body: &Value) -> Nullable<Vec<Str>> {
         decode(body, |fields| Nullable::read(fields, "Tags", Fields::texts)).unwrap()

@@ -8,8 +8,7 @@ use serde_json::{Map, Value};
 use crate::{
     Timestamp,
     acl::Link,
-    label, shape,
-    shown::shown,
+    label, shape, shown,
     tenancy::{DEFAULT, Str, default_name},
 };
 

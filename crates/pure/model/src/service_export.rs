@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::Fields;
 
 use crate::{
     Indexed, Str, Tenancy,
     config_entry::{Consumer, EntryTenancy, ExportedService, ExportedServices},
     shape,
-    tolerant::Fields,
 };
 
 /// The pair in `Meta` of an entry that is made of these. Whoever writes it into an entry of his own

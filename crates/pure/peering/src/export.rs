@@ -11,7 +11,7 @@ mod row;
 
 pub use flatten::flatten_namespace;
 use model::catalog::{CONNECT_PROXY, SIDECAR_SUFFIX};
-use model::discovery_chain::{TCP, is_http_like};
+use model::mesh::discovery_chain::{TCP, is_http_like};
 
 use model::tenancy::DEFAULT;
 use model::{CheckServiceNode, Str};

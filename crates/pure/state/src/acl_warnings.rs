@@ -1,11 +1,9 @@
 //! Finds stored ACL objects that do not grant what they seem to.
 
+use auth::{Method, check_binding_rule};
 use model::{
     Tenancy,
-    acl::{
-        AuthMethod, BindingRule, Policy,
-        login::{Method, check_binding_rule},
-    },
+    acl::{AuthMethod, BindingRule, Policy},
     shown,
 };
 

@@ -1,7 +1,7 @@
 //! Finds stored discovery chains that do not compile, such as those that an earlier release or
 //! Consul accepted above this release's limits.
 
-use model::{config_graph::broken_chains, shown};
+use model::{mesh::config_graph::broken_chains, shown};
 
 use crate::Store;
 

@@ -6,7 +6,10 @@
 use std::{fmt, sync::Arc};
 
 use imbl::OrdMap;
-use model::{ConfigEntry, config_graph::linked_services, discovery_chain::ServiceId};
+use model::{
+    ConfigEntry,
+    mesh::{config_graph::linked_services, discovery_chain::ServiceId},
+};
 
 use crate::{
     Key,

@@ -4,9 +4,9 @@ use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 use model::{
     CheckServiceNode, CheckStatus, PeeringState, PreparedQuery, Scope, Secret, Str,
+    acl::Required,
     coordinate::Distances,
     prepared_query::{NEAR_ADDRESS, NEAR_AGENT, WantedService},
-    rights::Required,
     shuffle::Sequence,
 };
 use serde::{Deserialize, Serialize};

@@ -38,8 +38,8 @@ use std::{collections::BTreeMap, fmt::Debug, hash::Hash, sync::Arc};
 
 use model::{
     Secret, Timestamp,
+    acl::{Authorizer, Required},
     peering::StoredPeering,
-    rights::{Authorizer, Required},
 };
 
 pub use self::{

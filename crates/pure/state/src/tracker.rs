@@ -5,7 +5,7 @@ use std::{cell::RefCell, sync::Arc};
 
 use model::{
     Caller,
-    rights::{Authorizer, Lack, Required},
+    acl::{Authorizer, Lack, Required},
 };
 
 use crate::{

@@ -1,12 +1,13 @@
 //! Instants as Go prints and reads them: RFC 3339 with nanoseconds, and `time.Time`'s own text
-//! form. Written by hand, because date libraries take more texts for instants than Go does.
+//! form. The `time` crate supplies the calendar. Its parser is not used, because it accepts text
+//! that Go rejects, such as leap seconds and a lowercase `t`.
 
 mod calendar;
 mod rfc3339;
 
 use std::{fmt, str::FromStr};
 
-use calendar::{Civil, SECONDS_PER_DAY};
+use calendar::SECONDS_PER_DAY;
 
 const NANOSECONDS: i64 = 1_000_000_000;
 
@@ -73,7 +74,7 @@ impl GoTime {
     }
 
     fn date_and_clock(self) -> (String, String) {
-        let civil = Civil::from_days(self.seconds.div_euclid(SECONDS_PER_DAY));
+        let date = calendar::from_days(self.seconds.div_euclid(SECONDS_PER_DAY));
         let second = self.seconds.rem_euclid(SECONDS_PER_DAY);
         let (hours, minutes, seconds) = (second / 3600, second % 3600 / 60, second % 60);
         let mut clock = format!("{hours:02}:{minutes:02}:{seconds:02}");
@@ -81,7 +82,7 @@ impl GoTime {
             let decimals = format!(".{:09}", self.nanoseconds);
             clock.push_str(decimals.trim_end_matches('0'));
         }
-        (format!("{:04}-{:02}-{:02}", civil.year, civil.month, civil.day), clock)
+        (format!("{:04}-{:02}-{:02}", date.year(), u8::from(date.month()), date.day()), clock)
     }
 }
 

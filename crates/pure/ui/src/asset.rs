@@ -107,10 +107,7 @@ impl Asset {
     }
 
     fn new(name: &'static str, content_type: &'static str, text: &'static str) -> Self {
-        let mut hash = String::new();
-        for byte in &Sha256::digest(text)[..8] {
-            hash.push_str(&format!("{byte:02x}"));
-        }
+        let hash = hex::encode(&Sha256::digest(text)[..8]);
         let mut packer = GzEncoder::new(Vec::new(), Compression::best());
         // Writing to memory cannot fail.
         let gzip = packer.write_all(text.as_bytes()).and_then(|()| packer.finish());

@@ -17,7 +17,7 @@ mod service;
 mod service_row;
 mod sidecars;
 
-use model::{Str, Tenancy, Timestamp, rights::Required};
+use model::{Str, Tenancy, Timestamp, acl::Required};
 use serde::{Deserialize, Serialize};
 use state::{
     Reader,

@@ -86,7 +86,7 @@ impl Parts {
     pub fn mark(&self) -> String {
         let mut hash = Sha256::new();
         self.0.iter().for_each(|part| hash.update(&part.frame));
-        hash.finalize()[..6].iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(&hash.finalize()[..6])
     }
 }
 

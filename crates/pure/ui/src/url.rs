@@ -1,16 +1,20 @@
 //! Names in URLs and in the ids of elements: what stands for something there is escaped, and read
 //! back.
 
-use std::fmt::Write;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+const ESCAPED_IN_ID: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_');
+const ESCAPED_IN_SEGMENT: &AsciiSet = &ESCAPED_IN_ID.remove(b'-').remove(b'.').remove(b'~');
+const ESCAPED_IN_PATH: &AsciiSet = &ESCAPED_IN_SEGMENT.remove(b'/');
 
 /// A name as one part of a path, or as a value in a query.
 pub(crate) fn segment(name: &str) -> String {
-    escaped(name, '%', |c| matches!(c, b'-' | b'.' | b'_' | b'~'))
+    utf8_percent_encode(name, ESCAPED_IN_SEGMENT).to_string()
 }
 
 /// A key as several parts of a path: its slashes stay.
 pub(crate) fn path(key: &str) -> String {
-    escaped(key, '%', |c| matches!(c, b'-' | b'.' | b'_' | b'~' | b'/'))
+    utf8_percent_encode(key, ESCAPED_IN_PATH).to_string()
 }
 
 /// A key in a call of the API, which takes empty parts out of a path: a slash that makes one is
@@ -25,7 +29,7 @@ pub(crate) fn api_path(key: &str) -> String {
 pub(crate) fn element_id(kind: &str, names: &[&str]) -> String {
     names.iter().fold(kind.to_owned(), |mut id, name| {
         id.push('-');
-        id.push_str(&escaped(name, '.', |c| c == b'_'));
+        id.push_str(&utf8_percent_encode(name, ESCAPED_IN_ID).to_string().replace('%', "."));
         id
     })
 }
@@ -38,15 +42,7 @@ pub(crate) fn survives(key: &str) -> bool {
 
 /// The text behind `%41` and the like; what is no escape stays as it is.
 pub(crate) fn decode(text: &str) -> String {
-    let (bytes, mut out, mut at) = (text.as_bytes(), Vec::with_capacity(text.len()), 0);
-    while let Some(byte) = bytes.get(at) {
-        let hex = (*byte == b'%').then(|| text.get(at + 1..at + 3)).flatten();
-        let hex = hex.filter(|hex| hex.bytes().all(|c| c.is_ascii_hexdigit()));
-        let escaped = hex.and_then(|hex| u8::from_str_radix(hex, 16).ok());
-        out.push(escaped.unwrap_or(*byte));
-        at += if escaped.is_some() { 3 } else { 1 };
-    }
-    String::from_utf8_lossy(&out).into_owned()
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 /// The pairs of a query, in order. A plus is a space there.
@@ -55,19 +51,6 @@ pub(crate) fn pairs(query: &str) -> impl Iterator<Item = (String, String)> {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         (decode(&name.replace('+', " ")), decode(&value.replace('+', " ")))
     })
-}
-
-fn escaped(text: &str, mark: char, plain: fn(u8) -> bool) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || plain(byte) {
-            out.push(char::from(byte));
-        } else {
-            // Writing to a string cannot fail.
-            let _ = write!(out, "{mark}{byte:02X}");
-        }
-    }
-    out
 }
 
 #[cfg(test)]

@@ -14,9 +14,9 @@ use std::{
 use mesh::identity::{ServiceId, service_uri};
 use model::{
     Caller, Str,
+    acl::{Access::Write, Resource, Right},
     connect::CaRoots,
     intention::Service,
-    rights::{Access::Write, Resource, Right},
 };
 use parking_lot::{Mutex, MutexGuard};
 use server::{ClusterClient, ReadOptions, RpcError, SignLeaf};

@@ -3,12 +3,12 @@
 
 use model::{
     Caller, HealthCheck, Str, Tenancy,
-    agent::{CheckDefinition, RowId, ServiceDefinition, default_sidecar_checks},
-    catalog::{CONSUL, ReservedCheckId},
-    rights::{
+    acl::{
         Access::{self, Read, Write},
         Required, Resource, Right,
     },
+    agent::{CheckDefinition, RowId, ServiceDefinition, default_sidecar_checks},
+    catalog::{CONSUL, ReservedCheckId},
 };
 use server::RpcError;
 

@@ -11,11 +11,11 @@ use std::{borrow::Cow, net::IpAddr, sync::Arc};
 use agent::Act;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Method};
-use model::{Caller, Str, Tenancy, tolerant::Fields};
+use model::{Caller, Str, Tenancy};
 use serde::Serialize;
 use server::{ClusterClient, Identity, Operate, RpcError};
 use state::{Accepted, Command};
-use syntax::strconv::parse_bool;
+use syntax::{decoder::Fields, strconv::parse_bool};
 
 use crate::{
     api::HttpApi,

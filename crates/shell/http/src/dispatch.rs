@@ -12,7 +12,7 @@ use bytes::Bytes;
 use http::{Method, Request, StatusCode, request::Parts};
 use hyper::body::Body;
 use metrics::Series;
-use model::{Caller, rights::DefaultPolicy};
+use model::{Caller, acl::DefaultPolicy};
 
 use self::audit::ClientAddress;
 use crate::{

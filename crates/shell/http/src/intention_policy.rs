@@ -2,12 +2,12 @@
 
 use agent::Agent;
 use mesh::DefaultPolicy;
-use model::rights;
+use model::acl;
 
 /// `default_intention_policy` if it is set, or else what `acl.default_policy` implies.
 pub(crate) fn of(agent: &Agent) -> DefaultPolicy {
     let (config, acl) = (agent.config(), &agent.first_config().acl);
-    let is_closed = acl.enabled && acl.default_policy == rights::DefaultPolicy::Deny;
+    let is_closed = acl.enabled && acl.default_policy == acl::DefaultPolicy::Deny;
     let policy = config.default_intention_policy;
     policy.map_or(DefaultPolicy::Implied(!is_closed), |policy| DefaultPolicy::Set(policy.allows()))
 }

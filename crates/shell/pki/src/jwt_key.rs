@@ -1,10 +1,10 @@
 //! Verifies what others have signed with keys of their own: JSON web tokens.
 
+use auth::{Jwt, SigningKey};
 use aws_lc_rs::{
     rand::SystemRandom,
     signature::{self, RsaKeyPair, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey},
 };
-use model::acl::login::{Jwt, SigningKey};
 use x509_parser::{
     oid_registry::asn1_rs::FromDer, public_key::PublicKey, x509::SubjectPublicKeyInfo,
 };

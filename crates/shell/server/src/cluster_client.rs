@@ -16,7 +16,7 @@ use std::sync::{Arc, LazyLock};
 
 use model::{
     Caller, Tenancy, Timestamp, TxnError, TxnOperation,
-    rights::{Access, Required, Resource, Right},
+    acl::{Access, Required, Resource, Right},
 };
 use raft::rt;
 use state::{

@@ -14,12 +14,11 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use model::{
     Session, Str, Tenancy,
-    acl::Token,
-    peering::Diagnosis,
-    rights::{
+    acl::{
         Access::{Read, Write},
-        Required, Resource, Right,
+        Required, Resource, Right, Token,
     },
+    peering::Diagnosis,
 };
 use serde::{Deserialize, Serialize};
 use state::{RequestId, Store};

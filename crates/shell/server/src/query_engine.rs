@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use model::{Timestamp, rights::Authorizer};
+use model::{Timestamp, acl::Authorizer};
 use raft::rt;
 use state::{
     Reader,

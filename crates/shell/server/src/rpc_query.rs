@@ -108,7 +108,7 @@ rpc_queries! {
     KvGet: query::KvGet,
     KvList: query::KvList,
     KvListKeys: query::KvListKeys,
-    DiscoveryChain: model::discovery_chain::ChainRequest,
+    DiscoveryChain: model::mesh::discovery_chain::ChainRequest,
     VirtualAddressGet: query::VirtualAddressGet,
     CatalogDump: query::CatalogDump,
     CatalogOverview: query::CatalogOverview,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use model::{
     Session, Str, Tenancy,
-    rights::{Access::Write, Required, Resource, Right},
+    acl::{Access::Write, Required, Resource, Right},
 };
 use raft::{Change, rt};
 use serde::{Deserialize, Serialize};

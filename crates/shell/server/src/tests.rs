@@ -5,10 +5,9 @@ use std::{net::Ipv4Addr, path::Path, time::Duration};
 
 use model::{
     Caller, Secret, Tenancy, Timestamp,
-    acl::{AclSettings, Token},
+    acl::{AclSettings, DefaultPolicy, Token},
     connect::CaSettings,
     peering::PeeringSwitch,
-    rights::DefaultPolicy,
     tenancy::default_name,
 };
 use raft::rt;

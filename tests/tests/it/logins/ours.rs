@@ -1,10 +1,8 @@
 //! Our decisions, from the functions that a server calls after it has verified a signature.
 
+use auth::{Attributes, Binding, Jwt, Method, bind, check_binding_rule};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use model::acl::{
-    AuthMethod, BindingRule,
-    login::{Attributes, Binding, Jwt, Method, bind, check_binding_rule},
-};
+use model::acl::{AuthMethod, BindingRule};
 use serde_json::{Value, json};
 
 use super::{

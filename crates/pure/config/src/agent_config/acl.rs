@@ -1,6 +1,9 @@
 //! `acl`: access control.
 
-use model::{Secret, acl::AclSettings, rights::DefaultPolicy};
+use model::{
+    Secret,
+    acl::{AclSettings, DefaultPolicy},
+};
 
 use crate::error::ConfigError;
 use crate::read::switch;

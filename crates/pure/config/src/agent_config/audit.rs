@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use model::tolerant::{Fields, read_object};
 use serde_json::Value;
-use syntax::hcl::{as_list, as_object};
+use syntax::{
+    decoder::{Fields, read_object},
+    hcl::{as_list, as_object},
+};
 
 use super::logging::LogFile;
 use crate::error::ConfigError;

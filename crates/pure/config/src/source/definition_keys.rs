@@ -1,12 +1,12 @@
 //! The keys inside the services and checks that a text defines: unknown ones are found here, where
 //! it is still known where they stand.
 
-use model::{
-    agent::{CheckDefinition, ServiceDefinition},
-    tolerant::{Problem, problems},
-};
+use model::agent::{CheckDefinition, ServiceDefinition};
 use serde_json::Value;
-use syntax::hcl::{Places, Position};
+use syntax::{
+    decoder::{Problem, problems},
+    hcl::{Places, Position},
+};
 
 use super::{KeyProblem, join};
 use crate::key::Key;

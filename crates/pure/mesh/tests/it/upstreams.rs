@@ -1,7 +1,7 @@
 //! Upstreams in a plan: what ACLs hide, prepared queries, Unix sockets, and warnings.
 
 use mesh::{Bind, NoPlan, Obstacle, Plan};
-use model::rights::{Authorizer, DefaultPolicy, Rules};
+use model::acl::{Authorizer, DefaultPolicy, Rules};
 use serde_json::{Value, json};
 use state::Reader;
 

@@ -4,10 +4,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use syntax::duration::GoDuration;
+use syntax::{decoder::is_spelling_of, duration::GoDuration};
 
 use super::{InvalidObject, SHORTEST_TOKEN_TTL, name::is_method, place::object, token::REDACTED};
-use crate::{Str, shape, stored_times::duration_text, tolerant::is_spelling_of};
+use crate::{Str, shape, stored_times::duration_text};
 
 object! {
     /// A way to log in.

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::Tenancy;
 
-pub use crate::rights::ANONYMOUS as ANONYMOUS_ACCESSOR;
+pub use crate::acl::ANONYMOUS as ANONYMOUS_ACCESSOR;
 
 /// The secret of that token.
 pub const ANONYMOUS_SECRET: &str = "anonymous";

@@ -1,6 +1,7 @@
 //! Digests: of an object's content, so that two copies can be compared, and of secrets, so that
 //! they can be looked up without standing in a key.
 
+use hmac::{Hmac, Mac as _};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -24,34 +25,20 @@ impl ContentHash {
 
     /// The digest in hex.
     pub(super) fn to_hex(&self) -> String {
-        hex(&self.0)
+        hex::encode(&self.0)
     }
 }
 
 /// SHA-256 of a secret in hex. It leads to the secret's row, and nothing leads from it to the
 /// secret.
 pub fn fingerprint(secret: &str) -> Str {
-    hex(&Sha256::digest(secret)).into()
+    hex::encode(Sha256::digest(secret)).into()
 }
 
 /// HMAC with SHA-256 (RFC 2104).
 pub fn hmac(key: &[u8], text: &[u8]) -> [u8; 32] {
-    const BLOCK: usize = 64;
-    let digest = Sha256::digest(key);
-    let key = if key.len() > BLOCK { &digest[..] } else { key };
-    let padded = |pad: u8| -> Vec<u8> {
-        let padding = std::iter::repeat_n(0, BLOCK - key.len());
-        key.iter().copied().chain(padding).map(|byte| byte ^ pad).collect()
-    };
-    let inner = Sha256::new().chain_update(padded(0x36)).chain_update(text).finalize();
-    Sha256::new().chain_update(padded(0x5c)).chain_update(inner).finalize().into()
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    // Without `format!`: each request with a token comes here.
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let halves = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
-    halves.map(|half| char::from(DIGITS[usize::from(half)])).collect()
+    let mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC accepts keys of any length");
+    mac.chain_update(text).finalize().into_bytes().into()
 }
 
 #[cfg(test)]
@@ -73,9 +60,12 @@ mod tests {
     /// RFC 4231, test cases 2 and 6.
     #[test]
     fn hmac_is_that_of_the_rfc() {
-        let short = hex(&hmac(b"Jefe", b"what do ya want for nothing?"));
+        let short = hex::encode(hmac(b"Jefe", b"what do ya want for nothing?"));
         assert_eq!(short, "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843");
         let long = hmac(&[0xaa; 131], b"Test Using Larger Than Block-Size Key - Hash Key First");
-        assert_eq!(hex(&long), "60e431591ee0b67f0d8a26aacbf5b77f8e0bc6213728c5140546040f0ee37f54");
+        assert_eq!(
+            hex::encode(long),
+            "60e431591ee0b67f0d8a26aacbf5b77f8e0bc6213728c5140546040f0ee37f54"
+        );
     }
 }

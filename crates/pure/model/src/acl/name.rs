@@ -26,7 +26,7 @@ fn is_word(name: &str, longest: usize) -> bool {
 }
 
 /// Whether a role can have this name.
-pub(super) fn is_role(name: &str) -> bool {
+pub fn is_role(name: &str) -> bool {
     is_word(name, 256)
 }
 
@@ -36,7 +36,7 @@ pub(super) fn is_method(name: &str) -> bool {
 }
 
 /// Whether an identity of a service or a node can have this name.
-pub(super) fn is_identity(name: &str) -> bool {
+pub fn is_identity(name: &str) -> bool {
     let is_end = |byte: Option<u8>| byte.is_some_and(|byte| byte.is_ascii_alphanumeric());
     is_word(name, 256)
         && !name.bytes().any(|byte| byte.is_ascii_uppercase())
@@ -48,7 +48,7 @@ pub(super) fn is_identity(name: &str) -> bool {
 ///
 /// # Errors
 /// The official reason.
-pub(super) fn check_policy(name: &str) -> Result<(), InvalidObject> {
+pub fn check_policy(name: &str) -> Result<(), InvalidObject> {
     let invalid =
         |reason: &str| InvalidObject::because(format!("Invalid Policy: invalid Name. {reason}"));
     if name.is_empty() {

@@ -3,7 +3,7 @@
 use super::{InvalidObject, RESERVED_IDS, digest::ContentHash, name::check_policy, place::object};
 use crate::{
     Str, Tenancy,
-    rights::{Rules, RulesError},
+    acl::{Rules, RulesError},
     shown,
 };
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::rights::quoted_label;
+use super::authorization::quoted_label;
 
 /// One rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

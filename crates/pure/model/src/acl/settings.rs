@@ -1,6 +1,6 @@
 //! What servers are configured with about access control.
 
-use crate::{Secret, rights::DefaultPolicy};
+use crate::{Secret, acl::DefaultPolicy};
 
 /// `acl`: the part that servers need.
 #[derive(Clone, Debug, PartialEq, Eq)]

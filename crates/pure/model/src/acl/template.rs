@@ -9,7 +9,7 @@ use super::{
     policy::holds_in,
     rule_text::{self, RuleLine},
 };
-use crate::{Str, Tenancy, rights::Rules};
+use crate::{Str, Tenancy, acl::Rules};
 
 /// A built-in template.
 #[derive(Debug)]

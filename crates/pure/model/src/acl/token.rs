@@ -18,7 +18,7 @@ pub const SHORTEST_TOKEN_TTL: GoDuration = GoDuration::from_secs(60);
 pub const LONGEST_TOKEN_TTL: GoDuration = GoDuration(i64::MAX);
 
 /// Maximum length of a token's name, in characters.
-pub(super) const MAX_TOKEN_NAME: usize = 256;
+pub const MAX_TOKEN_NAME: usize = 256;
 
 /// A token. Its JSON is made by whoever knows that the secret may be seen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use syntax::duration::GoDuration;
-
-use crate::{
-    Secret, Str,
-    tolerant::{Fields, Problem, decode},
+use syntax::{
+    decoder::{Fields, Problem, decode},
+    duration::GoDuration,
 };
+
+use crate::{Secret, Str};
 
 /// What a user says of a check. Every field may be empty or zero; [`CheckDefinition::validate`]
 /// says what must not be, [`CheckDefinition::kind`] what the fields mean together.

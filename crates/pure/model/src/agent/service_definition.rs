@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use syntax::decoder::{Fields, Problem, decode};
 
 use super::CheckDefinition;
 use crate::{
     Nullable, Secret, Str,
     catalog::{ConnectProxy, Locality, ServiceAddress, ServicePort},
-    tolerant::{Fields, Problem, decode},
 };
 
 /// What a user says of a service instance.

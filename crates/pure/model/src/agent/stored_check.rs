@@ -2,10 +2,12 @@
 //! build's files, so that its data directories can be read.
 
 use serde_json::{Map, Value};
-use syntax::duration::GoDuration;
+use syntax::{
+    decoder::{Fields, Problem},
+    duration::GoDuration,
+};
 
 use super::CheckDefinition;
-use crate::tolerant::{Fields, Problem};
 
 impl CheckDefinition {
     /// The definition as JSON, durations in nanoseconds, empty fields left out. **Secrets in header

@@ -1,8 +1,9 @@
 //! Where a node or an instance runs.
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::Fields;
 
-use crate::{Str, tolerant::Fields};
+use crate::Str;
 
 /// A region and a zone within it, in the words of whoever runs the machines.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::Fields;
 
-use crate::{Str, tolerant::Fields};
+use crate::Str;
 
 /// One entry of `Ports`.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -1,11 +1,12 @@
 //! Reading a proxy's settings in any official spelling, of an agent's definition or of a catalog
 //! registration.
 
+use syntax::decoder::Fields;
+
 use super::{
     AccessLogs, ConnectProxy, EnvoyExtension, Expose, ExposePath, MeshGatewayMode,
     TransparentProxy, Upstream,
 };
-use crate::tolerant::Fields;
 
 impl ConnectProxy {
     /// Reads `Proxy`. Nothing is filled in.

@@ -2,8 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use syntax::decoder::Fields;
 
-use crate::{Str, shape, tolerant::Fields};
+use crate::{Str, shape};
 
 /// How proxies capture the traffic of their service.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::Fields;
 
 use super::{
     Locality,
     ports::{ServicePort, port_or_default},
     proxy::{Connect, ConnectProxy},
 };
-use crate::{Nullable, Str, shape, tolerant::Fields};
+use crate::{Nullable, Str, shape};
 
 /// The name of the service that every server is an instance of.
 pub const CONSUL: &str = "consul";

@@ -1,8 +1,9 @@
 //! Where an entry lives.
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::Fields;
 
-use crate::{Str, Tenancy, shape, tenancy::default_name, tolerant::Fields};
+use crate::{Str, Tenancy, shape, tenancy::default_name};
 
 /// Partition and namespace of an entry. Each is printed only when it is not `default`, as community
 /// builds print none. As read from a body each may be empty, which means that of the request.

@@ -1,10 +1,9 @@
 //! Extensions that patch what a proxy is told, named in `proxy-defaults` and `service-defaults`.
 
+use syntax::decoder::{Fields, Problem};
+
 use super::reading::{flag, opaque};
-use crate::{
-    catalog::EnvoyExtension,
-    tolerant::{Fields, Problem},
-};
+use crate::catalog::EnvoyExtension;
 
 const BUILT_IN: [&str; 6] = [
     "builtin/aws/lambda",

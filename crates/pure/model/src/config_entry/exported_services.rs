@@ -3,16 +3,13 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::{Fields, Problem};
 
 use super::{
     EntryTenancy, InvalidEntry, read_tail,
     refusal::{check_meta, refuse},
 };
-use crate::{
-    Str, shape,
-    tenancy::DEFAULT,
-    tolerant::{Fields, Problem},
-};
+use crate::{Str, shape, tenancy::DEFAULT};
 
 /// The exports of one partition; the entry's name is the partition's, so there is one for each.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

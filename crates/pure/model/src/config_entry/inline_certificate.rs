@@ -4,13 +4,14 @@ use std::fmt;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
+use syntax::decoder::Fields;
 
 use super::{
     InvalidEntry,
     refusal::{check_meta, refuse},
     settings::{Setting, entry},
 };
-use crate::{Str, tolerant::Fields};
+use crate::Str;
 
 entry! {
     /// One certificate.

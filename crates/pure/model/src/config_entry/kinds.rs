@@ -1,6 +1,7 @@
 //! The kinds of config entries, one row each. What all kinds have in common follows from the rows.
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::{Fields, Problem};
 
 use super::{
     ApiGateway, EntryTenancy, ExportedServices, FileSystemCertificate, HttpRoute, IngressGateway,
@@ -8,11 +9,7 @@ use super::{
     ServiceIntentions, ServiceResolver, ServiceRouter, ServiceSplitter, TcpRoute,
     TerminatingGateway,
 };
-use crate::{
-    Indexed, Str,
-    rights::Resource,
-    tolerant::{Fields, Problem},
-};
+use crate::{Indexed, Str, acl::Resource};
 
 /// The settings of one kind of entries.
 pub trait EntryKind: Sized {

@@ -11,11 +11,10 @@ pub use http::{MeshDirectionalHttp, MeshHttp, RequestNormalization};
 pub(super) use tls::tls_problem;
 pub use tls::{MeshDirectionalTls, MeshTls};
 
+use syntax::decoder::{Fields, Problem};
+
 use super::{EntryKind, EntryTenancy, InvalidEntry, read_tail, reading::flag, refusal::check_meta};
-use crate::{
-    Str, shape,
-    tolerant::{Fields, Problem},
-};
+use crate::{Str, shape};
 
 /// Settings of the mesh.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,8 +6,7 @@
 use std::borrow::Cow;
 
 use serde_json::Value;
-
-use crate::tolerant::{Problem, is_spelling_of, is_zero_value};
+use syntax::decoder::{Problem, is_spelling_of, is_zero_value};
 
 /// The kinds of that client that are not supported.
 pub(super) const NEWER_KINDS: [&str; 1] = ["rate-limit"];

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use syntax::decoder::{Fields, Problem};
 
 use super::{
     EntryTenancy, InvalidEntry,
@@ -17,7 +18,6 @@ use super::{
 use crate::{
     Str,
     catalog::{AccessLogs, EnvoyExtension},
-    tolerant::{Fields, Problem},
 };
 
 /// The only name of such an entry.

@@ -1,12 +1,12 @@
 //! Settings of proxies that `proxy-defaults` and `service-defaults` share.
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::Fields;
 
 use super::refusal::{InvalidEntry, refuse};
 use crate::{
     Str,
     catalog::{AccessLogs, Expose, MeshGatewayMode, TransparentProxy},
-    tolerant::Fields,
 };
 
 const PERMISSIVE: &str = "permissive";

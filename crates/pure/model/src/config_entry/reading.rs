@@ -1,14 +1,12 @@
-//! Reading what the cursor of [`crate::tolerant`] has no word for: maps with free keys, opaque
+//! Reading what the cursor of [`syntax::decoder`] has no word for: maps with free keys, opaque
 //! objects, numbers that may be absent.
 
 use std::{collections::BTreeMap, str::FromStr};
 
 use serde_json::{Map, Value};
+use syntax::decoder::{Fields, Problem, read_object};
 
-use crate::{
-    Str, Timestamp,
-    tolerant::{Fields, Problem, read_object},
-};
+use crate::{Str, Timestamp};
 
 /// A map from the user's own keys to objects. Problems go to `more`, since a cursor walks keys that
 /// it knows.

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     Str, Tenancy,
-    rights::{Access, Names, Required, Resource, Right},
+    acl::{Access, Names, Required, Resource, Right},
 };
 
 /// Kinds without a noun of that name here.

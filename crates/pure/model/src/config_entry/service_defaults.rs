@@ -12,6 +12,11 @@ pub use destination::Destination;
 pub use rate_limits::{InstanceRateLimits, RateLimits, RouteRateLimits};
 pub use upstream::{PassiveHealthCheck, UpstreamConfiguration, UpstreamLimits, UpstreamSettings};
 
+use syntax::{
+    decoder::{Fields, Problem},
+    whitespace,
+};
+
 use super::{
     EntryTenancy, InvalidEntry,
     envoy_extension::{extension_problems, read_extensions},
@@ -19,12 +24,7 @@ use super::{
     read_tail,
     refusal::{meta_problems, refuse, refuse_all},
 };
-use crate::{
-    Str,
-    catalog::EnvoyExtension,
-    shape, stray_space,
-    tolerant::{Fields, Problem},
-};
+use crate::{Str, catalog::EnvoyExtension, shape};
 
 /// Whether single requests can be told apart in a protocol.
 pub fn is_http_like(protocol: &str) -> bool {
@@ -123,7 +123,7 @@ impl ServiceDefaults {
             problems.push(format!("invalid value for balance_inbound_connections: {given}"));
         }
         if !matches!(&*self.protocol, "" | "http" | "http2" | "grpc" | "tcp") {
-            let note = stray_space::note(&self.protocol);
+            let note = whitespace::note(&self.protocol);
             problems.push(format!("invalid value for protocol: {}{note}", self.protocol));
         }
         if self.upstream_config.is_some() && self.destination.is_some() {

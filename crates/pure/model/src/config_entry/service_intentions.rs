@@ -16,14 +16,13 @@ pub(super) use permission::METHODS;
 pub use permission::{HeaderPermission, HttpPermission, Permission};
 pub use source::{Action, Source};
 
+use syntax::decoder::{Fields, Problem};
+
 use super::{
     EntryTenancy, InvalidEntry, read_tail,
     refusal::{check_meta, refuse},
 };
-use crate::{
-    Str,
-    tolerant::{Fields, Problem},
-};
+use crate::Str;
 
 /// The intentions of one destination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

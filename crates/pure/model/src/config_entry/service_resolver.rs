@@ -19,16 +19,14 @@ pub use policy::{FailoverPolicy, PrioritizeByLocality};
 pub use redirect::Redirect;
 pub use subset::Subset;
 
+use syntax::decoder::{Fields, Problem};
+
 use super::{
     EntryTenancy, InvalidEntry, read_tail,
     reading::members,
     refusal::{check_meta, refuse},
 };
-use crate::{
-    Str, shape,
-    stored_times::duration_text,
-    tolerant::{Fields, Problem},
-};
+use crate::{Str, shape, stored_times::duration_text};
 
 /// How one service is resolved.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use syntax::duration::GoDuration;
+use syntax::{decoder::Fields, duration::GoDuration};
 
 use super::PassiveHealthCheck;
-use crate::{Nullable, Str, tolerant::Fields};
+use crate::{Nullable, Str};
 
 /// What a setting can be, and how it is read from under its official name.
 pub(super) trait Setting {
@@ -83,7 +83,7 @@ macro_rules! settings {
         )*}
 
         impl $crate::config_entry::settings::Part for $name {
-            fn parts(fields: &mut $crate::tolerant::Fields<'_, '_>) -> Self {
+            fn parts(fields: &mut syntax::decoder::Fields<'_, '_>) -> Self {
                 // An object without settings has no use for the cursor.
                 let _ = &fields;
                 Self {$(
@@ -93,7 +93,7 @@ macro_rules! settings {
         }
 
         impl $crate::config_entry::settings::Setting for $name {
-            fn read(fields: &mut $crate::tolerant::Fields<'_, '_>, name: &'static str) -> Self {
+            fn read(fields: &mut syntax::decoder::Fields<'_, '_>, name: &'static str) -> Self {
                 let read = <Self as $crate::config_entry::settings::Part>::parts;
                 fields.nested(name, read).unwrap_or_default()
             }
@@ -135,8 +135,8 @@ macro_rules! entry {
 
         impl $name {
             pub(super) fn read(
-                fields: &mut $crate::tolerant::Fields<'_, '_>,
-                _: &mut Vec<$crate::tolerant::Problem>,
+                fields: &mut syntax::decoder::Fields<'_, '_>,
+                _: &mut Vec<syntax::decoder::Problem>,
             ) -> Self {
                 Self {
                     name: fields.text("Name"),

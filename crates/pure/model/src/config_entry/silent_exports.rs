@@ -4,7 +4,7 @@
 use syntax::spelling::proposal;
 
 use super::ExportedServices;
-use crate::{catalog::CONSUL, peering::validate_name, shown::shown};
+use crate::{catalog::CONSUL, peering::validate_name, shown};
 
 /// How many warnings one entry gets at most; they travel in headers.
 const MOST: usize = 10;

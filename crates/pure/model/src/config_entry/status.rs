@@ -2,11 +2,10 @@
 //! is ignored.
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::Fields;
 
 use super::{ConfigEntry, ResourceReference, settings::Setting};
-use crate::{
-    Str, Timestamp, shape::null_when_empty_list, stored_times::optional_time_text, tolerant::Fields,
-};
+use crate::{Str, Timestamp, shape::null_when_empty_list, stored_times::optional_time_text};
 
 /// What became of an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]

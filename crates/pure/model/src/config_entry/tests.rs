@@ -195,3 +195,9 @@ fn meta_has_limits_in_every_kind() {
     let text = refusal(json!({"Kind": "mesh", "Meta": many}));
     assert!(text.contains("\t* Meta exceeds maximum element count 64\n"), "{text}");
 }
+
+#[test]
+fn a_refused_kind_is_told_its_space() {
+    let refused = ConfigEntry::decode(&json!({"Kind": "mesh "})).unwrap_err();
+    assert!(refused.to_string().contains("(with a space at its"), "{refused}");
+}

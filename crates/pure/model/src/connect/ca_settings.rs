@@ -5,13 +5,12 @@ use std::{collections::BTreeMap, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use syntax::duration::GoDuration;
-
-use crate::{
-    Secret, Str,
-    stored_times::duration_text,
-    tolerant::{Fields, Problem, read_object},
+use syntax::{
+    decoder::{Fields, Problem, read_object},
+    duration::GoDuration,
 };
+
+use crate::{Secret, Str, stored_times::duration_text};
 
 /// Shown in place of the operator's own private key. When it is sent back, the stored key is kept.
 pub const KEPT_KEY: &str = "(kept)";

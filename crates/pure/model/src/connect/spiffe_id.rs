@@ -1,5 +1,7 @@
 //! SPIFFE ids: the URIs by which certificates of the mesh name their holders.
 
+use percent_encoding::percent_decode_str;
+
 use crate::{Str, tenancy::DEFAULT};
 
 /// Whom a certificate's URI names.
@@ -67,17 +69,12 @@ impl SpiffeId {
 
 /// Percent-decodes one part of a path.
 fn decoded(part: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(part.len());
-    let mut rest = part.bytes();
-    while let Some(byte) = rest.next() {
-        if byte != b'%' {
-            bytes.push(byte);
-            continue;
-        }
-        let mut digit = || char::from(rest.next()?).to_digit(16);
-        bytes.push(u8::try_from(digit()? * 16 + digit()?).ok()?);
+    // `percent_decode_str` passes malformed escapes through; Consul rejects them.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !part.split('%').skip(1).all(is_escape) {
+        return None;
     }
-    String::from_utf8(bytes).ok()
+    Some(percent_decode_str(part).decode_utf8().ok()?.into_owned())
 }
 
 #[cfg(test)]

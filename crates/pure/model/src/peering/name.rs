@@ -1,7 +1,7 @@
 //! Names of peerings: DNS labels in lower case.
 
 use crate::label::is_label;
-use crate::shown::shown;
+use crate::shown;
 
 /// A name that is no lower-case DNS label of at most 63 bytes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

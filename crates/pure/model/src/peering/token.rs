@@ -3,12 +3,9 @@
 use base64::{DecodeError, Engine, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use syntax::decoder::{Fields, is_spelling_of};
 
-use crate::{
-    Secret,
-    shown::shown,
-    tolerant::{Fields, is_spelling_of},
-};
+use crate::{Secret, shown};
 
 /// A token's content. The secret is written only by [`PeeringToken::encode`].
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -154,7 +151,7 @@ impl PeeringToken {
             }),
         };
         let wrong =
-            problems.iter().find(|p| !matches!(p, crate::tolerant::Problem::Unknown { .. }));
+            problems.iter().find(|p| !matches!(p, syntax::decoder::Problem::Unknown { .. }));
         match wrong {
             Some(problem) => Err(TokenError::Json(problem.to_string())),
             None => Ok(token),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::{ConfigEntry, Indexed, Str, Tenancy, config_graph};
+use model::{ConfigEntry, Indexed, Str, Tenancy, mesh::config_graph};
 
 use super::{Transaction, cas_holds, put_row::Written};
 use crate::{Key, Refusal, Reply, apply_version::GATEWAYS, keys::config_key};

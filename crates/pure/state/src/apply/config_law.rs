@@ -3,8 +3,10 @@
 use model::{
     ConfigEntry, Str, Tenancy,
     config_entry::{ChainBudget, Entries, InvalidEntry},
-    config_graph::{Links, check_change, check_ingress},
-    discovery_chain::ServiceId,
+    mesh::{
+        config_graph::{Links, check_change, check_ingress},
+        discovery_chain::ServiceId,
+    },
 };
 
 use super::Transaction;

@@ -9,9 +9,8 @@ use model::{
         PeeredName, ServiceAddress, ServiceName, TERMINATING_GATEWAY, VIRTUAL_ADDRESS,
         VirtualAddress,
     },
-    config_graph::Links,
-    discovery_chain::ServiceId,
     gateway_service::{ANY_SERVICE, behind_gateway},
+    mesh::{config_graph::Links, discovery_chain::ServiceId},
     tenancy::ALL_NAMESPACES,
 };
 

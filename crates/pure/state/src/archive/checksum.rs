@@ -19,7 +19,7 @@ impl Checksum {
 
     /// As `sha256sum` prints it.
     pub(super) fn hex(self) -> String {
-        self.hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(self.hash.finalize())
     }
 }
 

@@ -1,12 +1,15 @@
 //! As much of the format `tar` (POSIX.1-1988, `ustar`) as archives need: files one after another.
+//!
+//! The `tar` crate encodes and decodes headers. Its `Archive` is not used, because an entry borrows
+//! it and so cannot be returned as an owned reader, and because it accepts a stream that lacks the
+//! end marker. Its `Builder` pulls content from a reader, but the store needs a writer.
 
 use std::io::{self, Read, Write};
 
+use tar::{EntryType, Header};
+
 /// The unit of the format, in bytes.
 const BLOCK: usize = 512;
-/// Marks a size that is written in binary (an extension of GNU tar), as it has more than the eleven
-/// octal digits that fit: 8 GiB or more.
-const BINARY_SIZE: u8 = 0x80;
 
 /// What stands before a member.
 pub(super) struct Head {
@@ -23,19 +26,13 @@ pub(super) fn next(from: &mut impl Read) -> io::Result<Option<Head>> {
     if block == [0; BLOCK] {
         return Ok(None);
     }
-    let text = |field: &[u8]| {
-        let end = field.iter().position(|byte| *byte == 0).unwrap_or(field.len());
-        String::from_utf8_lossy(&field[..end]).trim().to_owned()
-    };
-    let size = match block[124] {
-        BINARY_SIZE => Ok(block[128..136].iter().fold(0, |all, byte| all << 8 | u64::from(*byte))),
-        _ => u64::from_str_radix(&text(&block[124..136]), 8),
-    };
+    let header = Header::from_byte_slice(&block);
+    let name = header.as_old().name.split(|byte| *byte == 0).next().unwrap_or_default();
     Ok(Some(Head {
         // Those who pack one by hand get a member for the folder, and names that begin with it.
-        name: text(&block[..100]).trim_start_matches("./").to_owned(),
-        size: size.map_err(|_| io::Error::from(io::ErrorKind::InvalidData))?,
-        is_file: matches!(block[156], 0 | b'0'),
+        name: String::from_utf8_lossy(name).trim().trim_start_matches("./").to_owned(),
+        size: header.entry_size().map_err(|_| io::Error::from(io::ErrorKind::InvalidData))?,
+        is_file: header.entry_type().is_file(),
     }))
 }
 
@@ -66,26 +63,17 @@ pub(super) fn write(to: &mut impl Write, name: &str, content: &[u8]) -> io::Resu
 
 /// Writes the head of a member. Its content follows, and then [`end`].
 pub(super) fn begin(to: &mut impl Write, name: &str, size: u64) -> io::Result<()> {
-    let mut head = [0; BLOCK];
-    let mut put = |at: usize, text: &[u8]| head[at..at + text.len()].copy_from_slice(text);
-    put(0, name.as_bytes());
-    put(100, b"0000600\0");
-    put(108, b"0000000\0");
-    put(116, b"0000000\0");
-    if size < 1 << 33 {
-        put(124, format!("{size:011o}\0").as_bytes());
-    } else {
-        put(124, &[BINARY_SIZE]);
-        put(128, &size.to_be_bytes());
-    }
-    put(136, b"00000000000\0");
-    // The sum counts its own place as spaces.
-    put(148, b"        ");
-    put(156, b"0");
-    put(257, b"ustar\x0000");
-    let sum: u32 = head.iter().map(|byte| u32::from(*byte)).sum();
-    head[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
-    to.write_all(&head)
+    let mut header = Header::new_ustar();
+    // `set_path` would normalize the name.
+    header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
+    header.set_entry_type(EntryType::Regular);
+    header.set_mode(0o600);
+    header.set_uid(0);
+    header.set_gid(0);
+    // From 8 GiB on, this uses GNU tar's binary encoding.
+    header.set_size(size);
+    header.set_cksum();
+    to.write_all(header.as_bytes())
 }
 
 /// Pads a member.

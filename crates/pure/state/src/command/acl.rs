@@ -3,8 +3,7 @@
 
 use model::{
     Str, Tenancy,
-    acl::{AuthMethod, BindingRule, Policy, Role, Token},
-    rights::{Access::Write, Required, Resource, Right},
+    acl::{Access::Write, AuthMethod, BindingRule, Policy, Required, Resource, Right, Role, Token},
 };
 use serde::{Deserialize, Serialize};
 

@@ -163,7 +163,7 @@ fn a_peer_is_asked_when_nothing_is_found_here_and_first_one_that_is_well() {
 
 #[test]
 fn what_a_caller_may_not_see_is_not_found() {
-    use model::rights::{Authorizer, DefaultPolicy, Rules};
+    use model::acl::{Authorizer, DefaultPolicy, Rules};
     let mut store = Store::default();
     register(&mut store, "a", "", "passing", &json!({}));
     prepare(&mut store, "web", json!({}));

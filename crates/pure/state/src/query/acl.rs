@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use model::{
     Str, Tenancy,
-    acl::{AuthMethod, BindingRule, Policy, Role, Token, fingerprint},
-    rights::{
+    acl::{
         Access::{self, Read, Write},
-        Names, Required, Resource, Right,
+        AuthMethod, BindingRule, Names, Policy, Required, Resource, Right, Role, Token,
+        fingerprint,
     },
 };
 use serde::{Deserialize, Serialize};

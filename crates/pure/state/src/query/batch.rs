@@ -1,7 +1,7 @@
 //! Tuples, vectors and options of queries. All parts read the same version of the store. The caller
 //! needs the permissions of every part, and each part is filtered by its own rule.
 
-use model::rights::Required;
+use model::acl::Required;
 
 use super::{KeyListPolicy, LeaderView, Query};
 use crate::Reader;

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use model::{
     CheckServiceNode, HealthCheck, Node, NodeService, Scope, Str, Tenancy,
-    rights::{Access::Read, Required, Resource, Right},
+    acl::{Access::Read, Required, Resource, Right},
     tenancy::ALL_NAMESPACES,
 };
 use serde::{Deserialize, Serialize};

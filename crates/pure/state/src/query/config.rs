@@ -4,12 +4,12 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
     ConfigEntry, Scope, ServiceExport, Str, Tenancy,
-    config_entry::{EntryKind, ServiceIntentions, rights::to_read as to_read_entry},
-    intention::Service,
-    rights::{
+    acl::{
         Access::{Read, Write},
         Required, Resource, Right,
     },
+    config_entry::{EntryKind, ServiceIntentions, rights::to_read as to_read_entry},
+    intention::Service,
     tenancy::ALL_NAMESPACES,
 };
 use serde::{Deserialize, Serialize};

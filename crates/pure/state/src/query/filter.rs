@@ -2,7 +2,7 @@
 
 use model::{
     Caller,
-    rights::{Authorizer, Required},
+    acl::{Authorizer, Required},
 };
 
 use super::{AclVisible, StoreQuery};

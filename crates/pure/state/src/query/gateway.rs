@@ -4,11 +4,11 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use model::{
     CheckServiceNode, ConfigEntry, GatewayService, Scope, Str, Tenancy,
+    acl::{Access::Read, Required, Resource, Right},
     catalog::{CONSUL, INGRESS_GATEWAY, ServiceName, TERMINATING_GATEWAY},
     config_entry::Entries,
-    discovery_chain::{ServiceId, protocol},
     gateway_service::{ANY_SERVICE, behind_gateway},
-    rights::{Access::Read, Required, Resource, Right},
+    mesh::discovery_chain::{ServiceId, protocol},
 };
 use serde::{Deserialize, Serialize};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{
     KvEntry, Str, Tenancy,
-    rights::{
+    acl::{
         Access::{List, Read},
         Required, Resource, Right,
     },

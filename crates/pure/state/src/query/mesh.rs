@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use model::{
     CheckServiceNode, ConfigEntry, NodeService, Scope, Str, Tenancy,
+    acl::{Access::Read, Required, Resource, Right},
     catalog::VirtualAddress,
-    central_config::merged,
     config_entry::Entries,
-    discovery_chain::{Chain, ChainRequest, NoChain, ServiceId},
-    rights::{Access::Read, Required, Resource, Right},
+    mesh::{
+        central_config::merged,
+        discovery_chain::{Chain, ChainRequest, NoChain, ServiceId},
+    },
 };
 use serde::{Deserialize, Serialize};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{
     CheckServiceNode, HealthCheck, Node, Scope, Str, Tenancy,
-    rights::{Access::Read, Required, Resource, Right},
+    acl::{Access::Read, Required, Resource, Right},
 };
 use serde::{Deserialize, Serialize};
 

@@ -4,12 +4,12 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
     QualifiedName, Scope, Str, Tenancy,
-    connect::{CaConfiguration, CaRoots, CaState},
-    peering::{PeeringSecrets, StoredPeering, TrustBundle},
-    rights::{
+    acl::{
         Access::{Read, Write},
         Required, Resource, Right,
     },
+    connect::{CaConfiguration, CaRoots, CaState},
+    peering::{PeeringSecrets, StoredPeering, TrustBundle},
     tenancy::ALL_PARTITIONS,
 };
 use serde::{Deserialize, Serialize};

@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use model::{
     PreparedQuery, Secret, Str, Tenancy,
-    acl::is_uuid,
-    prepared_query::TemplateError,
-    rights::{
+    acl::{
         Access::{Read, Write},
-        Names, Required, Resource, Right,
+        Names, Required, Resource, Right, is_uuid,
     },
+    prepared_query::TemplateError,
 };
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::{Session, Str, Tenancy, rights::Required};
+use model::{Session, Str, Tenancy, acl::Required};
 use serde::{Deserialize, Serialize};
 
 use super::{AclVisible, Filter, KeyListPolicy, StoreQuery};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{
     Namespace, Partition, Str, Tenancy,
-    rights::{Access::Read, Required, Resource, Right},
+    acl::{Access::Read, Required, Resource, Right},
     tenancy::DEFAULT,
 };
 use serde::{Deserialize, Serialize};

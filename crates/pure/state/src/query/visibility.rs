@@ -5,7 +5,7 @@ use std::sync::Arc;
 use model::{
     CheckServiceNode, HealthCheck, KvEntry, Node, NodeCoordinate, NodeService, Scope, Session, Str,
     Tenancy, TxnResult,
-    rights::{Access::Read, Authorizer, Names, Resource, Right},
+    acl::{Access::Read, Authorizer, Names, Resource, Right},
 };
 
 /// A row that is returned only to tokens that may read it.

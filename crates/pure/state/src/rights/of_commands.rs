@@ -3,9 +3,9 @@
 use model::{
     HealthCheck, Namespace, NodeCoordinate, NodeService, PreparedQuery, Scope, ServiceExport, Str,
     Tenancy,
+    acl::{Access::Write, Required, Resource, Right},
     catalog::{Deregistration, Registration, ReservedCheckId},
     config_entry::rights::{to_delete, to_write},
-    rights::{Access::Write, Required, Resource, Right},
     tenancy::DEFAULT,
 };
 

@@ -2,7 +2,7 @@
 
 use model::{
     Scope, TxnOperation, TxnResult,
-    rights::{
+    acl::{
         Access::{Read, Write},
         Authorizer, Required, Resource, Right,
     },

@@ -2,8 +2,8 @@
 
 use model::{
     Caller, HealthCheck, Namespace, Node, NodeService, Scope, Str, Tenancy, TxnOperation,
+    acl::{Authorizer, DefaultPolicy, Names, Resource, Right, Rules},
     catalog::{Deregistration, Registration},
-    rights::{Authorizer, DefaultPolicy, Names, Resource, Right, Rules},
     txn::{CatalogVerb, KvVerb},
 };
 use serde_json::json;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use Senders::{Everybody, Servers, With};
 use model::{
     Caller, Tenancy,
-    rights::{Authorizer, DefaultPolicy, Rules},
+    acl::{Authorizer, DefaultPolicy, Rules},
 };
 use serde_json::json;
 use state::{AclCommand, Command, Store};

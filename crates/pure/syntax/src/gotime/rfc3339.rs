@@ -1,7 +1,7 @@
 //! Reads RFC 3339, as strictly as Go does: capital `T` and `Z`, seconds always, no leap seconds.
 
 use super::{GoTime, TimeError, calendar};
-use calendar::{Civil, SECONDS_PER_DAY, days_in_month};
+use calendar::SECONDS_PER_DAY;
 
 /// Reads `2026-11-22T21:06:24.558750372Z` or the same with an offset such as `+01:00`.
 ///
@@ -14,7 +14,9 @@ pub(super) fn parse(text: &str) -> Result<GoTime, TimeError> {
 
 /// The numbers as they stand in the text.
 struct Fields {
-    date: Civil,
+    year: i64,
+    month: i64,
+    day: i64,
     hour: i64,
     minute: i64,
     second: i64,
@@ -28,7 +30,9 @@ impl Fields {
     fn read(text: &str) -> Option<Self> {
         let mut reader = Reader { rest: text.as_bytes() };
         let mut fields = Self {
-            date: Civil { year: reader.number(4)?, month: 0, day: 0 },
+            year: reader.number(4)?,
+            month: 0,
+            day: 0,
             hour: 0,
             minute: 0,
             second: 0,
@@ -37,8 +41,8 @@ impl Fields {
             offset_hours: 0,
             offset_minutes: 0,
         };
-        fields.date.month = reader.after(b'-')?.number(2)?;
-        fields.date.day = reader.after(b'-')?.number(2)?;
+        fields.month = reader.after(b'-')?.number(2)?;
+        fields.day = reader.after(b'-')?.number(2)?;
         fields.hour = reader.after(b'T')?.number(2)?;
         fields.minute = reader.after(b':')?.number(2)?;
         fields.second = reader.after(b':')?.number(2)?;
@@ -60,10 +64,8 @@ impl Fields {
     }
 
     fn instant(&self) -> Result<GoTime, &'static str> {
-        let Civil { year, month, day } = self.date;
+        let date = calendar::date(self.year, self.month, self.day)?;
         let checks = [
-            ("month", (1..=12).contains(&month)),
-            ("day", (1..=days_in_month(year, month)).contains(&day)),
             ("hour", self.hour < 24),
             ("minute", self.minute < 60),
             ("second", self.second < 60),
@@ -72,7 +74,7 @@ impl Fields {
         if let Some((part, _)) = checks.into_iter().find(|(_, exists)| !exists) {
             return Err(part);
         }
-        let local = self.date.to_days() * SECONDS_PER_DAY
+        let local = calendar::to_days(date) * SECONDS_PER_DAY
             + self.hour * 3600
             + self.minute * 60
             + self.second;

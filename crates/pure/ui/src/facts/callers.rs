@@ -4,9 +4,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use model::{
     ConfigEntry, Str, Tenancy,
+    acl::{Access, Resource, Right},
     config_entry::rights::to_read,
     intention::{Caller, Intention, Service, sorted, unsorted},
-    rights::{Access, Resource, Right},
 };
 use serde::{Deserialize, Serialize};
 use state::{Reader, query};

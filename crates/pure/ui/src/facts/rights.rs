@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use model::{
     Str, Tenancy,
+    acl::{Access, Lack, Names, Required, Resource, Right},
     config_entry::rights::to_delete,
-    rights::{Access, Lack, Names, Required, Resource, Right},
 };
 use serde::{Deserialize, Serialize};
 use state::Reader;

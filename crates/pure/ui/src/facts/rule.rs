@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use model::{
     ConfigEntry, Str,
+    acl::{Access, Resource, Right},
     intention::{Intention, Service, by_precedence},
-    rights::{Access, Resource, Right},
     tenancy::DEFAULT,
 };
 use serde::{Deserialize, Serialize};

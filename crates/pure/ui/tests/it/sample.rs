@@ -5,9 +5,9 @@ use std::sync::Arc;
 use model::{
     ConfigEntry, HealthCheck, KvEntry, Node, NodeService, PeeringState, Scope, Secret, Tenancy,
     Timestamp,
+    acl::{Authorizer, DefaultPolicy, Rules},
     catalog::Registration,
     peering::{Freshness, Live as Stream, StoredPeering},
-    rights::{Authorizer, DefaultPolicy, Rules},
 };
 use serde_json::{Value, json};
 use state::{Command, Envelope, FORMAT, Reply, RequestId, Store, query};

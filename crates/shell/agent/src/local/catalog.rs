@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, future::Future};
 
-use model::{Str, central_config::KnownEntries};
+use model::{Str, mesh::central_config::KnownEntries};
 use state::{Command, Refusal};
 
 use super::CatalogRows;

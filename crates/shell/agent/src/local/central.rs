@@ -7,7 +7,7 @@ use model::{
     NodeService, Str,
     agent::AgentService,
     catalog::{CONNECT_PROXY, GATEWAYS},
-    central_config::merged,
+    mesh::central_config::merged,
 };
 use tokio::time::sleep;
 

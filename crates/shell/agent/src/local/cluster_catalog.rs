@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use model::{Caller, Scope, Str, Tenancy, central_config::KnownEntries, tenancy::ALL_NAMESPACES};
+use model::{
+    Caller, Scope, Str, Tenancy, mesh::central_config::KnownEntries, tenancy::ALL_NAMESPACES,
+};
 use server::{ClusterClient, ReadOptions, RpcError};
 use state::{Command, Refusal, query};
 

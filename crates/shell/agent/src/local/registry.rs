@@ -11,7 +11,7 @@ use model::{
     CheckStatus, HealthCheck, NodeService, Str,
     agent::{CheckDefinition, CheckKind, RowId},
     catalog::{SERVICE_MAINTENANCE_PREFIX, SIDECAR_SUFFIX},
-    central_config::KnownEntries,
+    mesh::central_config::KnownEntries,
 };
 use tokio::time::Instant;
 

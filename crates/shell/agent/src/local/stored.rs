@@ -6,10 +6,10 @@ use model::{
     HealthCheck, NodeService, Str,
     agent::{CheckDefinition, RowId},
     tenancy::{DEFAULT, default_name},
-    tolerant::Problem,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use syntax::decoder::Problem;
 
 use super::Source;
 

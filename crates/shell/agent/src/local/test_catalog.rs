@@ -10,7 +10,8 @@ use std::{
 };
 
 use model::{
-    CheckStatus, Node, Scope, Str, Tenancy, central_config::KnownEntries, tenancy::default_name,
+    CheckStatus, Node, Scope, Str, Tenancy, mesh::central_config::KnownEntries,
+    tenancy::default_name,
 };
 use serde_json::json;
 use state::{Command, Envelope, FORMAT, Reply, RequestId, Store, query};

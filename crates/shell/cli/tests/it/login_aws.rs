@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use model::acl::login::{Method, SignedRequest};
+use auth::{Method, SignedRequest};
 use serde_json::json;
 
 use crate::run::{Run, Scratch, failure};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use model::{
     Caller, Scope, Tenancy, Timestamp,
+    acl::{Access, Names, Resource, Right},
     peering::{
         Freshness, Live, StoredPeering,
         headers::{AGE, ANSWERED, FRESHNESS, INDEX, STATE, SYNCED, TROUBLE},
     },
-    rights::{Access, Names, Resource, Right},
     tenancy::default_name,
 };
 use state::query::PeerState;

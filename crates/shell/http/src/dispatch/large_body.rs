@@ -1,7 +1,7 @@
 //! The checks that a request must pass before a large body is read into memory.
 
 use http::Method;
-use model::rights::{Access, Resource, Right};
+use model::acl::{Access, Resource, Right};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{call::Call, endpoint::Takes, error::Failure};

@@ -7,9 +7,9 @@ use bytes::{Bytes, BytesMut};
 use http::StatusCode;
 use http_body_util::BodyExt;
 use hyper::body::Body;
-use model::tolerant::{self, Fields, Problem, is_spelling_of};
 use serde_json::Value;
 use syntax::{
+    decoder::{self, Fields, Problem, is_spelling_of},
     json_escapes::without_lone_surrogates,
     text::{self, EncodingError},
 };
@@ -202,7 +202,7 @@ pub(crate) fn decode<T>(
     bytes: &[u8],
     read: impl FnOnce(&mut Fields<'_, '_>) -> T,
 ) -> Result<T, BodyError> {
-    Ok(tolerant::decode(&parse(bytes)?, read)?)
+    Ok(decoder::decode(&parse(bytes)?, read)?)
 }
 
 #[cfg(test)]

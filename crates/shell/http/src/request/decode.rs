@@ -31,7 +31,7 @@ struct Place {
 }
 
 impl Place {
-    fn read(fields: &mut model::tolerant::Fields<'_, '_>) -> Self {
+    fn read(fields: &mut syntax::decoder::Fields<'_, '_>) -> Self {
         fields.ignore(&["Token", "CreateIndex", "ModifyIndex"]);
         Self {
             datacenter: fields.text("Datacenter"),

@@ -1,9 +1,9 @@
 //! `/v1/operator/autopilot/…`: how the servers are, and when they count as well.
 
 use http::{Method, StatusCode};
-use model::{AutopilotConfig, tolerant::Fields};
+use model::AutopilotConfig;
 use state::{Command, query};
-use syntax::strconv::quote;
+use syntax::{decoder::Fields, strconv::quote};
 
 use crate::{
     call::Call,

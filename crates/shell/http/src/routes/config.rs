@@ -46,7 +46,7 @@ pub(super) async fn put(call: Call) -> Result<Reply, Failure> {
         Some(exports) => exports::without_effect(&call, &exports).await,
         None => idle.filter(|_| done).into_iter().collect(),
     };
-    warnings.extend(value.as_object().filter(|_| done).and_then(model::stray_space::warning));
+    warnings.extend(value.as_object().filter(|_| done).and_then(syntax::whitespace::warning));
     Ok(warnings.iter().fold(call.json(&done)?, |reply, warning| reply.with_warning(warning)))
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use http::Method;
-use model::discovery_chain::{ChainRequest, NoChain, Overrides, ServiceId};
+use model::mesh::discovery_chain::{ChainRequest, NoChain, Overrides, ServiceId};
 
 use super::ca::require_connect;
 use crate::{call::Call, error::Failure, response::reply::Reply};

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use model::{
     Str, Tenancy, UserEvent,
-    rights::{Access, Names, Resource, Right},
+    acl::{Access, Names, Resource, Right},
 };
 use server::Identity;
 use tokio::time::{Instant, timeout_at};

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use http::StatusCode;
 use model::{
     CheckServiceNode, Scope, Str, Tenancy, Timestamp,
+    acl::{Access, Resource, Right},
     catalog::MESH_GATEWAY,
-    rights::{Access, Resource, Right},
 };
 use serde::Serialize;
 use serde_json::json;

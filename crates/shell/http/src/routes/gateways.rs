@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use model::{
     GatewayService, Scope, Str, Tenancy,
+    acl::{Access, Names, Resource, Right},
     intention::{Intention as Written, Service, sorted, unsorted},
-    rights::{Access, Names, Resource, Right},
 };
 use state::query;
 

@@ -4,9 +4,9 @@
 use http::Method;
 use model::{
     Caller as Asking, ConfigEntry, Tenancy,
+    acl::{Access, Required, Resource, Right},
     config_entry::Source,
     intention::{self as nouns, Caller, IntentionChange, Service, unsorted},
-    rights::{Access, Required, Resource, Right},
 };
 use serde_json::json;
 use server::ChangeIntention;

@@ -7,8 +7,8 @@ use http::Method;
 use mesh::DefaultPolicy;
 use model::{
     Str, Tenancy,
+    acl::{Access, Resource, Right},
     intention::{self, Service, by_precedence, sorted, unsorted},
-    rights::{Access, Resource, Right},
 };
 use server::RpcQuery;
 use state::query;

@@ -9,7 +9,7 @@ use http::{StatusCode, header::CONTENT_LENGTH};
 use http_body_util::{BodyExt, BodyStream, StreamBody};
 use model::{
     Tenancy,
-    rights::{Access, Names, Required, Resource, Right},
+    acl::{Access, Names, Required, Resource, Right},
 };
 
 use crate::{call::Call, error::Failure, response::reply::Reply};

@@ -4,10 +4,10 @@ use http::Method;
 use model::{
     Secret, Str,
     peering::{Peering, headers::ASKED},
-    tolerant::Fields,
 };
 use server::{AskForProof, DeletePeering, Establish, GenerateToken, GeneratedToken, RpcQuery};
 use state::query;
+use syntax::decoder::Fields;
 
 use crate::{
     call::{Call, peer_meta::described_in_full, read::Read},

@@ -1,9 +1,10 @@
 //! `/api/multicluster/v2/exportedservices…`: exports as resources of the v2 API.
 
 use http::{Method, StatusCode};
-use model::{ServiceExport, Str, config_entry::Consumer, tolerant::Fields};
+use model::{ServiceExport, Str, config_entry::Consumer};
 use serde_json::{Map, Value, json};
 use state::{Command, query};
+use syntax::decoder::Fields;
 use uuid::Uuid;
 
 use crate::{call::Call, error::Failure, response::reply::Reply};

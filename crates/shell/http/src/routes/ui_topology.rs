@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use model::{
-    CheckServiceNode, ConfigEntry, Scope, Str, Tenancy, catalog::INGRESS_GATEWAY, discovery_chain,
-    intention::by_precedence,
+    CheckServiceNode, ConfigEntry, Scope, Str, Tenancy, catalog::INGRESS_GATEWAY,
+    intention::by_precedence, mesh::discovery_chain,
 };
 use server::TopologyQuery;
 use state::query::{self, CatalogTables};

@@ -1,9 +1,10 @@
 //! `/v1/internal/service-virtual-ip`: virtual addresses that people give to services, besides the
 //! one that each has of its own.
 
-use model::{Str, catalog::PeeredName, tolerant::Fields};
+use model::{Str, catalog::PeeredName};
 use serde::Serialize;
 use state::{Accepted, Command};
+use syntax::decoder::Fields;
 
 use crate::{
     call::Call,

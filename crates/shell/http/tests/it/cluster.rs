@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::Request;
 use http_api::HttpApi;
 use http_body_util::{BodyExt, Full};
-use model::{acl::AclSettings, rights::DefaultPolicy};
+use model::acl::{AclSettings, DefaultPolicy};
 use product_tests::{poll::PATIENCE, ports};
 use serde_json::Value;
 use tokio::time::{Instant, interval};

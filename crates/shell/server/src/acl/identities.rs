@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use model::{Str, rights::Authorizer};
+use model::{Str, acl::Authorizer};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{identity::Identity, rule_cache::RuleCache};

@@ -4,8 +4,7 @@ use std::sync::{Arc, Weak};
 
 use model::{
     Caller, Scope, Str, Timestamp,
-    acl::Token,
-    rights::{ANONYMOUS, Authorizer, Lack, Required, Right},
+    acl::{ANONYMOUS, Authorizer, Lack, Required, Right, Token},
 };
 use parking_lot::Mutex;
 use raft::{

@@ -11,12 +11,10 @@ mod providers;
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use auth::{Attributes, Binding, Method, bind, check_binding_rule, token_name};
 use model::{
     Secret, Str, Tenancy,
-    acl::{
-        AuthMethod, BindingRule, Token,
-        login::{Attributes, Binding, Method, bind, check_binding_rule, token_name},
-    },
+    acl::{AuthMethod, BindingRule, Token},
 };
 use serde::{Deserialize, Serialize};
 use state::{AclCommand, RequestId, query};

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use model::{
     Tenancy,
-    acl::{AuthMethod, BindingRule, Policy, Role},
-    rights::{Access::Write, Required, Resource, Right, Rules},
+    acl::{Access::Write, AuthMethod, BindingRule, Policy, Required, Resource, Right, Role, Rules},
 };
 use serde::{Deserialize, Serialize};
 use state::{AclCommand, Command, RequestId, Store, query};

@@ -3,7 +3,7 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use model::acl::login::{KeySet, KeySource};
+use auth::{KeySet, KeySource};
 use parking_lot::{Mutex, MutexGuard};
 use raft::rt::{self, Instant};
 

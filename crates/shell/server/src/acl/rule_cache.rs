@@ -10,8 +10,7 @@ use std::{
 
 use model::{
     Str,
-    acl::{Policy, fingerprint},
-    rights::{Authorizer, DefaultPolicy, Rules},
+    acl::{Authorizer, DefaultPolicy, Policy, Rules, fingerprint},
 };
 use parking_lot::{Mutex, MutexGuard};
 
@@ -138,7 +137,7 @@ fn is_cached(policy: &Policy) -> bool {
 mod tests {
     use model::{
         Tenancy,
-        rights::{Access, Names, Resource, Right},
+        acl::{Access, Names, Resource, Right},
     };
 
     use super::*;

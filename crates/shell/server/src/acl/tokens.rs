@@ -4,8 +4,7 @@ use std::{io, path::PathBuf, sync::Arc};
 
 use model::{
     Secret, Str, Tenancy,
-    acl::{Link, Token, is_uuid},
-    rights::{Access::Write, Required, Resource, Right},
+    acl::{Access::Write, Link, Required, Resource, Right, Token, is_uuid},
 };
 use raft::rt;
 use serde::{Deserialize, Serialize};

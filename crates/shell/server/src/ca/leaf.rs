@@ -2,7 +2,7 @@
 
 use model::{
     Tenancy, Timestamp,
-    rights::{Access::Write, Required, Resource, Right},
+    acl::{Access::Write, Required, Resource, Right},
 };
 use pki::ServiceRequest;
 use serde::{Deserialize, Serialize};

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use model::{Caller, TxnError, TxnOperation, TxnResult, rights::Authorizer};
+use model::{Caller, TxnError, TxnOperation, TxnResult, acl::Authorizer};
 use raft::rt;
 use state::{Accepted, Command, Refusal, Sight, Store, query::AclVisible};
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use model::{
     ConfigEntry, Tenancy,
+    acl::{Access::Write, Required, Resource, Right},
     config_entry::{EntryKind, ServiceIntentions},
     intention::{IntentionChange, IntentionRefusal, Service},
-    rights::{Access::Write, Required, Resource, Right},
 };
 use serde::{Deserialize, Serialize};
 use state::{Command, RequestId, Store, query};

@@ -1,7 +1,7 @@
 //! Write a prepared query. Its id is drawn here, and all that can be checked without other rows is
 //! checked here.
 
-use model::{PreparedQuery, Str, rights::Required};
+use model::{PreparedQuery, Str, acl::Required};
 use serde::{Deserialize, Serialize};
 use state::{Command, RequestId, Store};
 

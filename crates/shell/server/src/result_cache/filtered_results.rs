@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use model::rights::Authorizer;
+use model::acl::Authorizer;
 use parking_lot::{Mutex, MutexGuard};
 
 /// A filtered result, and whether ACLs removed anything from it. The reference is weak, so a result

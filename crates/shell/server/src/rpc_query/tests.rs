@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
     Scope, Str, Tenancy, Timestamp,
-    discovery_chain::{ChainRequest, Overrides, ServiceId},
     intention::Service,
+    mesh::discovery_chain::{ChainRequest, Overrides, ServiceId},
     peering::StoredPeering,
 };
 use serde::de::DeserializeOwned;

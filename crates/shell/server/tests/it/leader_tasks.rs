@@ -5,8 +5,12 @@ mod node_ids;
 use std::{net::Ipv4Addr, path::Path, time::Duration};
 
 use model::{
-    Caller, Scope, acl::AclSettings, catalog::Deregistration, connect::CaSettings,
-    peering::PeeringSwitch, rights::DefaultPolicy, tenancy::default_name,
+    Caller, Scope,
+    acl::{AclSettings, DefaultPolicy},
+    catalog::Deregistration,
+    connect::CaSettings,
+    peering::PeeringSwitch,
+    tenancy::default_name,
 };
 use server::{
     CreateSession, RenewSession, RestoreArchive, RpcError, SaveArchive, Server, ServerOptions,

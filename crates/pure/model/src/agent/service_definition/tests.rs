@@ -2,6 +2,7 @@
 
 use proptest::prelude::*;
 use serde_json::json;
+use syntax::decoder::decode;
 
 use super::*;
 
@@ -120,4 +121,18 @@ proptest! {
             let _ = check.validate_registration();
         }
     }
+}
+
+#[test]
+fn newer_fields_of_a_service_are_named_as_not_supported() {
+    let upstreams = json!({"Upstreams": [{"DestinationPort": "admin"}]});
+    for (service, path) in [
+        (json!({"AI": {"Role": "agent"}}), "AI"),
+        (json!({"Proxy": {"LocalServicePorts": [{"Port": 1}]}}), "Proxy.LocalServicePorts"),
+        (json!({"Proxy": upstreams}), "Proxy.Upstreams[0].DestinationPort"),
+    ] {
+        let error = decode(&service, ServiceDefinition::read).unwrap_err().to_string();
+        assert_eq!(error, format!("\"{path}\" is not supported; remove it"));
+    }
+    assert!(decode(&json!({"AI": null}), ServiceDefinition::read).is_ok());
 }

@@ -1,6 +1,7 @@
 //! How proxies treat HTTP requests before intentions look at their paths and headers.
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::Fields;
 
 use crate::{
     Str,
@@ -8,7 +9,6 @@ use crate::{
         reading::flag,
         refusal::{InvalidEntry, refuse},
     },
-    tolerant::Fields,
 };
 
 const SLASHES: [&str; 5] = [

@@ -1,11 +1,11 @@
 //! Which versions and cipher suites of TLS proxies speak.
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::Fields;
 
 use crate::{
     Str,
     config_entry::refusal::{InvalidEntry, refuse},
-    tolerant::Fields,
 };
 
 /// The versions of TLS in the order in which messages list them; after the first, from old to new.

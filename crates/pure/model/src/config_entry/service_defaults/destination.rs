@@ -3,8 +3,9 @@
 use std::{collections::BTreeSet, net::IpAddr};
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::Fields;
 
-use crate::{Str, shape, tolerant::Fields};
+use crate::{Str, shape};
 
 const PORTS: std::ops::RangeInclusive<i64> = 1..=65_535;
 const MAX_LABEL: usize = 63;

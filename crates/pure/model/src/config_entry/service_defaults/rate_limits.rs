@@ -2,8 +2,9 @@
 //! entry; so does this one.
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::Fields;
 
-use crate::{Str, tolerant::Fields};
+use crate::Str;
 
 /// Limits of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use syntax::duration::GoDuration;
+use syntax::{decoder::Fields, duration::GoDuration};
 
 use super::is_balance;
 use crate::{
@@ -11,7 +11,6 @@ use crate::{
     config_entry::{reading::number, refusal::listed},
     shape,
     stored_times::{nanoseconds, optional_nanoseconds},
-    tolerant::Fields,
 };
 
 const PERCENT: u32 = 100;

@@ -1,11 +1,11 @@
 //! The tokens that requests must carry.
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::Fields;
 
 use crate::{
     Str,
     config_entry::refusal::{InvalidEntry, refuse_all},
-    tolerant::Fields,
 };
 
 /// A token of one of these providers.

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::Fields;
 
 use super::{Action, JwtRequirement};
 use crate::{
@@ -13,7 +14,6 @@ use crate::{
         refusal::{InvalidEntry, refuse},
     },
     shape,
-    tolerant::Fields,
 };
 
 /// The methods that a request can have.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::{Fields, Problem};
 
 use super::{Permission, partial_wildcard, precedence};
 use crate::{
@@ -14,7 +15,6 @@ use crate::{
     },
     stored_times::optional_time_text,
     tenancy::DEFAULT,
-    tolerant::{Fields, Problem},
 };
 
 /// The only `Type` of callers: services of the catalog.

@@ -1,12 +1,12 @@
 //! Where calls go while a service, or a subset of it, has no healthy instance.
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::Fields;
 
 use super::{FailoverPolicy, ServiceResolver};
 use crate::{
     Str,
     config_entry::refusal::{InvalidEntry, refuse},
-    tolerant::Fields,
 };
 
 /// Where to go instead: one service in some datacenters, or a list of targets.

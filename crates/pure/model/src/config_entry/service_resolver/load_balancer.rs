@@ -1,7 +1,7 @@
 //! How callers choose among the instances of a service.
 
 use serde::{Deserialize, Serialize};
-use syntax::duration::GoDuration;
+use syntax::{decoder::Fields, duration::GoDuration};
 
 use crate::{
     Str,
@@ -11,7 +11,6 @@ use crate::{
     },
     shape,
     stored_times::nanoseconds,
-    tolerant::Fields,
 };
 
 const LEAST_REQUEST: &str = "least_request";

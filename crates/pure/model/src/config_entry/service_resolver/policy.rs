@@ -1,11 +1,11 @@
 //! In which order other instances are tried, and whether near ones are preferred.
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::Fields;
 
 use crate::{
     Str,
     config_entry::refusal::{InvalidEntry, refuse},
-    tolerant::Fields,
 };
 
 /// In which order failover targets are tried.

@@ -2,12 +2,12 @@
 //! peer's service.
 
 use serde::{Deserialize, Serialize};
+use syntax::decoder::Fields;
 
 use super::ServiceResolver;
 use crate::{
     Str,
     config_entry::refusal::{InvalidEntry, refuse},
-    tolerant::Fields,
 };
 
 /// What is resolved instead. At least one field is set.

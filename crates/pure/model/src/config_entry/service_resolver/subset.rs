@@ -1,7 +1,10 @@
 //! A named group of a service's instances.
 
 use serde::{Deserialize, Serialize};
-use syntax::filter::{Filter, FilterError, Problem};
+use syntax::{
+    decoder::Fields,
+    filter::{Filter, FilterError, Problem},
+};
 
 use crate::{
     Str,
@@ -11,7 +14,6 @@ use crate::{
     },
     label::is_label,
     shape,
-    tolerant::Fields,
 };
 
 const MAX_NAME: usize = 63;

@@ -3,8 +3,9 @@
 use std::{num::ParseFloatError, str::FromStr};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use syntax::decoder::Fields;
 
-use crate::{config_entry::settings::Setting, tolerant::Fields};
+use crate::config_entry::settings::Setting;
 
 /// Hundredths of a percent. In JSON a number of percents, such as `33.33`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]

@@ -7,8 +7,7 @@ mod tests;
 
 use model::{
     Indexed, Secret, Tenancy,
-    acl::{AuthMethod, BindingRule, Grants, Link, Policy, Role, Token},
-    rights::Rules,
+    acl::{AuthMethod, BindingRule, Grants, Link, Policy, Role, Rules, Token},
     tenancy::DEFAULT,
 };
 use serde_json::Value as Json;

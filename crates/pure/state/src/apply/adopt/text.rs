@@ -1,6 +1,8 @@
 //! Text that is not UTF-8. Go's strings are arbitrary bytes, so Consul stores a key such as
 //! `caf%E9`; here all text is UTF-8.
 
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
+
 use super::Adoption;
 use crate::official::{Value, kinds};
 
@@ -67,10 +69,7 @@ impl Adoption<'_> {
 
 /// The name as it would stand in a URL.
 fn percent_encoded(name: &[u8]) -> String {
-    let encode = |byte: &u8| match byte.is_ascii_graphic() && *byte != b'%' {
-        true => char::from(*byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    let shown: String = name.iter().take(MAX_NAME_BYTES).map(encode).collect();
+    const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
+    let shown = percent_encode(&name[..name.len().min(MAX_NAME_BYTES)], ESCAPED).to_string();
     if name.len() > MAX_NAME_BYTES { format!("{shown}...") } else { shown }
 }

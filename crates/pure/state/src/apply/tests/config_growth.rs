@@ -2,8 +2,10 @@
 
 use model::{
     config_entry::Entries,
-    config_graph::{Links, settle},
-    discovery_chain::ServiceId,
+    mesh::{
+        config_graph::{Links, settle},
+        discovery_chain::ServiceId,
+    },
 };
 use proptest::prelude::*;
 use serde_json::Value;

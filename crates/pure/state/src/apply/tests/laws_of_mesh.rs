@@ -3,7 +3,7 @@
 
 use model::{
     catalog::Deregistration,
-    discovery_chain::{ChainRequest, Overrides, ServiceId},
+    mesh::discovery_chain::{ChainRequest, Overrides, ServiceId},
 };
 use proptest::prelude::*;
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 use model::{
     Caller, TxnOperation,
-    rights::{Names, Right},
+    acl::{Names, Right},
     txn::CatalogVerb,
 };
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use model::{
     Scope, Str, Tenancy,
+    acl::{DefaultPolicy, Rules},
     config_entry::{EntryKind, ServiceIntentions},
-    rights::{DefaultPolicy, Rules},
     tenancy::DEFAULT,
 };
 use serde_json::{Value, json};

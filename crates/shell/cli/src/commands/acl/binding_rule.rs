@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use model::tolerant::is_spelling_of;
 use serde_json::{Value, json};
+use syntax::decoder::is_spelling_of;
 
 use super::fields::{Lines, text};
 use super::json::BINDING_RULE as KIND;

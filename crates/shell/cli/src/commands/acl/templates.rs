@@ -1,8 +1,8 @@
 //! Templated policies as they are typed, or written in a file:
 //! `TemplatedPolicy "builtin/service" { Name = "web" }`.
 
-use model::tolerant::is_spelling_of;
 use serde_json::{Map, Value, json};
+use syntax::decoder::is_spelling_of;
 
 use crate::environment::Environment;
 use crate::input;

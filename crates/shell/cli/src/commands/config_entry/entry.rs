@@ -1,12 +1,11 @@
 //! An entry as typed, in HCL or JSON, and as printed.
 
-use model::{
-    ConfigEntry,
-    config_entry::DecodeError,
-    tolerant::{Problem, Problems, is_spelling_of},
-};
+use model::{ConfigEntry, config_entry::DecodeError};
 use serde_json::{Map, Value};
-use syntax::hcl::{self, HclError, HclErrorKind};
+use syntax::{
+    decoder::{Problem, Problems, is_spelling_of},
+    hcl::{self, HclError, HclErrorKind},
+};
 
 /// An entry that was typed: enough to name it in messages, and the body to send.
 #[derive(Debug, PartialEq)]

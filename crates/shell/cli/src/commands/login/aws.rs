@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use auth::entity_of;
 use base64::{Engine, engine::general_purpose::STANDARD};
-use model::acl::login::entity_of;
 use serde_json::json;
 use syntax::gotime::GoTime;
 use tokio::time::timeout;

@@ -6,8 +6,8 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
+use auth::{AwsSessionKeys, aws_error};
 use http::Uri;
-use model::acl::login::{AwsSessionKeys, aws_error};
 use serde_json::Value;
 use tokio::time::timeout;
 

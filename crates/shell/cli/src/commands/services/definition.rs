@@ -1,8 +1,8 @@
 //! Service definitions: from files and from flags to the body of a registration.
 
 use config::AgentArgs;
-use model::tolerant::is_spelling_of;
 use serde_json::{Map, Value};
+use syntax::decoder::is_spelling_of;
 
 use crate::config_files;
 use crate::report::Failure;
@@ -70,7 +70,7 @@ pub(super) fn from_files(call: &mut Call<'_>) -> Result<Vec<Definition>, Failure
         call.say("Warning: no service is defined there");
     }
     for warning in
-        services.iter().filter_map(Value::as_object).filter_map(model::stray_space::warning)
+        services.iter().filter_map(Value::as_object).filter_map(syntax::whitespace::warning)
     {
         call.say(&format!("Warning: {warning}"));
     }

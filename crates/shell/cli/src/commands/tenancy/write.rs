@@ -2,9 +2,8 @@
 
 use std::marker::PhantomData;
 
-use model::tolerant::is_spelling_of;
 use serde_json::{Map, Value};
-use syntax::hcl;
+use syntax::{decoder::is_spelling_of, hcl};
 
 use super::noun::Noun;
 use super::row::Style;

@@ -7,10 +7,13 @@ use model::{
         AuthMethod, BindingRule, Grants, Link, MethodConfig, NodeIdentity, Policy, Role,
         ServiceIdentity, TemplateVariables, TemplatedPolicy, Token,
     },
-    tolerant::{Fields, is_spelling_of},
 };
 use serde_json::Value;
-use syntax::{duration::GoDuration, gotime};
+use syntax::{
+    decoder::{Fields, is_spelling_of},
+    duration::GoDuration,
+    gotime,
+};
 
 /// Fields that every object has in answers.
 const ANSWERED: [&str; 3] = ["Hash", "CreateIndex", "ModifyIndex"];

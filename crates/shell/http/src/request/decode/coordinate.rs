@@ -1,6 +1,7 @@
 //! The body of `PUT /v1/coordinate/update`.
 
-use model::{NodeCoordinate, Str, coordinate::Coordinate, tolerant::Fields};
+use model::{NodeCoordinate, Str, coordinate::Coordinate};
+use syntax::decoder::Fields;
 
 use crate::{
     error::Failure,

@@ -1,6 +1,7 @@
 //! The body of `PUT /v1/catalog/deregister`.
 
-use model::{Scope, Str, Tenancy, catalog::Deregistration, tolerant::Fields};
+use model::{Scope, Str, Tenancy, catalog::Deregistration};
+use syntax::decoder::Fields;
 
 use super::Place;
 use crate::{error::Failure, request::tenancy::InBody};

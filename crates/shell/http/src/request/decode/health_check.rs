@@ -3,9 +3,9 @@
 use model::{
     HealthCheck,
     agent::{CheckDefinition, CheckKind},
-    tolerant::Fields,
 };
 use serde_json::{Map, Value};
+use syntax::decoder::Fields;
 
 /// Reads one check. Its partition and namespace may be empty: then they are those of the request.
 pub(crate) fn read(fields: &mut Fields<'_, '_>) -> HealthCheck {

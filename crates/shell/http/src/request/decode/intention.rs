@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use model::{
     Str,
     intention::{Caller, Service},
-    tolerant::Fields,
 };
 use serde_json::{Map, Value};
+use syntax::decoder::Fields;
 
 use crate::{error::Failure, request::tenancy::Place};
 

@@ -3,8 +3,8 @@
 use model::{
     NodeService, Nullable,
     catalog::{Connect, ConnectProxy, Locality, PeerMeta, ServiceAddress, ServicePort, Weights},
-    tolerant::Fields,
 };
+use syntax::decoder::Fields;
 
 /// Reads one service. Its partition and namespace may be empty: then they are those of the request.
 pub(crate) fn read(fields: &mut Fields<'_, '_>) -> NodeService {

@@ -3,9 +3,8 @@
 use model::{
     PreparedQuery, Secret, Str,
     prepared_query::{Failover, FailoverTarget, QueryDns, QueryTemplate, WantedService},
-    tolerant::Fields,
 };
-use syntax::lazy_pattern::LazyPattern;
+use syntax::{decoder::Fields, lazy_pattern::LazyPattern};
 
 /// Reads a query. Its partition may be empty: then it is that of the request.
 pub(crate) fn read(fields: &mut Fields<'_, '_>) -> PreparedQuery {

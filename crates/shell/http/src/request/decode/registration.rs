@@ -7,8 +7,8 @@ use model::{
     agent::validate_instance,
     catalog::{Locality, Registration},
     tenancy::default_name,
-    tolerant::Fields,
 };
+use syntax::decoder::Fields;
 
 use super::{Place, health_check, node_service};
 use crate::{error::Failure, request::tenancy::InBody};

@@ -6,9 +6,8 @@ use model::{
     Nullable, Session, Str, Tenancy,
     catalog::SERF_HEALTH,
     session::{Behavior, LOCK_DELAY, ServiceCheck},
-    tolerant::Fields,
 };
-use syntax::duration::GoDuration;
+use syntax::{decoder::Fields, duration::GoDuration};
 
 use crate::{error::Failure, request::tenancy::InBody};
 

@@ -1,6 +1,7 @@
 //! The bodies of `PUT /v1/partition…` and `PUT /v1/namespace…`. Names are folded to lower case.
 
-use model::{Namespace, Partition, Str, tolerant::Fields};
+use model::{Namespace, Partition, Str};
+use syntax::decoder::Fields;
 
 /// Fields that come with an answer, which a client may change and send back.
 const IGNORED: [&str; 3] = ["DeletedAt", "CreateIndex", "ModifyIndex"];

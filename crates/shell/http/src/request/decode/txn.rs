@@ -6,11 +6,11 @@ use model::{
     agent::{validate_instance, validate_instance_meta},
     catalog::Locality,
     tenancy::default_name,
-    tolerant::{self, Fields},
     txn::{CatalogVerb, KvVerb, MAX_OPERATIONS},
 };
 use serde::de::IgnoredAny;
 use serde_json::Value;
+use syntax::decoder::{self, Fields};
 
 use super::{health_check, node_service};
 use crate::{
@@ -41,7 +41,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Operation>, Failure> {
     require_few(operations.len())?;
     let read = |(index, operation): (usize, &Value)| {
         let mut malformed = None;
-        let read = tolerant::decode(operation, |fields| operation_of(fields, &mut malformed));
+        let read = decoder::decode(operation, |fields| operation_of(fields, &mut malformed));
         let read = read.map_err(|problem| undecodable(&BodyError::from(problem)))?;
         let Some(cause) = malformed else { return Ok(read) };
         Err(undecodable(&format_args!("the Value of operation {index} is not base64: {cause}")))

@@ -3,12 +3,12 @@
 
 use model::{
     Str, Tenancy,
-    rights::{Access, Required, Resource, Right},
-    tolerant::{self, Fields},
+    acl::{Access, Required, Resource, Right},
 };
 use serde::Serialize;
 use serde_json::Value;
 use server::RpcError;
+use syntax::decoder::{self, Fields};
 
 use super::require_acl;
 use crate::{call::Call, error::Failure, request::body, response::reply::Reply};
@@ -79,7 +79,7 @@ fn read(row: &Value, own: &Tenancy) -> Result<(Asked, Required), Failure> {
         };
         (asked, fields.text("Partition"), fields.text("Namespace"))
     };
-    let (asked, partition, namespace) = tolerant::decode(row, read)
+    let (asked, partition, namespace) = decoder::decode(row, read)
         .map_err(|problem| Failure::undecodable(UNDECODABLE, &problem))?;
     let or_own = |name: Str, own: &Str| if name.is_empty() { own.clone() } else { name };
     let tenancy = Tenancy {

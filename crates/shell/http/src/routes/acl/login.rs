@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use http::StatusCode;
-use model::{Caller, Secret, Str, Tenancy, acl::fingerprint, tolerant::Fields};
+use model::{Caller, Secret, Str, Tenancy, acl::fingerprint};
 use serde::Serialize;
 use server::{BeginOidc, LogIn, Proof};
 use state::{AclCommand, Command};
+use syntax::decoder::Fields;
 
 use super::{require_acl, tokens::secret};
 use crate::{

@@ -162,7 +162,7 @@ async fn expanded(call: &Call, accessor: Str) -> Result<Reply, Failure> {
         return Err(absent("has expired"));
     }
     let config = call.api.agent().config();
-    let default = if config.acl.default_policy == model::rights::DefaultPolicy::Allow {
+    let default = if config.acl.default_policy == model::acl::DefaultPolicy::Allow {
         "allow"
     } else {
         "deny"

@@ -2,14 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use auth::{Attributes, ClientAuth, Jwt, Method, OidcLogin, OidcSettings};
 use http::Method as Verb;
-use model::{
-    Secret, Str, Tenancy,
-    acl::{
-        AuthMethod,
-        login::{Attributes, ClientAuth, Jwt, Method, OidcLogin, OidcSettings},
-    },
-};
+use model::{Secret, Str, Tenancy, acl::AuthMethod};
 use raft::rt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

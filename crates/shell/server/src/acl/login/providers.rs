@@ -1,10 +1,10 @@
 //! Asking those who vouch for callers: whoever signed their token, Kubernetes, or AWS.
 
-use http::{Method as Verb, StatusCode};
-use model::acl::login::{
+use auth::{
     Attributes, AwsIamSettings, Jwt, JwtSettings, KeySet, KeySource, KubernetesSettings, Method,
     ServiceAccount, SignedRequest, aws_error,
 };
+use http::{Method as Verb, StatusCode};
 use raft::rt;
 use serde_json::Value;
 

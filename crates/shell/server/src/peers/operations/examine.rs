@@ -6,8 +6,8 @@ use std::{collections::BTreeSet, sync::Arc};
 use futures_util::future::join_all;
 use model::{
     Str, Tenancy,
+    acl::{Access::Read, Required, Resource, Right},
     peering::{Diagnosis, StoredPeering},
-    rights::{Access::Read, Required, Resource, Right},
 };
 use peering::{Facts, Line, examine, unused_name};
 use serde::{Deserialize, Serialize};

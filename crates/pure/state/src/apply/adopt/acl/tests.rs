@@ -2,7 +2,7 @@
 
 use model::{
     Tenancy, Timestamp,
-    rights::{Access, Authorizer, DefaultPolicy, Names, Resource, Right, Rules},
+    acl::{Access, Authorizer, DefaultPolicy, Names, Resource, Right, Rules},
 };
 use serde_json::{Value, json};
 

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use auth::Jwt;
 use base64::engine::general_purpose::STANDARD;
-use model::acl::login::Jwt;
 
 use super::*;
 

@@ -1,0 +1,485 @@
+//! Auth methods of type `aws-iam`: a caller signs a request to AWS that tells who they are, and AWS
+//! answers it to us.
+
+use std::collections::BTreeMap;
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use serde_json::{Value, json};
+use syntax::{
+    decoder::Fields,
+    filter::{Field, Kind},
+};
+
+use super::{Attributes, AwsIdentity, aws_principal};
+use model::{Str, acl::InvalidObject};
+
+const SERVER_ID: &str = "X-Consul-IAM-ServerID";
+const ENTITY: &str = "X-Consul-IAM-GetEntity-";
+/// Versions of the interfaces of STS and IAM.
+const VERSIONS: [&str; 2] = ["2011-06-15", "2010-05-08"];
+
+/// Headers of AWS that a signed request may have.
+const SIGNED_HEADERS: [&str; 7] = [
+    "x-amz-algorithm",
+    "x-amz-content-sha256",
+    "x-amz-credential",
+    "x-amz-date",
+    "x-amz-security-token",
+    "x-amz-signature",
+    "x-amz-signedheaders",
+];
+
+const FIELDS: &[Field] = &[
+    Field::new("entity_name", Kind::String),
+    Field::new("entity_id", Kind::String),
+    Field::new("account_id", Kind::String),
+    Field::new("entity_path", Kind::String),
+    Field::new("entity_tags", Kind::Map(&Kind::String)),
+];
+
+/// The settings of such a method.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AwsIamSettings {
+    principals: Vec<Str>,
+    /// Whether callers also sign a request for their role or user.
+    details: bool,
+    tags: Vec<Str>,
+    server_id: Str,
+    /// Where such requests are sent instead.
+    iam_endpoint: Str,
+    sts_endpoint: Str,
+    allowed_headers: Vec<Str>,
+    /// `MaxRetries`: how often a failed request to AWS is repeated.
+    pub max_retries: u32,
+}
+
+/// A request that a caller has signed, ready to be sent.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SignedRequest {
+    /// Where it goes.
+    pub url: String,
+    /// Its headers; among them the signature, and the host that it was signed for.
+    pub headers: Vec<(String, String)>,
+    /// Its body.
+    pub body: String,
+}
+
+impl std::fmt::Debug for SignedRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SignedRequest").field("url", &self.url).finish_non_exhaustive()
+    }
+}
+
+impl AwsIamSettings {
+    pub(super) fn read(fields: &mut Fields<'_, '_>) -> Result<Self, InvalidObject> {
+        let settings = Self {
+            principals: fields.texts("BoundIAMPrincipalARNs"),
+            details: fields.flag("EnableIAMEntityDetails").unwrap_or_default(),
+            tags: fields.texts("IAMEntityTags"),
+            server_id: fields.text("ServerIDHeaderValue"),
+            iam_endpoint: fields.text("IAMEndpoint"),
+            sts_endpoint: fields.text("STSEndpoint"),
+            allowed_headers: fields.texts("AllowedSTSHeaderValues"),
+            max_retries: retries(fields),
+        };
+        if settings.principals.is_empty() {
+            let text = "BoundIAMPrincipalARNs is required and must have at least 1 entry";
+            return InvalidObject::because(text);
+        }
+        for arn in &settings.principals {
+            if !aws_principal::is_arn(arn) {
+                return InvalidObject::because(format!("Invalid principal ARN: {arn:?}"));
+            }
+            if arn.contains('*') && !settings.details {
+                return InvalidObject::because(
+                    "Must set EnableIAMEntityDetails=true to use wildcards in BoundIAMPrincipalARNs",
+                );
+            }
+        }
+        if !settings.tags.is_empty() && !settings.details {
+            let text = "Must set EnableIAMEntityDetails=true to use IAMUserTags";
+            return InvalidObject::because(text);
+        }
+        Ok(settings)
+    }
+
+    /// The first bound ARN with a wildcard before its end. It admits no principal.
+    pub fn ineffective_principal(&self) -> Option<&str> {
+        self.principals.iter().map(|arn| &**arn).find(|arn| aws_principal::has_inner_wildcard(arn))
+    }
+
+    /// The checks for a method that is being written.
+    pub(super) fn validate(&self) -> Result<(), InvalidObject> {
+        if let Some(arn) = self.ineffective_principal() {
+            return InvalidObject::because(format!(
+                "Only one wildcard is allowed at the end of the bound IAM principal ARN: {arn:?}"
+            ));
+        }
+        for (url, name) in
+            [(&self.sts_endpoint, "STSEndpoint"), (&self.iam_endpoint, "IAMEndpoint")]
+        {
+            if !(url.is_empty() || has_prefix(url, "https://") || has_prefix(url, "http://")) {
+                let text = format!("{name} is invalid: it must begin with https:// or http://");
+                return InvalidObject::because(text);
+            }
+        }
+        Ok(())
+    }
+
+    /// The request of a bearer token that tells who the caller is, and if details are wanted the
+    /// one that tells more.
+    ///
+    /// # Errors
+    /// When the token holds anything else.
+    pub fn requests(
+        &self,
+        bearer: &str,
+    ) -> Result<(SignedRequest, Option<SignedRequest>), InvalidObject> {
+        self.read_token(bearer).map_err(InvalidObject)
+    }
+
+    fn read_token(&self, bearer: &str) -> Result<(SignedRequest, Option<SignedRequest>), String> {
+        let token: Value =
+            serde_json::from_str(bearer).map_err(|error| format!("invalid token: {error}"))?;
+        let field = |name: &str| token.get(name).and_then(Value::as_str).unwrap_or_default();
+        if field("iam_http_request_method") != "POST" {
+            return Err("iam_http_request_method must be POST".to_owned());
+        }
+        let decoded = |name: &str| decode(name, field(name));
+        let headers = headers_of("iam_request_headers", &decoded("iam_request_headers")?)?;
+        let body = decoded("iam_request_body")?;
+        check_form("iam_request_body", &body, &["GetCallerIdentity"])?;
+        // All headers are passed on, those with the second request too: the signature covers them.
+        let identity = self.request("sts", &decoded("iam_request_url")?, headers, body)?;
+        if !self.details {
+            return Ok((identity, None));
+        }
+        let part = |name: &str| {
+            let wanted = format!("{ENTITY}{name}");
+            single(&identity.headers, &wanted)
+                .ok_or_else(|| format!("missing or repeated header {wanted}"))
+        };
+        if part("Method")? != "POST" {
+            return Err(format!("{ENTITY}Method must be POST"));
+        }
+        let headers = headers_of(ENTITY, part("Headers")?)?;
+        let body = part("Body")?.to_owned();
+        check_form(ENTITY, &body, &["GetRole", "GetUser"])?;
+        let entity = self.request("iam", part("URL")?, headers, body)?;
+        Ok((identity, Some(entity)))
+    }
+
+    fn request(
+        &self,
+        service: &str,
+        typed: &str,
+        mut headers: Vec<(String, String)>,
+        body: String,
+    ) -> Result<SignedRequest, String> {
+        self.check_headers(&headers)?;
+        let (host, url) = self.target(service, typed)?;
+        // `Accept` would let the client choose the format of the response.
+        let is_dropped =
+            |name: &str| ["host", "accept"].iter().any(|n| name.eq_ignore_ascii_case(n));
+        headers.retain(|(name, _)| !is_dropped(name));
+        headers.push(("Host".to_owned(), host));
+        Ok(SignedRequest { url, headers, body })
+    }
+
+    fn check_headers(&self, headers: &[(String, String)]) -> Result<(), String> {
+        let is_allowed = |name: &str| {
+            SIGNED_HEADERS.iter().any(|known| name.eq_ignore_ascii_case(known))
+                || self.allowed_headers.iter().any(|known| name.eq_ignore_ascii_case(known))
+        };
+        let foreign =
+            headers.iter().find(|(name, _)| has_prefix(name, "x-amz-") && !is_allowed(name));
+        if let Some((name, _)) = foreign {
+            return Err(format!("invalid request header: {name}"));
+        }
+        if self.server_id.is_empty() {
+            return Ok(());
+        }
+        if single(headers, SERVER_ID) != Some(&*self.server_id) {
+            return Err(format!("expected {SERVER_ID} to be the method's ServerIDHeaderValue"));
+        }
+        // A header that is not signed could have been added by anybody. With two lists of signed
+        // headers, AWS might verify the other one.
+        let authorization = single(headers, "Authorization").unwrap_or_default();
+        let lists: Vec<&str> = authorization.split("SignedHeaders=").skip(1).collect();
+        let signed = match lists[..] {
+            [only] => only.split([',', ' ']).next().unwrap_or_default(),
+            _ => "",
+        };
+        match signed.split(';').any(|name| name.eq_ignore_ascii_case(SERVER_ID)) {
+            true => Ok(()),
+            false => Err(format!("the header {SERVER_ID} is not signed")),
+        }
+    }
+
+    /// The host that a request was signed for, and where it goes: to the configured endpoint, or to
+    /// AWS and nobody else.
+    fn target(&self, service: &str, typed: &str) -> Result<(String, String), String> {
+        let invalid = || format!("invalid URL for {}", service.to_uppercase());
+        let (scheme, rest) = typed.split_once("://").unwrap_or(("", typed));
+        // AWS would heed parameters in the URL more than the body, which alone is checked.
+        if rest.contains(['?', '#', '@']) {
+            return Err(invalid());
+        }
+        let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        let endpoint = if service == "iam" { &self.iam_endpoint } else { &self.sts_endpoint };
+        if !endpoint.is_empty() {
+            return Ok((host.to_owned(), format!("{}{path}", endpoint.trim_end_matches('/'))));
+        }
+        if scheme != "https" || !is_aws_host(service, host) || !matches!(path, "" | "/") {
+            return Err(invalid());
+        }
+        Ok((host.to_owned(), format!("https://{host}/")))
+    }
+
+    /// Reads the answers of AWS and checks that the caller may log in.
+    ///
+    /// # Errors
+    /// When the caller is not among those who may.
+    pub fn identify(
+        &self,
+        identity: &str,
+        details: Option<&str>,
+    ) -> Result<Attributes, InvalidObject> {
+        let identity = AwsIdentity::read(identity, details).map_err(InvalidObject)?;
+        if !self.principals.iter().any(|entry| aws_principal::admits(entry, &identity.arn)) {
+            let text = format!("IAM principal {} is not trusted", identity.arn);
+            return InvalidObject::because(text);
+        }
+        Ok(self.attributes(&identity))
+    }
+
+    pub(super) fn attributes(&self, identity: &AwsIdentity) -> Attributes {
+        let name = identity.name();
+        let mut values = BTreeMap::from([
+            ("entity_name".to_owned(), name.to_owned()),
+            ("entity_id".to_owned(), identity.id.clone()),
+            ("account_id".to_owned(), identity.account.clone()),
+        ]);
+        let tag = |name: &Str| identity.tags.get(&**name).cloned().unwrap_or_default();
+        let tags: BTreeMap<&str, String> =
+            self.tags.iter().map(|name| (&**name, tag(name))).collect();
+        let selectable = json!({
+            "entity_name": name,
+            "entity_id": identity.id,
+            "account_id": identity.account,
+            "entity_path": identity.path,
+            "entity_tags": tags,
+        });
+        if self.details {
+            values.insert("entity_path".to_owned(), identity.path.clone());
+            let tags = tags.into_iter().map(|(name, tag)| (format!("entity_tags.{name}"), tag));
+            values.extend(tags);
+        }
+        Attributes { selectable, fields: FIELDS, values }
+    }
+}
+
+/// `MaxRetries`. Earlier releases stored any value, so one that is not a count means none.
+fn retries(fields: &mut Fields<'_, '_>) -> u32 {
+    let Some((_, value)) = fields.take("MaxRetries") else { return 0 };
+    let count = value.as_f64().or_else(|| value.as_str()?.parse().ok());
+    count.map_or(0, |count| count as u32)
+}
+
+/// The value of a header that occurs exactly once.
+fn single<'h>(headers: &'h [(String, String)], name: &str) -> Option<&'h str> {
+    let mut found = headers.iter().filter(|(header, _)| header.eq_ignore_ascii_case(name));
+    found.next().filter(|_| found.next().is_none()).map(|(_, value)| value.as_str())
+}
+
+fn has_prefix(name: &str, prefix: &str) -> bool {
+    name.get(..prefix.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(prefix))
+}
+
+/// `sts.amazonaws.com`, `sts.REGION.amazonaws.com`, and the same with `-fips`.
+fn is_aws_host(service: &str, host: &str) -> bool {
+    let Some(rest) = host.strip_suffix(".amazonaws.com") else { return false };
+    let (name, region) = rest.split_once('.').unwrap_or((rest, ""));
+    // Regions begin like `eu-` or `eusc-`. `sts.s3.amazonaws.com` and `sts.s3-us-west-2.…` are the
+    // addresses of an S3 bucket called `sts`.
+    let is_area =
+        |area: &str| (2..=4).contains(&area.len()) && area.chars().all(|c| c.is_ascii_lowercase());
+    let is_region = rest == name
+        || region.split_once('-').is_some_and(|(area, rest)| {
+            is_area(area) && rest.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'))
+        });
+    is_region && name.strip_suffix("-fips").unwrap_or(name) == service
+}
+
+fn decode(name: &str, text: &str) -> Result<String, String> {
+    let bytes = STANDARD.decode(text).map_err(|_| format!("{name} is not base64"))?;
+    String::from_utf8(bytes).map_err(|_| format!("{name} is no text"))
+}
+
+/// Headers as JSON: each name with a text or a list of texts.
+fn headers_of(name: &str, text: &str) -> Result<Vec<(String, String)>, String> {
+    let headers: BTreeMap<String, Value> =
+        serde_json::from_str(text).map_err(|_| format!("{name} holds no JSON of headers"))?;
+    let mut all = Vec::new();
+    for (header, value) in headers {
+        let values = match &value {
+            Value::Array(values) => values.as_slice(),
+            single => std::slice::from_ref(single),
+        };
+        for value in values {
+            let value = value.as_str().ok_or_else(|| format!("{name}: {header} is no text"))?;
+            all.push((header.clone(), value.to_owned()));
+        }
+    }
+    Ok(all)
+}
+
+/// Checks that a form asks AWS for one of these and nothing else.
+fn check_form(name: &str, body: &str, actions: &[&str]) -> Result<(), String> {
+    let unexpected = |pair: &str| Err(format!("{name} error: unexpected value {pair}"));
+    let mut action = "";
+    for pair in body.split('&') {
+        match pair.split_once('=').unwrap_or((pair, "")) {
+            ("Action", value) if actions.contains(&value) && action.is_empty() => action = value,
+            ("Version", value) if VERSIONS.contains(&value) => {}
+            ("RoleName" | "UserName", _) if !actions.contains(&"GetCallerIdentity") => {}
+            (key, value) => return unexpected(&format!("{key}=[{}]", model::shown(value))),
+        }
+    }
+    if action.is_empty() { Err(format!("{name} error: no Action")) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Method;
+    use model::{
+        Tenancy,
+        acl::{AuthMethod, MethodConfig},
+    };
+
+    const ANSWER: &str = "<GetCallerIdentityResponse><GetCallerIdentityResult><Arn>arn:aws:sts::123456789012:assumed-role/shop/s1</Arn><UserId>AROA1:s1</UserId><Account>123456789012</Account></GetCallerIdentityResult></GetCallerIdentityResponse>";
+
+    fn settings(config: Value) -> AwsIamSettings {
+        let config = MethodConfig(config.as_object().unwrap().clone());
+        let method =
+            AuthMethod { kind: "aws-iam".into(), config, ..AuthMethod::new(&Tenancy::default()) };
+        match Method::of(&method) {
+            Ok(Method::AwsIam(settings)) => settings,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn token(url: &str, body: &str, headers: Value) -> String {
+        let encoded = |text: &str| STANDARD.encode(text);
+        json!({
+            "iam_http_request_method": "POST",
+            "iam_request_url": encoded(url),
+            "iam_request_headers": encoded(&headers.to_string()),
+            "iam_request_body": encoded(body),
+        })
+        .to_string()
+    }
+
+    const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
+
+    #[test]
+    fn requests_go_to_aws_or_to_the_configured_endpoint_only() {
+        let shop = json!({"BoundIAMPrincipalARNs": ["arn:aws:iam::123456789012:role/shop"]});
+        let open = settings(shop.clone());
+        let url = |settings: &AwsIamSettings, url: &str| {
+            let token = token(url, BODY, json!({"X-Amz-Date": ["now"]}));
+            settings.requests(&token).map(|(request, _)| request.url)
+        };
+        for good in ["https://sts.amazonaws.com/", "https://sts.eu-central-1.amazonaws.com"] {
+            assert!(url(&open, good).is_ok(), "{good}");
+        }
+        for bad in [
+            "http://sts.amazonaws.com/",
+            "https://sts.amazonaws.com.example.com/",
+            "https://example.com/sts.amazonaws.com",
+            "https://sts.a@example.com#.amazonaws.com/",
+            "https://iam.amazonaws.com/",
+            "https://sts.amazonaws.com/other",
+            "https://127.0.0.1/",
+            "https://sts.s3.amazonaws.com/",
+            "https://sts.s3-us-west-2.amazonaws.com/",
+        ] {
+            assert!(url(&open, bad).is_err(), "{bad}");
+        }
+        let mut own = shop;
+        own["STSEndpoint"] = json!("http://127.0.0.1:1/sts");
+        let own = settings(own);
+        assert_eq!(url(&own, "https://example.com/").unwrap(), "http://127.0.0.1:1/sts/");
+        assert!(url(&own, "https://example.com/?Action=GetSessionToken").is_err());
+        let token = token(
+            "https://example.com/",
+            BODY,
+            json!({"host": "elsewhere", "A": "b", "Accept": "application/json"}),
+        );
+        let headers = own.requests(&token).unwrap().0.headers;
+        let header = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+        assert_eq!(headers, [header("A", "b"), header("Host", "example.com")]);
+    }
+
+    #[test]
+    fn only_the_question_who_somebody_is_is_passed_on() {
+        let settings = settings(json!({
+            "BoundIAMPrincipalARNs": ["arn:aws:iam::123456789012:role/shop"],
+            "ServerIDHeaderValue": "here",
+        }));
+        let signed =
+            "AWS4-HMAC-SHA256 Credential=x, SignedHeaders=host;x-consul-iam-serverid, Signature=y";
+        let refused = |body: &str, headers: Value| {
+            let token = token("https://sts.amazonaws.com/", body, headers);
+            settings.requests(&token).unwrap_err().to_string()
+        };
+        let good = json!({"Authorization": signed, "X-Consul-IAM-ServerID": "here"});
+        let token = token("https://sts.amazonaws.com/", BODY, good.clone());
+        assert!(settings.requests(&token).is_ok());
+        let other = refused("Action=GetUser&Version=2011-06-15", good);
+        assert_eq!(other, "iam_request_body error: unexpected value Action=[GetUser]");
+        assert!(refused(BODY, json!({"X-Amz-Nope": "1"})).contains("invalid request header"));
+        assert!(refused(BODY, json!({"Authorization": signed})).contains("expected X-Consul"));
+        let unsigned = json!({"Authorization": "x", "X-Consul-IAM-ServerID": "here"});
+        assert!(refused(BODY, unsigned).contains("is not signed"));
+        let twice = json!({"Authorization": [signed, "x"], "X-Consul-IAM-ServerID": "here"});
+        assert!(refused(BODY, twice).contains("is not signed"));
+        let nobody = settings.requests("nope").unwrap_err().to_string();
+        assert!(nobody.starts_with("invalid token: "), "{nobody}");
+    }
+
+    #[test]
+    fn a_session_counts_as_its_role() {
+        let trusting = |arn: &str| settings(json!({"BoundIAMPrincipalARNs": [arn]}));
+        let facts = trusting("arn:aws:iam::123456789012:role/shop").identify(ANSWER, None).unwrap();
+        assert_eq!(facts.values["entity_name"], "shop");
+        assert_eq!(
+            (&*facts.values["entity_id"], &*facts.values["account_id"]),
+            ("AROA1", "123456789012")
+        );
+        let other = trusting("arn:aws:iam::123456789012:role/other").identify(ANSWER, None);
+        let text = "IAM principal arn:aws:iam::123456789012:role/shop is not trusted";
+        assert_eq!(other.unwrap_err().to_string(), text);
+        let doubled = format!("{ANSWER}{ANSWER}");
+        assert!(trusting("arn:aws:iam::1:role/x").identify(&doubled, None).is_err());
+    }
+
+    #[test]
+    fn details_bring_path_and_tags_of_the_same_entity() {
+        let settings = settings(json!({
+            "BoundIAMPrincipalARNs": ["arn:aws:iam::123456789012:role/team/*"],
+            "EnableIAMEntityDetails": true,
+            "IAMEntityTags": ["service"],
+        }));
+        let role = |id: &str| {
+            format!(
+                "<GetRoleResponse><GetRoleResult><Role><Path>/team/</Path><Arn>arn:aws:iam::123456789012:role/team/shop</Arn><RoleId>{id}</RoleId><Tags><member><Key>service</Key><Value>web</Value></member></Tags></Role></GetRoleResult></GetRoleResponse>"
+            )
+        };
+        let facts = settings.identify(ANSWER, Some(&role("AROA1"))).unwrap();
+        assert_eq!(facts.values["entity_path"], "/team/");
+        assert_eq!(facts.values["entity_tags.service"], "web");
+        assert!(settings.identify(ANSWER, Some(&role("AROA2"))).is_err());
+    }
+}

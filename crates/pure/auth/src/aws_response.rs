@@ -1,0 +1,166 @@
+//! The XML responses of AWS STS and IAM.
+//!
+//! A client controls parts of them, such as its IAM path and its tags. Values are therefore taken
+//! only from their place in a well-formed document with the expected root (CVE-2020-16250).
+
+use std::collections::BTreeMap;
+
+use roxmltree::{Document, Node};
+
+use model::{Secret, acl::InvalidObject};
+
+/// Maximum number of elements in a response; a role with all 50 tags has under 200. It also bounds
+/// the parser's recursion.
+const MAX_ELEMENTS: usize = 256;
+
+/// The caller identity that AWS returns.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AwsIdentity {
+    /// `arn:aws:iam::ACCOUNT:role/NAME` or `…:user/NAME`; with the path if IAM was asked.
+    pub(super) arn: String,
+    pub(super) id: String,
+    pub(super) account: String,
+    pub(super) path: String,
+    pub(super) tags: BTreeMap<String, String>,
+    /// `Role` or `User`.
+    kind: &'static str,
+}
+
+impl AwsIdentity {
+    /// Parses the response to `GetCallerIdentity`, and to `GetRole` or `GetUser` if there is one.
+    pub(super) fn read(identity: &str, details: Option<&str>) -> Result<Self, String> {
+        let document = parse(identity)?;
+        let result = result_of(&document, "GetCallerIdentity")?;
+        let (kind, arn) = principal_of(text(result, "Arn")?)?;
+        let id = text(result, "UserId")?.split(':').next().unwrap_or_default().to_owned();
+        let account = text(result, "Account")?.to_owned();
+        let identity = Self { arn, id, account, kind, ..Self::default() };
+        match details {
+            Some(details) => identity.with_details(details),
+            None => Ok(identity),
+        }
+    }
+
+    fn with_details(mut self, details: &str) -> Result<Self, String> {
+        let kind = self.kind;
+        let document = parse(details)?;
+        let entity = child(result_of(&document, &format!("Get{kind}"))?, kind)?;
+        if self.id.is_empty() || text(entity, &format!("{kind}Id"))? != self.id {
+            return Err("the IAM entity is not that of the caller".to_owned());
+        }
+        for member in children(entity, "Tags").flat_map(|tags| children(tags, "member")) {
+            self.tags.insert(text(member, "Key")?.to_owned(), text(member, "Value")?.to_owned());
+        }
+        let (arn, path) = (text(entity, "Arn")?.to_owned(), text(entity, "Path")?.to_owned());
+        Ok(Self { arn, path, ..self })
+    }
+
+    /// The name of the role or user, without its path.
+    pub(super) fn name(&self) -> &str {
+        self.arn.rsplit('/').next().unwrap_or_default()
+    }
+}
+
+/// The entity that a response to `GetCallerIdentity` names: `Role` or `User`, and its name.
+///
+/// # Errors
+/// The response is malformed, or names another kind of principal.
+pub fn entity_of(identity: &str) -> Result<(&'static str, String), InvalidObject> {
+    let identity = AwsIdentity::read(identity, None).map_err(InvalidObject)?;
+    Ok((identity.kind, identity.name().to_owned()))
+}
+
+/// Temporary credentials issued by STS.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AwsSessionKeys {
+    /// `AccessKeyId`
+    pub key_id: String,
+    /// `SecretAccessKey`
+    pub secret: Secret<String>,
+    /// `SessionToken`
+    pub session: Secret<String>,
+}
+
+impl AwsSessionKeys {
+    /// Parses the response to `AssumeRoleWithWebIdentity`.
+    ///
+    /// # Errors
+    /// The response is malformed. The error does not quote it.
+    pub fn of_web_identity(response: &str) -> Result<Self, String> {
+        let document = parse(response)?;
+        let keys = child(result_of(&document, "AssumeRoleWithWebIdentity")?, "Credentials")?;
+        Ok(Self {
+            key_id: text(keys, "AccessKeyId")?.to_owned(),
+            secret: Secret::new(text(keys, "SecretAccessKey")?.to_owned()),
+            session: Secret::new(text(keys, "SessionToken")?.to_owned()),
+        })
+    }
+}
+
+/// The code of an error response, such as `ExpiredToken`. The message is left out because it can
+/// quote the signed request, session token included.
+pub fn aws_error(response: &str) -> Option<String> {
+    let document = parse(response).ok()?;
+    let error = child(document.root_element(), "Error").ok()?;
+    text(error, "Code").ok().map(model::shown)
+}
+
+/// The parser rejects DTDs, so there are no entities to expand.
+fn parse(xml: &str) -> Result<Document<'_>, String> {
+    let elements = xml.split('<').skip(1).filter(|tag| !tag.starts_with('/')).count();
+    if elements > MAX_ELEMENTS {
+        return Err(format!("the response of AWS has more than {MAX_ELEMENTS} XML elements"));
+    }
+    Document::parse(xml.trim_start())
+        .map_err(|_| "the response of AWS is not well-formed XML".to_owned())
+}
+
+/// The element `{action}Result` below the root `{action}Response`.
+fn result_of<'a, 'x>(document: &'a Document<'x>, action: &str) -> Result<Node<'a, 'x>, String> {
+    let root = document.root_element();
+    if root.tag_name().name() != format!("{action}Response") {
+        return Err(format!("the response of AWS is not a {action}Response"));
+    }
+    child(root, &format!("{action}Result"))
+}
+
+fn children<'a, 'x>(parent: Node<'a, 'x>, name: &str) -> impl Iterator<Item = Node<'a, 'x>> {
+    parent.children().filter(move |node| node.is_element() && node.tag_name().name() == name)
+}
+
+fn child<'a, 'x>(parent: Node<'a, 'x>, name: &str) -> Result<Node<'a, 'x>, String> {
+    let mut found = children(parent, name);
+    match (found.next(), found.next()) {
+        (Some(only), None) => Ok(only),
+        _ => Err(format!("the response of AWS must have exactly one {name}")),
+    }
+}
+
+/// The text of the only child called `name`, which must contain nothing else.
+fn text<'a>(parent: Node<'a, '_>, name: &str) -> Result<&'a str, String> {
+    let mut content = child(parent, name)?.children();
+    match (content.next(), content.next()) {
+        (None, _) => Ok(""),
+        (Some(only), None) if only.is_text() => Ok(only.text().unwrap_or_default()),
+        _ => Err(format!("{name} in the response of AWS must be plain text")),
+    }
+}
+
+/// `Role` or `User`, and the ARN of that entity without session and path.
+fn principal_of(arn: &str) -> Result<(&'static str, String), String> {
+    let invalid = || format!("unexpected ARN of the caller: {}", model::shown(arn));
+    let parts: Vec<&str> = arn.split(':').collect();
+    let ["arn", partition, "iam" | "sts", _, account, entity] = parts[..] else {
+        return Err(invalid());
+    };
+    let names: Vec<&str> = entity.split('/').collect();
+    let (kind, name) = match names[..] {
+        ["assumed-role", name, _, ..] | ["role", .., name] => ("Role", name),
+        ["user", .., name] => ("User", name),
+        _ => return Err(invalid()),
+    };
+    if [partition, account, name].contains(&"") {
+        return Err(invalid());
+    }
+    Ok((kind, format!("arn:{partition}:iam::{account}:{}/{name}", kind.to_ascii_lowercase())))
+}

@@ -1,0 +1,191 @@
+//! From binding rules and the facts about a caller to rights.
+
+use super::{Attributes, interpolation::interpolated};
+use model::{
+    Str,
+    acl::{
+        BindingRule, Grants, InvalidObject, Link, NodeIdentity, ServiceIdentity, Template,
+        TemplateVariables, TemplatedPolicy, check_policy, is_identity, is_role,
+    },
+};
+
+/// What a login gives.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Binding {
+    /// Identities, templates, and policies by their names.
+    pub grants: Grants,
+    /// Roles by their names.
+    pub roles: Vec<Link>,
+}
+
+/// The rights of a caller in a datacenter, by all rules that describe them.
+///
+/// # Errors
+/// When a name that is made of the caller's facts can be none.
+pub fn bind<'r>(
+    rules: impl IntoIterator<Item = &'r BindingRule>,
+    caller: &Attributes,
+    datacenter: &Str,
+) -> Result<Binding, InvalidObject> {
+    let mut binding = Binding::default();
+    let matching = rules.into_iter().filter(|rule| caller.match_selector(&rule.selector));
+    for rule in matching {
+        add(&mut binding, rule, caller, datacenter).map_err(InvalidObject)?;
+    }
+    Ok(binding)
+}
+
+fn add(
+    binding: &mut Binding,
+    rule: &BindingRule,
+    caller: &Attributes,
+    datacenter: &Str,
+) -> Result<(), String> {
+    let name = |is_valid: fn(&str) -> bool| -> Result<Str, String> {
+        let name = interpolated(&rule.bind_name, &caller.values)
+            .map_err(|reason| format!("error interpreting template: {reason}"))?;
+        match is_valid(&name) {
+            true => Ok(name.into()),
+            false => Err(format!("invalid bind name: {name:?}")),
+        }
+    };
+    let link = |name| Link { id: "".into(), name };
+    match &*rule.bind_type {
+        "service" => binding
+            .grants
+            .service_identities
+            .push(ServiceIdentity { service_name: name(is_identity)?, datacenters: Vec::new() }),
+        "node" => binding
+            .grants
+            .node_identities
+            .push(NodeIdentity { node_name: name(is_identity)?, datacenter: datacenter.clone() }),
+        "role" => binding.roles.push(link(name(is_role)?)),
+        "policy" => {
+            // Consul fails the login for a name with a slash, so no claim reaches `team/admin`.
+            let name = name(|name| check_policy(name).is_ok())?;
+            if !is_role(&name) {
+                return Err(format!(
+                    "invalid bind name: {name:?}; to bind a policy with '/' in its name, bind a role that has it"
+                ));
+            }
+            binding.grants.policies.push(link(name));
+        }
+        "templated-policy" => {
+            if Template::named(&rule.bind_name).is_none() {
+                return Err(format!(
+                    "Bind name for templated-policy bind type does not match existing template name: {}",
+                    rule.bind_name
+                ));
+            }
+            let variable = match &rule.bind_vars {
+                Some(TemplateVariables { name }) => Some(interpolated(name, &caller.values)?),
+                None => None,
+            };
+            let policy = TemplatedPolicy::new(&rule.bind_name, variable.as_deref());
+            policy.validate().map_err(|error| error.to_string())?;
+            binding.grants.templated_policies.push(policy);
+        }
+        other => return Err(format!("unknown BindType {other:?}")),
+    }
+    Ok(())
+}
+
+/// Checks a rule against the facts that its method can know. `blank` has their names.
+///
+/// # Errors
+/// The official reason.
+pub fn check_binding_rule(rule: &BindingRule, blank: Attributes) -> Result<(), InvalidObject> {
+    let invalid =
+        |reason: String| InvalidObject::because(format!("Invalid Binding Rule: {reason}"));
+    if let Err(error) = blank.check_selector(&rule.selector) {
+        return invalid(format!("Selector is invalid: {error}"));
+    }
+    for (value, field) in [(&rule.bind_type, "BindType"), (&rule.bind_name, "BindName")] {
+        if value.is_empty() {
+            return invalid(format!("no {field} is set"));
+        }
+    }
+    if rule.bind_vars.is_some() && &*rule.bind_type != "templated-policy" {
+        return invalid("BindVars cannot be set when bind type is not templated-policy".to_owned());
+    }
+    let tried = add(&mut Binding::default(), rule, &blank.faked(), &"dc1".into());
+    tried.or_else(|reason| {
+        let kind = &rule.bind_type;
+        invalid(format!(
+            "invalid BindName or BindVars: failed to validate bindType {kind:?}: {reason}"
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::{ClaimRules, claims::attributes_of};
+    use model::Tenancy;
+
+    fn rule(kind: &str, name: &str, selector: &str) -> BindingRule {
+        BindingRule {
+            bind_type: kind.into(),
+            bind_name: name.into(),
+            selector: selector.into(),
+            ..BindingRule::new(&Tenancy::default())
+        }
+    }
+
+    fn caller() -> Attributes {
+        let rules = ClaimRules {
+            values: [("name".into(), "name".into()), ("age".into(), "age".into())].into(),
+            lists: [("groups".into(), "groups".into())].into(),
+        };
+        let claims = json!({"name": "Web", "age": 42.9, "groups": ["dev", "Ops", 7]});
+        attributes_of(&claims, &rules).unwrap()
+    }
+
+    /// acl/A-52, acl/A-53
+    #[test]
+    fn each_rule_that_describes_the_caller_gives_its_part() {
+        let rules = [
+            rule("service", "${value.name}", "value.name==Web and \"dev\" in list.groups"),
+            rule("service", "x", "value.name==nobody"),
+            rule("role", "dev-role", "list.groups contains \"Ops\""),
+            rule("node", "node-${value.age}", ""),
+            rule("policy", "global-management", "value.nope==1"),
+        ];
+        let bound = bind(&rules, &caller(), &"dc1".into()).unwrap();
+        assert_eq!(&*bound.grants.service_identities[0].service_name, "web");
+        assert_eq!(bound.grants.service_identities.len(), 1);
+        assert_eq!(&*bound.grants.node_identities[0].node_name, "node-42");
+        assert_eq!(&*bound.roles[0].name, "dev-role");
+        assert_eq!(bound.grants.policies, []);
+    }
+
+    /// acl/A-53
+    #[test]
+    fn one_bad_name_fails_the_whole_login() {
+        let rules = [rule("service", "ok", ""), rule("service", "a b", "")];
+        let refused = bind(&rules, &caller(), &"dc1".into()).unwrap_err();
+        assert_eq!(refused.to_string(), "invalid bind name: \"a b\"");
+    }
+
+    #[test]
+    fn rules_are_tried_with_fakes_before_they_are_stored() {
+        let check = |rule: &BindingRule| check_binding_rule(rule, caller());
+        assert_eq!(check(&rule("service", "${value.name}", "value.nope==1")), Ok(()));
+        for (kind, name, selector, expected) in [
+            ("", "x", "", "no BindType is set"),
+            ("service", "", "", "no BindName is set"),
+            ("nope", "x", "", "unknown BindType \"nope\""),
+            ("service", "Upper", "", "bindType \"service\": invalid bind name: \"Upper\""),
+            ("service", "${value.nope}", "", "unknown variable accessed: value.nope"),
+            ("service", "${list.groups}", "", "unknown variable accessed: list.groups"),
+            ("service", "x", "nope", "Selector is invalid"),
+            ("templated-policy", "nope", "", "does not match existing template name: nope"),
+            ("templated-policy", "builtin/service", "", "needs the variable"),
+        ] {
+            let refused = check(&rule(kind, name, selector)).unwrap_err().to_string();
+            assert!(refused.contains(expected), "{refused}");
+        }
+    }
+}

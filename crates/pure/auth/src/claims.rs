@@ -1,0 +1,283 @@
+//! Claims of a token that others made: whether they hold now and here, and which facts they give.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use syntax::{
+    decoder::Fields,
+    duration::GoDuration,
+    filter::{Field, Kind},
+};
+
+use super::Attributes;
+use model::Str;
+
+/// How long a token without an end is good, and how far before its end one without a beginning
+/// begins, in seconds.
+const DEFAULT_SPAN: i64 = 150;
+/// How far clocks may differ, in seconds.
+const DEFAULT_SKEW: i64 = 60;
+
+/// Largest magnitude of a numeric claim: 2^53 - 1. Consul rounds larger numbers, so a selector
+/// would see another value there.
+const MAX_NUMBER: f64 = 9_007_199_254_740_991.0;
+
+const FIELDS: &[Field] = &[
+    Field::new("value", Kind::Map(&Kind::String)),
+    Field::new("list", Kind::Map(&Kind::List(&Kind::String))),
+];
+
+/// Which claims become facts, and under which names.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClaimRules {
+    /// Single claims → `value.NAME`.
+    pub values: BTreeMap<Str, Str>,
+    /// Lists → `list.NAME`.
+    pub lists: BTreeMap<Str, Str>,
+}
+
+impl ClaimRules {
+    pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
+        Self {
+            values: fields.text_map("ClaimMappings"),
+            lists: fields.text_map("ListClaimMappings"),
+        }
+    }
+}
+
+/// How exactly times are taken. Zero means the default, and what is negative means not at all.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Times {
+    /// For how long a token without an end is good.
+    pub expiration_leeway: GoDuration,
+    /// How far before its end a token without a beginning begins.
+    pub not_before_leeway: GoDuration,
+    /// How far clocks may differ.
+    pub clock_skew_leeway: GoDuration,
+}
+
+fn seconds(span: GoDuration, default: i64) -> i64 {
+    match span.0 {
+        0 => default,
+        nanoseconds => (nanoseconds / 1_000_000_000).max(0),
+    }
+}
+
+/// A time claim in seconds since the Unix epoch; `None` if it is missing or null.
+pub(super) fn time_claim(claims: &Value, name: &str) -> Result<Option<i64>, String> {
+    let Some(value) = claims.get(name).filter(|value| !value.is_null()) else { return Ok(None) };
+    let time = value.as_f64().filter(|time| time.abs() <= MAX_NUMBER);
+    time.map(|time| Some(time as i64)).ok_or_else(|| format!("the claim {name:?} is no time"))
+}
+
+/// Checks the types of the registered string claims (RFC 7519, 4.1). A malformed `aud` must not
+/// pass for an absent one. Consul accepts a null `aud` only with discovery.
+pub(super) fn check_registered(claims: &Value, is_discovered: bool) -> Result<(), String> {
+    let is_malformed = |name: &&str| !(claims[*name].is_null() || claims[*name].is_string());
+    if let Some(name) = ["iss", "sub", "jti"].into_iter().find(is_malformed) {
+        return Err(format!("error validating claims: the claim {name:?} must be a string"));
+    }
+    match claims.get("aud") {
+        None | Some(Value::String(_)) => Ok(()),
+        Some(Value::Null) if is_discovered => Ok(()),
+        Some(Value::Array(all)) if all.iter().all(Value::is_string) => Ok(()),
+        Some(_) => {
+            Err("error validating claims: the claim \"aud\" must be a string or a list of strings"
+                .to_owned())
+        }
+    }
+}
+
+impl Times {
+    /// Checks that the claims hold at `now`, in seconds since the Unix epoch.
+    pub(super) fn check(self, claims: &Value, now: i64) -> Result<(), String> {
+        let at = |name: &str| time_claim(claims, name).map(Option::unwrap_or_default);
+        let (issued, begin, end) = (at("iat")?, at("nbf")?, at("exp")?);
+        if issued == 0 && begin == 0 && end == 0 {
+            let text = "no issue time, notbefore, or expiration time encoded in token";
+            return Err(text.to_owned());
+        }
+        let end = match end {
+            0 => issued.max(begin).saturating_add(seconds(self.expiration_leeway, DEFAULT_SPAN)),
+            end => end,
+        };
+        let begin = match (begin, issued) {
+            (0, 0) => end.saturating_sub(seconds(self.not_before_leeway, DEFAULT_SPAN)),
+            (0, issued) => issued,
+            (begin, _) => begin,
+        };
+        let skew = seconds(self.clock_skew_leeway, DEFAULT_SKEW);
+        let invalid = |reason: &str| Err(format!("error validating claims: {reason}"));
+        if now.saturating_add(skew) < begin {
+            return invalid("token not valid yet (nbf)");
+        }
+        // `now` is rounded down, so at equality the token has already expired.
+        if now.saturating_sub(skew) >= end {
+            return invalid("token is expired (exp)");
+        }
+        if now.saturating_add(skew) < issued {
+            return invalid("token issued in the future (iat)");
+        }
+        Ok(())
+    }
+}
+
+/// Checks whom the claims are meant for. `strict`: claims that name somebody need a rule.
+pub(super) fn check_audience(claims: &Value, bound: &[Str], strict: bool) -> Result<(), String> {
+    let audience: Vec<&str> = match claims.get("aud") {
+        Some(Value::String(one)) => vec![one],
+        Some(Value::Array(all)) => all.iter().filter_map(Value::as_str).collect(),
+        _ => Vec::new(),
+    };
+    let reason = match bound {
+        [] if audience.is_empty() || !strict => return Ok(()),
+        [] => "audience claim found in JWT but no audiences are bound",
+        bound if bound.iter().any(|name| audience.contains(&&**name)) => return Ok(()),
+        _ => "aud claim does not match any bound audience",
+    };
+    Err(format!("error validating claims: {reason}"))
+}
+
+/// The attributes that the claims map to. A missing or null claim is absent for selectors, and
+/// the empty string in `${…}`.
+pub(crate) fn attributes_of(claims: &Value, rules: &ClaimRules) -> Result<Attributes, String> {
+    let mut values: BTreeMap<&str, String> = BTreeMap::new();
+    for (claim, name) in &rules.values {
+        let Some(value) = claim_of(claims, claim)? else { continue };
+        let text = text_of(value).ok_or_else(|| {
+            format!("error converting claim '{claim}' to string: it is {}", kind_of(value))
+        })?;
+        values.insert(name, text);
+    }
+    let mut lists: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (claim, name) in &rules.lists {
+        let Some(value) = claim_of(claims, claim)? else { continue };
+        let items = match value {
+            Value::Array(items) => items.as_slice(),
+            single => std::slice::from_ref(single),
+        };
+        let texts: Option<Vec<String>> = items.iter().map(text_of).collect();
+        let texts = texts
+            .ok_or_else(|| format!("{claim:?} list claim could not be converted to string list"))?;
+        lists.insert(name, texts.into_iter().filter(|text| !text.is_empty()).collect());
+    }
+    let variable =
+        |name: &Str| (format!("value.{name}"), values.get(&**name).cloned().unwrap_or_default());
+    Ok(Attributes {
+        selectable: json!({"value": values, "list": lists}),
+        fields: FIELDS,
+        values: rules.values.values().map(variable).collect(),
+    })
+}
+
+/// A claim by its name, or by a JSON pointer; `None` if it is missing or null.
+fn claim_of<'c>(claims: &'c Value, name: &str) -> Result<Option<&'c Value>, String> {
+    let found = if name.starts_with('/') { pointed(claims, name)? } else { claims.get(name) };
+    Ok(found.filter(|value| !value.is_null()))
+}
+
+/// Follows a JSON pointer. Consul also takes `01`, `+1`, `0x1` and the empty string for a list
+/// index; treating those as absent would satisfy a `not in` selector that Consul rejects.
+fn pointed<'c>(claims: &'c Value, pointer: &str) -> Result<Option<&'c Value>, String> {
+    for (at, _) in pointer.match_indices('/') {
+        let (parent, rest) = pointer.split_at(at);
+        let index = rest.split('/').nth(1).unwrap_or_default();
+        let is_numeric = index.chars().next().is_none_or(|c| matches!(c, '0'..='9' | '+' | '-'));
+        let is_plain = index.parse::<usize>().is_ok_and(|number| number.to_string() == index);
+        if is_numeric && !is_plain && claims.pointer(parent).is_some_and(Value::is_array) {
+            return Err(format!(
+                "the claim mapping {pointer:?} has the list index {index:?}; write 0, 1, 2 and so on"
+            ));
+        }
+    }
+    Ok(claims.pointer(pointer))
+}
+
+fn text_of(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Bool(flag) => Some(flag.to_string()),
+        Value::Number(number) => {
+            let exact = number.as_f64().filter(|number| number.abs() <= MAX_NUMBER);
+            exact.map(|number| (number as i64).to_string())
+        }
+        _ => None,
+    }
+}
+
+const fn kind_of(value: &Value) -> &'static str {
+    match value {
+        Value::Array(_) => "a list",
+        Value::Object(_) => "an object",
+        Value::Number(_) => "a number beyond 2^53 - 1; have the provider send it as a string",
+        _ => "no text",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// acl/A-56
+    #[test]
+    fn a_token_holds_within_its_times_and_a_minute_around() {
+        let check = |claims: Value| Times::default().check(&claims, 10_000);
+        for good in [
+            json!({"iat": 9_990, "exp": 10_600}),
+            json!({"iat": 9_000, "exp": 9_950}),
+            json!({"iat": 9_950}),
+            json!({"exp": 10_100}),
+        ] {
+            assert_eq!(check(good.clone()), Ok(()), "{good}");
+        }
+        for (bad, reason) in [
+            (json!({}), "no issue time"),
+            (json!({"iat": 9_000, "exp": 9_930}), "expired (exp)"),
+            (json!({"iat": 9_000, "nbf": 10_070, "exp": 20_000}), "not valid yet (nbf)"),
+            (json!({"iat": 6_400}), "expired (exp)"),
+            // Without a beginning it begins 150 s before its end.
+            (json!({"exp": 13_600}), "not valid yet (nbf)"),
+            (json!({"exp": "soon"}), "is no time"),
+        ] {
+            let refused = check(bad).unwrap_err();
+            assert!(refused.contains(reason), "{refused}");
+        }
+    }
+
+    #[test]
+    fn a_token_for_somebody_else_is_refused() {
+        let check = |claims: Value, bound: &[&str], strict| {
+            let bound: Vec<Str> = bound.iter().map(|name| (*name).into()).collect();
+            check_audience(&claims, &bound, strict).is_ok()
+        };
+        assert!(check(json!({"aud": ["x", "consul"]}), &["consul"], true));
+        assert!(check(json!({"aud": "consul"}), &["consul"], true) && check(json!({}), &[], true));
+        assert!(!check(json!({"aud": "x"}), &["consul"], true));
+        assert!(!check(json!({}), &["consul"], true) && !check(json!({"aud": "x"}), &[], true));
+        assert!(check(json!({"aud": "x"}), &[], false));
+    }
+
+    #[test]
+    fn claims_become_texts() {
+        let rules = ClaimRules {
+            values: [
+                ("/team/lead".into(), "lead".into()),
+                ("age".into(), "age".into()),
+                ("boss".into(), "boss".into()),
+                ("absent".into(), "absent".into()),
+            ]
+            .into(),
+            lists: [("one".into(), "one".into())].into(),
+        };
+        let claims = json!({"team": {"lead": "Ann"}, "age": 42.9, "boss": true, "one": "single"});
+        let facts = attributes_of(&claims, &rules).unwrap();
+        let value = |name: &str| facts.values[&format!("value.{name}")].clone();
+        assert_eq!([value("lead"), value("age"), value("boss")], ["Ann", "42", "true"]);
+        assert_eq!(
+            (value("absent"), &facts.selectable["list"]["one"]),
+            ("".into(), &json!(["single"]))
+        );
+        assert!(attributes_of(&json!({"age": [1]}), &rules).is_err());
+        assert!(attributes_of(&json!({"one": {}}), &rules).is_err());
+    }
+}

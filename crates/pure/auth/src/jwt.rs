@@ -1,0 +1,318 @@
+//! Auth methods of type `jwt`: a token that somebody else has signed.
+//!
+//! The `jsonwebtoken` crate is not used: version 12 lacks ES512, which Consul accepts.
+
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use serde_json::Value;
+
+use super::{
+    Attributes, ClaimRules, Times,
+    claims::{attributes_of, check_audience, check_registered, time_claim},
+    unique_keys::has_unique_keys,
+};
+use model::{Str, acl::InvalidObject};
+use syntax::decoder::Fields;
+
+/// The algorithms whose signatures can be verified. Keys are public, so those with a shared secret
+/// are none.
+pub const SUPPORTED_ALGORITHMS: [&str; 10] =
+    ["RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA"];
+
+/// How far `nbf` of a discovered provider's token may be ahead of our clock, in seconds.
+const DISCOVERY_NBF_LEEWAY: i64 = 300;
+
+/// Google's discovery URL. Its tokens may name the issuer without the scheme.
+const GOOGLE: &str = "https://accounts.google.com";
+
+/// Registered claims (RFC 7519, 4.1) that decide whether a token is valid.
+const VALIDATED: [&str; 5] = ["iss", "aud", "exp", "nbf", "iat"];
+
+/// A JSON web token, taken apart.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Jwt {
+    /// How it was signed, as it says itself. The key decides whether that can be.
+    pub algorithm: String,
+    /// Which of the signer's keys was used, if it says so.
+    pub key_id: Option<String>,
+    /// What it claims.
+    pub claims: Value,
+    /// What was signed.
+    pub signed: String,
+    /// The signature.
+    pub signature: Vec<u8>,
+}
+
+impl std::fmt::Debug for Jwt {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Jwt").field("algorithm", &self.algorithm).finish_non_exhaustive()
+    }
+}
+
+impl Jwt {
+    /// Takes a token apart. Nothing in it is trusted yet.
+    ///
+    /// # Errors
+    /// What it lacks.
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        let mut parts = text.trim().split('.');
+        let (Some(header), Some(claims), Some(signature), None) =
+            (parts.next(), parts.next(), parts.next(), parts.next())
+        else {
+            return Err("compact JWS format must have three parts");
+        };
+        let decoded = |part: &str| URL_SAFE_NO_PAD.decode(part.trim_end_matches('='));
+        let json = |part: &str| {
+            let bytes = decoded(part).ok().filter(|bytes| has_unique_keys(bytes))?;
+            serde_json::from_slice::<Value>(&bytes).ok().filter(Value::is_object)
+        };
+        let facts = json(header).ok_or("its header is not a JSON object with unique keys")?;
+        // RFC 7515, 4.1.11: an extension that the recipient does not know invalidates the token.
+        if !facts["crit"].is_null() {
+            return Err("its header names critical extensions (crit), which are not supported");
+        }
+        let text_of = |name: &str| facts.get(name).and_then(Value::as_str).map(str::to_owned);
+        Ok(Self {
+            algorithm: text_of("alg").ok_or("its header names no algorithm")?,
+            key_id: text_of("kid"),
+            claims: json(claims).ok_or("its claims are not a JSON object with unique keys")?,
+            signed: format!("{header}.{claims}"),
+            signature: decoded(signature).map_err(|_| "its signature is not base64")?,
+        })
+    }
+}
+
+/// Where the signer's keys come from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeySource {
+    /// PEM texts.
+    Static(Vec<Str>),
+    /// A key set at a URL.
+    KeySet {
+        /// The URL.
+        url: Str,
+        /// PEM certificates that its server is trusted by; the machine's if empty.
+        ca: Str,
+    },
+    /// An OpenID provider, which names its key set.
+    Discovery {
+        /// Its URL, which is also the issuer of its tokens.
+        url: Str,
+        /// PEM certificates that its server is trusted by; the machine's if empty.
+        ca: Str,
+    },
+}
+
+/// The settings of such a method.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JwtSettings {
+    /// Where the signer's keys come from.
+    pub source: KeySource,
+    /// `JWTSupportedAlgs`; see [`Self::allows_algorithm`].
+    pub algorithms: Vec<Str>,
+    issuer: Str,
+    audiences: Vec<Str>,
+    claims: ClaimRules,
+    times: Times,
+}
+
+impl JwtSettings {
+    pub(super) fn read(fields: &mut Fields<'_, '_>) -> Result<Self, InvalidObject> {
+        let keys = fields.texts("JWTValidationPubKeys");
+        let (key_set, discovery) = (fields.text("JWKSURL"), fields.text("OIDCDiscoveryURL"));
+        let (key_set_ca, discovery_ca) =
+            (fields.text("JWKSCACert"), fields.text("OIDCDiscoveryCACert"));
+        fields.ignore(&["VerboseOIDCLogging"]);
+        let source = match (keys.is_empty(), key_set.is_empty(), discovery.is_empty()) {
+            (false, true, true) => Ok(KeySource::Static(keys)),
+            (true, false, true) => Ok(KeySource::KeySet { url: key_set, ca: key_set_ca }),
+            (true, true, false) => Ok(KeySource::Discovery { url: discovery, ca: discovery_ca }),
+            _ => InvalidObject::because(
+                "exactly one of 'JWTValidationPubKeys', 'JWKSURL', or 'OIDCDiscoveryURL' must be set for type \"jwt\"",
+            ),
+        };
+        // All fields are read before a refusal, because one that nobody reads counts as unknown.
+        let algorithms = fields.texts("JWTSupportedAlgs");
+        let (issuer, audiences) = (fields.text("BoundIssuer"), fields.texts("BoundAudiences"));
+        let claims = ClaimRules::read(fields);
+        let times = Times {
+            expiration_leeway: fields.duration("ExpirationLeeway").unwrap_or_default(),
+            not_before_leeway: fields.duration("NotBeforeLeeway").unwrap_or_default(),
+            clock_skew_leeway: fields.duration("ClockSkewLeeway").unwrap_or_default(),
+        };
+        Self { source: source?, algorithms, issuer, audiences, claims, times }.check()
+    }
+
+    /// Reads how the tokens of an OpenID provider are taken when people log in there.
+    pub(super) fn read_provider(
+        fields: &mut Fields<'_, '_>,
+        url: &Str,
+        ca: &Str,
+    ) -> Result<Self, InvalidObject> {
+        let settings = Self {
+            source: KeySource::Discovery { url: url.clone(), ca: ca.clone() },
+            algorithms: fields.texts("JWTSupportedAlgs"),
+            issuer: Str::default(),
+            audiences: fields.texts("BoundAudiences"),
+            claims: ClaimRules::read(fields),
+            times: Times::default(),
+        };
+        settings.check()
+    }
+
+    fn check(self) -> Result<Self, InvalidObject> {
+        let is_unknown = |name: &&Str| !SUPPORTED_ALGORITHMS.contains(&&***name);
+        if let Some(name) = self.algorithms.iter().find(is_unknown) {
+            return InvalidObject::because(format!("Invalid supported algorithm: {name}"));
+        }
+        let ClaimRules { values, lists } = &self.claims;
+        for (rules, field) in [(values, "ClaimMappings"), (lists, "ListClaimMappings")] {
+            let mut names: Vec<&Str> = rules.values().collect();
+            names.sort();
+            if let Some(twice) = names.windows(2).find(|pair| pair[0] == pair[1]) {
+                return InvalidObject::because(format!(
+                    "{field} contains multiple mappings for key {:?}",
+                    twice[0]
+                ));
+            }
+        }
+        Ok(self)
+    }
+
+    /// Which facts there can be about a caller, all of them empty.
+    pub(super) fn blank(&self) -> Attributes {
+        // Without claims nothing can be wrong with them.
+        attributes_of(&Value::Null, &self.claims).unwrap_or_else(|_| Attributes::none())
+    }
+
+    /// Whether a token may be signed with `algorithm`. With discovery the configured algorithms
+    /// count, else those that the provider has `announced`, else `RS256`. Without discovery only
+    /// the key restricts the algorithm, as in Consul.
+    pub fn allows_algorithm(&self, algorithm: &str, announced: &[String]) -> bool {
+        match (&self.source, &self.algorithms[..], announced) {
+            (KeySource::Static(_) | KeySource::KeySet { .. }, ..) => true,
+            (_, [], []) => algorithm == "RS256",
+            (_, [], announced) => announced.iter().any(|name| name == algorithm),
+            (_, configured, _) => configured.iter().any(|name| &**name == algorithm),
+        }
+    }
+
+    /// What a token says of its caller, once its signature has been verified. `now` is in seconds
+    /// since the Unix epoch.
+    ///
+    /// # Errors
+    /// When it does not hold now or here, or a claim is of another kind than expected.
+    pub fn identify(&self, jwt: &Jwt, now: i64) -> Result<Attributes, InvalidObject> {
+        self.check_claims(jwt, now).and_then(|()| self.facts(&jwt.claims)).map_err(InvalidObject)
+    }
+
+    /// Finds the facts in claims that hold.
+    pub(super) fn facts(&self, claims: &Value) -> Result<Attributes, String> {
+        attributes_of(claims, &self.claims)
+    }
+
+    /// Checks that a token holds now and here.
+    pub(super) fn check_claims(&self, jwt: &Jwt, now: i64) -> Result<(), String> {
+        let claims = &jwt.claims;
+        check_registered(claims, matches!(self.source, KeySource::Discovery { .. }))?;
+        check_spelling(claims)?;
+        let issuer = claims["iss"].as_str().unwrap_or_default();
+        if let KeySource::Discovery { url, .. } = &self.source {
+            check_id_token(claims, url, issuer, now)
+                .map_err(|reason| format!("error validating signature: {reason}"))?;
+            return check_audience(claims, &self.audiences, false);
+        }
+        self.times.check(claims, now)?;
+        if !self.issuer.is_empty() && *self.issuer != *issuer {
+            return Err("error validating claims: invalid issuer claim (iss)".to_owned());
+        }
+        check_audience(claims, &self.audiences, true)
+    }
+}
+
+/// Go's JSON decoder lets `EXP` stand for `exp`, so Consul may enforce a claim that we would skip.
+fn check_spelling(claims: &Value) -> Result<(), String> {
+    let mut keys = claims.as_object().into_iter().flatten().map(|(key, _)| key.as_str());
+    let is_variant =
+        |key: &&str| VALIDATED.iter().any(|name| key != name && key.eq_ignore_ascii_case(name));
+    keys.find(is_variant).map_or(Ok(()), |key| {
+        Err(format!("error validating claims: the claim {key:?} must be written in lower case"))
+    })
+}
+
+/// The rules for tokens of a discovered provider: `exp` is required and has no leeway, and the
+/// configured leeways do not apply.
+fn check_id_token(claims: &Value, provider: &str, issuer: &str, now: i64) -> Result<(), String> {
+    let is_google = provider == GOOGLE && GOOGLE.strip_prefix("https://") == Some(issuer);
+    if provider != issuer && !is_google {
+        return Err(format!(
+            "id token issued by a different provider, expected {provider:?} got {issuer:?}"
+        ));
+    }
+    time_claim(claims, "iat")?;
+    let expiry = time_claim(claims, "exp")?.ok_or("token has no expiration time (exp)")?;
+    if expiry <= now {
+        return Err("token is expired (exp)".to_owned());
+    }
+    match time_claim(claims, "nbf")? {
+        Some(begin) if begin > now.saturating_add(DISCOVERY_NBF_LEEWAY) => {
+            Err("token not valid yet (nbf)".to_owned())
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+    use syntax::decoder::read_object;
+
+    fn encoded(header: &Value, claims: &Value) -> String {
+        let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
+        format!("{}.{}.c2ln", part(header), part(claims))
+    }
+
+    #[test]
+    fn a_token_has_three_parts_and_tells_how_it_was_signed() {
+        let text = encoded(&json!({"alg": "RS256", "kid": "k1"}), &json!({"iss": "corp"}));
+        let jwt = Jwt::parse(&text).unwrap();
+        assert_eq!((&*jwt.algorithm, jwt.key_id.as_deref()), ("RS256", Some("k1")));
+        assert_eq!((jwt.claims["iss"].as_str(), &*jwt.signature), (Some("corp"), &b"sig"[..]));
+        assert!(!format!("{jwt:?}").contains("corp"));
+        assert_eq!(Jwt::parse("nope").unwrap_err(), "compact JWS format must have three parts");
+        let nameless = encoded(&json!({}), &json!({}));
+        assert!(Jwt::parse(&nameless).unwrap_err().contains("algorithm"));
+    }
+
+    /// acl/A-51
+    #[test]
+    fn an_audience_counts_unless_a_provider_was_asked_for_the_keys() {
+        let claims = json!({"iss": "https://idp", "aud": "other", "iat": 1_000, "exp": 1_060});
+        let jwt = Jwt::parse(&encoded(&json!({"alg": "RS256"}), &claims)).unwrap();
+        let refusal = |source: Value| {
+            let settings = read_object("", &source, &mut Vec::new(), JwtSettings::read).unwrap();
+            settings.identify(&jwt, 1_000).err().map(|error| error.to_string())
+        };
+        let strict =
+            "error validating claims: audience claim found in JWT but no audiences are bound";
+        for source in [json!({"JWTValidationPubKeys": ["k"]}), json!({"JWKSURL": "https://idp/k"})]
+        {
+            assert_eq!(refusal(source).as_deref(), Some(strict));
+        }
+        assert_eq!(refusal(json!({"OIDCDiscoveryURL": "https://idp"})), None);
+    }
+
+    #[test]
+    fn no_algorithm_with_a_shared_secret_is_known() {
+        assert!(SUPPORTED_ALGORITHMS.iter().all(|name| !name.starts_with("HS") && *name != "none"));
+    }
+
+    proptest! {
+        #[test]
+        fn no_text_makes_it_panic(text in "\\PC{0,40}", parts in "[A-Za-z0-9_=-]{0,9}\\.[A-Za-z0-9_=-]{0,9}\\.[A-Za-z0-9]{0,9}") {
+            let _ = (Jwt::parse(&text), Jwt::parse(&parts));
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Auth methods of type `kubernetes`: the API server of a cluster vouches for its service accounts.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use syntax::{
+    decoder::Fields,
+    filter::{Field, Kind},
+};
+
+use super::{Attributes, Jwt};
+use model::{Secret, Str, acl::InvalidObject};
+
+/// An annotation with another name for the service.
+const RENAMED: &str = "consul.hashicorp.com/service-name";
+
+const ACCOUNT: &[Field] = &[
+    Field::new("namespace", Kind::String),
+    Field::new("name", Kind::String),
+    Field::new("uid", Kind::String),
+];
+const FIELDS: &[Field] = &[Field::new("serviceaccount", Kind::Object(ACCOUNT))];
+
+/// The settings of such a method.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KubernetesSettings {
+    /// The URL of the API server.
+    pub host: Str,
+    /// PEM certificates that it is trusted by.
+    pub ca: Str,
+    /// With this the API server is asked.
+    pub token: Secret<String>,
+}
+
+/// A service account that the API server knows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ServiceAccount {
+    /// Its namespace there.
+    pub namespace: String,
+    /// Its name, or that of its annotation.
+    pub name: String,
+    /// Its UID.
+    pub uid: String,
+}
+
+impl KubernetesSettings {
+    pub(super) fn read(fields: &mut Fields<'_, '_>) -> Result<Self, InvalidObject> {
+        let (host, ca) = (fields.text("Host"), fields.text("CACert"));
+        let token = fields.text("ServiceAccountJWT");
+        for (value, field) in [(&host, "Host"), (&ca, "CACert"), (&token, "ServiceAccountJWT")] {
+            if value.is_empty() {
+                return InvalidObject::because(format!("Config.{field} is required"));
+            }
+        }
+        if let Err(reason) = Jwt::parse(&token) {
+            let text = format!("Config.ServiceAccountJWT is not a valid JWT: {reason}");
+            return InvalidObject::because(text);
+        }
+        // Without a scheme it is a host, which speaks TLS.
+        let host = if host.contains("://") { host } else { format!("https://{host}").into() };
+        Ok(Self { host, ca, token: Secret::new(token.to_string()) })
+    }
+}
+
+impl ServiceAccount {
+    /// What is asked about a caller's token.
+    pub fn review(bearer: &str) -> Value {
+        json!({
+            "kind": "TokenReview",
+            "apiVersion": "authentication.k8s.io/v1",
+            "spec": {"token": bearer},
+        })
+    }
+
+    /// The account that the answer names.
+    ///
+    /// # Errors
+    /// When the token is none of a service account.
+    pub fn of_review(answer: &Value) -> Result<Self, InvalidObject> {
+        let failed = |reason: &str| InvalidObject::because(format!("lookup failed: {reason}"));
+        let status = &answer["status"];
+        if let Some(error) = status["error"].as_str().filter(|error| !error.is_empty()) {
+            return failed(error);
+        }
+        if status["authenticated"] != true {
+            return failed("service account jwt not valid");
+        }
+        let user = status["user"]["username"].as_str().unwrap_or_default();
+        let parts: Vec<&str> = user.split(':').collect();
+        let ["system", "serviceaccount", namespace, name] = parts[..] else {
+            return failed(match parts.len() {
+                4 => "username returned is not a service account",
+                _ => "unexpected username format",
+            });
+        };
+        let is_path = |part: &str| part.is_empty() || part.contains(['/', '?', '#', '%']);
+        if is_path(namespace) || is_path(name) {
+            return failed("unexpected username format");
+        }
+        let uid = status["user"]["uid"].as_str().unwrap_or_default().to_owned();
+        Ok(Self { namespace: namespace.to_owned(), name: name.to_owned(), uid })
+    }
+
+    /// Takes the name that the account's annotation gives, if it has one.
+    #[must_use]
+    pub fn renamed_by(self, account: &Value) -> Self {
+        match account["metadata"]["annotations"][RENAMED].as_str() {
+            Some(name) => Self { name: name.to_owned(), ..self },
+            None => self,
+        }
+    }
+}
+
+impl From<ServiceAccount> for Attributes {
+    fn from(ServiceAccount { namespace, name, uid }: ServiceAccount) -> Self {
+        let selectable =
+            json!({"serviceaccount": {"namespace": namespace, "name": name, "uid": uid}});
+        let values = BTreeMap::from([
+            ("serviceaccount.namespace".to_owned(), namespace),
+            ("serviceaccount.name".to_owned(), name),
+            ("serviceaccount.uid".to_owned(), uid),
+        ]);
+        Self { selectable, fields: FIELDS, values }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn review(user: &str) -> Result<ServiceAccount, String> {
+        let user = json!({"username": user, "uid": "u1"});
+        let answer = json!({"status": {"authenticated": true, "user": user}});
+        ServiceAccount::of_review(&answer).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn only_service_accounts_are_callers() {
+        let account = review("system:serviceaccount:shop:web").unwrap();
+        assert_eq!((&*account.namespace, &*account.name), ("shop", "web"));
+        let named = json!({"metadata": {"annotations": {RENAMED: "web-renamed"}}});
+        assert_eq!(account.clone().renamed_by(&named).name, "web-renamed");
+        assert_eq!(account.clone().renamed_by(&json!({})), account);
+        assert_eq!(review("ann").unwrap_err(), "lookup failed: unexpected username format");
+        assert!(review("system:node:a:b").unwrap_err().contains("not a service account"));
+        assert!(review("system:serviceaccount:a/..:b").is_err());
+        let refused = ServiceAccount::of_review(&json!({"status": {"user": {}}})).unwrap_err();
+        assert_eq!(refused.to_string(), "lookup failed: service account jwt not valid");
+    }
+}

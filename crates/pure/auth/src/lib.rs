@@ -1,0 +1,39 @@
+//! Logging in: what a method must be told, what it finds out about a caller, and which rights
+//! follow from that. Asking others is not done here.
+//!
+//! This crate holds the auth method engines (`jwt`, `oidc`, `kubernetes`, `aws-iam`) and binding
+//! rules. It builds requests and parses responses; the server sends them, and `pki` verifies
+//! signatures.
+#![warn(missing_docs)]
+
+mod attributes;
+mod aws_iam;
+mod aws_principal;
+mod aws_response;
+mod binding;
+mod claims;
+mod client_assertion;
+mod interpolation;
+mod jwt;
+mod kubernetes;
+mod method;
+mod oidc;
+mod signing_key;
+mod token_name;
+mod unique_keys;
+
+pub use attributes::Attributes;
+pub use aws_iam::{AwsIamSettings, SignedRequest};
+pub use aws_response::{AwsIdentity, AwsSessionKeys, aws_error, entity_of};
+pub use binding::{Binding, bind, check_binding_rule};
+pub use claims::{ClaimRules, Times};
+pub use client_assertion::ClientAssertion;
+pub use jwt::{Jwt, JwtSettings, KeySource, SUPPORTED_ALGORITHMS};
+pub use kubernetes::{KubernetesSettings, ServiceAccount};
+pub use method::{METHOD_TYPES, Method};
+pub use oidc::{ClientAuth, OidcLogin, OidcSettings};
+pub use signing_key::{KeySet, SigningKey};
+pub use token_name::{check_token_name_format, token_name};
+
+#[cfg(test)]
+mod tests;

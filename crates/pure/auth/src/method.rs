@@ -1,0 +1,208 @@
+//! An auth method's settings, read by its type.
+
+use serde_json::Value;
+use syntax::{
+    decoder::{Fields, is_zero_value, read_object},
+    duration::GoDuration,
+};
+
+use super::{
+    Attributes, AwsIamSettings, JwtSettings, KeySource, KubernetesSettings, OidcSettings,
+    check_token_name_format,
+};
+use model::acl::{AuthMethod, InvalidObject};
+
+/// The types of auth methods.
+pub const METHOD_TYPES: [&str; 4] = ["aws-iam", "jwt", "kubernetes", "oidc"];
+
+/// Settings of type `oidc` only. Consul's Go client sends them, unset, for type `jwt` too.
+const OIDC_ONLY: [&str; 7] = [
+    "OIDCClientID",
+    "OIDCClientSecret",
+    "OIDCClientAssertion",
+    "OIDCClientUsePKCE",
+    "OIDCScopes",
+    "OIDCACRValues",
+    "AllowedRedirectURIs",
+];
+
+/// Settings of type `jwt` only, which that client likewise sends for type `oidc`.
+const JWT_ONLY: [&str; 7] = [
+    "JWKSURL",
+    "JWKSCACert",
+    "JWTValidationPubKeys",
+    "BoundIssuer",
+    "ExpirationLeeway",
+    "NotBeforeLeeway",
+    "ClockSkewLeeway",
+];
+
+/// Whom to ask, and how.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Method {
+    /// Nobody but the keys of whoever signed the caller's token.
+    Jwt(JwtSettings),
+    /// The API server of a Kubernetes cluster.
+    Kubernetes(KubernetesSettings),
+    /// AWS.
+    AwsIam(AwsIamSettings),
+    /// An OpenID provider, where people log in with a browser.
+    Oidc(OidcSettings),
+}
+
+impl Method {
+    /// Reads the settings of a method.
+    ///
+    /// # Errors
+    /// The official reason, also for an unknown type.
+    pub fn of(method: &AuthMethod) -> Result<Self, InvalidObject> {
+        let config = Value::Object(method.config.0.clone());
+        let mut problems = Vec::new();
+        let read = read_object("", &config, &mut problems, |fields| match &*method.kind {
+            "jwt" => {
+                let settings = JwtSettings::read(fields);
+                unset(fields, &OIDC_ONLY, "jwt").and(settings).map(Self::Jwt)
+            }
+            "kubernetes" => KubernetesSettings::read(fields).map(Self::Kubernetes),
+            "aws-iam" => AwsIamSettings::read(fields).map(Self::AwsIam),
+            "oidc" => {
+                let settings = OidcSettings::read(fields);
+                unset(fields, &JWT_ONLY, "oidc").and(settings).map(Self::Oidc)
+            }
+            _ => InvalidObject::because(format!(
+                "Type should be one of: [{}]",
+                METHOD_TYPES.join(" ")
+            )),
+        });
+        let invalid = |reason: String| InvalidObject(format!("Invalid Auth Method: {reason}"));
+        if &*method.kind == "oidc" && method.max_token_ttl == GoDuration::ZERO {
+            return Err(invalid("MaxTokenTTL must be set for type \"oidc\"".to_owned()));
+        }
+        let is_known = METHOD_TYPES.contains(&&*method.kind);
+        match problems.first().filter(|_| is_known) {
+            Some(problem) => Err(invalid(format!("error decoding config: {problem}"))),
+            None => read.map_err(|InvalidObject(reason)| invalid(reason)),
+        }
+    }
+
+    /// Like [`Self::of`], for a method that is being written. It also rejects mistakes that a
+    /// stored method may have without failing its other logins.
+    ///
+    /// # Errors
+    /// The first invalid setting.
+    pub fn validated(method: &AuthMethod) -> Result<Self, InvalidObject> {
+        let read = Self::of(method)?;
+        let checked = match &read {
+            Self::AwsIam(settings) => settings.validate(),
+            _ => Ok(()),
+        };
+        checked
+            .and_then(|()| check_token_name_format(method, &read.blank()))
+            .map_err(|reason| InvalidObject(format!("Invalid Auth Method: {reason}")))?;
+        Ok(read)
+    }
+
+    /// Why a stored method would be rejected if it were written now, as far as its text shows.
+    pub fn warning(method: &AuthMethod) -> Option<String> {
+        let read = match Self::of(method) {
+            Ok(read) => read,
+            Err(error) => return Some(format!("its logins fail until it is updated: {error}")),
+        };
+        if let Err(error) = Self::validated(method) {
+            return Some(format!("no longer accepted, and some of its logins may fail: {error}"));
+        }
+        let ca = match &read {
+            Self::Jwt(JwtSettings {
+                source: KeySource::KeySet { ca, .. } | KeySource::Discovery { ca, .. },
+                ..
+            })
+            | Self::Oidc(OidcSettings { ca, .. })
+            | Self::Kubernetes(KubernetesSettings { ca, .. }) => &**ca,
+            Self::Jwt(_) | Self::AwsIam(_) => "",
+        };
+        (!ca.is_empty() && !ca.contains("CERTIFICATE-----")).then(|| {
+            "its logins over HTTPS fail until it is updated: its CA setting holds no certificate in PEM"
+                .to_owned()
+        })
+    }
+
+    /// Which facts there can be about a caller, all of them empty.
+    pub fn blank(&self) -> Attributes {
+        match self {
+            Self::Jwt(settings) => settings.blank(),
+            Self::Oidc(settings) => settings.tokens.blank(),
+            Self::Kubernetes(_) => super::ServiceAccount::default().into(),
+            Self::AwsIam(settings) => settings.attributes(&super::AwsIdentity::default()),
+        }
+    }
+}
+
+/// Takes settings that belong to another type than `kind`, and rejects any that has a value.
+fn unset(
+    fields: &mut Fields<'_, '_>,
+    names: &[&'static str],
+    kind: &str,
+) -> Result<(), InvalidObject> {
+    let mut result = Ok(());
+    for name in names {
+        if fields.take(name).is_some_and(|(_, value)| !is_zero_value(value)) && result.is_ok() {
+            result = InvalidObject::because(format!("'{name}' must not be set for type {kind:?}"));
+        }
+    }
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use model::{Tenancy, acl::MethodConfig};
+
+    fn refused(kind: &str, config: &Value) -> String {
+        let config = MethodConfig(config.as_object().unwrap().clone());
+        let method = AuthMethod {
+            kind: kind.into(),
+            config,
+            max_token_ttl: GoDuration::from_secs(60),
+            ..AuthMethod::new(&Tenancy::default())
+        };
+        Method::of(&method).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn refusals_name_what_to_mend() {
+        for (kind, config, expected) in [
+            ("nope", json!({}), "Type should be one of: [aws-iam jwt kubernetes oidc]"),
+            ("jwt", json!({}), "exactly one of 'JWTValidationPubKeys', 'JWKSURL'"),
+            ("jwt", json!({"Nope": 1}), "error decoding config: "),
+            (
+                "jwt",
+                json!({"JWTValidationPubKeys": ["k"], "JWKSURL": "http://127.0.0.1:1"}),
+                "exactly one of",
+            ),
+            (
+                "jwt",
+                json!({"JWTValidationPubKeys": "k", "JWTSupportedAlgs": ["HS256"]}),
+                "Invalid supported algorithm: HS256",
+            ),
+            (
+                "jwt",
+                json!({"JWTValidationPubKeys": ["k"], "ClaimMappings": {"a": "x", "b": "x"}}),
+                "ClaimMappings contains multiple mappings for key \"x\"",
+            ),
+            ("kubernetes", json!({}), "Config.Host is required"),
+            ("kubernetes", json!({"Host": "h"}), "Config.CACert is required"),
+            (
+                "oidc",
+                json!({"OIDCDiscoveryURL": "u"}),
+                "'OIDCClientID' must be set for type \"oidc\"",
+            ),
+            ("aws-iam", json!({}), "BoundIAMPrincipalARNs is required and must have at least 1"),
+        ] {
+            let text = refused(kind, &config);
+            let has_prefix = text.starts_with("Invalid Auth Method: ");
+            assert!(has_prefix && text.contains(expected), "{text}");
+        }
+    }
+}

@@ -1,0 +1,378 @@
+//! Login decisions from a method's JSON configuration to the bound names, for all method types.
+
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use proptest::prelude::*;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use syntax::duration::GoDuration;
+
+use super::*;
+use model::{
+    Secret, Tenancy,
+    acl::{AuthMethod, BindingRule, MethodConfig, REDACTED, Token},
+};
+
+const NOW: i64 = 10_000;
+
+fn method(kind: &str, config: &Value) -> AuthMethod {
+    AuthMethod {
+        name: "m".into(),
+        kind: kind.into(),
+        config: MethodConfig(config.as_object().unwrap().clone()),
+        max_token_ttl: GoDuration::from_secs(60),
+        ..AuthMethod::new(&Tenancy::default())
+    }
+}
+
+fn merged(mut base: Value, more: &Value) -> Value {
+    base.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    base
+}
+
+fn mappings() -> Value {
+    json!({"ClaimMappings": {"svc": "svc"}, "ListClaimMappings": {"g": "g"}})
+}
+
+fn jwt_settings(config: &Value) -> JwtSettings {
+    match Method::validated(&method("jwt", &merged(mappings(), config))) {
+        Ok(Method::Jwt(settings)) => settings,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn oidc_method(more: &Value) -> AuthMethod {
+    let config = json!({
+        "OIDCDiscoveryURL": "https://idp",
+        "OIDCClientID": "consul",
+        "OIDCClientSecret": "hunter2",
+        "AllowedRedirectURIs": ["https://ui"],
+    });
+    method("oidc", &merged(merged(config, &mappings()), more))
+}
+
+fn oidc_settings(more: &Value) -> OidcSettings {
+    match Method::validated(&oidc_method(more)) {
+        Ok(Method::Oidc(settings)) => settings,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn encoded(header: &str, claims: &str) -> String {
+    format!("{}.{}.c2ln", URL_SAFE_NO_PAD.encode(header), URL_SAFE_NO_PAD.encode(claims))
+}
+
+fn identify(config: &Value, claims: &Value) -> Result<Attributes, String> {
+    let jwt = Jwt::parse(&encoded(r#"{"alg":"RS256"}"#, &claims.to_string())).unwrap();
+    jwt_settings(config).identify(&jwt, NOW).map_err(|error| error.to_string())
+}
+
+fn static_keys() -> Value {
+    json!({"JWTValidationPubKeys": ["k"]})
+}
+
+fn caller(claims: &Value) -> Attributes {
+    identify(&static_keys(), &merged(json!({"iat": NOW}), claims)).unwrap()
+}
+
+#[test]
+fn a_missing_or_null_claim_is_absent_for_jwt_and_oidc() {
+    let oidc = |claims, userinfo| oidc_settings(&json!({})).identify(claims, userinfo).unwrap();
+    let null = json!({"svc": null, "g": null});
+    for absent in [
+        caller(&json!({})),
+        caller(&null),
+        oidc(json!({}), Value::Null),
+        oidc(json!({"svc": "web", "g": ["a"]}), null),
+    ] {
+        for (selector, expected) in [
+            (r#""svc" in value"#, false),
+            (r#""g" in list"#, false),
+            (r#"value.svc == """#, false),
+            ("value is not empty", false),
+            (r#""svc" not in value"#, true),
+            (r#""g" not in list"#, true),
+            (r#"value.svc != "x""#, true),
+            (r#""a" not in list.g"#, true),
+            ("list.g is empty", true),
+        ] {
+            assert_eq!(absent.match_selector(selector), expected, "{selector}");
+        }
+        assert_eq!(absent.values["value.svc"], "");
+    }
+    let empty = caller(&json!({"svc": "", "g": []}));
+    assert!(empty.match_selector(r#""svc" in value and "g" in list and value.svc == """#));
+}
+
+#[test]
+fn a_missing_claim_does_not_match_a_pattern() {
+    let absent = caller(&json!({}));
+    for (selector, expected) in [
+        ("value.svc matches `^web$`", false),
+        ("not (not (value.svc matches `^web$`))", false),
+        ("value.unmapped matches `^web$`", false),
+        ("value.svc matches `^(web)?$`", true),
+        ("value.svc not matches `^web$`", true),
+        // False in Consul, so it must not become true here.
+        ("not (value.svc matches `^web$`)", false),
+    ] {
+        assert_eq!(absent.match_selector(selector), expected, "{selector}");
+    }
+    assert!(caller(&json!({"svc": "web"})).match_selector("value.svc matches `^web$`"));
+}
+
+#[test]
+fn a_selector_that_excludes_the_empty_string_requires_the_claim() {
+    let callers = [json!({}), json!({"svc": ""}), json!({"svc": "web"})].map(|one| caller(&one));
+    for selector in [
+        r#"value.svc != """#,
+        r#"not (value.svc == "")"#,
+        r#"not (value.svc == "" or value.svc == "guest")"#,
+        "value.svc not matches `^$`",
+    ] {
+        let matches = callers.each_ref().map(|caller| caller.match_selector(selector));
+        assert_eq!(matches, [false, false, true], "{selector}");
+    }
+}
+
+#[test]
+fn a_claim_cannot_reach_a_name_by_a_slash_or_a_look_alike() {
+    let bound = |kind: &str, claim: &str| {
+        let rule = BindingRule {
+            bind_type: kind.into(),
+            bind_name: "${value.svc}".into(),
+            ..BindingRule::new(&Tenancy::default())
+        };
+        bind([&rule], &caller(&json!({"svc": claim})), &"dc1".into()).is_ok()
+    };
+    assert!(bound("policy", "admin") && !bound("policy", "team/admin"));
+    assert!(bound("service", "Kafka") && !bound("service", "\u{212a}afka"));
+}
+
+#[test]
+fn malformed_tokens_are_rejected() {
+    for (claims, reason) in [
+        (json!({"aud": 5}), "\"aud\" must be a string or a list"),
+        (json!({"aud": null}), "\"aud\" must be a string or a list"),
+        (json!({"sub": 5}), "\"sub\" must be a string"),
+        (json!({"EXP": 1}), "\"EXP\" must be written in lower case"),
+        (json!({"exp": 1e300}), "is no time"),
+        (json!({"svc": 9_007_199_254_740_993_u64}), "send it as a string"),
+    ] {
+        let error = identify(&static_keys(), &merged(json!({"iat": NOW}), &claims)).unwrap_err();
+        assert!(error.contains(reason), "{error}");
+    }
+    let twice = encoded(r#"{"alg":"RS256"}"#, r#"{"a":{"b":1,"b":2}}"#);
+    assert!(Jwt::parse(&twice).unwrap_err().contains("unique keys"));
+    let critical = encoded(r#"{"alg":"RS256","crit":["x"]}"#, "{}");
+    assert!(Jwt::parse(&critical).unwrap_err().contains("crit"));
+    let index = merged(static_keys(), &json!({"ClaimMappings": {"/g/00": "first"}}));
+    assert!(identify(&index, &json!({"iat": NOW, "g": ["a"]})).unwrap_err().contains("list index"));
+}
+
+#[test]
+fn a_leeway_below_one_second_is_not_the_default() {
+    let claims = json!({"iat": NOW - 100, "exp": NOW - 30});
+    for (leeway, is_valid) in [(0, true), (-1, false), (1, false)] {
+        let config = merged(static_keys(), &json!({"ClockSkewLeeway": leeway}));
+        assert_eq!(identify(&config, &claims).is_ok(), is_valid, "{leeway}");
+    }
+}
+
+#[test]
+fn tokens_of_a_discovered_provider_follow_the_rules_of_id_tokens() {
+    let is_valid = |url: &str, issuer: &str, times: &Value| {
+        identify(&json!({"OIDCDiscoveryURL": url}), &merged(json!({"iss": issuer}), times)).is_ok()
+    };
+    for (times, expected) in [
+        (json!({"exp": NOW + 3_600}), true),
+        (json!({"exp": NOW + 60, "aud": null}), true),
+        (json!({"iat": NOW + 120, "nbf": NOW + 120, "exp": NOW + 600}), true),
+        (json!({"nbf": NOW + 301, "exp": NOW + 600}), false),
+        (json!({"iat": NOW}), false),
+        (json!({"iat": NOW - 100, "exp": NOW - 30}), false),
+    ] {
+        assert_eq!(is_valid("https://idp", "https://idp", &times), expected, "{times}");
+    }
+    let times = json!({"exp": NOW + 60});
+    assert!(is_valid("https://accounts.google.com", "accounts.google.com", &times));
+    assert!(!is_valid("https://idp", "idp", &times));
+}
+
+#[test]
+fn announced_algorithms_count_unless_some_are_configured() {
+    let discovery = json!({"id_token_signing_alg_values_supported": ["ES256", "HS256", "none"]});
+    let announced = KeySet::default().announced_by(&discovery).algorithms;
+    assert_eq!(announced, ["ES256"]);
+    let open = jwt_settings(&json!({"OIDCDiscoveryURL": "u"}));
+    assert!(open.allows_algorithm("ES256", &announced));
+    assert!(!open.allows_algorithm("RS256", &announced));
+    assert!(open.allows_algorithm("RS256", &[]) && !open.allows_algorithm("ES256", &[]));
+    let fixed = jwt_settings(&json!({"OIDCDiscoveryURL": "u", "JWTSupportedAlgs": ["PS256"]}));
+    assert!(fixed.allows_algorithm("PS256", &announced));
+    assert!(!fixed.allows_algorithm("ES256", &announced));
+}
+
+fn parameter<'f>(form: &'f str, name: &str) -> Option<&'f str> {
+    form.split(['?', '&']).find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+}
+
+#[test]
+fn pkce_is_on_unless_it_is_switched_off() {
+    let login = OidcLogin { redirect: "r".into(), meta: [].into(), began: NOW, salt: (1, 2) };
+    let requests = |more: Value, state: &str| {
+        let settings = oidc_settings(&more);
+        let (form, _) = settings.exchange(&login, state, "c", &ClientAuth::Basic);
+        (settings.login_url("https://idp/auth", &login, state), form)
+    };
+    let (url, form) = requests(json!({"OIDCClientUsePKCE": null}), "s");
+    let verifier = parameter(&form, "code_verifier").unwrap();
+    assert!((43..=128).contains(&verifier.len()) && !url.contains(verifier));
+    let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(verifier));
+    assert_eq!(parameter(&url, "code_challenge"), Some(&*challenge));
+    assert_eq!(parameter(&url, "code_challenge_method"), Some("S256"));
+    assert!(!requests(json!({}), "other").1.contains(verifier));
+    let (url, form) = requests(json!({"OIDCClientUsePKCE": false}), "s");
+    assert!(!url.contains("code_challenge") && !form.contains("code_verifier"));
+}
+
+#[test]
+fn the_private_key_of_a_client_assertion_is_a_secret() {
+    let assertion = json!({"OIDCClientAssertion": {"PrivateKey": {"pem_key": "hunter3"}}});
+    let both = Method::of(&oidc_method(&assertion)).unwrap_err().to_string();
+    assert!(both.contains("only one of"), "{both}");
+    let config = merged(assertion, &json!({"OIDCClientSecret": ""}));
+    assert!(!format!("{:?}", oidc_settings(&config)).contains("hunter3"));
+    let hidden = oidc_method(&config).redacted();
+    assert_eq!(hidden.config.0["OIDCClientAssertion"]["PrivateKey"]["pem_key"], REDACTED);
+    assert!(hidden.validate().unwrap_err().to_string().contains("write the secret itself"));
+    let snake = method("oidc", &json!({"oidc_client_secret": "hunter2"})).redacted();
+    assert_eq!(snake.config.0["oidc_client_secret"], REDACTED);
+    let curve = json!({"OIDCClientAssertion": {"KeyAlgorithm": "ES256"}});
+    assert!(Method::of(&oidc_method(&curve)).unwrap_err().to_string().contains("not supported"));
+}
+
+#[test]
+fn a_token_endpoint_error_is_passed_on_without_the_secret() {
+    let body = br#"{"error":"invalid_client","error_description":"hunter2\nhas expired"}"#;
+    let error = oidc_settings(&json!({})).error_of(body, &ClientAuth::Form);
+    assert_eq!(error.as_deref(), Some("invalid_client: <hidden>\\nhas expired"));
+}
+
+#[test]
+fn settings_of_the_other_type_are_accepted_only_when_unset() {
+    let unset = json!({"OIDCClientID": "", "OIDCClientAssertion": null, "OIDCScopes": null});
+    jwt_settings(&merged(static_keys(), &unset));
+    oidc_settings(&json!({"JWKSURL": "", "JWTValidationPubKeys": null, "ClockSkewLeeway": 0}));
+    let error = Method::of(&oidc_method(&json!({"BoundIssuer": "x"}))).unwrap_err().to_string();
+    assert_eq!(error, "Invalid Auth Method: 'BoundIssuer' must not be set for type \"oidc\"");
+}
+
+#[test]
+fn token_names_follow_the_format_and_have_a_maximum_length() {
+    let named = |format: &str| AuthMethod {
+        token_name_format: format.into(),
+        ..method("jwt", &merged(mappings(), &static_keys()))
+    };
+    let name =
+        |format, claim: &str| token_name(&named(format), &caller(&json!({"svc": claim}))).unwrap();
+    assert_eq!(&*name("${auth_method_type}-${auth_method_name}-${value.svc}", "Web"), "jwt-m-Web");
+    assert_eq!((&*name("", "Web"), name("${value.svc}", &"x".repeat(999)).len()), ("", 256));
+    let error = Method::validated(&named("${value.nope}")).unwrap_err().to_string();
+    assert!(error.contains("invalid TokenNameFormat: unknown variable"), "{error}");
+    let token = Token::new(&Tenancy::default(), "a".into(), Secret::default());
+    let with = |name: &str| Token { name: name.into(), ..token.clone() };
+    assert_ne!(with("a").sealed().hash, with("").sealed().hash);
+    assert!(with(&"x".repeat(257)).normalised().is_err());
+}
+
+const SHOP: &str = "arn:aws:iam::1:role/shop";
+const FIELDS: &str =
+    "<Arn>arn:aws:sts::1:assumed-role/shop/s</Arn><UserId>AROA:s</UserId><Account>1</Account>";
+
+fn aws_method(arns: &[&str]) -> AuthMethod {
+    let config = json!({
+        "BoundIAMPrincipalARNs": arns,
+        "EnableIAMEntityDetails": true,
+        "IAMEntityTags": ["team"],
+    });
+    method("aws-iam", &config)
+}
+
+fn aws_settings(arns: &[&str]) -> AwsIamSettings {
+    match Method::of(&aws_method(arns)) {
+        Ok(Method::AwsIam(settings)) => settings,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn response(action: &str, content: &str) -> String {
+    format!(
+        "<{action}Response xmlns=\"https://amazonaws.com/doc/\">\n<{action}Result>{content}\
+         </{action}Result></{action}Response>"
+    )
+}
+
+fn role(path: &str) -> String {
+    let content = format!(
+        "<Role><Path>{path}</Path><Arn>arn:aws:iam::1:role{path}shop</Arn><RoleId>AROA</RoleId>\
+         <Tags><member><Key>team</Key><Value>r&amp;d</Value></member></Tags></Role>"
+    );
+    response("GetRole", &content)
+}
+
+#[test]
+fn only_the_expected_xml_document_names_an_aws_caller() {
+    let settings = aws_settings(&[SHOP]);
+    let identity = response("GetCallerIdentity", FIELDS);
+    let admitted = settings.identify(&identity, Some(&role("/"))).unwrap();
+    assert_eq!(admitted.values["entity_tags.team"], "r&d");
+    let escaped = FIELDS.replace('<', "&lt;");
+    for forged in [
+        json!({"Arn": format!("arn:aws:iam::2:user/{FIELDS}/bob")}).to_string(),
+        FIELDS.to_owned(),
+        response("GetUser", FIELDS),
+        response("GetCallerIdentity", &format!("<Other>{FIELDS}</Other>")),
+        response("GetCallerIdentity", &format!("<!--{FIELDS}-->")),
+        response("GetCallerIdentity", &escaped),
+        response("GetCallerIdentity", &FIELDS.repeat(2)),
+        format!("<!DOCTYPE a [<!ENTITY b \"c\">]>{identity}"),
+        "<a>".repeat(256),
+        "<a>".repeat(100_000),
+    ] {
+        assert!(settings.identify(&forged, None).is_err(), "{forged:.200}");
+    }
+    for forged in [role("/").replace("GetRole", "GetUser"), json!({"a": role("/")}).to_string()] {
+        assert!(settings.identify(&identity, Some(&forged)).is_err(), "{forged}");
+    }
+}
+
+#[test]
+fn a_bound_arn_may_have_one_wildcard_at_its_end() {
+    let identity = response("GetCallerIdentity", FIELDS);
+    let admits =
+        |arns: &[&str], path| aws_settings(arns).identify(&identity, Some(&role(path))).is_ok();
+    assert!(Method::validated(&aws_method(&["arn:aws:iam::1:*"])).is_ok());
+    assert!(admits(&["arn:aws:iam::1:*"], "/eu/") && !admits(&["arn:aws:iam::11:*"], "/eu/"));
+    for inner in ["arn:aws:iam::1:role/*/shop", "arn:aws:iam::1:role/*/*"] {
+        let error = Method::validated(&aws_method(&[inner])).unwrap_err().to_string();
+        assert!(error.contains("Only one wildcard is allowed at the end"), "{error}");
+        // A stored method keeps its other entries.
+        assert!(!admits(&[inner], "/*/") && admits(&[inner, SHOP], "/"));
+        assert_eq!(aws_settings(&[SHOP, inner]).ineffective_principal(), Some(inner));
+    }
+    assert!(Method::of(&aws_method(&["arn:aws:iam::*"])).is_err());
+}
+
+proptest! {
+    #[test]
+    fn no_aws_response_causes_a_panic(at in 0..200_usize, noise in "[<>/&;!\\[\\]\"a-c#é -]{0,12}") {
+        let mut text = response("GetCallerIdentity", FIELDS);
+        text.insert_str(at, &noise);
+        let _ = (entity_of(&text), aws_error(&text), AwsSessionKeys::of_web_identity(&text));
+    }
+
+    #[test]
+    fn no_claims_text_causes_a_panic(claims in "[\\[\\]{}\":,a1 ]{0,24}") {
+        let _ = Jwt::parse(&encoded(r#"{"alg":"RS256"}"#, &claims));
+    }
+}

@@ -1,0 +1,35 @@
+//! `TokenNameFormat`: the template for the names of tokens that logins create.
+
+use super::{Attributes, interpolation::substituted};
+use model::{
+    Str,
+    acl::{AuthMethod, InvalidObject, MAX_TOKEN_NAME},
+};
+
+/// The name of a login's token, cut to the maximum length; empty if the method has no format.
+///
+/// # Errors
+/// The format has a syntax error or an unknown variable.
+pub fn token_name(method: &AuthMethod, caller: &Attributes) -> Result<Str, InvalidObject> {
+    let mut values = caller.values.clone();
+    values.insert("auth_method_type".to_owned(), method.kind.to_string());
+    values.insert("auth_method_name".to_owned(), method.name.to_string());
+    let name = substituted(&method.token_name_format, &values, str::to_owned)
+        .map_err(|reason| InvalidObject(format!("invalid TokenNameFormat: {reason}")))?;
+    Ok(name.chars().take(MAX_TOKEN_NAME).collect::<String>().into())
+}
+
+/// Checks a method's format against `blank`, the attributes that its logins have.
+///
+/// # Errors
+/// The format is too long, or [`token_name`] would fail.
+pub fn check_token_name_format(
+    method: &AuthMethod,
+    blank: &Attributes,
+) -> Result<(), InvalidObject> {
+    if method.token_name_format.chars().count() > MAX_TOKEN_NAME {
+        let text = format!("TokenNameFormat is longer than {MAX_TOKEN_NAME} characters");
+        return InvalidObject::because(text);
+    }
+    token_name(method, blank).map(drop)
+}

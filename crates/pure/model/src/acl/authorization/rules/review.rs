@@ -1,0 +1,82 @@
+//! Warnings about a policy's text, and its rewriting when a Consul snapshot is restored.
+
+use std::fmt::Write;
+
+use super::{
+    Rules,
+    text::{self, Dialect},
+};
+use crate::{Tenancy, acl::Level};
+
+/// A policy of a Consul snapshot whose text would mean something else here.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rewritten {
+    /// Rules that mean here what the original meant in Consul, and the original as a comment.
+    pub text: String,
+    /// Why the original could not stay.
+    pub reason: &'static str,
+}
+
+impl Rules {
+    /// Warnings for a stored or newly accepted policy text. Each warning is one line of
+    /// ASCII, so that a header can carry it; there are at most 21.
+    pub fn warnings(text: &str, tenancy: &Tenancy) -> Vec<String> {
+        let parsed = match text::read(text, tenancy, Dialect::Own) {
+            Ok(parsed) => parsed,
+            Err(error) => {
+                let error =
+                    format!("tokens with this policy are refused until it is fixed: {error}");
+                return vec![ascii(&error)];
+            }
+        };
+        let defects = parsed
+            .defects
+            .iter()
+            .map(|defect| format!("no longer accepted, and may grant less than it did: {defect}"));
+        let warnings = parsed.warnings.iter().map(ToString::to_string);
+        let more = parsed.has_more.then(|| "there are more warnings; fix these first".to_owned());
+        defects.chain(warnings).chain(more).map(|line| ascii(&line)).collect()
+    }
+
+    /// The text to store for a policy from a snapshot of Consul's community edition; `None` if the
+    /// original means the same here, or cannot be read and so grants nothing.
+    pub fn rewritten_from_consul(original: &str) -> Option<Rewritten> {
+        let home = Tenancy::default();
+        let in_consul = text::read(original, &home, Dialect::Consul).ok()?;
+        let here = text::read(original, &home, Dialect::Own);
+        if here.is_ok_and(|here| here.statements == in_consul.statements) {
+            return None;
+        }
+        let reason = match (in_consul.has_blocks, in_consul.has_unlabelled) {
+            (true, _) => "Consul ignored its namespace and partition blocks",
+            (_, true) => "Consul took the word \"policy\" for the label that a rule lacks",
+            _ => "Consul ignored a repeated setting, or a level that is not in lower case",
+        };
+        let mut text = format!("# Rewritten by a snapshot restore: {reason}.\n");
+        // Writing to a String cannot fail.
+        for statement in &in_consul.statements {
+            if !statement.only_restricts || statement.policy.level == Level::Deny {
+                let _ = writeln!(text, "{statement}");
+            }
+        }
+        text.push_str("\n# The original rules:\n");
+        for line in original.lines() {
+            let _ = writeln!(text, "# {}", line.replace(['\0', '\u{e123}'], "\u{fffd}"));
+        }
+        Some(Rewritten { text, reason })
+    }
+}
+
+/// Maximum length of a warning, in characters before escaping.
+const MAX_WARNING: usize = 400;
+
+fn ascii(line: &str) -> String {
+    let mut ascii = String::with_capacity(line.len().min(MAX_WARNING));
+    for c in line.chars().take(MAX_WARNING) {
+        match c {
+            ' '..='~' => ascii.push(c),
+            other => ascii.extend(other.escape_unicode()),
+        }
+    }
+    ascii
+}

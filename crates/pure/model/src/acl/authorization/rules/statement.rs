@@ -1,0 +1,93 @@
+//! One rule of a policy, as it is written.
+
+use std::fmt;
+
+use crate::{
+    Str,
+    acl::authorization::{Level, Resource, place::Place},
+};
+
+/// A level with the one fact about its spelling that matters.
+///
+/// Consul validates levels in any case, but compares them in lower case when it merges rules. A
+/// level such as `"WRITE"` therefore loses against every other rule with the same label.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Setting {
+    pub(super) level: Level,
+    pub(super) is_lower_case: bool,
+}
+
+/// The names that a rule applies to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Label {
+    pub(super) text: Str,
+    pub(super) is_prefix: bool,
+}
+
+/// One rule.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Statement {
+    pub(super) place: Place,
+    pub(super) resource: Resource,
+    /// `None` for a resource without names, such as `operator`.
+    pub(super) label: Option<Label>,
+    pub(super) policy: Setting,
+    pub(super) intentions: Option<Setting>,
+    /// Whether the rule may deny access but never grant it.
+    pub(super) only_restricts: bool,
+}
+
+impl Setting {
+    /// Whether it yields to any other rule with the same label. A denial never does.
+    pub(super) fn is_weak(self) -> bool {
+        !self.is_lower_case && self.level != Level::Deny
+    }
+}
+
+impl fmt::Display for Setting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = match self.level {
+            Level::Read => "read",
+            Level::List => "list",
+            Level::Write => "write",
+            Level::Deny => "deny",
+        };
+        match self.is_lower_case {
+            true => write!(f, "\"{name}\""),
+            false => write!(f, "\"{}\"", name.to_uppercase()),
+        }
+    }
+}
+
+/// The rule as one line of HCL, without its place.
+impl fmt::Display for Statement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (word, policy) = (self.resource.as_str(), self.policy);
+        let Some(Label { text, is_prefix }) = &self.label else {
+            return write!(f, "{word} = {policy}");
+        };
+        let suffix = if *is_prefix { "_prefix" } else { "" };
+        write!(f, "{word}{suffix} {} {{ policy = {policy}", quoted_label(text))?;
+        if let Some(intentions) = self.intentions {
+            write!(f, " intentions = {intentions}")?;
+        }
+        f.write_str(" }")
+    }
+}
+
+/// A label as an HCL string that means exactly this text, whatever characters it has.
+pub(crate) fn quoted_label(label: &str) -> String {
+    let mut quoted = String::from('"');
+    for c in label.chars() {
+        match c {
+            '"' | '\\' => quoted.extend(['\\', c]),
+            // Escapes are not replaced after `${`, so that pair must not appear.
+            '{' if quoted.ends_with('$') => quoted.push_str("\\u007b"),
+            _ if c.is_control() || c == '\u{e123}' => {
+                quoted.push_str(&format!("\\u{:04x}", u32::from(c)));
+            }
+            _ => quoted.push(c),
+        }
+    }
+    quoted + "\""
+}

@@ -1,0 +1,469 @@
+//! Reading the text of a policy.
+
+use syntax::{
+    hcl::{
+        HclError, HclErrorKind, Position,
+        items::{self, Node},
+    },
+    spelling::proposal,
+};
+
+use super::{
+    RulesError,
+    entries::{Body, Entry},
+    statement::{Label, Setting, Statement},
+};
+use crate::{
+    Str, Tenancy,
+    acl::authorization::{
+        Level, Resource,
+        place::{Pattern, Place},
+    },
+    escaped, shown,
+    tenancy::DEFAULT,
+};
+
+/// Rules about what has no names.
+const PLAIN: [(&str, Resource); 5] = [
+    ("acl", Resource::Acl),
+    ("keyring", Resource::Keyring),
+    ("mesh", Resource::Mesh),
+    ("operator", Resource::Operator),
+    ("peering", Resource::Peering),
+];
+/// Rules about names; each also with `_prefix`.
+const NAMED: [(&str, Resource); 7] = [
+    ("agent", Resource::Agent),
+    ("event", Resource::Event),
+    ("key", Resource::Key),
+    ("node", Resource::Node),
+    ("query", Resource::Query),
+    ("service", Resource::Service),
+    ("session", Resource::Session),
+];
+/// What belongs to no namespace. Only policies of the default one speak about it.
+const SHARED: [Resource; 7] = [
+    Resource::Agent,
+    Resource::Event,
+    Resource::Keyring,
+    Resource::Mesh,
+    Resource::Operator,
+    Resource::Peering,
+    Resource::Query,
+];
+const PREFIX: &str = "_prefix";
+/// Words that begin a block of rules; each also with `_prefix`.
+const BLOCKS: [&str; 2] = ["namespace", "partition"];
+/// Maximum length of a namespace or partition label, in bytes; names have at most 64. JSON repeats
+/// the label for each rule below it, so an unbounded one would take quadratic memory.
+const MAX_PLACE_LABEL: usize = 1_024;
+/// Maximum number of defects, and of warnings, that are kept for one text.
+const MAX_FINDINGS: usize = 10;
+
+/// The semantics with which a policy is parsed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Dialect {
+    /// Ours: Consul's, plus namespace and partition blocks, and stricter where a text is ambiguous.
+    Own,
+    /// That of Consul's community edition.
+    Consul,
+}
+
+/// The statements and diagnostics of a policy.
+#[derive(Debug, Default)]
+pub(super) struct Parsed {
+    pub(super) statements: Vec<Statement>,
+    /// Mistakes for which a new policy is rejected, while a stored one still loads.
+    pub(super) defects: Vec<HclError>,
+    /// Parts that are accepted but probably do not do what their author meant.
+    pub(super) warnings: Vec<HclError>,
+    /// Whether there are more defects or warnings than those kept.
+    pub(super) has_more: bool,
+    /// Whether the text has namespace or partition blocks.
+    pub(super) has_blocks: bool,
+    /// Whether the text has a rule without a label.
+    pub(super) has_unlabelled: bool,
+}
+
+pub(super) fn read(text: &str, home: &Tenancy, dialect: Dialect) -> Result<Parsed, RulesError> {
+    let document = items::parse(text)?;
+    let parsed = Parsed {
+        defects: document.defect.into_iter().collect(),
+        warnings: document.skipped.into_iter().collect(),
+        ..Parsed::default()
+    };
+    let mut reading = Reading { parsed, home, dialect };
+    if let Some(HclError { line, column, message, .. }) = document.extension {
+        reading.extension(Position { line, column }, &message);
+    }
+    reading.block(&Entry::all(&document.items), &Place::of(home))?;
+    Ok(reading.parsed)
+}
+
+struct Reading<'t> {
+    parsed: Parsed,
+    /// Where the policy lives.
+    home: &'t Tenancy,
+    dialect: Dialect,
+}
+
+/// A kind of rule about names, at the position of one of them.
+#[derive(Clone, Copy)]
+struct Kind<'k> {
+    /// `service`, `key_prefix`, …
+    word: &'k str,
+    resource: Resource,
+    is_prefix: bool,
+    place: &'k Place,
+    position: Position,
+}
+
+/// The value of a setting such as `policy`.
+struct Field<'d> {
+    /// The last value; empty if there is none.
+    text: &'d str,
+    /// The narrowest earlier value under another spelling of the key, which caps the last one.
+    cap: Option<Level>,
+    position: Position,
+}
+
+impl Reading<'_> {
+    /// Reads the rules for one place.
+    fn block(&mut self, entries: &[Entry<'_>], place: &Place) -> Result<(), RulesError> {
+        for (word, resource) in PLAIN {
+            self.plain(word, resource, entries, place)?;
+        }
+        for entry in entries {
+            let (word, position) = (&*entry.word(), entry.position);
+            let noun = word.strip_suffix(PREFIX).unwrap_or(word);
+            let is_prefix = noun != word;
+            if word.is_ascii() && !entry.key().chars().take(word.len()).all(|c| c.is_ascii()) {
+                let key = shown(entry.key());
+                self.warn(position, format!("\"{key}\" is read as \"{word}\"; write it in ASCII"));
+            }
+            if let Some((_, resource)) = NAMED.into_iter().find(|(known, _)| *known == noun) {
+                let kind = Kind { word, resource, is_prefix, place, position };
+                for body in bodies(word, *entry)? {
+                    self.named(kind, &body)?;
+                }
+            } else if BLOCKS.contains(&noun) {
+                self.parsed.has_blocks = true;
+                if self.dialect == Dialect::Own {
+                    self.nested(word, *entry, place)?;
+                }
+            } else if noun == "identity" {
+                self.identity(word, *entry);
+            } else if PLAIN.iter().all(|(known, _)| *known != word) {
+                self.unknown(entry, "rule", rule_words);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a rule about a resource without names, if the block has it.
+    fn plain(
+        &mut self,
+        word: &'static str,
+        resource: Resource,
+        entries: &[Entry<'_>],
+        place: &Place,
+    ) -> Result<(), RulesError> {
+        let Some(field) = self.field(word, entries)?.filter(|field| !field.text.is_empty()) else {
+            return Ok(());
+        };
+        let invalid = || RulesError::Plain { rule: word, level: escaped(field.text) };
+        let policy = field.setting(false).ok_or_else(invalid)?;
+        belongs(word, resource, policy.level, place)?;
+        // Consul drops such a rule when it merges policies.
+        let only_restricts = !policy.is_lower_case;
+        if only_restricts {
+            let (text, lower) = (field.text, field.text.to_lowercase());
+            let message = format!("{word} = {text:?} grants nothing; write {lower:?}");
+            self.warn(field.position, message);
+        }
+        if !only_restricts || self.dialect == Dialect::Own {
+            let (place, label, intentions) = (place.clone(), None, None);
+            let statement =
+                Statement { place, resource, label, policy, intentions, only_restricts };
+            self.parsed.statements.push(statement);
+        }
+        Ok(())
+    }
+
+    /// Reads a rule about names.
+    fn named(&mut self, kind: Kind<'_>, body: &Body<'_>) -> Result<(), RulesError> {
+        let Kind { word, position, .. } = kind;
+        if body.is_listed {
+            let message =
+                format!("{word} is a list; write one {word} \"NAME\" block for each name");
+            self.extension(position, &message);
+        }
+        let Some(label) = body.label else {
+            self.unlabelled(kind, &body.entries);
+            return Ok(());
+        };
+        if label.ends_with('*') {
+            let message =
+                format!("\"*\" in {word} \"{}\" is not a wildcard; use a prefix", shown(label));
+            self.warn(position, message);
+        }
+        let statement = match body.after_surplus_labels() {
+            Some(entries) => {
+                self.warn(position, format!("only the first label of {word} counts"));
+                self.rule(kind, label, &entries)?
+            }
+            None => self.rule(kind, label, &body.entries)?,
+        };
+        self.parsed.statements.push(statement);
+        Ok(())
+    }
+
+    fn rule(
+        &mut self,
+        kind: Kind<'_>,
+        label: &Str,
+        entries: &[Entry<'_>],
+    ) -> Result<Statement, RulesError> {
+        let Kind { word, resource, is_prefix, place, position } = kind;
+        let known = match resource {
+            Resource::Service => &["policy", "intentions"][..],
+            _ => &["policy"][..],
+        };
+        let absent = Field { text: "", cap: None, position };
+        let policy = self.field("policy", entries)?.unwrap_or(absent);
+        let policy = self.level(word, label, &policy, resource == Resource::Key)?;
+        let intentions = match resource {
+            Resource::Service => self.field("intentions", entries)?,
+            _ => None,
+        };
+        let intentions = match intentions.filter(|field| !field.text.is_empty()) {
+            Some(field) => Some(self.level(&format!("{word} intentions"), label, &field, false)?),
+            None => None,
+        };
+        belongs(word, resource, policy.level, place)?;
+        for entry in entries.iter().filter(|entry| !known.iter().any(|name| entry.is(name))) {
+            let words = || known.iter().map(|&name| name.to_owned()).collect();
+            self.unknown(entry, &format!("{word} setting"), words);
+        }
+        let (place, label) = (place.clone(), Some(Label { text: label.clone(), is_prefix }));
+        Ok(Statement { place, resource, label, policy, intentions, only_restricts: false })
+    }
+
+    /// Reads a block such as `key_prefix { policy = "write" }`.
+    ///
+    /// Consul takes each key in it for a label, so this one is a rule for the prefix `policy`; with
+    /// any other setting it rejects the text. Its author may have meant all names, so it also
+    /// restricts those, but grants nothing on them.
+    fn unlabelled(&mut self, kind: Kind<'_>, entries: &[Entry<'_>]) {
+        let word = kind.word;
+        self.parsed.has_unlabelled = true;
+        self.reject(kind.position, missing_label(word, kind.is_prefix));
+        // Findings inside the block would only repeat that one.
+        let mut trial = Self { parsed: Parsed::default(), ..*self };
+        let as_in_consul = entries.iter().try_for_each(|entry| match entry.keys {
+            [label] if entry.is_setting() => {
+                let statement = trial.rule(kind, label, &[*entry])?;
+                trial.parsed.statements.push(statement);
+                Ok(())
+            }
+            _ => entry.labelled().iter().try_for_each(|body| trial.named(kind, body)),
+        });
+        if as_in_consul.is_ok() {
+            self.parsed.statements.append(&mut trial.parsed.statements);
+        }
+        if (self.dialect == Dialect::Own || as_in_consul.is_err())
+            && let Ok(for_all) = trial.rule(kind, &"".into(), entries)
+        {
+            self.parsed.statements.push(Statement { only_restricts: true, ..for_all });
+        }
+    }
+
+    /// Reads namespace or partition blocks. One without a label grants nothing.
+    fn nested(&mut self, word: &str, entry: Entry<'_>, around: &Place) -> Result<(), RulesError> {
+        let noun = word.strip_suffix(PREFIX).unwrap_or(word);
+        for body in bodies(word, entry)? {
+            if body.label.is_none() {
+                self.reject(entry.position, missing_label(word, noun != word));
+            }
+            let label = body.label.cloned().unwrap_or_default();
+            if label.len() > MAX_PLACE_LABEL {
+                let problem = format!("its label is longer than {MAX_PLACE_LABEL} bytes");
+                return Err(RulesError::Elsewhere { rule: word.to_owned(), problem });
+            }
+            let inside = self.inside(word, noun, noun != word, &label, around)?;
+            let first = self.parsed.statements.len();
+            self.block(&body.entries, &inside)?;
+            for statement in self.parsed.statements.iter_mut().skip(first) {
+                statement.only_restricts |= body.label.is_none();
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the shape of a rule that Consul still decodes, but no longer applies.
+    fn identity(&mut self, word: &str, entry: Entry<'_>) {
+        self.warn(entry.position, format!("{word} rules have no effect"));
+        let is_valid = |entry: &Entry<'_>| {
+            let is_text = matches!((entry.keys, entry.value), ([_], Node::Text(_)));
+            is_text || !(entry.is("policy") || entry.is("intentions"))
+        };
+        let is_rule = |body: &Body<'_>| !body.is_listed && body.entries.iter().all(is_valid);
+        if !entry.rest().bodies().is_some_and(|bodies| bodies.iter().all(is_rule)) {
+            self.reject(entry.position, format!("{word} is malformed; remove it"));
+        }
+    }
+
+    /// The setting `word` of a block. Of several, the last one counts.
+    fn field<'d>(
+        &mut self,
+        word: &str,
+        entries: &[Entry<'d>],
+    ) -> Result<Option<Field<'d>>, RulesError> {
+        let mut values = Vec::new();
+        for entry in entries.iter().filter(|entry| entry.is(word)) {
+            let ([key], Node::Text(text)) = (entry.keys, entry.value) else {
+                return Err(RulesError::Text(format!("{word}: expected a text such as \"read\"")));
+            };
+            values.push((key, text.as_str(), entry.position));
+        }
+        let Some((key, text, position)) = values.pop() else { return Ok(None) };
+        if !values.is_empty() {
+            self.warn(position, format!("{word} is set more than once; keep one"));
+        }
+        let others =
+            values.iter().filter(|(other, ..)| *other != key && self.dialect == Dialect::Own);
+        let cap = others.filter_map(|(_, text, _)| Level::parse(text)).reduce(Level::narrower);
+        let text = if text.is_empty() && cap == Some(Level::Deny) { "deny" } else { text };
+        Ok(Some(Field { text, cap, position }))
+    }
+
+    /// The level of a rule about names.
+    fn level(
+        &mut self,
+        rule: &str,
+        label: &str,
+        field: &Field<'_>,
+        may_list: bool,
+    ) -> Result<Setting, RulesError> {
+        let setting = field.setting(may_list).ok_or_else(|| RulesError::Level {
+            rule: rule.to_owned(),
+            label: escaped(label),
+            level: escaped(field.text),
+            expected: match may_list {
+                true => "read, list, write or deny",
+                false => "read, write or deny",
+            },
+        })?;
+        if setting.is_weak() {
+            let (text, lower) = (field.text, field.text.to_lowercase());
+            let message = format!(
+                "{text:?} yields to other rules with the same label, and implies no access to intentions; write {lower:?}"
+            );
+            self.warn(field.position, message);
+        }
+        Ok(setting)
+    }
+
+    fn unknown(&mut self, entry: &Entry<'_>, what: &str, known: impl Fn() -> Vec<String>) {
+        if self.parsed.has_more {
+            return;
+        }
+        let word = shown(entry.key());
+        let hint = proposal(&word, known().iter().map(String::as_str));
+        self.warn(entry.position, format!("unknown {what} \"{word}\" has no effect{hint}"));
+    }
+
+    fn warn(&mut self, position: Position, message: String) {
+        self.parsed.has_more |= !note(&mut self.parsed.warnings, position, message);
+    }
+
+    /// Accepts a form that earlier releases accepted and that can mean only one thing.
+    fn extension(&mut self, position: Position, advice: &str) {
+        self.warn(position, format!("Consul rejects this form: {advice}"));
+    }
+
+    fn reject(&mut self, position: Position, message: String) {
+        self.parsed.has_more |= !note(&mut self.parsed.defects, position, message);
+    }
+
+    /// The place of a block in another. Only policies of the default partition and namespace speak
+    /// about others.
+    fn inside(
+        &self,
+        key: &str,
+        noun: &str,
+        is_prefix: bool,
+        label: &Str,
+        around: &Place,
+    ) -> Result<Place, RulesError> {
+        let name: Str = label.to_lowercase().into();
+        let pattern = if is_prefix { Pattern::Prefix(name) } else { Pattern::Exact(name) };
+        let place = match noun {
+            "namespace" => Place { partition: around.partition.clone(), namespace: pattern },
+            _ => Place { partition: pattern, namespace: Pattern::Exact(DEFAULT.into()) },
+        };
+        if *self.home == Tenancy::default() || place == Place::of(self.home) {
+            return Ok(place);
+        }
+        let problem =
+            format!("a policy of {} cannot speak about {noun} \"{}\"", self.home, escaped(label));
+        Err(RulesError::Elsewhere { rule: key.to_owned(), problem })
+    }
+}
+
+impl Field<'_> {
+    /// The level that it names, if that is valid here.
+    fn setting(&self, may_list: bool) -> Option<Setting> {
+        let is_valid = |level: &Level| may_list || *level != Level::List;
+        let level = Level::parse(self.text).filter(is_valid)?;
+        let level = self.cap.filter(is_valid).map_or(level, |cap| cap.narrower(level));
+        Some(Setting { level, is_lower_case: !self.text.contains(char::is_uppercase) })
+    }
+}
+
+/// Adds a finding unless its message is there already. False if the list is full.
+fn note(findings: &mut Vec<HclError>, position: Position, message: String) -> bool {
+    if findings.iter().any(|known| known.message == message) {
+        return true;
+    }
+    let has_room = findings.len() < MAX_FINDINGS;
+    if has_room {
+        findings.push(HclError {
+            line: position.line,
+            column: position.column,
+            message,
+            kind: HclErrorKind::Other,
+        });
+    }
+    has_room
+}
+
+fn missing_label(word: &str, is_prefix: bool) -> String {
+    let all = if is_prefix { format!(", or {word} \"\" for all names") } else { String::new() };
+    format!("{word} has no label; write {word} \"NAME\"{all} before the brace")
+}
+
+/// All words that begin a rule or a block.
+fn rule_words() -> Vec<String> {
+    let labelled = NAMED.into_iter().map(|(word, _)| word).chain(BLOCKS);
+    let labelled = labelled.flat_map(|word| [word.to_owned(), format!("{word}{PREFIX}")]);
+    labelled.chain(PLAIN.map(|(word, _)| word.to_owned())).collect()
+}
+
+fn bodies<'d>(word: &str, entry: Entry<'d>) -> Result<Vec<Body<'d>>, RulesError> {
+    entry.rest().bodies().ok_or_else(|| {
+        RulesError::Text(format!("{word}: expected a block such as {word} \"name\" {{ … }}"))
+    })
+}
+
+/// Refuses rules about what exists only in the default namespace.
+fn belongs(rule: &str, resource: Resource, level: Level, place: &Place) -> Result<(), RulesError> {
+    let writes_nodes = resource == Resource::Node && level == Level::Write;
+    if place.namespace == Pattern::Exact(DEFAULT.into())
+        || !(writes_nodes || SHARED.contains(&resource))
+    {
+        return Ok(());
+    }
+    let problem = "such rules have a meaning in the namespace \"default\" only".to_owned();
+    Err(RulesError::Elsewhere { rule: rule.to_owned(), problem })
+}

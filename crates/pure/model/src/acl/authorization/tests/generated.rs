@@ -1,0 +1,109 @@
+//! Generated policies with what Consul 1.22 decided about them. We may be stricter, never more
+//! permissive. `tests/tests/it/acl_policies.rs` generates and records the sample.
+
+use serde::Deserialize;
+
+use super::*;
+
+const SAMPLE: &str = include_str!("../../../../tests/data/consul-policies.jsonl");
+
+/// The policies of one token.
+#[derive(Debug, Deserialize)]
+struct Case {
+    accepted: Vec<String>,
+    rejected: Vec<String>,
+    /// One digit for each probe, `1` if it is allowed, under each default policy.
+    deny: String,
+    allow: String,
+}
+
+fn sample() -> (Vec<String>, Vec<Case>) {
+    let mut lines = SAMPLE.lines();
+    let probes = serde_json::from_str(lines.next().unwrap()).unwrap();
+    (probes, lines.map(|line| serde_json::from_str(line).unwrap()).collect())
+}
+
+/// Blocks are an extension: Consul's community edition ignores them.
+fn has_blocks(text: &str) -> bool {
+    text.contains("namespace") || text.contains("partition")
+}
+
+/// Asserts that the rules allow nothing that Consul denied, and returns whether they allow all that
+/// it allowed.
+fn is_equal(probes: &[String], case: &Case, rules: &[Rules]) -> bool {
+    let mut is_equal = true;
+    for (default, recorded) in
+        [(DefaultPolicy::Deny, &case.deny), (DefaultPolicy::Allow, &case.allow)]
+    {
+        assert_eq!(recorded.len(), probes.len());
+        let authorizer = Authorizer::new(Rules::merged(rules), default);
+        for (probe, digit) in probes.iter().zip(recorded.chars()) {
+            let (ours, consul) = (authorizer.allows(&right(probe)), digit == '1');
+            assert!(consul || !ours, "{probe} under {default:?}: {:#?}", case.accepted);
+            // Here a rule also restricts other spellings of a service's name.
+            is_equal &= ours == consul || probe.contains(char::is_uppercase);
+        }
+    }
+    is_equal
+}
+
+/// Whether the texts have something about which we are stricter on purpose: a name or a level that
+/// is not in lower case.
+fn has_upper_case(case: &Case) -> bool {
+    let words = ["\"A\"", " A ", "WRITE", "Read", "DENY"];
+    case.accepted.iter().any(|text| words.iter().any(|word| text.contains(word)))
+}
+
+#[test]
+fn a_policy_that_consul_rejects_is_rejected_unless_it_has_a_form_of_earlier_releases() {
+    let rejected: Vec<String> = sample().1.into_iter().flat_map(|case| case.rejected).collect();
+    assert!(rejected.len() > 100);
+    for text in rejected {
+        let warnings = Rules::warnings(&text, &Tenancy::default());
+        let is_extension = warnings.iter().any(|line| line.contains("Consul rejects this form"));
+        assert!(Rules::parse(&text).is_err() || is_extension, "{text}");
+    }
+}
+
+#[test]
+fn a_policy_that_consul_accepts_is_accepted_unless_it_is_ambiguous() {
+    let accepted = sample().1.into_iter().flat_map(|case| case.accepted);
+    for text in accepted.filter(|text| !has_blocks(text)) {
+        if let Err(error) = Rules::parse(&text) {
+            let error = error.to_string();
+            assert!(
+                error.contains("has no label") || error.contains("after '='"),
+                "{text}: {error}"
+            );
+        }
+    }
+}
+
+#[test]
+fn stored_policies_grant_no_more_than_in_consul() {
+    let (probes, cases) = sample();
+    let home = Tenancy::default();
+    let mut exact = 0;
+    for case in cases.iter().filter(|case| !case.accepted.iter().any(|text| has_blocks(text))) {
+        let rules: Vec<Rules> =
+            case.accepted.iter().map(|text| Rules::load(text, &home).expect(text)).collect();
+        let is_equal = is_equal(&probes, case, &rules);
+        let is_warned = case.accepted.iter().any(|text| !Rules::warnings(text, &home).is_empty());
+        assert!(is_equal || is_warned || has_upper_case(case), "{:#?}", case.accepted);
+        exact += usize::from(is_equal);
+    }
+    assert!(exact > cases.len() / 2, "{exact}");
+}
+
+#[test]
+fn restored_policies_grant_what_they_did_in_consul() {
+    let (probes, cases) = sample();
+    for case in &cases {
+        let restored = |text: &String| match Rules::rewritten_from_consul(text) {
+            Some(rewritten) => Rules::parse(&rewritten.text).expect(text),
+            None => Rules::load(text, &Tenancy::default()).expect(text),
+        };
+        let rules: Vec<Rules> = case.accepted.iter().map(restored).collect();
+        assert!(is_equal(&probes, case, &rules) || has_upper_case(case), "{:#?}", case.accepted);
+    }
+}

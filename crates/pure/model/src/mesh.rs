@@ -1,0 +1,6 @@
+//! Service mesh logic over config entries: discovery chain compilation, validation across entries,
+//! and the merging of central defaults into proxy registrations.
+
+pub mod central_config;
+pub mod config_graph;
+pub mod discovery_chain;

@@ -1,0 +1,293 @@
+//! What becomes of API gateways and of the routes that are to be bound to them. It follows from
+//! what all entries say together, and is written into their `Status`.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    ConfigEntry, Str, Timestamp,
+    config_entry::{
+        ApiGateway, ApiGatewayListener, Condition, Entries, EntryKind, HttpRoute, InvalidEntry,
+        ResourceReference, TcpRoute,
+    },
+    mesh::discovery_chain::{ServiceId, chain_of},
+};
+
+const ACCEPTED: &str = "Accepted";
+const BOUND: &str = "Bound";
+
+/// The protocol of each chain that was compiled, so that routes to one service compile it once.
+type Protocols = BTreeMap<ServiceId, Result<Str, InvalidEntry>>;
+
+/// The entries whose `Status` does not hold any more, each with the one that does.
+pub fn settle(entries: &impl Entries, now: Timestamp) -> Vec<ConfigEntry> {
+    let gateways = entries.entries(ApiGateway::KIND).into_iter();
+    let mut gateways: Vec<Gateway<'_>> =
+        gateways.filter_map(|entry| Gateway::of(entry, entries)).collect();
+    let (mut settled, mut protocols) = (Vec::new(), Protocols::new());
+    for kind in [HttpRoute::KIND, TcpRoute::KIND] {
+        for entry in entries.entries(kind) {
+            let Some(route) = Route::of(entry) else { continue };
+            let conditions =
+                route.conditions(route.problem(entries, &mut protocols), &mut gateways);
+            settled.extend(entry.with_conditions(conditions, now));
+        }
+    }
+    settled.extend(gateways.iter().filter_map(|gateway| gateway.settled(now)));
+    settled
+}
+
+/// The services of an `http-route` or a `tcp-route`.
+pub(super) fn services_of_route(entry: &ConfigEntry) -> Vec<ServiceId> {
+    Route::of(entry).map(|route| route.services).unwrap_or_default()
+}
+
+impl ConfigEntry {
+    /// Whether what [`settle`] says can depend on entries of this kind.
+    pub const fn concerns_gateways(&self) -> bool {
+        match self {
+            Self::ApiGateway(_)
+            | Self::FileSystemCertificate(_)
+            | Self::HttpRoute(_)
+            | Self::InlineCertificate(_)
+            | Self::ProxyDefaults(_)
+            | Self::ServiceDefaults(_)
+            | Self::ServiceResolver(_)
+            | Self::ServiceRouter(_)
+            | Self::ServiceSplitter(_)
+            | Self::TcpRoute(_) => true,
+            Self::ExportedServices(_)
+            | Self::IngressGateway(_)
+            | Self::JwtIssuer(_)
+            | Self::Mesh(_)
+            | Self::ServiceIntentions(_)
+            | Self::TerminatingGateway(_) => false,
+        }
+    }
+}
+
+/// One condition, about the whole entry unless `resource` names something.
+fn condition(
+    kind: &str,
+    holds: bool,
+    reason: &str,
+    message: &str,
+    resource: ResourceReference,
+) -> Condition {
+    Condition {
+        kind: kind.into(),
+        status: if holds { "True" } else { "False" }.into(),
+        reason: reason.into(),
+        message: message.into(),
+        resource,
+        last_transition_time: None,
+    }
+}
+
+struct Gateway<'e> {
+    entry: &'e ConfigEntry,
+    id: ServiceId,
+    listeners: Vec<Listener<'e>>,
+}
+
+struct Listener<'e> {
+    settings: &'e ApiGatewayListener,
+    /// The name of a certificate that is not there.
+    missing: Option<&'e Str>,
+    /// Number of routes that are bound to it.
+    routes: usize,
+}
+
+impl<'e> Gateway<'e> {
+    fn of(entry: &'e ConfigEntry, entries: &impl Entries) -> Option<Self> {
+        let gateway = ApiGateway::of(entry)?;
+        let id = ServiceId::beside(&gateway.tenancy, &gateway.name);
+        let is_missing = |certificate: &&ResourceReference| {
+            let named = id.or(&certificate.partition, &certificate.namespace, &certificate.name);
+            entries.entry(&named.tenancy, &certificate.kind, &named.name).is_none()
+        };
+        let listeners = gateway.listeners.iter().map(|settings| {
+            let missing = settings.tls.certificates.iter().find(is_missing);
+            Listener { settings, missing: missing.map(|certificate| &certificate.name), routes: 0 }
+        });
+        Some(Self { entry, listeners: listeners.collect(), id })
+    }
+
+    fn is_accepted(&self) -> bool {
+        self.listeners.iter().all(|listener| listener.missing.is_none())
+    }
+
+    fn settled(&self, now: Timestamp) -> Option<ConfigEntry> {
+        let whole = ResourceReference::default();
+        let mut conditions = vec![match self.is_accepted() {
+            true => condition(ACCEPTED, true, ACCEPTED, "gateway is valid", whole),
+            false => {
+                let message = "gateway references invalid certificates";
+                condition(ACCEPTED, false, "InvalidCertificates", message, whole)
+            }
+        }];
+        conditions.extend(self.listeners.iter().map(|listener| {
+            let part = self.part(listener);
+            // Nothing in a connection says which of several routes it wants.
+            match &*listener.settings.protocol == "tcp" && listener.routes > 1 {
+                true => condition(
+                    "Conflicted",
+                    true,
+                    "RouteConflict",
+                    "TCP-based listeners currently only support binding a single route",
+                    part,
+                ),
+                false => {
+                    let message = "listener has no route conflicts";
+                    condition("Conflicted", false, "NoConflict", message, part)
+                }
+            }
+        }));
+        conditions.extend(self.listeners.iter().map(|listener| {
+            let (kind, part) = ("ResolvedRefs", self.part(listener));
+            match listener.missing {
+                None => condition(kind, true, kind, "resolved refs", part),
+                Some(name) => {
+                    let message = format!("certificate {:?} not found", &**name);
+                    condition(kind, false, "InvalidCertificateRef", &message, part)
+                }
+            }
+        }));
+        self.entry.with_conditions(conditions, now)
+    }
+
+    fn part(&self, listener: &Listener<'_>) -> ResourceReference {
+        ResourceReference {
+            kind: ApiGateway::KIND.into(),
+            name: self.id.name.clone(),
+            section_name: listener.settings.name.clone(),
+            ..ResourceReference::default()
+        }
+    }
+}
+
+struct Route<'e> {
+    id: ServiceId,
+    /// What its listeners and its services speak.
+    protocol: &'static str,
+    parents: &'e [ResourceReference],
+    /// The hosts that callers name; without one, any.
+    hosts: &'e [Str],
+    services: Vec<ServiceId>,
+}
+
+impl<'e> Route<'e> {
+    fn of(entry: &'e ConfigEntry) -> Option<Self> {
+        match entry {
+            ConfigEntry::HttpRoute(route) => {
+                let id = ServiceId::beside(&route.tenancy, &route.name);
+                let services = route.rules.iter().flat_map(|rule| rule.services.iter());
+                let services = services.map(|to| id.or(&to.partition, &to.namespace, &to.name));
+                let (services, hosts) = (services.collect(), route.hostnames.as_slice());
+                Some(Self { id, protocol: "http", parents: &route.parents, hosts, services })
+            }
+            ConfigEntry::TcpRoute(route) => {
+                let id = ServiceId::beside(&route.tenancy, &route.name);
+                let services = route.services.iter();
+                let services = services.map(|to| id.or(&to.partition, &to.namespace, &to.name));
+                let services = services.collect();
+                Some(Self { id, protocol: "tcp", parents: &route.parents, hosts: &[], services })
+            }
+            _ => None,
+        }
+    }
+
+    /// What becomes of it. It is counted at the listeners to which it is bound.
+    fn conditions(
+        &self,
+        problem: Option<(&str, String)>,
+        gateways: &mut [Gateway<'_>],
+    ) -> Vec<Condition> {
+        let whole = ResourceReference::default();
+        let mut conditions = vec![match &problem {
+            None => condition(ACCEPTED, true, ACCEPTED, "route is valid", whole),
+            Some((reason, message)) => condition(ACCEPTED, false, reason, message, whole),
+        }];
+        for parent in self.parents {
+            let named = self.id.or(&parent.partition, &parent.namespace, &parent.name);
+            let gateway = gateways.iter_mut().find(|gateway| gateway.id == named);
+            let parent_is = |holds, reason: &str, message: &str| {
+                condition(BOUND, holds, reason, message, parent.clone())
+            };
+            conditions.push(match gateway {
+                None => parent_is(false, "GatewayNotFound", "gateway was not found"),
+                Some(gateway) => match self.bind(parent, gateway, problem.is_none()) {
+                    Ok(()) => parent_is(true, BOUND, "successfully bound route"),
+                    Err(message) => parent_is(false, "FailedToBind", &message),
+                },
+            });
+        }
+        conditions
+    }
+
+    /// Why nothing can come through it, as a word and a sentence.
+    fn problem(
+        &self,
+        entries: &impl Entries,
+        protocols: &mut Protocols,
+    ) -> Option<(&'static str, String)> {
+        if self.services.is_empty() {
+            let message = "route must target at least one upstream service".to_owned();
+            return Some(("NoUpstreamServicesTargeted", message));
+        }
+        let of_service = |service: &ServiceId| {
+            let compile = || chain_of(entries, service).map(|chain| chain.protocol);
+            match protocols.entry(service.clone()).or_insert_with(compile) {
+                Err(problem) => Some(problem.0.clone()),
+                Ok(protocol) if **protocol != *self.protocol => {
+                    Some("route protocol does not match targeted service protocol".to_owned())
+                }
+                Ok(_) => None,
+            }
+        };
+        let problem = self.services.iter().find_map(of_service);
+        problem.map(|problem| ("InvalidDiscoveryChain", problem))
+    }
+
+    /// Binds it to the listeners that `parent` means.
+    fn bind(
+        &self,
+        parent: &ResourceReference,
+        gateway: &mut Gateway<'_>,
+        is_accepted: bool,
+    ) -> Result<(), String> {
+        let (name, section) = (gateway.id.name.clone(), &*parent.section_name);
+        let failed = |why: &str| Err(format!("failed to bind route to gateway {name}: {why}"));
+        if !gateway.is_accepted() {
+            return failed("gateway has not been accepted");
+        }
+        if !is_accepted {
+            return failed("route has not been accepted");
+        }
+        let is_meant = |listener: &&mut Listener<'_>| {
+            section.is_empty() || *listener.settings.name == *section
+        };
+        let (mut is_bound, mut why) = (false, format!("it has no listener {section:?}"));
+        for listener in gateway.listeners.iter_mut().filter(is_meant) {
+            let settings = listener.settings;
+            if *settings.protocol != *self.protocol {
+                why = format!("listener {} is not a {} listener", &*settings.name, self.protocol);
+            } else if !self.is_for(&settings.hostname) {
+                why = format!("listener {} has none of the route's hostnames", &*settings.name);
+            } else {
+                listener.routes += 1;
+                is_bound = true;
+            }
+        }
+        if is_bound { Ok(()) } else { failed(&why) }
+    }
+
+    /// Whether requests to a listener with this hostname can be meant for the route.
+    fn is_for(&self, hostname: &str) -> bool {
+        let suffix = if hostname.is_empty() { Some("") } else { hostname.strip_prefix('*') };
+        let is_met = |host: &Str| match suffix {
+            Some(suffix) => host.ends_with(suffix),
+            None => **host == *hostname,
+        };
+        self.hosts.is_empty() || self.hosts.iter().any(is_met)
+    }
+}

@@ -1,0 +1,254 @@
+//! Whether an entry may be written, or deleted, beside the entries that are there.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{
+    exports::{Exports, check_exported_chain},
+    gateways::{check_clash, check_listeners},
+    links::{CHAIN_KINDS, Links, callers_of, id_of, linked_services},
+};
+use crate::{
+    ConfigEntry, Str, Tenancy,
+    config_entry::{
+        Entries, EntryKind, InvalidEntry, Mesh, ServiceIntentions, ServiceResolver, refuse,
+        refuse_all,
+    },
+    mesh::discovery_chain::{ServiceId, chain_of, is_http_like, protocol},
+};
+
+/// Checks the change of the entry `kind`/`name` from what it is in `before` (absent: it is new) to
+/// what it is in `after` (absent: it is deleted). All other entries are the same in both.
+///
+/// # Errors
+/// The first rule that `after` breaks because of this change.
+pub fn check_change(
+    before: &impl Entries,
+    after: &impl Links,
+    tenancy: &Tenancy,
+    kind: &str,
+    name: &Str,
+) -> Result<(), InvalidEntry> {
+    let partition = &*tenancy.partition;
+    let new = after.entry(tenancy, kind, name);
+    check_mutual_tls_mode(before.entry(tenancy, kind, name), new, after.mesh(partition))?;
+    if keeps_chains_valid(before, after, tenancy, kind, name) {
+        return Ok(());
+    }
+    let own = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
+    let mut chains: Vec<ServiceId> = Vec::new();
+    let intentions = match (kind, new) {
+        ("exported-services", Some(ConfigEntry::ExportedServices(entry))) => {
+            return Exports::of(entry).check_all(after);
+        }
+        ("service-intentions", Some(ConfigEntry::ServiceIntentions(entry))) => {
+            check_jwt_providers(entry, after)?;
+            vec![entry]
+        }
+        ("ingress-gateway", Some(ConfigEntry::IngressGateway(entry))) => {
+            check_clash(after, &own, kind, "terminating-gateway")?;
+            return check_listeners(after, entry);
+        }
+        ("terminating-gateway", Some(_)) => {
+            return check_clash(after, &own, kind, "ingress-gateway");
+        }
+        ("jwt-provider", None) => return check_issuer_is_unused(name, after, partition),
+        ("proxy-defaults", _) => {
+            let all = CHAIN_KINDS.iter().flat_map(|kind| after.entries(kind)).map(id_of);
+            chains.extend(all.filter(|service| *service.tenancy.partition == *partition));
+            after.service_intentions(partition)
+        }
+        ("service-defaults" | "service-resolver" | "service-router" | "service-splitter", _) => {
+            // Names of entries are equal without regard to case.
+            let is_own = |other: &ServiceId| {
+                other.tenancy == own.tenancy && other.name.eq_ignore_ascii_case(&own.name)
+            };
+            let linked = CHAIN_KINDS.iter().flat_map(|kind| after.leading_to(kind, &own));
+            let linked =
+                linked.filter(|entry| linked_services(entry).iter().any(is_own)).map(id_of);
+            // The entry's own chain first: its message is the nearest.
+            chains.extend([own.clone()].into_iter().chain(linked));
+            about_callers_of(&own, after)
+        }
+        _ => return Ok(()),
+    };
+    let of_services = intentions.iter().filter(|entry| &*entry.name != "*");
+    chains.extend(of_services.map(|entry| ServiceId::from(*entry)));
+    let protocols = check_chains(before, after, &own, chains)?;
+    intentions.into_iter().try_for_each(|entry| check_permissions(before, entry, &protocols))
+}
+
+/// Whether defaults change only in what decides neither whether a chain compiles nor its protocol
+/// and targets. Then no chain needs a check.
+pub(super) fn keeps_chains_valid(
+    before: &impl Entries,
+    after: &impl Entries,
+    tenancy: &Tenancy,
+    kind: &str,
+    name: &str,
+) -> bool {
+    /// The protocol, and whether the service is external.
+    fn decisive(entries: &impl Entries, tenancy: &Tenancy, name: Option<&str>) -> (String, bool) {
+        let own = name.and_then(|name| entries.service_defaults(tenancy, name));
+        let is_external = own.is_some_and(|own| !own.external_sni.is_empty());
+        (protocol(own, entries.proxy_defaults(&tenancy.partition)), is_external)
+    }
+    let name = match kind {
+        "proxy-defaults" => None,
+        "service-defaults" => Some(name),
+        _ => return false,
+    };
+    decisive(before, tenancy, name) == decisive(after, tenancy, name)
+}
+
+/// The services with a resolver, splitter or router whose chain does not compile, with the reason.
+pub fn broken_chains(entries: &impl Entries) -> Vec<(ServiceId, InvalidEntry)> {
+    let services: BTreeSet<ServiceId> =
+        CHAIN_KINDS.iter().flat_map(|kind| entries.entries(kind)).map(id_of).collect();
+    let broken = |service| chain_of(entries, &service).err().map(|problem| (service, problem));
+    services.into_iter().filter_map(broken).collect()
+}
+
+/// The intentions about services of the partition whose chains can lead to `service`, with its own.
+/// For others nothing changes when an entry of `service` does.
+fn about_callers_of<'e>(
+    service: &ServiceId,
+    entries: &'e impl Links,
+) -> Vec<&'e ServiceIntentions> {
+    let found = callers_of(service, &[ServiceResolver::KIND], entries);
+    let in_partition = found.iter().filter(|id| id.tenancy.partition == service.tenancy.partition);
+    in_partition.filter_map(|ServiceId { tenancy, name }| entries.one(tenancy, name)).collect()
+}
+
+/// The protocol of each of these services whose chain is sound. A chain that was broken before the
+/// change is no reason to refuse it: a deleted namespace takes its entries along, even if entries
+/// of others lead to them. Only the chain of `own`, whose entry is written, must not be broken in
+/// another way.
+fn check_chains(
+    before: &impl Entries,
+    after: &impl Entries,
+    own: &ServiceId,
+    services: Vec<ServiceId>,
+) -> Result<BTreeMap<ServiceId, Str>, InvalidEntry> {
+    let mut protocols = BTreeMap::new();
+    let mut exports = ExportsOfAll::default();
+    let mut exports_before = ExportsOfAll::default();
+    for service in services {
+        if protocols.contains_key(&service) {
+            continue;
+        }
+        match check_chain(before, after, &service, &mut exports) {
+            Ok(protocol) => {
+                protocols.insert(service, protocol);
+            }
+            Err(problem) => {
+                // Between `before` and itself nothing changes: what is wrong then was wrong
+                // already.
+                let old = check_chain(before, before, &service, &mut exports_before);
+                let stays_broken =
+                    || chain_of(before, &service).is_err() && chain_of(after, &service).is_err();
+                if old.as_ref() != Err(&problem) && (service == *own || !stays_broken()) {
+                    return Err(problem);
+                }
+            }
+        }
+    }
+    Ok(protocols)
+}
+
+/// What is exported, by partition.
+type ExportsOfAll<'e> = BTreeMap<Str, Exports<'e>>;
+
+/// The service's protocol. `exports` caches the exports of `after`, by partition.
+fn check_chain<'e>(
+    before: &impl Entries,
+    after: &'e impl Entries,
+    service: &ServiceId,
+    exports: &mut ExportsOfAll<'e>,
+) -> Result<Str, InvalidEntry> {
+    let chain = chain_of(after, service)?;
+    let partition = &service.tenancy.partition;
+    let exports = exports
+        .entry(partition.clone())
+        .or_insert_with(|| after.exported_services(partition).map(Exports::of).unwrap_or_default());
+    if exports.contains(service, after) {
+        check_exported_chain(before, after, service, &chain)?;
+    }
+    Ok(chain.protocol)
+}
+
+/// Refuses a `MutualTLSMode` that becomes permissive where the mesh does not allow it. One that was
+/// permissive before may stay.
+fn check_mutual_tls_mode(
+    old: Option<&ConfigEntry>,
+    new: Option<&ConfigEntry>,
+    mesh: Option<&Mesh>,
+) -> Result<(), InvalidEntry> {
+    let is_permissive = |entry: Option<&ConfigEntry>| match entry {
+        Some(ConfigEntry::ProxyDefaults(entry)) => entry.proxy.is_permissive(),
+        Some(ConfigEntry::ServiceDefaults(entry)) => entry.proxy.is_permissive(),
+        _ => false,
+    };
+    let is_allowed = mesh.is_some_and(|mesh| mesh.allow_enabling_permissive_mutual_tls);
+    if !is_permissive(new) || is_permissive(old) || is_allowed {
+        return Ok(());
+    }
+    refuse(
+        "cannot set MutualTLSMode=permissive because AllowEnablingPermissiveMutualTLS=false in the mesh config entry",
+    )
+}
+
+fn check_jwt_providers(
+    entry: &ServiceIntentions,
+    entries: &impl Entries,
+) -> Result<(), InvalidEntry> {
+    let tenancy = Tenancy::of_partition(entry.tenancy.partition());
+    let is_absent = |name: &&Str| entries.entry(&tenancy, "jwt-provider", name).is_none();
+    let absent = entry.jwt_providers().into_iter().filter(is_absent);
+    let problems: Vec<String> = absent
+        .map(|name| format!("Referenced JWT Provider does not exist. Provider Name: {name}"))
+        .collect();
+    refuse_all(&problems)
+}
+
+fn check_issuer_is_unused(
+    issuer: &str,
+    entries: &impl Entries,
+    partition: &str,
+) -> Result<(), InvalidEntry> {
+    let intentions = entries.service_intentions(partition);
+    let asks = |entry: &&&ServiceIntentions| {
+        entry.jwt_providers().iter().any(|provider| ***provider == *issuer)
+    };
+    let Some(entry) = intentions.iter().find(asks) else { return Ok(()) };
+    let name = &*entry.name;
+    refuse(format!(
+        "cannot delete jwt provider config entry referenced by an intention. Provider name: {issuer}, intention name: {name}"
+    ))
+}
+
+/// Permissions are about HTTP requests. What was wrong before may stay so, as with chains.
+fn check_permissions(
+    before: &impl Entries,
+    entry: &ServiceIntentions,
+    protocols: &BTreeMap<ServiceId, Str>,
+) -> Result<(), InvalidEntry> {
+    let service = ServiceId::from(entry);
+    let Some(protocol) = protocols.get(&service) else { return Ok(()) };
+    if !has_permissions(entry) || is_http_like(protocol) {
+        return Ok(());
+    }
+    let old = before.entry(&service.tenancy, "service-intentions", &service.name);
+    let had_permissions =
+        matches!(old, Some(ConfigEntry::ServiceIntentions(old)) if has_permissions(old));
+    if had_permissions && chain_of(before, &service).is_ok_and(|old| old.protocol == *protocol) {
+        return Ok(());
+    }
+    let text = service.to_string();
+    refuse(format!(
+        "service {text:?} has protocol {protocol:?}, which is incompatible with L7 intentions permissions"
+    ))
+}
+
+fn has_permissions(entry: &ServiceIntentions) -> bool {
+    entry.sources.iter().any(|source| !source.permissions.is_empty())
+}

@@ -1,0 +1,147 @@
+//! What is exported to peers must be here: a chain that leads to another datacenter, partition or
+//! peer cannot be.
+
+use std::{
+    cell::{Cell, OnceCell},
+    collections::BTreeSet,
+};
+
+use crate::{
+    Str, Tenancy,
+    config_entry::{
+        Entries, ExportedService, ExportedServices, InvalidEntry, ServiceResolver, refuse,
+    },
+    mesh::discovery_chain::{Chain, ServiceId, chain_of, is_http_like, resolvers},
+    tenancy::covers,
+};
+
+/// Stands for every name.
+const ANY: &str = "*";
+
+/// The services of one partition that any peer may see.
+#[derive(Debug, Default)]
+pub(super) struct Exports<'e> {
+    partition: &'e str,
+    services: &'e [ExportedService],
+    /// Namespaces that are exported with `*`, or the pattern for all of them. Of their services
+    /// only those with a resolver can break a rule.
+    whole: BTreeSet<&'e Str>,
+    /// The others as (namespace, name), from the second question on: most writes ask for one
+    /// service, beside thousands.
+    names: OnceCell<BTreeSet<(&'e str, &'e str)>>,
+    was_asked: Cell<bool>,
+}
+
+impl<'e> Exports<'e> {
+    pub(super) fn of(entry: &'e ExportedServices) -> Self {
+        let mut exports = Self {
+            partition: entry.tenancy.partition(),
+            services: &entry.services,
+            ..Self::default()
+        };
+        let whole = entry.services.iter().filter(|service| &*service.name == ANY);
+        exports.whole =
+            whole.filter(|service| is_seen(service)).map(|service| &service.namespace).collect();
+        exports
+    }
+
+    pub(super) fn contains(&self, service: &ServiceId, entries: &impl Entries) -> bool {
+        let ServiceId { tenancy, name } = service;
+        self.is_named(service)
+            || self.is_whole(service) && entries.service_resolver(tenancy, name).is_some()
+    }
+
+    /// The services that are named, as (namespace, name).
+    fn named(&self) -> impl Iterator<Item = (&'e str, &'e str)> {
+        let named = self.services.iter().filter(|service| &*service.name != ANY);
+        named
+            .filter(|service| is_seen(service))
+            .map(|service| (&*service.namespace, &*service.name))
+    }
+
+    fn is_named(&self, service: &ServiceId) -> bool {
+        let name = (&*service.tenancy.namespace, &*service.name);
+        if *service.tenancy.partition != *self.partition {
+            return false;
+        }
+        if !self.was_asked.replace(true) {
+            return self.named().any(|named| named == name);
+        }
+        self.names.get_or_init(|| self.named().collect()).contains(&name)
+    }
+
+    fn is_whole(&self, service: &ServiceId) -> bool {
+        *service.tenancy.partition == *self.partition
+            && self.whole.iter().any(|wanted| covers(wanted, &service.tenancy.namespace))
+    }
+
+    /// Checks the chains of all of them.
+    pub(super) fn check_all(&self, entries: &impl Entries) -> Result<(), InvalidEntry> {
+        let id = |(namespace, name): (&str, &str)| ServiceId {
+            tenancy: Tenancy { partition: self.partition.into(), namespace: namespace.into() },
+            name: name.into(),
+        };
+        let mut services: BTreeSet<ServiceId> = self.named().map(id).collect();
+        let with_resolver = entries.service_resolvers().into_iter().map(ServiceId::from);
+        services.extend(with_resolver.filter(|service| self.is_whole(service)));
+        services.iter().try_for_each(|service| check_local(entries, service))
+    }
+}
+
+/// Whether any peer sees it; other consumers are partitions of this cluster.
+fn is_seen(service: &ExportedService) -> bool {
+    service.consumers.iter().any(|consumer| !consumer.peer.is_empty())
+}
+
+/// Checks the chain of an exported service, whose entries changed. Callers know a service that
+/// speaks TCP by its identity, which they learned when it was exported: it cannot become another
+/// one.
+pub(super) fn check_exported_chain(
+    before: &impl Entries,
+    after: &impl Entries,
+    service: &ServiceId,
+    chain: &Chain,
+) -> Result<(), InvalidEntry> {
+    check_local(after, service)?;
+    if is_http_like(&chain.protocol) {
+        return Ok(());
+    }
+    // A chain that was broken, as by the deletion of a namespace, led nowhere: it may be mended.
+    let Ok(old) = chain_of(before, service) else { return Ok(()) };
+    let Some(new) = chain.own_target() else { return Ok(()) };
+    if old.own_target().is_some_and(|old| old.is_same_identity(new)) {
+        return Ok(());
+    }
+    let (text, protocol, target) = (service.to_string(), &*chain.protocol, &*new.id);
+    refuse(format!(
+        "peer exported service {text:?} uses protocol={protocol:?} and cannot introduce new discovery chain targets like {target:?}"
+    ))
+}
+
+fn check_local(entries: &impl Entries, service: &ServiceId) -> Result<(), InvalidEntry> {
+    let problem = resolvers(entries, service).into_values().flatten().find_map(leads_away);
+    problem.map_or(Ok(()), |problem| {
+        let text = service.to_string();
+        refuse(format!("peer exported service {text:?} contains {problem}"))
+    })
+}
+
+/// Failover to peers and partitions is allowed: gateways leave it out.
+fn leads_away(resolver: &ServiceResolver) -> Option<&'static str> {
+    if let Some(redirect) = &resolver.redirect {
+        if !redirect.datacenter.is_empty() {
+            return Some("cross-datacenter resolver redirect");
+        }
+        if !redirect.peer.is_empty() {
+            return Some("cross-peer resolver redirect");
+        }
+        if !redirect.partition.is_empty() && redirect.partition != *resolver.tenancy.partition() {
+            return Some("cross-partition resolver redirect");
+        }
+    }
+    let is_far = resolver.failover.values().any(|failover| {
+        let to_datacenter = failover.targets.iter().any(|target| !target.datacenter.is_empty());
+        !failover.datacenters.is_empty() || to_datacenter
+    });
+    is_far.then_some("cross-datacenter failover")
+}

@@ -1,0 +1,156 @@
+//! What gateways and routes are told of each other.
+
+use serde_json::{Value, json};
+
+use super::Shop;
+use crate::{Tenancy, Timestamp, mesh::config_graph::settle};
+
+const NOON: Timestamp = Timestamp(43_200_000_000_000);
+
+impl Shop {
+    /// Writes an entry and what becomes of all.
+    fn put_at(&mut self, now: Timestamp, json: &Value) {
+        assert_eq!(self.put(json), "fine", "{json}");
+        for entry in settle(&self.clone(), now) {
+            let key = (Tenancy::default(), entry.kind().to_owned(), entry.name().to_string());
+            self.entries.insert(key, entry);
+        }
+        assert_eq!(settle(self, Timestamp(0)), [], "once is enough");
+    }
+
+    /// Its conditions, one on a line.
+    fn status(&self, kind: &str, name: &str) -> String {
+        let entry = &self.entries[&(Tenancy::default(), kind.to_owned(), name.to_owned())];
+        let conditions = entry.status().unwrap().conditions.iter();
+        let line = |condition: &crate::config_entry::Condition| {
+            let [status, reason, message] =
+                [&condition.status, &condition.reason, &condition.message].map(|text| &**text);
+            let part = &*condition.resource.section_name;
+            format!("{status} {reason} {part}: {message}\n")
+        };
+        conditions.map(line).collect()
+    }
+}
+
+fn gateway(certificates: &Value) -> Value {
+    json!({"Kind": "api-gateway", "Name": "edge", "Listeners": [
+        {"Name": "web", "Port": 443, "Protocol": "http", "Hostname": "*.example.com",
+            "TLS": {"Certificates": certificates}},
+        {"Name": "db", "Port": 5432, "Protocol": "tcp"},
+    ]})
+}
+
+fn tcp_route(name: &str, section: &str) -> Value {
+    json!({"Kind": "tcp-route", "Name": name, "Services": [{"Name": "db"}],
+        "Parents": [{"Name": "edge", "SectionName": section}]})
+}
+
+#[test]
+fn a_route_is_bound_once_its_gateway_is_there_and_valid() {
+    let mut shop = Shop::default();
+    shop.put_at(NOON, &tcp_route("db", "db"));
+    let valid = "True Accepted : route is valid\n";
+    let absent = format!("{valid}False GatewayNotFound db: gateway was not found\n");
+    assert_eq!(shop.status("tcp-route", "db"), absent);
+
+    shop.put_at(NOON, &gateway(&json!([{"Kind": "file-system-certificate", "Name": "files"}])));
+    assert_eq!(
+        shop.status("api-gateway", "edge"),
+        "False InvalidCertificates : gateway references invalid certificates\n\
+         False NoConflict web: listener has no route conflicts\n\
+         False NoConflict db: listener has no route conflicts\n\
+         False InvalidCertificateRef web: certificate \"files\" not found\n\
+         True ResolvedRefs db: resolved refs\n"
+    );
+    let unbound = "False FailedToBind db: failed to bind route to gateway edge: gateway has not been accepted\n";
+    assert_eq!(shop.status("tcp-route", "db"), format!("{valid}{unbound}"));
+
+    shop.put_at(NOON, &json!({"Kind": "file-system-certificate", "Name": "files"}));
+    assert!(shop.status("api-gateway", "edge").starts_with("True Accepted : gateway is valid\n"));
+    let bound = format!("{valid}True Bound db: successfully bound route\n");
+    assert_eq!(shop.status("tcp-route", "db"), bound);
+}
+
+#[test]
+fn one_connection_cannot_want_two_routes() {
+    let mut shop = Shop::default();
+    shop.put_at(NOON, &gateway(&json!([])));
+    shop.put_at(NOON, &tcp_route("one", ""));
+    assert!(!shop.status("api-gateway", "edge").contains("RouteConflict"));
+    shop.put_at(NOON, &tcp_route("two", "db"));
+    let conflict = "True RouteConflict db: TCP-based listeners currently only support";
+    assert!(shop.status("api-gateway", "edge").contains(conflict));
+    assert!(shop.status("tcp-route", "one").contains("True Bound "));
+}
+
+#[test]
+fn what_keeps_a_route_from_being_bound_is_said() {
+    let mut shop = Shop::default();
+    shop.put_at(NOON, &gateway(&json!([])));
+    let mut route = |section: &str, host: &str, service: &str| {
+        let services: Vec<Value> =
+            service.split_terminator(' ').map(|name| json!({ "Name": name })).collect();
+        let entry = json!({"Kind": "http-route", "Name": "r", "Hostnames": [host],
+            "Parents": [{"Name": "edge", "SectionName": section}], "Rules": [{"Services": services}]});
+        shop.put_at(NOON, &entry);
+        shop.status("http-route", "r")
+    };
+    let refused = route("web", "a.example.com", "web");
+    assert!(refused.contains("InvalidDiscoveryChain : route protocol does not match"), "{refused}");
+    let refused = route("web", "a.example.com", "");
+    assert!(refused.contains("NoUpstreamServicesTargeted : route must target"), "{refused}");
+    assert!(refused.contains("FailedToBind web: failed to bind route to gateway edge: route has"));
+    let defaults = json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"});
+    assert_eq!(shop.put(&defaults), "fine");
+    let mut route = |section: &str, host: &str| {
+        let entry = json!({"Kind": "http-route", "Name": "r", "Hostnames": [host],
+            "Parents": [{"Name": "edge", "SectionName": section}],
+            "Rules": [{"Services": [{"Name": "web"}]}]});
+        shop.put_at(NOON, &entry);
+        let status = shop.status("http-route", "r");
+        status.lines().nth(1).unwrap().to_owned()
+    };
+    assert_eq!(route("", "a.example.com"), "True Bound : successfully bound route");
+    let failed = |section: &str, why: &str| {
+        format!("False FailedToBind {section}: failed to bind route to gateway edge: {why}")
+    };
+    let no_host = "listener web has none of the route's hostnames";
+    assert_eq!(route("web", "example.org"), failed("web", no_host));
+    assert_eq!(route("db", "a.example.com"), failed("db", "listener db is not a http listener"));
+    assert_eq!(route("no", "a.example.com"), failed("no", "it has no listener \"no\""));
+}
+
+#[test]
+fn a_condition_is_dated_when_it_begins() {
+    let mut shop = Shop::default();
+    shop.put_at(Timestamp(1), &gateway(&json!([])));
+    shop.put_at(Timestamp(2), &tcp_route("db", "db"));
+    shop.put_at(Timestamp(3), &tcp_route("more", "db"));
+    let key = (Tenancy::default(), "api-gateway".to_owned(), "edge".to_owned());
+    let conditions = &shop.entries[&key].status().unwrap().conditions;
+    let times = conditions.iter().map(|condition| condition.last_transition_time.unwrap().0);
+    assert_eq!(times.collect::<Vec<_>>(), [1, 1, 3, 1, 1]);
+}
+
+#[test]
+fn a_service_goes_on_speaking_what_its_ingress_expects() {
+    let mut shop = Shop::default();
+    let http = json!({"Protocol": "http"});
+    assert_eq!(shop.defaults("web", &http), "fine");
+    let listener = |port: u16, protocol: &str, service: &str| json!({"Port": port, "Protocol": protocol, "Services": [{"Name": service}]});
+    let listeners = json!([listener(80, "http", "web"), listener(81, "tcp", "db")]);
+    let ingress = json!({"Kind": "ingress-gateway", "Name": "in", "Listeners": listeners});
+    assert_eq!(shop.put(&ingress), "fine");
+    let refused = |service: &str, spoken: &str, expected: &str| {
+        format!(
+            "service {service:?} has protocol {spoken:?}, which does not match defined listener protocol {expected:?}"
+        )
+    };
+    assert_eq!(shop.defaults("web", &json!({})), refused("web", "tcp", "http"));
+    assert_eq!(shop.delete("service-defaults", "web"), refused("web", "tcp", "http"));
+    // A listener that only passes bytes on leads to any service, until its calls are told apart.
+    assert_eq!(shop.defaults("db", &http), "fine");
+    let splits = json!([{"Weight": 100}]);
+    let splitter = json!({"Kind": "service-splitter", "Name": "db", "Splits": splits});
+    assert_eq!(shop.put(&splitter), refused("db", "http", "tcp"));
+}

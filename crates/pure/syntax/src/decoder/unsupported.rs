@@ -1,0 +1,26 @@
+//! Fields of newer Consul releases that are known and not supported.
+
+use serde_json::Value;
+
+use super::{Fields, Problem};
+
+/// Whether this is how Go serializes a field that was never set.
+pub fn is_zero_value(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(flag) => !flag,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.values().all(is_zero_value),
+    }
+}
+
+impl Fields<'_, '_> {
+    /// Skips the field `name` if it is unset, and reports it as not supported otherwise.
+    pub fn unsupported(&mut self, name: &'static str) {
+        if let Some((path, _)) = self.take(name).filter(|(_, value)| !is_zero_value(value)) {
+            self.problems.push(Problem::Unsupported { path });
+        }
+    }
+}
