@@ -4,8 +4,9 @@ mod tls;
 
 use std::fmt;
 
+use syntax::multierror::format_errors;
+
 use crate::setting::Origin;
-use crate::source::listed;
 
 pub use self::tls::TlsSettingError;
 
@@ -13,7 +14,7 @@ pub use self::tls::TlsSettingError;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// Settings that promise a protection which is not there: all of them.
-    #[error("this version cannot give the protection that these settings ask for; remove them to start without: {}", listed(.0))]
+    #[error("this version cannot give the protection that these settings ask for; remove them to start without: {}", format_errors(.0))]
     Refused(Vec<Refusal>),
     /// A service, a check or an entry that cannot be registered, whatever else is.
     #[error("{section}[{index}]: {cause} ({origin})")]

@@ -17,7 +17,7 @@ pub use self::usage::{AgentFlag, flags, usage};
 use crate::format::Format;
 use crate::key::{Key, Kind, Support};
 use crate::keys;
-use crate::setting::{Origin, Setting};
+use crate::setting::{Origin, Setting, combine};
 use crate::source::Source;
 use crate::warning::Warning;
 
@@ -115,7 +115,7 @@ impl AgentArgs {
         }
         let new = flag_value(target.kind, name, typed)?;
         match self.settings.settings.iter_mut().find(|setting| setting.path == target.path) {
-            Some(setting) => add(&mut setting.value, new),
+            Some(setting) => combine(&mut setting.value, new),
             None => self.settings.settings.push(Setting {
                 key: target,
                 path: target.path.to_owned(),
@@ -124,15 +124,6 @@ impl AgentArgs {
             }),
         }
         Ok(())
-    }
-}
-
-/// Lists and maps grow; anything else is replaced.
-fn add(old: &mut Value, new: Value) {
-    match (old, new) {
-        (Value::Array(old), Value::Array(new)) => old.extend(new),
-        (Value::Object(old), Value::Object(new)) => old.extend(new),
-        (old, new) => *old = new,
     }
 }
 

@@ -82,6 +82,15 @@ impl fmt::Debug for Setting {
     }
 }
 
+/// Lists append, maps overlay, anything else is replaced.
+pub(crate) fn combine(earlier: &mut Value, later: Value) {
+    match (earlier, later) {
+        (Value::Array(earlier), Value::Array(later)) => earlier.extend(later),
+        (Value::Object(earlier), Value::Object(later)) => earlier.extend(later),
+        (earlier, later) => *earlier = later,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

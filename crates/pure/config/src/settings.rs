@@ -8,7 +8,7 @@ use syntax::duration::GoDuration;
 
 use crate::key::Kind;
 use crate::keys;
-use crate::setting::{Origin, Setting};
+use crate::setting::{Origin, Setting, combine};
 use crate::source::Source;
 
 /// The merged settings of all sources, by dotted path.
@@ -136,15 +136,6 @@ impl Settings {
         let origins = origins.chain(std::iter::repeat(Origin::Default));
         let placed = list.into_iter().flatten().zip(origins);
         placed.filter_map(|(block, origin)| Some((block.as_object()?.clone(), origin))).collect()
-    }
-}
-
-/// Lists append, maps overlay, anything else is replaced.
-fn combine(earlier: &mut Value, later: Value) {
-    match (earlier, later) {
-        (Value::Array(earlier), Value::Array(later)) => earlier.extend(later),
-        (Value::Object(earlier), Value::Object(later)) => earlier.extend(later),
-        (earlier, later) => *earlier = later,
     }
 }
 

@@ -22,7 +22,6 @@ use crate::{
     warning::Warning,
 };
 
-pub(crate) use self::error::listed;
 pub use self::error::{KeyProblem, SourceError, SourceProblem};
 
 /// What one source says: a file, a `-hcl` fragment, the flags or the key table's defaults.

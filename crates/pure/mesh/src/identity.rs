@@ -3,7 +3,7 @@
 
 use std::fmt::Write;
 
-use model::{Tenancy, tenancy::DEFAULT};
+use model::tenancy::DEFAULT;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 pub use model::connect::{ServiceId, SpiffeId, service_sni, trust_domain};
@@ -21,13 +21,6 @@ pub fn service_uri(id: &ServiceId) -> String {
     push(&mut uri, "dc", datacenter);
     push(&mut uri, "svc", name);
     uri
-}
-
-/// The server name by which the peer `peer`, as its exporter calls it, calls a service of that
-/// exporter. Importers never make it: it comes with each imported instance.
-pub fn peered_sni(name: &str, tenancy: &Tenancy, peer: &str, trust_domain: &str) -> String {
-    let Tenancy { partition, namespace } = tenancy;
-    format!("{name}.{namespace}.{partition}.{peer}.external.{trust_domain}")
 }
 
 /// Adds `/KIND/NAME`; what a part of a path cannot hold is percent-encoded, as official agents do.
@@ -51,6 +44,7 @@ fn push(uri: &mut String, kind: &str, name: &str) {
 
 #[cfg(test)]
 mod tests {
+    use model::{Tenancy, connect::peered_sni};
     use proptest::prelude::*;
 
     use super::*;

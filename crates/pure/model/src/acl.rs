@@ -37,7 +37,7 @@ pub use policy::Policy;
 pub use role::Role;
 pub use settings::AclSettings;
 pub use template::{TEMPLATES, Template, TemplateVariables, TemplatedPolicy};
-pub use token::{LONGEST_TOKEN_TTL, MAX_TOKEN_NAME, REDACTED, SHORTEST_TOKEN_TTL, Token};
+pub use token::{MAX_TOKEN_NAME, REDACTED, SHORTEST_TOKEN_TTL, Token};
 
 /// An object that cannot be: the reason in the official words, which clients look for.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

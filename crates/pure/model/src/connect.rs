@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub use ca_settings::{CA_STATE, CaKeyKind, CaSettings, CaSettingsError, KEPT_KEY, SigningLimit};
-pub use server_name::service_sni;
+pub use server_name::{peered_sni, service_sni};
 pub use spiffe_id::{ServiceId, SpiffeId};
 
 use crate::{Secret, Str, Timestamp, shape};

@@ -4,8 +4,9 @@
 use std::fmt;
 
 use model::catalog::SIDECAR_SUFFIX;
+use model::connect::peered_sni;
 use model::tenancy::{DEFAULT, default_name};
-use model::{QualifiedName, Str};
+use model::{QualifiedName, Str, Tenancy};
 
 /// The resource of the synthetic proxy of `service`.
 pub fn proxy_name(service: &str) -> String {
@@ -88,7 +89,8 @@ impl ClusterIdentity {
     /// `<svc>.<ns>.<ap>.<peer>.external.<trust domain>`. `peer` is *our* name for the importer.
     pub fn sni(&self, service: &ServiceName, peer: &str) -> String {
         let ServiceName { partition, namespace, name } = service;
-        format!("{name}.{namespace}.{partition}.{peer}.external.{}", self.trust_domain)
+        let tenancy = Tenancy { partition: partition.clone(), namespace: namespace.clone() };
+        peered_sni(name, &tenancy, peer, &self.trust_domain)
     }
 
     /// The SPIFFE ID of a service's instances in `datacenter`.

@@ -12,6 +12,7 @@ pub mod hcl;
 pub mod interpolation;
 pub mod json_escapes;
 pub mod lazy_pattern;
+pub mod multierror;
 pub mod pattern;
 pub mod sanitize;
 pub mod shell;

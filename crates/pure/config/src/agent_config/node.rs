@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use model::acl::is_uuid;
+
 use crate::environment::Environment;
 use crate::error::{ConfigError, MetaProblem};
 use crate::read;
@@ -101,14 +103,6 @@ fn broken_rule(key: &str, value: &str) -> Option<&'static str> {
     } else {
         None
     }
-}
-
-/// Hexadecimal digits in groups of 8, 4, 4, 4 and 12.
-fn is_uuid(text: &str) -> bool {
-    let groups: Vec<&str> = text.split('-').collect();
-    let lengths: Vec<usize> = groups.iter().map(|group| group.len()).collect();
-    lengths == [8, 4, 4, 4, 12]
-        && groups.iter().all(|group| group.chars().all(|c| c.is_ascii_hexdigit()))
 }
 
 /// The node's id and where it came from.

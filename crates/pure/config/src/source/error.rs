@@ -2,7 +2,10 @@
 
 use std::fmt;
 
-use syntax::hcl::{HclError, Position};
+use syntax::{
+    hcl::{HclError, Position},
+    multierror::format_errors,
+};
 
 /// A configuration text that cannot be used: `failed to parse server.hcl: …`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -21,7 +24,7 @@ pub enum SourceProblem {
     #[error("{0}")]
     Syntax(HclError),
     /// Some of its keys are unknown or have a value of the wrong form: all of them.
-    #[error("{}", listed(.0))]
+    #[error("{}", format_errors(.0))]
     Keys(Vec<KeyProblem>),
 }
 
@@ -71,14 +74,4 @@ impl fmt::Display for KeyProblem {
             (None, None) => Ok(()),
         }
     }
-}
-
-/// A list of errors in the shape of the official build: a count, a bullet each, an empty line.
-pub(crate) fn listed<T: fmt::Display>(problems: &[T]) -> String {
-    let count = match problems.len() {
-        1 => "1 error".to_owned(),
-        n => format!("{n} errors"),
-    };
-    let bullets: Vec<String> = problems.iter().map(|problem| format!("\t* {problem}")).collect();
-    format!("{count} occurred:\n{}\n\n", bullets.join("\n"))
 }

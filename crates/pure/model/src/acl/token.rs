@@ -14,9 +14,6 @@ pub const REDACTED: &str = "<hidden>";
 /// The shortest time for which a token can be made.
 pub const SHORTEST_TOKEN_TTL: GoDuration = GoDuration::from_secs(60);
 
-/// The longest time for which a token can be made: what a duration can hold.
-pub const LONGEST_TOKEN_TTL: GoDuration = GoDuration(i64::MAX);
-
 /// Maximum length of a token's name, in characters.
 pub const MAX_TOKEN_NAME: usize = 256;
 

@@ -1,9 +1,10 @@
 //! Several problems in one text, in the list form that clients of the official build know.
 
-use std::fmt;
+use syntax::multierror::format_errors;
 
 /// Problems found together. Prints `N errors occurred:` and one line each; never empty.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", format_errors(.0))]
 pub struct Several(Vec<String>);
 
 impl Several {
@@ -20,14 +21,3 @@ impl Several {
         &self.0
     }
 }
-
-impl fmt::Display for Several {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let plural = if self.0.len() == 1 { "error" } else { "errors" };
-        write!(f, "{} {plural} occurred:", self.0.len())?;
-        self.0.iter().try_for_each(|text| write!(f, "\n\t* {text}"))?;
-        f.write_str("\n\n")
-    }
-}
-
-impl std::error::Error for Several {}

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use syntax::multierror::format_errors;
+
 use crate::Str;
 
 const MAX_META_PAIRS: usize = 64;
@@ -28,14 +30,7 @@ pub(crate) fn refuse<T>(reason: impl Into<String>) -> Result<T, InvalidEntry> {
 
 /// Refuses with all reasons, if there are any.
 pub(crate) fn refuse_all(reasons: &[String]) -> Result<(), InvalidEntry> {
-    if reasons.is_empty() { Ok(()) } else { refuse(listed(reasons)) }
-}
-
-/// Several reasons as the official build lists them.
-pub(super) fn listed(reasons: &[String]) -> String {
-    let plural = if reasons.len() == 1 { "error" } else { "errors" };
-    let list: String = reasons.iter().map(|reason| format!("\t* {reason}\n")).collect();
-    format!("{} {plural} occurred:\n{list}\n", reasons.len())
+    if reasons.is_empty() { Ok(()) } else { refuse(format_errors(reasons)) }
 }
 
 /// What is wrong with an entry's `Meta`.

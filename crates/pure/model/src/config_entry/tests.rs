@@ -12,6 +12,7 @@ mod samples;
 mod shapes;
 
 use serde_json::{Value, json};
+use syntax::multierror::format_errors;
 
 use super::*;
 
@@ -51,7 +52,7 @@ fn refusal(json: Value) -> String {
 /// A list of reasons, as several rules give it.
 fn list(reasons: &[&str]) -> String {
     let reasons: Vec<String> = reasons.iter().map(|reason| (*reason).to_owned()).collect();
-    refusal::listed(&reasons)
+    format_errors(&reasons)
 }
 
 #[test]

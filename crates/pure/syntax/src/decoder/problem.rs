@@ -1,14 +1,10 @@
 //! What is wrong with one key of an input. No value is repeated but durations: it may be a token.
 
-use std::{
-    borrow::Cow,
-    fmt::{self, Display},
-    str::FromStr,
-};
+use std::{borrow::Cow, str::FromStr};
 
 use serde_json::Value;
 
-use crate::{duration::DurationError, sanitize::escaped};
+use crate::{duration::DurationError, multierror::format_errors, sanitize::escaped};
 
 /// What is wrong with one key of an input.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -107,16 +103,6 @@ fn kind_of_number<N: FromStr>() -> &'static str {
 }
 
 /// Several problems of one input, as the official build prints them.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", format_errors(.0))]
 pub struct Problems(pub Vec<Problem>);
-
-impl Display for Problems {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let plural = if self.0.len() == 1 { "error" } else { "errors" };
-        write!(f, "{} {plural} occurred:", self.0.len())?;
-        self.0.iter().try_for_each(|problem| write!(f, "\n\t* {problem}"))?;
-        f.write_str("\n\n")
-    }
-}
-
-impl std::error::Error for Problems {}

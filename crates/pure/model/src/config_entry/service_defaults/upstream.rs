@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use syntax::{decoder::Fields, duration::GoDuration};
+use syntax::{decoder::Fields, duration::GoDuration, multierror::format_errors};
 
 use super::is_balance;
 use crate::{
     Str,
     catalog::MeshGatewayMode,
-    config_entry::{reading::number, refusal::listed},
+    config_entry::reading::number,
     shape,
     stored_times::{nanoseconds, optional_nanoseconds},
 };
@@ -184,7 +184,7 @@ impl UpstreamSettings {
             .then(|| format!("invalid value for balance_outbound_connections: {balance}"));
         let problems = check.into_iter().chain(limits).map(str::to_owned).chain(balance);
         let problems: Vec<String> = problems.collect();
-        (!problems.is_empty()).then(|| listed(&problems))
+        (!problems.is_empty()).then(|| format_errors(&problems))
     }
 }
 

@@ -1,0 +1,10 @@
+//! The format in which Consul reports several errors at once.
+
+use std::fmt::Display;
+
+/// Formats a count (`2 errors occurred:`), one bulleted line per error, and an empty line.
+pub fn format_errors<T: Display>(errors: &[T]) -> String {
+    let plural = if errors.len() == 1 { "error" } else { "errors" };
+    let list: String = errors.iter().map(|error| format!("\t* {error}\n")).collect();
+    format!("{} {plural} occurred:\n{list}\n", errors.len())
+}
