@@ -15,6 +15,7 @@ mod length;
 mod links;
 mod machine;
 pub(crate) mod mask;
+mod methods;
 mod names;
 mod paths;
 mod purity;
@@ -53,6 +54,7 @@ pub(crate) fn run() -> Result<(), String> {
     let mut findings = BTreeSet::new();
     findings.extend(length::check(&files, length::ALLOWED));
     findings.extend(functions::check(&files, functions::ALLOWED));
+    findings.extend(methods::check(&files));
     findings.extend(first_line::check(&files));
     findings.extend(names::check(&files));
     findings.extend(sleeps::check(&files));
