@@ -10,10 +10,16 @@ use super::mask::{mask, without_tests};
 /// Module → the modules it imports.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
+/// Modules whose direct submodules are checked like the top-level modules of a crate.
+const NESTED: [&str; 1] = ["crates/pure/state/src/apply"];
+
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     let mut crates: BTreeMap<&str, Vec<(&str, String)>> = BTreeMap::new();
     for file in files.iter().filter(|f| f.is_rust() && !inner_test(&f.path)) {
-        if let Some((krate, inside)) = file.path.split_once("/src/") {
+        let nested = NESTED.iter().filter_map(|module| {
+            Some((*module, file.path.strip_prefix(module)?.strip_prefix('/')?))
+        });
+        for (krate, inside) in file.path.split_once("/src/").into_iter().chain(nested) {
             crates.entry(krate).or_default().push((inside, without_tests(&mask(&file.text))));
         }
     }
@@ -181,6 +187,13 @@ mod tests {
             ("z/inner.rs", "use super::super::x;"),
         ]);
         assert_eq!(found, ["modules import each other in a circle: x → y → z → x"]);
+    }
+
+    #[test]
+    fn a_cycle_between_command_handlers_is_found() {
+        let file = |name, text| SourceFile::new(&format!("{}/{name}", NESTED[0]), text);
+        let found = check(&[file("x.rs", "use super::{w, y};"), file("y.rs", "use super::x;")]);
+        assert_eq!(found.iter().map(|f| &f.place).collect::<Vec<_>>(), NESTED);
     }
 
     #[test]

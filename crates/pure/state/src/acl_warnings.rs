@@ -12,44 +12,41 @@ use crate::{Store, keys::acl_key};
 /// Maximum length of the reason in a warning, in characters before escaping.
 const MAX_REASON: usize = 400;
 
-impl Store {
-    /// One line of ASCII for each policy, role, token, auth method, binding rule and namespace with
-    /// a warning. It parses every policy and selector, so it is meant for a start or a restore.
-    pub fn acl_warnings(&self) -> Vec<String> {
-        let policies = self.acl_policies.rows.values().filter_map(|row| policy_warning(&row.value));
-        let roles = self.acl_roles.rows.values().filter_map(|row| {
-            let (role, warning) = (&row.value, row.value.grants.warning()?);
-            Some(format!("{}: {warning}", title("role", &role.name, &role.tenancy())))
-        });
-        let tokens = self.acl_tokens.rows.values().filter_map(|row| {
-            let (token, warning) = (&row.value, row.value.grants.warning()?);
-            Some(format!("{}: {warning}", title("token", &token.accessor_id, &token.tenancy())))
-        });
-        let methods =
-            self.acl_auth_methods.rows.values().filter_map(|row| method_warning(&row.value));
-        let rules = self.acl_binding_rules.rows.values();
-        let rules = rules.filter_map(|row| self.binding_rule_warning(&row.value));
-        let namespaces = self.namespaces.rows.values().filter_map(|row| {
-            let (namespace, problem) = (&row.value, ascii(&row.value.acl_problem()?));
-            let partition = Tenancy::of_partition(&namespace.partition);
-            let title = title("namespace", &namespace.name, &partition);
-            Some(format!("{title}: part of its defaults has no effect: {problem}"))
-        });
-        policies.chain(roles).chain(tokens).chain(methods).chain(rules).chain(namespaces).collect()
-    }
+/// One line of ASCII for each policy, role, token, auth method, binding rule and namespace with
+/// a warning. It parses every policy and selector, so it is meant for a start or a restore.
+pub fn acl_warnings(store: &Store) -> Vec<String> {
+    let policies = store.acl_policies.rows.values().filter_map(|row| policy_warning(&row.value));
+    let roles = store.acl_roles.rows.values().filter_map(|row| {
+        let (role, warning) = (&row.value, row.value.grants.warning()?);
+        Some(format!("{}: {warning}", title("role", &role.name, &role.tenancy())))
+    });
+    let tokens = store.acl_tokens.rows.values().filter_map(|row| {
+        let (token, warning) = (&row.value, row.value.grants.warning()?);
+        Some(format!("{}: {warning}", title("token", &token.accessor_id, &token.tenancy())))
+    });
+    let methods = store.acl_auth_methods.rows.values().filter_map(|row| method_warning(&row.value));
+    let rules = store.acl_binding_rules.rows.values();
+    let rules = rules.filter_map(|row| binding_rule_warning(store, &row.value));
+    let namespaces = store.namespaces.rows.values().filter_map(|row| {
+        let (namespace, problem) = (&row.value, ascii(&row.value.acl_problem()?));
+        let partition = Tenancy::of_partition(&namespace.partition);
+        let title = title("namespace", &namespace.name, &partition);
+        Some(format!("{title}: part of its defaults has no effect: {problem}"))
+    });
+    policies.chain(roles).chain(tokens).chain(methods).chain(rules).chain(namespaces).collect()
+}
 
-    /// Names a rule that would be rejected now. One of an unusable method is not checked.
-    pub(crate) fn binding_rule_warning(&self, rule: &BindingRule) -> Option<String> {
-        let method = acl_key(&rule.tenancy(), &rule.auth_method.to_lowercase());
-        let method = Method::of(self.acl_auth_methods.get(&method)?).ok()?;
-        let error = check_binding_rule(rule, method.blank()).err()?;
-        Some(format!(
-            "the binding rule {} of {}: it grants nothing, and may fail logins, until it is updated: {}",
-            ascii(&rule.id),
-            title("auth method", &rule.auth_method, &rule.tenancy()),
-            ascii(&error.0),
-        ))
-    }
+/// Names a rule that would be rejected now. One of an unusable method is not checked.
+pub(crate) fn binding_rule_warning(store: &Store, rule: &BindingRule) -> Option<String> {
+    let method = acl_key(&rule.tenancy(), &rule.auth_method.to_lowercase());
+    let method = Method::of(store.acl_auth_methods.get(&method)?).ok()?;
+    let error = check_binding_rule(rule, method.blank()).err()?;
+    Some(format!(
+        "the binding rule {} of {}: it grants nothing, and may fail logins, until it is updated: {}",
+        ascii(&rule.id),
+        title("auth method", &rule.auth_method, &rule.tenancy()),
+        ascii(&error.0),
+    ))
 }
 
 /// Names a method that would be rejected now.

@@ -139,7 +139,7 @@ impl Archive {
         if store.apply_version() > APPLY_VERSION {
             return Err(ArchiveError::Newer);
         }
-        Ok(Restored { remarks: store.acl_warnings(), store })
+        Ok(Restored { remarks: crate::acl_warnings(&store), store })
     }
 }
 

@@ -5,19 +5,17 @@ use model::{mesh::config_graph::broken_chains, shown};
 
 use crate::Store;
 
-impl Store {
-    /// One line of ASCII for each such chain, in all namespaces. It compiles every chain, so it is
-    /// meant for a start or a restore.
-    pub fn chain_warnings(&self) -> Vec<String> {
-        let broken = broken_chains(&self.config).into_iter();
-        let warnings = broken.map(|(service, problem)| {
-            let text = format!(
-                "the config entries of the service \"{}\" are kept, but its discovery chain cannot be read until they are changed: {}",
-                shown(&service.to_string()),
-                problem.0
-            );
-            text.replace(|letter: char| !letter.is_ascii() || letter.is_ascii_control(), "?")
-        });
-        warnings.collect()
-    }
+/// One line of ASCII for each such chain, in all namespaces. It compiles every chain, so it is
+/// meant for a start or a restore.
+pub fn chain_warnings(store: &Store) -> Vec<String> {
+    let broken = broken_chains(&store.config).into_iter();
+    let warnings = broken.map(|(service, problem)| {
+        let text = format!(
+            "the config entries of the service \"{}\" are kept, but its discovery chain cannot be read until they are changed: {}",
+            shown(&service.to_string()),
+            problem.0
+        );
+        text.replace(|letter: char| !letter.is_ascii() || letter.is_ascii_control(), "?")
+    });
+    warnings.collect()
 }

@@ -43,11 +43,16 @@ mod chain_warnings;
 mod rights;
 mod usage;
 
-pub use apply::{Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES};
+pub use acl_warnings::acl_warnings;
+pub use apply::{
+    Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES, awaited_nodes, farewell, node_ids, peering, restore,
+    tenancy, tombstones,
+};
 pub use apply_version::{APPLY_VERSION, WALL_CLOCK};
 pub use archive::{
     Archive, ArchiveMeta, MAX_ARCHIVE_BYTES, MAX_STATE_BYTES, PreparedArchive, Record,
 };
+pub use chain_warnings::chain_warnings;
 pub use command::{Accepted, AclCommand, Command, ImportedService, NODE_GRACE, Reply};
 pub use envelope::{Envelope, FORMAT, RequestId, StoredBytesError};
 pub use execution::{Executed, Execution};

@@ -152,3 +152,8 @@ fn listed(errors: &[TxnError]) -> String {
     let all = errors.iter().map(|error| format!("op {}: {}", error.op_index, error.what));
     all.collect::<Vec<_>>().join("; ")
 }
+
+/// Rejects an ACL command with this message.
+pub(crate) fn conflict<T>(text: impl Into<String>) -> Result<T, Refusal> {
+    Err(Refusal::Acl(AclRefusal::Conflict(text.into())))
+}

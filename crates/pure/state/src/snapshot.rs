@@ -98,7 +98,7 @@ macro_rules! document {
                     replies: self.remembered.into_iter().collect(),
                     config_index: Default::default(),
                 };
-                store.fill_later_indexes();
+                crate::apply::later_indexes::fill_later_indexes(&mut store);
                 store
             }
         }

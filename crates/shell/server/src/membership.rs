@@ -35,7 +35,8 @@ impl Membership {
     /// Deregisters nodes that have this server's ID under another name. A rename removes them by
     /// itself, but not one that was applied before the upgrade to this release was complete.
     async fn remove_former_names(&self, scope: Scope) -> Result<(), RpcError> {
-        let former = self.replica.store().other_nodes_with_id(&scope, &self.own_node());
+        let former =
+            state::node_ids::other_nodes_with_id(&self.replica.store(), &scope, &self.own_node());
         for node in former {
             tracing::info!(node = %node.node, "deregistering a former name of this node");
             let deregistration = Deregistration {
@@ -51,7 +52,7 @@ impl Membership {
     }
 
     fn warn_of_duplicate_node_ids(&self) {
-        for ((partition, id), names) in self.replica.store().duplicate_node_ids() {
+        for ((partition, id), names) in state::node_ids::duplicate_node_ids(&self.replica.store()) {
             let nodes = names.join(", ");
             tracing::warn!(%partition, %id, ?nodes, "several nodes have one ID, and registering it under another name deletes them all; deregister the stale ones, or give each its own ID");
         }

@@ -167,7 +167,7 @@ impl World {
             .and_then(|process| process.streams.get(&row.peering.id))
             .map(|stream| stream.record.clone())
             .unwrap_or_default();
-        let had_stream = side.store.had_stream(&row.peering);
+        let had_stream = state::peering::had_stream(&side.store, &row.peering);
         Some(reported_state(row.peering.state, &record, had_stream, self.now))
     }
 

@@ -50,7 +50,7 @@ fn methods_rules_and_namespaces_that_are_now_rejected_are_named() {
         ("the binding rule r3 of the auth method \"Good\": ", "invalid bind name"),
         ("the namespace \"team\": ", "ACLs.PolicyDefault"),
     ];
-    let warnings = store.acl_warnings();
+    let warnings = crate::acl_warnings(&store);
     assert_eq!(warnings.len(), expected.len(), "{warnings:#?}");
     for (warning, (title, reason)) in warnings.iter().zip(expected) {
         assert!(warning.starts_with(title) && warning.contains(reason), "{warning}");

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use model::Indexed;
 use serde::de::DeserializeOwned;
 
-use super::Transaction;
+use super::transaction::Transaction;
 use crate::{
     ArchiveSource, Key, Store,
     official::{self, Records, Value, kinds},

@@ -2,17 +2,15 @@
 
 use model::AutopilotConfig;
 
-use super::{Transaction, cas_holds};
+use super::transaction::{Transaction, cas_holds};
 use crate::{Key, Reply};
 
-impl Transaction<'_> {
-    pub(super) fn autopilot_put(&mut self, config: &AutopilotConfig, cas: Option<u64>) -> Reply {
-        let key = Key::of(&[]);
-        let stored = self.store.autopilot.get(&key).map(|stored| stored.modify_index);
-        if !cas_holds(cas, stored) {
-            return Reply::Bool(false);
-        }
-        self.put_row(|store| &mut store.autopilot, key, config.clone());
-        Reply::Bool(true)
+pub(super) fn put(tx: &mut Transaction<'_>, config: &AutopilotConfig, cas: Option<u64>) -> Reply {
+    let key = Key::of(&[]);
+    let stored = tx.store.autopilot.get(&key).map(|stored| stored.modify_index);
+    if !cas_holds(cas, stored) {
+        return Reply::Bool(false);
     }
+    tx.put_row(|store| &mut store.autopilot, key, config.clone());
+    Reply::Bool(true)
 }

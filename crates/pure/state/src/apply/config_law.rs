@@ -9,7 +9,6 @@ use model::{
     },
 };
 
-use super::Transaction;
 use crate::{
     Key, Refusal, Store,
     apply_version::{CHAIN_DETOURS, GATEWAYS},
@@ -18,26 +17,24 @@ use crate::{
     table::Table,
 };
 
-impl Transaction<'_> {
-    /// Checks the change of one entry from what it was in `before`.
-    pub(super) fn check_config_change(
-        &self,
-        before: &Table<ConfigEntry>,
-        tenancy: &Tenancy,
-        kind: &str,
-        name: &Str,
-    ) -> Result<(), Refusal> {
-        let spent = ChainBudget::default();
-        let budget = (self.store.apply_version >= CHAIN_DETOURS).then_some(&spent);
-        let after = &ConfigView { budget, ..self.store.config_view() };
-        let before = &ConfigView { table: before, index: None, ..*after };
-        let mut checked = check_change(before, after, tenancy, kind, name);
-        if self.store.apply_version >= GATEWAYS {
-            checked = checked.and_then(|()| check_ingress(before, after, tenancy, kind, name));
-        }
-        // The checks take a chain that was not compiled for one that was broken already.
-        spent.check().and(checked).map_err(|InvalidEntry(problem)| Refusal::ConfigEntry(problem))
+/// Checks the change of one entry from what it was in `before`.
+pub(super) fn check_config_change(
+    store: &Store,
+    before: &Table<ConfigEntry>,
+    tenancy: &Tenancy,
+    kind: &str,
+    name: &Str,
+) -> Result<(), Refusal> {
+    let spent = ChainBudget::default();
+    let budget = (store.apply_version >= CHAIN_DETOURS).then_some(&spent);
+    let after = &ConfigView { budget, ..config_view(store) };
+    let before = &ConfigView { table: before, index: None, ..*after };
+    let mut checked = check_change(before, after, tenancy, kind, name);
+    if store.apply_version >= GATEWAYS {
+        checked = checked.and_then(|()| check_ingress(before, after, tenancy, kind, name));
     }
+    // The checks take a chain that was not compiled for one that was broken already.
+    spent.check().and(checked).map_err(|InvalidEntry(problem)| Refusal::ConfigEntry(problem))
 }
 
 /// The config entries as a command sees them.
@@ -49,11 +46,9 @@ pub(super) struct ConfigView<'s> {
     budget: Option<&'s ChainBudget>,
 }
 
-impl Store {
-    pub(super) fn config_view(&self) -> ConfigView<'_> {
-        let index = Some(&self.config_index).filter(|index| index.is_of(&self.config));
-        ConfigView { table: &self.config, index, apply_version: self.apply_version, budget: None }
-    }
+pub(super) fn config_view(store: &Store) -> ConfigView<'_> {
+    let index = Some(&store.config_index).filter(|index| index.is_of(&store.config));
+    ConfigView { table: &store.config, index, apply_version: store.apply_version, budget: None }
 }
 
 impl Entries for ConfigView<'_> {

@@ -2,39 +2,36 @@
 
 use model::{NodeCoordinate, Scope};
 
-use super::Transaction;
+use super::transaction::Transaction;
 use crate::{
     Key, Reply,
     keys::{coordinate_key, node_key},
 };
 
-impl Transaction<'_> {
-    /// A coordinate goes with its node, so that one of an unknown node would stay for ever. Nobody
-    /// is told: an agent may measure before it is registered, and sends the next one soon.
-    pub(super) fn coordinates_put(&mut self, rows: &[NodeCoordinate]) -> Reply {
-        for row in rows {
-            let scope = Scope::local(&row.partition);
-            if self.store.nodes.get(&node_key(&scope, &row.node)).is_some() {
-                self.put_coordinate(row.clone());
-            }
-        }
-        Reply::Done
-    }
-
-    pub(super) fn put_coordinate(&mut self, row: NodeCoordinate) {
+/// A coordinate goes with its node, so that one of an unknown node would stay for ever. Nobody
+/// is told: an agent may measure before it is registered, and sends the next one soon.
+pub(super) fn put(tx: &mut Transaction<'_>, rows: &[NodeCoordinate]) -> Reply {
+    for row in rows {
         let scope = Scope::local(&row.partition);
-        let key = coordinate_key(&scope, &row.node, Some(&row.segment));
-        if self.store.coordinates.get(&key).is_none_or(|stored| **stored != row) {
-            self.put(|store| &mut store.coordinates, key, row);
+        if tx.store.nodes.get(&node_key(&scope, &row.node)).is_some() {
+            put_coordinate(tx, row.clone());
         }
     }
+    Reply::Done
+}
 
-    pub(super) fn remove_coordinates(&mut self, scope: &Scope, node: &str) {
-        let of_node = coordinate_key(scope, node, None);
-        let rows: Vec<Key> =
-            self.store.coordinates.range(&of_node).map(|(key, _)| key.clone()).collect();
-        for key in &rows {
-            self.remove(|store| &mut store.coordinates, key);
-        }
+pub(super) fn put_coordinate(tx: &mut Transaction<'_>, row: NodeCoordinate) {
+    let scope = Scope::local(&row.partition);
+    let key = coordinate_key(&scope, &row.node, Some(&row.segment));
+    if tx.store.coordinates.get(&key).is_none_or(|stored| **stored != row) {
+        tx.put(|store| &mut store.coordinates, key, row);
+    }
+}
+
+pub(super) fn remove_coordinates(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
+    let of_node = coordinate_key(scope, node, None);
+    let rows: Vec<Key> = tx.store.coordinates.range(&of_node).map(|(key, _)| key.clone()).collect();
+    for key in &rows {
+        tx.remove(|store| &mut store.coordinates, key);
     }
 }

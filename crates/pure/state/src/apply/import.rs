@@ -5,13 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
-    CheckServiceNode, HealthCheck, QualifiedName, Scope, ServiceList, Str, peering::StoredPeering,
-    tenancy::DEFAULT,
+    CheckServiceNode, HealthCheck, QualifiedName, Scope, ServiceList, Str, tenancy::DEFAULT,
 };
 
-use super::Transaction;
+use super::{catalog, import_budget, peering, transaction::Transaction};
 use crate::{
-    ImportedService, Key, Refusal, Reply,
+    ImportedService, Key, Refusal, Reply, Store,
     import_state::ImportState,
     keys::{instance_key, name_prefix, node_key},
 };
@@ -19,183 +18,171 @@ use crate::{
 /// The proposer cuts imports so that an entry stays below this, in encoded bytes.
 pub const MAX_IMPORT_BYTES: usize = 512 * 1024;
 
-impl Transaction<'_> {
-    pub(super) fn import_begin(
-        &mut self,
-        id: &Str,
-        peer_id: Option<&Str>,
-    ) -> Result<Reply, Refusal> {
-        let peering = self.peering_by_id(id)?.peering;
-        if !peering.state.is_live() {
-            return Err(Refusal::MarkedForDeletion);
-        }
-        if peer_id.is_some_and(|peer_id| *peer_id != peering.peer_id) {
-            return Err(Refusal::StaleEpoch);
-        }
-        let (epoch, bytes) = (self.index(), self.imported_bytes(id));
-        self.put(|store| &mut store.imports, Key::of(&[id]), ImportState { epoch, bytes });
-        Ok(Reply::Index(epoch))
+pub(super) fn begin(
+    tx: &mut Transaction<'_>,
+    id: &Str,
+    peer_id: Option<&Str>,
+) -> Result<Reply, Refusal> {
+    let peering = peering::by_id(tx.store, id)?.peering;
+    if !peering.state.is_live() {
+        return Err(Refusal::MarkedForDeletion);
     }
-
-    /// The peering, if imports of this epoch are still welcome.
-    pub(super) fn importing(&self, id: &Str, epoch: u64) -> Result<StoredPeering, Refusal> {
-        let peering = self.peering_by_id(id)?;
-        let current = self.store.imports.get(&Key::of(&[id])).map(|import| import.epoch);
-        if current != Some(epoch) || !peering.peering.state.is_live() {
-            return Err(Refusal::StaleEpoch);
-        }
-        Ok(peering)
+    if peer_id.is_some_and(|peer_id| *peer_id != peering.peer_id) {
+        return Err(Refusal::StaleEpoch);
     }
+    let (epoch, bytes) = (tx.index(), import_budget::imported_bytes(tx.store, id));
+    tx.put(|store| &mut store.imports, Key::of(&[id]), ImportState { epoch, bytes });
+    Ok(Reply::Index(epoch))
+}
 
-    pub(super) fn replace_imported(
-        &mut self,
-        id: &Str,
-        epoch: u64,
-        services: &[ImportedService],
-    ) -> Result<Reply, Refusal> {
-        let peering = self.importing(id, epoch)?.peering;
-        let scope = Scope::peer(&peering.partition, &peering.name);
-        for service in services {
-            self.book_import(id, service)?;
-            self.replace_service(&scope, &peering.name, service)?;
-        }
-        Ok(Reply::Done)
+pub(super) fn replace_imported(
+    tx: &mut Transaction<'_>,
+    id: &Str,
+    epoch: u64,
+    services: &[ImportedService],
+) -> Result<Reply, Refusal> {
+    let peering = peering::importing(tx.store, id, epoch)?.peering;
+    let scope = Scope::peer(&peering.partition, &peering.name);
+    for service in services {
+        import_budget::book_import(tx, id, service)?;
+        replace_service(tx, &scope, &peering.name, service)?;
     }
+    Ok(Reply::Done)
+}
 
-    pub(super) fn retain_imported(
-        &mut self,
-        id: &Str,
-        epoch: u64,
-        services: &[QualifiedName],
-    ) -> Result<Reply, Refusal> {
-        let peering = self.importing(id, epoch)?.peering;
-        let scope = Scope::peer(&peering.partition, &peering.name);
-        let list: ServiceList = services.iter().collect();
-        let stored = self.store.imported_names(&peering.partition, &peering.name);
-        for QualifiedName { namespace, name } in stored {
-            if list.keeps(&namespace, &name) {
-                continue;
-            }
-            for instance in self.stored_instances(&name_prefix(&scope, &namespace, &name)) {
-                self.remove_instance(&scope, &instance);
-            }
-            self.unbook_import(id, &namespace, &name);
+pub(super) fn retain_imported(
+    tx: &mut Transaction<'_>,
+    id: &Str,
+    epoch: u64,
+    services: &[QualifiedName],
+) -> Result<Reply, Refusal> {
+    let peering = peering::importing(tx.store, id, epoch)?.peering;
+    let scope = Scope::peer(&peering.partition, &peering.name);
+    let list: ServiceList = services.iter().collect();
+    let stored = tx.store.imported_names(&peering.partition, &peering.name);
+    for QualifiedName { namespace, name } in stored {
+        if list.keeps(&namespace, &name) {
+            continue;
         }
-        Ok(Reply::Done)
+        for instance in stored_instances(tx.store, &name_prefix(&scope, &namespace, &name)) {
+            remove_instance(tx, &scope, &instance);
+        }
+        import_budget::unbook_import(tx, id, &namespace, &name);
     }
+    Ok(Reply::Done)
+}
 
-    /// Writes before it removes, so that a node whose only instance changed its id stays the same
-    /// row.
-    fn replace_service(
-        &mut self,
-        scope: &Scope,
-        peer_name: &Str,
-        service: &ImportedService,
-    ) -> Result<(), Refusal> {
-        for instance in &service.instances {
-            self.put_imported(scope, peer_name, service, instance)?;
-        }
-        self.remove_lost_node_checks(scope, service);
-        let written: BTreeSet<(String, String)> = service
-            .instances
-            .iter()
-            .map(|instance| (instance.node.node.to_lowercase(), instance.service.id.to_lowercase()))
-            .collect();
-        for stored in self.spoken_of(scope, service) {
-            if !written.contains(&(stored.node.clone(), stored.id.clone())) {
-                self.remove_instance(scope, &stored);
-            }
-        }
-        Ok(())
+/// Writes before it removes, so that a node whose only instance changed its id stays the same
+/// row.
+fn replace_service(
+    tx: &mut Transaction<'_>,
+    scope: &Scope,
+    peer_name: &Str,
+    service: &ImportedService,
+) -> Result<(), Refusal> {
+    for instance in &service.instances {
+        put_imported(tx, scope, peer_name, service, instance)?;
     }
-
-    /// Checks of nodes come with every instance that is on them: a check that
-    /// is no longer sent was removed at the peer.
-    fn remove_lost_node_checks(&mut self, scope: &Scope, service: &ImportedService) {
-        let mut sent: BTreeMap<&Str, BTreeSet<String>> = BTreeMap::new();
-        for instance in &service.instances {
-            let checks = sent.entry(&instance.node.node).or_default();
-            let of_node = instance.checks.iter().filter(|check| check.service_id.is_empty());
-            checks.extend(of_node.map(|check| check.check_id.to_lowercase()));
+    remove_lost_node_checks(tx, scope, service);
+    let written: BTreeSet<(String, String)> = service
+        .instances
+        .iter()
+        .map(|instance| (instance.node.node.to_lowercase(), instance.service.id.to_lowercase()))
+        .collect();
+    for stored in spoken_of(tx.store, scope, service) {
+        if !written.contains(&(stored.node.clone(), stored.id.clone())) {
+            remove_instance(tx, scope, &stored);
         }
-        for (node, checks) in sent {
-            for stored in self.store.check_keys_of(scope, node, DEFAULT, "") {
-                if stored.parts().last().is_none_or(|id| !checks.contains(id.as_str())) {
-                    self.remove_check(scope, node, &stored);
-                }
+    }
+    Ok(())
+}
+
+/// Checks of nodes come with every instance that is on them: a check that
+/// is no longer sent was removed at the peer.
+fn remove_lost_node_checks(tx: &mut Transaction<'_>, scope: &Scope, service: &ImportedService) {
+    let mut sent: BTreeMap<&Str, BTreeSet<String>> = BTreeMap::new();
+    for instance in &service.instances {
+        let checks = sent.entry(&instance.node.node).or_default();
+        let of_node = instance.checks.iter().filter(|check| check.service_id.is_empty());
+        checks.extend(of_node.map(|check| check.check_id.to_lowercase()));
+    }
+    for (node, checks) in sent {
+        for stored in catalog::check_keys_of(tx.store, scope, node, DEFAULT, "") {
+            if stored.parts().last().is_none_or(|id| !checks.contains(id.as_str())) {
+                catalog::remove_check(tx, scope, node, &stored);
             }
         }
     }
+}
 
-    fn put_imported(
-        &mut self,
-        scope: &Scope,
-        peer_name: &Str,
-        service: &ImportedService,
-        instance: &CheckServiceNode,
-    ) -> Result<(), Refusal> {
-        let mut node = model::Node::clone(&instance.node);
-        node.partition = scope.partition.clone();
-        node.peer_name = peer_name.clone();
-        let name = node.node.clone();
-        self.put_node(scope, node);
+fn put_imported(
+    tx: &mut Transaction<'_>,
+    scope: &Scope,
+    peer_name: &Str,
+    service: &ImportedService,
+    instance: &CheckServiceNode,
+) -> Result<(), Refusal> {
+    let mut node = model::Node::clone(&instance.node);
+    node.partition = scope.partition.clone();
+    node.peer_name = peer_name.clone();
+    let name = node.node.clone();
+    catalog::put_node(tx, scope, node);
 
-        let mut row = model::NodeService::clone(&instance.service);
-        row.service = service.name.clone();
-        row.partition = scope.partition.clone();
-        row.namespace = service.namespace.clone();
-        row.peer_name = peer_name.clone();
-        let id = row.id.clone();
-        self.put_service(scope, &name, row);
+    let mut row = model::NodeService::clone(&instance.service);
+    row.service = service.name.clone();
+    row.partition = scope.partition.clone();
+    row.namespace = service.namespace.clone();
+    row.peer_name = peer_name.clone();
+    let id = row.id.clone();
+    catalog::put_service(tx, scope, &name, row);
 
-        let mut checks: BTreeMap<String, HealthCheck> = BTreeMap::new();
-        for check in &instance.checks {
-            let mut check = HealthCheck::clone(check);
-            check.node = name.clone();
-            check.partition = scope.partition.clone();
-            if !check.service_id.is_empty() {
-                check.namespace = service.namespace.clone();
-            }
-            check.peer_name = peer_name.clone();
-            checks.insert(check.check_id.to_lowercase(), check);
+    let mut checks: BTreeMap<String, HealthCheck> = BTreeMap::new();
+    for check in &instance.checks {
+        let mut check = HealthCheck::clone(check);
+        check.node = name.clone();
+        check.partition = scope.partition.clone();
+        if !check.service_id.is_empty() {
+            check.namespace = service.namespace.clone();
         }
-        for stored in self.store.check_keys_of(scope, &name, &service.namespace, &id) {
-            let gone = stored.parts().last().is_none_or(|id| !checks.contains_key(id.as_str()));
-            if gone {
-                self.remove_check(scope, &name, &stored);
-            }
-        }
-        checks.into_values().try_for_each(|check| self.put_check(scope, &name, check))
+        check.peer_name = peer_name.clone();
+        checks.insert(check.check_id.to_lowercase(), check);
     }
-
-    /// Removes an instance, and its node when nothing else is left on it.
-    fn remove_instance(&mut self, scope: &Scope, instance: &StoredInstance) {
-        let StoredInstance { namespace, node, id, .. } = instance;
-        self.remove_service(scope, node, namespace, id);
-        if self.store.services.range(&node_key(scope, node)).next().is_none() {
-            self.remove_node(scope, node);
+    for stored in catalog::check_keys_of(tx.store, scope, &name, &service.namespace, &id) {
+        let gone = stored.parts().last().is_none_or(|id| !checks.contains_key(id.as_str()));
+        if gone {
+            catalog::remove_check(tx, scope, &name, &stored);
         }
     }
+    checks.into_values().try_for_each(|check| catalog::put_check(tx, scope, &name, check))
+}
 
-    /// The stored instances that a service, or a part of one, speaks of. A service may have ten
-    /// thousand, and a part of it a hundred: only those are looked at.
-    fn spoken_of(&self, scope: &Scope, service: &ImportedService) -> Vec<StoredInstance> {
-        let ImportedService { namespace, name, from, until, .. } = service;
-        let prefix = name_prefix(scope, namespace, name);
-        let bound = |(node, id): &(Str, Str)| instance_key(scope, namespace, name, node, id);
-        let from = from.as_ref().map_or_else(|| prefix.clone(), bound);
-        let until = until.as_ref().map(bound);
-        let rows = self.store.services_by_name.range_from(&prefix, from);
-        rows.map(|(key, _)| key)
-            .take_while(|key| until.as_ref().is_none_or(|until| *key < until))
-            .filter_map(StoredInstance::of)
-            .collect()
+/// Removes an instance, and its node when nothing else is left on it.
+fn remove_instance(tx: &mut Transaction<'_>, scope: &Scope, instance: &StoredInstance) {
+    let StoredInstance { namespace, node, id, .. } = instance;
+    catalog::remove_service(tx, scope, node, namespace, id);
+    if tx.store.services.range(&node_key(scope, node)).next().is_none() {
+        catalog::remove_node(tx, scope, node);
     }
+}
 
-    fn stored_instances(&self, prefix: &Key) -> Vec<StoredInstance> {
-        let rows = self.store.services_by_name.range(prefix);
-        rows.filter_map(|(key, _)| StoredInstance::of(key)).collect()
-    }
+/// The stored instances that a service, or a part of one, speaks of. A service may have ten
+/// thousand, and a part of it a hundred: only those are looked at.
+fn spoken_of(store: &Store, scope: &Scope, service: &ImportedService) -> Vec<StoredInstance> {
+    let ImportedService { namespace, name, from, until, .. } = service;
+    let prefix = name_prefix(scope, namespace, name);
+    let bound = |(node, id): &(Str, Str)| instance_key(scope, namespace, name, node, id);
+    let from = from.as_ref().map_or_else(|| prefix.clone(), bound);
+    let until = until.as_ref().map(bound);
+    let rows = store.services_by_name.range_from(&prefix, from);
+    rows.map(|(key, _)| key)
+        .take_while(|key| until.as_ref().is_none_or(|until| *key < until))
+        .filter_map(StoredInstance::of)
+        .collect()
+}
+
+fn stored_instances(store: &Store, prefix: &Key) -> Vec<StoredInstance> {
+    let rows = store.services_by_name.range(prefix);
+    rows.filter_map(|(key, _)| StoredInstance::of(key)).collect()
 }
 
 /// An instance as index rows name it: all but the namespace in lower case.

@@ -7,95 +7,82 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use model::{Node, Scope, Str};
 
-use super::Transaction;
+use super::transaction::Transaction;
 use crate::{
     Store,
     apply_version::NODE_RENAMES,
     keys::{fold, node_id_key, node_id_prefix, node_key, node_of_id_index},
 };
 
-impl Transaction<'_> {
-    /// Updates `nodes_by_id` when a node changes from `before` to `now`; `None` is absent.
-    pub(super) fn index_node_id(
-        &mut self,
-        scope: &Scope,
-        before: Option<&Node>,
-        now: Option<&Node>,
-    ) {
-        let key = |node: &Node| node_id_key(scope, &node.id, &node.node);
-        let (old, new) = (before.and_then(key), now.and_then(key));
-        if old == new {
-            return;
-        }
-        if let Some(old) = old {
-            self.remove(|store| &mut store.nodes_by_id, &old);
-        }
-        if let Some(new) = new {
-            self.put(|store| &mut store.nodes_by_id, new, ());
-        }
+/// Updates `nodes_by_id` when a node changes from `before` to `now`; `None` is absent.
+pub(super) fn index_node_id(
+    tx: &mut Transaction<'_>,
+    scope: &Scope,
+    before: Option<&Node>,
+    now: Option<&Node>,
+) {
+    let key = |node: &Node| node_id_key(scope, &node.id, &node.node);
+    let (old, new) = (before.and_then(key), now.and_then(key));
+    if old == new {
+        return;
     }
-
-    /// The nodes that writing `node` removes at this point of the log.
-    pub(super) fn renamed_by(&self, scope: &Scope, node: &Node) -> Vec<Arc<Node>> {
-        if self.store.apply_version < NODE_RENAMES {
-            return Vec::new();
-        }
-        self.store.replaced_by(scope, node)
+    if let Some(old) = old {
+        tx.remove(|store| &mut store.nodes_by_id, &old);
     }
-
-    /// Writes a local node. Its row under a former name is removed, with its services, checks and
-    /// sessions.
-    pub(super) fn put_or_rename_node(&mut self, scope: &Scope, node: Node) {
-        for former in self.renamed_by(scope, &node) {
-            self.remove_node(scope, &former.node);
-        }
-        self.put_node(scope, node);
+    if let Some(new) = new {
+        tx.put(|store| &mut store.nodes_by_id, new, ());
     }
 }
 
-impl Store {
-    /// The nodes that have the ID of `node` under another name.
-    pub fn other_nodes_with_id(&self, scope: &Scope, node: &Node) -> Vec<Arc<Node>> {
-        if node_id_key(scope, &node.id, &node.node).is_none() {
-            return Vec::new();
-        }
-        let (prefix, own) = (node_id_prefix(scope, &node.id), node_key(scope, &node.node));
-        let keys = self.nodes_by_id.range(&prefix).filter_map(|(key, _)| node_of_id_index(key));
-        keys.filter(|key| *key != own).filter_map(|key| self.nodes.get(&key).cloned()).collect()
+/// The nodes that writing `node` removes at this point of the log.
+pub(super) fn renamed_by(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc<Node>> {
+    if store.apply_version < NODE_RENAMES {
+        return Vec::new();
     }
+    replaced_by(store, scope, node)
+}
 
-    /// The nodes that `node` replaces: those with its ID, unless its name has that ID already.
-    pub(crate) fn replaced_by(&self, scope: &Scope, node: &Node) -> Vec<Arc<Node>> {
-        let stored = self.nodes.get(&node_key(scope, &node.node));
-        if stored.is_some_and(|stored| fold(&stored.id) == fold(&node.id)) {
-            return Vec::new();
-        }
-        self.other_nodes_with_id(scope, node)
+/// The nodes that have the ID of `node` under another name.
+pub fn other_nodes_with_id(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc<Node>> {
+    if node_id_key(scope, &node.id, &node.node).is_none() {
+        return Vec::new();
     }
+    let (prefix, own) = (node_id_prefix(scope, &node.id), node_key(scope, &node.node));
+    let keys = store.nodes_by_id.range(&prefix).filter_map(|(key, _)| node_of_id_index(key));
+    keys.filter(|key| *key != own).filter_map(|key| store.nodes.get(&key).cloned()).collect()
+}
 
-    /// The names of local nodes that share an ID, by partition and ID.
-    pub fn duplicate_node_ids(&self) -> BTreeMap<(Str, Str), Vec<Str>> {
-        let mut names: BTreeMap<(Str, Str), Vec<Str>> = BTreeMap::new();
-        let nodes = self.nodes.rows.values().map(|row| &row.value);
-        for node in nodes.filter(|node| node.peer_name.is_empty() && !node.id.is_empty()) {
-            let id = (node.partition.clone(), Str::from(&*fold(&node.id)));
-            names.entry(id).or_default().push(node.node.clone());
-        }
-        names.retain(|_, names| names.len() > 1);
-        names
+/// The nodes that `node` replaces: those with its ID, unless its name has that ID already.
+pub(crate) fn replaced_by(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc<Node>> {
+    let stored = store.nodes.get(&node_key(scope, &node.node));
+    if stored.is_some_and(|stored| fold(&stored.id) == fold(&node.id)) {
+        return Vec::new();
     }
+    other_nodes_with_id(store, scope, node)
+}
 
-    /// Builds `nodes_by_id` after reading a snapshot that was written without it.
-    pub(super) fn fill_node_id_index(&mut self) {
-        if !self.nodes_by_id.is_new() {
-            return;
-        }
-        for (key, row) in &self.nodes.rows {
-            let Some([partition, peer, name]) = key.parts_exact::<3>() else { continue };
-            let scope = Scope { partition: partition.into(), peer: peer.into() };
-            if let Some(key) = node_id_key(&scope, &row.value.id, &name) {
-                self.nodes_by_id.put(row.index, key, ());
-            }
+/// The names of local nodes that share an ID, by partition and ID.
+pub fn duplicate_node_ids(store: &Store) -> BTreeMap<(Str, Str), Vec<Str>> {
+    let mut names: BTreeMap<(Str, Str), Vec<Str>> = BTreeMap::new();
+    let nodes = store.nodes.rows.values().map(|row| &row.value);
+    for node in nodes.filter(|node| node.peer_name.is_empty() && !node.id.is_empty()) {
+        let id = (node.partition.clone(), Str::from(&*fold(&node.id)));
+        names.entry(id).or_default().push(node.node.clone());
+    }
+    names.retain(|_, names| names.len() > 1);
+    names
+}
+
+/// Builds `nodes_by_id` after reading a snapshot that was written without it.
+pub(super) fn fill_node_id_index(store: &mut Store) {
+    if !store.nodes_by_id.is_new() {
+        return;
+    }
+    for (key, row) in &store.nodes.rows {
+        let Some([partition, peer, name]) = key.parts_exact::<3>() else { continue };
+        let scope = Scope { partition: partition.into(), peer: peer.into() };
+        if let Some(key) = node_id_key(&scope, &row.value.id, &name) {
+            store.nodes_by_id.put(row.index, key, ());
         }
     }
 }

@@ -2,116 +2,114 @@
 
 use model::{PreparedQuery, Session, Tenancy, acl::is_uuid};
 
-use super::Transaction;
+use super::{tenancy, transaction::Transaction};
 use crate::{
-    Key, Refusal, Reply,
+    Key, Refusal, Reply, Store,
     keys::{QueryKeys, queries_of_session, query_key, query_of_session_index},
 };
 
-impl Transaction<'_> {
-    pub(super) fn prepared_query_put(
-        &mut self,
-        query: &PreparedQuery,
-        create: bool,
-    ) -> Result<Reply, Refusal> {
-        let tenancy = Tenancy::of_partition(&query.partition);
-        self.require_tenancy(&tenancy)?;
-        let keys = QueryKeys::of(query);
-        if !create && self.store.prepared_queries.get(&keys.own).is_none() {
-            return Err(Refusal::UnknownPreparedQuery(query.id.clone()));
-        }
-        self.refuse_taken_query_name(query, &keys)?;
-        let is_there = || self.store.session(&tenancy, &query.session).is_some();
-        if !query.session.is_empty() && !is_there() {
-            return Err(Refusal::UnknownSession(query.session.clone()));
-        }
-        self.put_prepared_query(query);
-        Ok(Reply::Done)
+pub(super) fn put(
+    tx: &mut Transaction<'_>,
+    query: &PreparedQuery,
+    create: bool,
+) -> Result<Reply, Refusal> {
+    let tenancy = Tenancy::of_partition(&query.partition);
+    tenancy::require_tenancy(tx.store, &tenancy)?;
+    let keys = QueryKeys::of(query);
+    if !create && tx.store.prepared_queries.get(&keys.own).is_none() {
+        return Err(Refusal::UnknownPreparedQuery(query.id.clone()));
     }
-
-    /// Nobody takes a query over by giving its name, or its id for a name, to another one.
-    fn refuse_taken_query_name(
-        &self,
-        query: &PreparedQuery,
-        keys: &QueryKeys,
-    ) -> Result<(), Refusal> {
-        let PreparedQuery { id, name, partition, .. } = query;
-        let refused = |text: String| Err(Refusal::PreparedQuery(text));
-        let is_other = |owner: &model::Str| !owner.eq_ignore_ascii_case(id);
-        if let Some(key) = &keys.by_name
-            && self.store.prepared_query_names.get(key).is_some_and(|owner| is_other(owner))
-        {
-            return refused(format!("name '{name}' aliases an existing query name"));
-        }
-        if let Some(key) = &keys.template
-            && self.store.prepared_query_templates.get(key).is_some_and(|owner| is_other(owner))
-        {
-            return refused("a query template with an empty name already exists".to_owned());
-        }
-        if is_uuid(name) && self.store.prepared_queries.get(&query_key(partition, name)).is_some() {
-            return refused(format!("name '{name}' aliases an existing query ID"));
-        }
-        Ok(())
+    refuse_taken_query_name(tx.store, query, &keys)?;
+    let is_there = || tx.store.session(&tenancy, &query.session).is_some();
+    if !query.session.is_empty() && !is_there() {
+        return Err(Refusal::UnknownSession(query.session.clone()));
     }
+    put_prepared_query(tx, query);
+    Ok(Reply::Done)
+}
 
-    /// Writes a query, whatever others there are.
-    pub(super) fn put_prepared_query(&mut self, query: &PreparedQuery) {
-        let keys = QueryKeys::of(query);
-        let own = keys.own.clone();
-        let written = self.put_row(|store| &mut store.prepared_queries, own, query.clone());
-        let Some(written) = written else { return };
-        if let Some(before) = &written.before {
-            self.remove_query_indexes(&QueryKeys::of(before));
-        }
-        if let Some(key) = keys.by_name {
-            self.put(|store| &mut store.prepared_query_names, key, query.id.clone());
-        }
-        if let Some(key) = keys.template {
-            self.put(|store| &mut store.prepared_query_templates, key, query.id.clone());
-        }
-        if let Some(key) = keys.of_session {
-            self.put(|store| &mut store.prepared_queries_by_session, key, ());
-        }
+/// Nobody takes a query over by giving its name, or its id for a name, to another one.
+fn refuse_taken_query_name(
+    store: &Store,
+    query: &PreparedQuery,
+    keys: &QueryKeys,
+) -> Result<(), Refusal> {
+    let PreparedQuery { id, name, partition, .. } = query;
+    let refused = |text: String| Err(Refusal::PreparedQuery(text));
+    let is_other = |owner: &model::Str| !owner.eq_ignore_ascii_case(id);
+    if let Some(key) = &keys.by_name
+        && store.prepared_query_names.get(key).is_some_and(|owner| is_other(owner))
+    {
+        return refused(format!("name '{name}' aliases an existing query name"));
     }
-
-    pub(super) fn prepared_query_delete(
-        &mut self,
-        partition: &str,
-        id: &model::Str,
-    ) -> Result<Reply, Refusal> {
-        match self.remove_prepared_query(&query_key(partition, id)) {
-            true => Ok(Reply::Done),
-            false => Err(Refusal::UnknownPreparedQuery(id.clone())),
-        }
+    if let Some(key) = &keys.template
+        && store.prepared_query_templates.get(key).is_some_and(|owner| is_other(owner))
+    {
+        return refused("a query template with an empty name already exists".to_owned());
     }
-
-    /// Removes a query with its index rows; whether there was one.
-    pub(super) fn remove_prepared_query(&mut self, key: &Key) -> bool {
-        let removed = self.remove(|store| &mut store.prepared_queries, key);
-        if let Some(query) = &removed {
-            self.remove_query_indexes(&QueryKeys::of(query));
-        }
-        removed.is_some()
+    if is_uuid(name) && store.prepared_queries.get(&query_key(partition, name)).is_some() {
+        return refused(format!("name '{name}' aliases an existing query ID"));
     }
+    Ok(())
+}
 
-    fn remove_query_indexes(&mut self, keys: &QueryKeys) {
-        if let Some(key) = &keys.by_name {
-            self.remove(|store| &mut store.prepared_query_names, key);
-        }
-        if let Some(key) = &keys.template {
-            self.remove(|store| &mut store.prepared_query_templates, key);
-        }
-        if let Some(key) = &keys.of_session {
-            self.remove(|store| &mut store.prepared_queries_by_session, key);
-        }
+/// Writes a query, whatever others there are.
+pub(super) fn put_prepared_query(tx: &mut Transaction<'_>, query: &PreparedQuery) {
+    let keys = QueryKeys::of(query);
+    let own = keys.own.clone();
+    let written = tx.put_row(|store| &mut store.prepared_queries, own, query.clone());
+    let Some(written) = written else { return };
+    if let Some(before) = &written.before {
+        remove_query_indexes(tx, &QueryKeys::of(before));
     }
+    if let Some(key) = keys.by_name {
+        tx.put(|store| &mut store.prepared_query_names, key, query.id.clone());
+    }
+    if let Some(key) = keys.template {
+        tx.put(|store| &mut store.prepared_query_templates, key, query.id.clone());
+    }
+    if let Some(key) = keys.of_session {
+        tx.put(|store| &mut store.prepared_queries_by_session, key, ());
+    }
+}
 
-    pub(super) fn end_queries_of_session(&mut self, session: &Session) {
-        let of_session = queries_of_session(session);
-        let rows = self.store.prepared_queries_by_session.range(&of_session);
-        let bound: Vec<Key> = rows.filter_map(|(key, _)| query_of_session_index(key)).collect();
-        for key in &bound {
-            self.remove_prepared_query(key);
-        }
+pub(super) fn delete(
+    tx: &mut Transaction<'_>,
+    partition: &str,
+    id: &model::Str,
+) -> Result<Reply, Refusal> {
+    match remove_prepared_query(tx, &query_key(partition, id)) {
+        true => Ok(Reply::Done),
+        false => Err(Refusal::UnknownPreparedQuery(id.clone())),
+    }
+}
+
+/// Removes a query with its index rows; whether there was one.
+pub(super) fn remove_prepared_query(tx: &mut Transaction<'_>, key: &Key) -> bool {
+    let removed = tx.remove(|store| &mut store.prepared_queries, key);
+    if let Some(query) = &removed {
+        remove_query_indexes(tx, &QueryKeys::of(query));
+    }
+    removed.is_some()
+}
+
+fn remove_query_indexes(tx: &mut Transaction<'_>, keys: &QueryKeys) {
+    if let Some(key) = &keys.by_name {
+        tx.remove(|store| &mut store.prepared_query_names, key);
+    }
+    if let Some(key) = &keys.template {
+        tx.remove(|store| &mut store.prepared_query_templates, key);
+    }
+    if let Some(key) = &keys.of_session {
+        tx.remove(|store| &mut store.prepared_queries_by_session, key);
+    }
+}
+
+pub(super) fn end_queries_of_session(tx: &mut Transaction<'_>, session: &Session) {
+    let of_session = queries_of_session(session);
+    let rows = tx.store.prepared_queries_by_session.range(&of_session);
+    let bound: Vec<Key> = rows.filter_map(|(key, _)| query_of_session_index(key)).collect();
+    for key in &bound {
+        remove_prepared_query(tx, key);
     }
 }

@@ -1,24 +1,22 @@
 //! Lock delays that a restore brings were measured by another cluster's clock.
 
-use super::Transaction;
+use super::transaction::Transaction;
 use crate::{Key, apply_version::WALL_CLOCK};
 
 /// The maximum `LockDelay` of a session, in milliseconds.
 const MAX_LOCK_DELAY: u64 = 60_000;
 
-impl Transaction<'_> {
-    /// Ends every delay within the maximum from now. Otherwise a snapshot taken while the clock was
-    /// days ahead would block its keys for days.
-    pub(super) fn limit_lock_delays(&mut self) {
-        if self.store.apply_version < WALL_CLOCK {
-            return;
-        }
-        let (index, limit) = (self.index(), self.store.now.saturating_add(MAX_LOCK_DELAY));
-        let rows = self.store.lock_delays.rows.iter();
-        let late: Vec<Key> =
-            rows.filter(|(_, row)| *row.value > limit).map(|(key, _)| key.clone()).collect();
-        for key in late {
-            self.store.lock_delays.put(index, key, limit);
-        }
+/// Ends every delay within the maximum from now. Otherwise a snapshot taken while the clock was
+/// days ahead would block its keys for days.
+pub(super) fn limit_lock_delays(tx: &mut Transaction<'_>) {
+    if tx.store.apply_version < WALL_CLOCK {
+        return;
+    }
+    let (index, limit) = (tx.index(), tx.store.now.saturating_add(MAX_LOCK_DELAY));
+    let rows = tx.store.lock_delays.rows.iter();
+    let late: Vec<Key> =
+        rows.filter(|(_, row)| *row.value > limit).map(|(key, _)| key.clone()).collect();
+    for key in late {
+        tx.store.lock_delays.put(index, key, limit);
     }
 }

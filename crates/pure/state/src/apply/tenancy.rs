@@ -8,76 +8,73 @@ use model::{
     tenancy::DEFAULT,
 };
 
-use super::Transaction;
+use super::transaction::Transaction;
 use crate::{Key, Refusal, Reply, Store, table::Table};
 
-impl Transaction<'_> {
-    pub(super) fn require_partition(&self, partition: &str) -> Result<(), Refusal> {
-        self.store.require_partition(partition)
-    }
+pub(super) fn require_tenancy(store: &Store, tenancy: &Tenancy) -> Result<(), Refusal> {
+    store.require_partition(&tenancy.partition)?;
+    require_namespace(store, &tenancy.partition, &tenancy.namespace)
+}
 
-    pub(super) fn require_namespace(
-        &self,
-        partition: &str,
-        namespace: &str,
-    ) -> Result<(), Refusal> {
-        self.store.require_namespace(partition, namespace)
-    }
+pub(super) fn partition_put(
+    tx: &mut Transaction<'_>,
+    partition: &Partition,
+    create: bool,
+) -> Result<Reply, Refusal> {
+    partition.validate().map_err(invalid)?;
+    put_tenancy(tx, Partition { deleted_at: None, ..partition.clone() }, create)
+}
 
-    pub(super) fn require_tenancy(&self, tenancy: &Tenancy) -> Result<(), Refusal> {
-        self.require_partition(&tenancy.partition)?;
-        self.require_namespace(&tenancy.partition, &tenancy.namespace)
-    }
+pub(super) fn partition_delete(tx: &mut Transaction<'_>, name: &Str) -> Result<Reply, Refusal> {
+    mark_tenancy::<Partition>(tx, &Key::of(&[name]), name)
+}
 
-    pub(super) fn partition_put(
-        &mut self,
-        partition: &Partition,
-        create: bool,
-    ) -> Result<Reply, Refusal> {
-        partition.validate().map_err(invalid)?;
-        self.put_tenancy(Partition { deleted_at: None, ..partition.clone() }, create)
-    }
+pub(super) fn namespace_put(
+    tx: &mut Transaction<'_>,
+    namespace: &Namespace,
+    create: bool,
+) -> Result<Reply, Refusal> {
+    namespace.validate().map_err(invalid)?;
+    tx.store.require_partition(&namespace.partition)?;
+    put_tenancy(tx, Namespace { deleted_at: None, ..namespace.clone() }, create)
+}
 
-    pub(super) fn partition_delete(&mut self, name: &Str) -> Result<Reply, Refusal> {
-        self.mark_tenancy::<Partition>(&Key::of(&[name]), name)
-    }
+pub(super) fn namespace_delete(
+    tx: &mut Transaction<'_>,
+    tenancy: &Tenancy,
+) -> Result<Reply, Refusal> {
+    let key = Key::of(&[&tenancy.partition, &tenancy.namespace]);
+    mark_tenancy::<Namespace>(tx, &key, &tenancy.namespace)
+}
 
-    pub(super) fn namespace_put(
-        &mut self,
-        namespace: &Namespace,
-        create: bool,
-    ) -> Result<Reply, Refusal> {
-        namespace.validate().map_err(invalid)?;
-        self.require_partition(&namespace.partition)?;
-        self.put_tenancy(Namespace { deleted_at: None, ..namespace.clone() }, create)
-    }
+fn put_tenancy<R: TenancyRow>(
+    tx: &mut Transaction<'_>,
+    row: R,
+    create: bool,
+) -> Result<Reply, Refusal> {
+    let key = row.key();
+    let stored = (R::TABLE)(tx.store).get(&key);
+    let is_marked = stored.map(|stored| stored.deleted_at().is_some());
+    may_put(R::NOUN, row.name(), is_marked, create)?;
+    tx.put_row(R::TABLE, key, row);
+    Ok(Reply::Done)
+}
 
-    pub(super) fn namespace_delete(&mut self, tenancy: &Tenancy) -> Result<Reply, Refusal> {
-        let key = Key::of(&[&tenancy.partition, &tenancy.namespace]);
-        self.mark_tenancy::<Namespace>(&key, &tenancy.namespace)
+fn mark_tenancy<R: TenancyRow>(
+    tx: &mut Transaction<'_>,
+    key: &Key,
+    name: &str,
+) -> Result<Reply, Refusal> {
+    if name == DEFAULT {
+        return Err(Refusal::TenancyBuiltin(R::NOUN.into()));
     }
-
-    fn put_tenancy<R: TenancyRow>(&mut self, row: R, create: bool) -> Result<Reply, Refusal> {
-        let key = row.key();
-        let stored = (R::TABLE)(self.store).get(&key);
-        let is_marked = stored.map(|stored| stored.deleted_at().is_some());
-        may_put(R::NOUN, row.name(), is_marked, create)?;
-        self.put_row(R::TABLE, key, row);
-        Ok(Reply::Done)
+    let now = tx.now();
+    let Some(stored) = (R::TABLE)(tx.store).get(key) else { return Ok(Reply::Bool(false)) };
+    if stored.deleted_at().is_none() {
+        let marked = stored.marked(now);
+        tx.put_row(R::TABLE, key.clone(), marked);
     }
-
-    fn mark_tenancy<R: TenancyRow>(&mut self, key: &Key, name: &str) -> Result<Reply, Refusal> {
-        if name == DEFAULT {
-            return Err(Refusal::TenancyBuiltin(R::NOUN.into()));
-        }
-        let now = self.now();
-        let Some(stored) = (R::TABLE)(self.store).get(key) else { return Ok(Reply::Bool(false)) };
-        if stored.deleted_at().is_none() {
-            let marked = stored.marked(now);
-            self.put_row(R::TABLE, key.clone(), marked);
-        }
-        Ok(Reply::Bool(true))
-    }
+    Ok(Reply::Bool(true))
 }
 
 /// What partitions and namespaces have in common.
@@ -135,6 +132,43 @@ impl TenancyRow for Namespace {
     }
 }
 
+/// A write must be into a namespace that is there and stays. The partition is not looked at.
+pub(super) fn require_namespace(
+    store: &Store,
+    partition: &str,
+    namespace: &str,
+) -> Result<(), Refusal> {
+    if namespace == DEFAULT {
+        return Ok(());
+    }
+    match store.namespaces.get(&Key::of(&[partition, namespace])) {
+        None => Err(Refusal::UnknownNamespace {
+            partition: partition.into(),
+            namespace: namespace.into(),
+        }),
+        Some(row) if row.deleted_at.is_some() => Err(deleting(Namespace::NOUN, namespace)),
+        Some(_) => Ok(()),
+    }
+}
+
+/// The partitions that are being deleted.
+pub fn marked_partitions(store: &Store) -> Vec<Str> {
+    let marked = |row: &&Arc<Partition>| row.deleted_at.is_some();
+    let rows = store.partitions.rows.values().map(|row| &row.value);
+    rows.filter(marked).map(|row| row.name.clone()).collect()
+}
+
+/// The namespaces that are being deleted.
+pub fn marked_namespaces(store: &Store) -> Vec<Tenancy> {
+    let marked = |row: &&Arc<Namespace>| row.deleted_at.is_some();
+    let tenancy = |row: &Arc<Namespace>| Tenancy {
+        partition: row.partition.clone(),
+        namespace: row.name.clone(),
+    };
+    let rows = store.namespaces.rows.values().map(|row| &row.value);
+    rows.filter(marked).map(tenancy).collect()
+}
+
 impl Store {
     /// A write must be into a partition that is there and stays.
     ///
@@ -151,21 +185,6 @@ impl Store {
         }
     }
 
-    /// A write must be into a namespace that is there and stays. The partition is not looked at.
-    fn require_namespace(&self, partition: &str, namespace: &str) -> Result<(), Refusal> {
-        if namespace == DEFAULT {
-            return Ok(());
-        }
-        match self.namespaces.get(&Key::of(&[partition, namespace])) {
-            None => Err(Refusal::UnknownNamespace {
-                partition: partition.into(),
-                namespace: namespace.into(),
-            }),
-            Some(row) if row.deleted_at.is_some() => Err(deleting(Namespace::NOUN, namespace)),
-            Some(_) => Ok(()),
-        }
-    }
-
     /// Whether reads may ask for this partition.
     pub fn has_partition(&self, partition: &str) -> bool {
         partition == DEFAULT || self.partitions.get(&Key::of(&[partition])).is_some()
@@ -175,24 +194,6 @@ impl Store {
     pub fn has_namespace(&self, tenancy: &Tenancy) -> bool {
         let key = Key::of(&[&tenancy.partition, &tenancy.namespace]);
         &*tenancy.namespace == DEFAULT || self.namespaces.get(&key).is_some()
-    }
-
-    /// The partitions that are being deleted.
-    pub fn marked_partitions(&self) -> Vec<Str> {
-        let marked = |row: &&Arc<Partition>| row.deleted_at.is_some();
-        let rows = self.partitions.rows.values().map(|row| &row.value);
-        rows.filter(marked).map(|row| row.name.clone()).collect()
-    }
-
-    /// The namespaces that are being deleted.
-    pub fn marked_namespaces(&self) -> Vec<Tenancy> {
-        let marked = |row: &&Arc<Namespace>| row.deleted_at.is_some();
-        let tenancy = |row: &Arc<Namespace>| Tenancy {
-            partition: row.partition.clone(),
-            namespace: row.name.clone(),
-        };
-        let rows = self.namespaces.rows.values().map(|row| &row.value);
-        rows.filter(marked).map(tenancy).collect()
     }
 }
 

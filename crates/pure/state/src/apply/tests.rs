@@ -29,7 +29,7 @@ use model::{
 use serde_json::json;
 
 use super::*;
-use crate::{ImportedService, RequestId, ServiceQuery, query};
+use crate::{ImportedService, Key, RequestId, ServiceQuery, query};
 
 fn envelope(at: u64, command: Command) -> Envelope {
     Envelope { format: crate::FORMAT, now: at * 1_000, request_id: RequestId(at, 1), command }
@@ -429,7 +429,7 @@ fn what_a_clean_up_that_was_overtaken_removed_counts_no_more() {
     }
     apply(&mut store, Command::PeeringTerminate { id: "id-1".into(), epoch: None });
     let needs_cleanup =
-        |store: &Store| store.needs_cleanup(&store.peering_with_id("id-1").unwrap());
+        |store: &Store| peering::needs_cleanup(&store, &store.peering_with_id("id-1").unwrap());
     let cleanup = || Command::PeeringCleanup { id: "id-1".into() };
     assert!(needs_cleanup(&store));
     assert_eq!(apply(&mut store, cleanup()).reply, Reply::Bool(true), "there is more to do");

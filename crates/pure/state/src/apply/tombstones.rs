@@ -1,27 +1,23 @@
 //! Tombstones: what is remembered of deleted rows, so that no index falls, and when it is
 //! forgotten.
 
-use super::Transaction;
+use super::{session, transaction::Transaction};
 use crate::{Reply, Store};
 
-impl Transaction<'_> {
-    pub(super) fn reap_tombstones(&mut self, index: u64) -> Reply {
-        self.store.each_table_mut().for_each(|table| table.reap(index));
-        self.forget_lock_delays();
-        Reply::Done
-    }
+pub(super) fn reap(tx: &mut Transaction<'_>, index: u64) -> Reply {
+    tx.store.each_table_mut().for_each(|table| table.reap(index));
+    session::forget_lock_delays(tx);
+    Reply::Done
 }
 
-impl Store {
-    /// Whether a [`crate::Command::ReapTombstones`] with this index would forget anything.
-    pub fn has_tombstones_up_to(&self, index: u64) -> bool {
-        self.each_table().any(|table| table.has_tombstones_up_to(index))
-    }
+/// Whether a [`crate::Command::ReapTombstones`] with this index would forget anything.
+pub fn has_tombstones_up_to(store: &Store, index: u64) -> bool {
+    store.each_table().any(|table| table.has_tombstones_up_to(index))
+}
 
-    /// How many deleted rows are remembered.
-    pub fn tombstones(&self) -> usize {
-        self.each_table().map(|table| table.tombstones()).sum()
-    }
+/// How many deleted rows are remembered.
+pub fn count(store: &Store) -> usize {
+    store.each_table().map(|table| table.tombstones()).sum()
 }
 
 #[cfg(test)]
@@ -40,11 +36,11 @@ mod tests {
         store.nodes.remove(2, &Key::of(&["a"]));
         store.services_by_kind.remove(3, &Key::of(&["b"]));
         store.import_bytes.remove(4, &Key::of(&["c"]));
-        assert_eq!(store.tombstones(), 3);
-        assert!(!store.has_tombstones_up_to(1) && store.has_tombstones_up_to(2));
+        assert_eq!(count(&store), 3);
+        assert!(!has_tombstones_up_to(&store, 1) && has_tombstones_up_to(&store, 2));
         let reaped = |store: &mut Store, index| {
             store.each_table_mut().for_each(|table| table.reap(index));
-            store.tombstones()
+            count(&store)
         };
         assert_eq!([3, 4].map(|index| reaped(&mut store, index)), [1, 0]);
         assert_eq!(store.import_bytes.index_of(&Key::of(&["c"])), 4, "no index falls");

@@ -1,11 +1,11 @@
 //! Transactions: all of their operations or none.
 
-mod catalog;
+pub(crate) mod catalog;
 mod kv;
 
 use model::{TxnError, TxnOperation, TxnResult};
 
-use super::Transaction;
+use super::{session, transaction::Transaction};
 use crate::{Refusal, Reply, Store, remembered::row_bytes};
 
 /// Limit on what a transaction yields beside its largest operation, in approximate bytes. One
@@ -18,39 +18,42 @@ const TOO_MUCH: &str = "the transaction would yield more than 16 MiB beside its 
 /// What an operation yields, or what was wrong with it.
 type Done = Result<Vec<TxnResult>, String>;
 
-impl Transaction<'_> {
-    /// Also after an operation that fails the others are tried, so that the answer names all that
-    /// is wrong.
-    pub(super) fn txn(&mut self, operations: &[TxnOperation]) -> Result<Reply, Refusal> {
-        let (mut results, mut errors) = (Vec::new(), Vec::new());
-        let (mut bytes, mut largest) = (0, 0);
-        for (place, operation) in operations.iter().enumerate() {
-            match self.txn_operation(operation) {
-                Ok(rows) => {
-                    let size = rows.iter().map(row_bytes).sum::<usize>();
-                    (bytes, largest) = (bytes + size, largest.max(size));
-                    if bytes - largest > MAX_MORE_BYTES {
-                        errors.push(TxnError::new(place, TOO_MUCH));
-                        break;
-                    }
-                    results.extend(rows);
+/// Also after an operation that fails the others are tried, so that the answer names all that
+/// is wrong.
+pub(super) fn apply(
+    tx: &mut Transaction<'_>,
+    operations: &[TxnOperation],
+) -> Result<Reply, Refusal> {
+    let (mut results, mut errors) = (Vec::new(), Vec::new());
+    let (mut bytes, mut largest) = (0, 0);
+    for (place, operation) in operations.iter().enumerate() {
+        match apply_operation(tx, operation) {
+            Ok(rows) => {
+                let size = rows.iter().map(row_bytes).sum::<usize>();
+                (bytes, largest) = (bytes + size, largest.max(size));
+                if bytes - largest > MAX_MORE_BYTES {
+                    errors.push(TxnError::new(place, TOO_MUCH));
+                    break;
                 }
-                Err(what) => errors.push(TxnError::new(place, what)),
+                results.extend(rows);
             }
+            Err(what) => errors.push(TxnError::new(place, what)),
         }
-        if errors.is_empty() { Ok(Reply::Results(results)) } else { Err(Refusal::Txn(errors)) }
     }
+    if errors.is_empty() { Ok(Reply::Results(results)) } else { Err(Refusal::Txn(errors)) }
+}
 
-    fn txn_operation(&mut self, operation: &TxnOperation) -> Done {
-        match operation {
-            TxnOperation::Kv(verb, entry) => self.txn_kv(*verb, entry),
-            TxnOperation::Node(verb, node) => self.txn_node(*verb, node),
-            TxnOperation::Service(verb, node, service) => self.txn_service(*verb, node, service),
-            TxnOperation::Check(verb, check) => self.txn_check(*verb, check),
-            TxnOperation::EndSession(tenancy, id) => {
-                self.session_destroy(tenancy, id);
-                Ok(Vec::new())
-            }
+fn apply_operation(tx: &mut Transaction<'_>, operation: &TxnOperation) -> Done {
+    match operation {
+        TxnOperation::Kv(verb, entry) => kv::apply(tx, *verb, entry),
+        TxnOperation::Node(verb, node) => catalog::apply_node(tx, *verb, node),
+        TxnOperation::Service(verb, node, service) => {
+            catalog::apply_service(tx, *verb, node, service)
+        }
+        TxnOperation::Check(verb, check) => catalog::apply_check(tx, *verb, check),
+        TxnOperation::EndSession(tenancy, id) => {
+            session::destroy(tx, tenancy, id);
+            Ok(Vec::new())
         }
     }
 }
@@ -62,8 +65,8 @@ impl Store {
     /// What was wrong, by operation.
     pub fn read_txn(&self, operations: &[TxnOperation]) -> Result<Vec<TxnResult>, Vec<TxnError>> {
         let mut copy = self.clone();
-        let mut transaction = Transaction::new(&mut copy);
-        match transaction.txn(operations) {
+        let tx = &mut Transaction::new(&mut copy);
+        match apply(tx, operations) {
             Ok(Reply::Results(results)) => Ok(results),
             Err(Refusal::Txn(errors)) => Err(errors),
             // A transaction has no other replies.

@@ -8,6 +8,7 @@ use model::{NodeService, QualifiedName, Scope};
 use super::MESH_GATEWAY;
 use crate::{
     Key, Store, TableId, Touched,
+    apply::catalog::services_on,
     keys::{scope_prefix, service_key},
 };
 
@@ -139,7 +140,7 @@ impl Affected {
     }
 
     fn add_node(&mut self, store: &Store, partition: &str, node: &str) {
-        for service in store.services_on(&Scope::local(partition), node) {
+        for service in services_on(store, &Scope::local(partition), node) {
             self.add_instance(&service);
         }
     }

@@ -237,7 +237,7 @@ impl Store {
 
     /// True if any peering or peering tombstone exists.
     pub fn has_peerings(&self) -> bool {
-        !self.peerings.rows.is_empty() || self.farewells().next().is_some()
+        !self.peerings.rows.is_empty() || crate::farewell::all(self).next().is_some()
     }
 
     /// Every peering of every partition.

@@ -174,7 +174,7 @@ fn to_register(registration: &Registration, store: &Store) -> Required {
     let stored = store.nodes.get(&node_key(scope, &node.node));
     if stored.is_none_or(|stored| !skip_node_update && !stored.is_unchanged_by(node)) {
         needed.push(to_write_node(scope, &node.node));
-        let replaced = store.replaced_by(scope, node);
+        let replaced = crate::node_ids::replaced_by(store, scope, node);
         needed.extend(replaced.iter().map(|former| to_write_node(scope, &former.node)));
     }
     if let Some(service) = service {

@@ -15,6 +15,7 @@ use super::of_commands::{
 use crate::query::AclVisible;
 use crate::{
     Store,
+    apply::txn::catalog::find_node,
     keys::{check_key, service_key},
 };
 
@@ -46,7 +47,7 @@ pub(super) fn of_operation(operation: &TxnOperation, store: &Store) -> Required 
         TxnOperation::Node(CatalogVerb::Set | CatalogVerb::Cas, node) => {
             // Every holder of the ID: an earlier operation can turn this one into a rename.
             let scope = Scope::local(&node.partition);
-            let others = store.other_nodes_with_id(&scope, node);
+            let others = crate::node_ids::other_nodes_with_id(store, &scope, node);
             let names = std::iter::once(&node.node).chain(others.iter().map(|other| &other.node));
             Required::All(names.map(|name| to_write_node(&scope, name)).collect())
         }
@@ -88,7 +89,7 @@ impl Store {
                 return if entry.is_visible_to(rights) { Sight::Clear } else { Sight::Nothing };
             }
             TxnOperation::Node(CatalogVerb::Get, node) => {
-                let stored = self.find_node(&Scope::local(&node.partition), node);
+                let stored = find_node(self, &Scope::local(&node.partition), node);
                 (stored.cloned().map(TxnResult::Node), TxnResult::Node(node.clone().into()))
             }
             TxnOperation::Service(CatalogVerb::Get, node, service) => {

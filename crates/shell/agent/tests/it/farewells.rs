@@ -90,7 +90,7 @@ async fn an_acceptor_that_was_away_is_dialed_to_hear_that_its_peering_was_delete
     offer_web(two.server(), one.server(), "alpha", "beta").await;
     one.shutdown().await;
     delete(two.server(), "alpha").await;
-    assert_eq!(two.server().store().farewells().count(), 1);
+    assert_eq!(state::farewell::all(&two.server().store()).count(), 1);
 
     let one = home.start().await;
     ends_with_all_that_came(one.server(), "beta").await;
@@ -109,7 +109,7 @@ async fn an_acceptor_that_has_deleted_the_peering_too_is_not_dialed_again() {
     one.shutdown().await;
     let two = dialer.start().await;
     delete(two.server(), "alpha").await;
-    assert_eq!(two.server().store().farewells().count(), 1);
+    assert_eq!(state::farewell::all(&two.server().store()).count(), 1);
 
     let one = acceptor.start().await;
     stops_dialing(two.server()).await;
@@ -119,7 +119,7 @@ async fn an_acceptor_that_has_deleted_the_peering_too_is_not_dialed_again() {
 
 async fn stops_dialing(server: &Server) {
     let deadline = Instant::now() + PATIENCE;
-    while server.store().farewells().count() > 0 {
+    while state::farewell::all(&server.store()).count() > 0 {
         assert!(Instant::now() < deadline, "the other side knows, and is dialed still");
         tokio::task::yield_now().await;
     }

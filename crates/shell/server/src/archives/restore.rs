@@ -91,11 +91,14 @@ impl SnapshotRestorer {
         let prepared = rt::blocking(move || {
             let archive = Archive::open_for_restore(Box::new(spool))?;
             let Restored { mut store, mut remarks } = archive.restored()?;
-            remarks.extend(store.chain_warnings());
+            remarks.extend(state::chain_warnings(&store));
             remarks.extend(check_ca(&mut store, Timestamp::from_millis(now)));
-            remarks.extend(about_former_servers(&store.servers_other_than(&own.node.node)));
+            remarks.extend(about_former_servers(&state::restore::servers_other_than(
+                &store,
+                &own.node.node,
+            )));
             remarks.extend(about_lost_services(&store, &own.node.node, &wanted.own_services));
-            let waiting = store.replace_servers(own);
+            let waiting = state::restore::replace_servers(&mut store, own);
             remarks.extend(about_absent_agents(waiting, node_grace, until));
             Ok::<_, ArchiveError>((pack_for_log(&store), remarks))
         });
@@ -147,7 +150,7 @@ impl SnapshotRestorer {
     }
 
     async fn forget_parts(&self) {
-        if !self.replica.store().is_being_restored() {
+        if !state::restore::is_being_restored(&self.replica.store()) {
             return;
         }
         let command = Command::Restore { restore: "".into(), parts: 0, node_grace: 0 };
@@ -185,7 +188,7 @@ impl SnapshotRestorer {
 fn check_ca(store: &mut Store, now: Timestamp) -> Option<String> {
     let ca = store.ca_state()?;
     let Some(root) = ca.active().filter(|root| pki::is_key_of(&ca.private_key, root)) else {
-        store.discard_ca();
+        state::restore::discard_ca(store);
         return Some(
             "the CA in the archive cannot sign, because its key is of an unsupported type (such as P-224) or does not belong to its active root: this cluster has a new CA, and peers need new tokens".to_owned(),
         );

@@ -28,7 +28,7 @@ pub(super) async fn expire_awaited_nodes(replica: &Replica, term: &Term) {
         if !term.sleep(PACE).await {
             return;
         }
-        let end = replica.store().next_node_end().unwrap_or(u64::MAX);
+        let end = state::awaited_nodes::next_node_end(&replica.store()).unwrap_or(u64::MAX);
         let left = end.saturating_sub(replica.consensus().log_time()).min(LONGEST);
         let next = rt::now() + Duration::from_millis(left);
         tokio::select! {
@@ -44,7 +44,7 @@ pub(super) async fn expire_awaited_nodes(replica: &Replica, term: &Term) {
 
 async fn remove_overdue_nodes(replica: &Replica) -> Result<(), RpcError> {
     let now = replica.consensus().log_time();
-    let overdue = replica.store().overdue_nodes(now);
+    let overdue = state::awaited_nodes::overdue_nodes(&replica.store(), now);
     if overdue.is_empty() {
         return Ok(());
     }

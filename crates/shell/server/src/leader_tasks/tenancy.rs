@@ -25,10 +25,10 @@ pub(super) async fn empty_deleted_tenancies(replica: &Replica, term: &Term) {
 
 async fn empty_marked(replica: &Replica) -> Result<(), RpcError> {
     let store = replica.store();
-    for Tenancy { partition, namespace } in store.marked_namespaces() {
+    for Tenancy { partition, namespace } in state::tenancy::marked_namespaces(&store) {
         empty(replica, partition, Some(namespace)).await?;
     }
-    for partition in store.marked_partitions() {
+    for partition in state::tenancy::marked_partitions(&store) {
         empty(replica, partition, None).await?;
     }
     Ok(())

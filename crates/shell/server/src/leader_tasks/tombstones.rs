@@ -25,7 +25,7 @@ pub(super) async fn reap_tombstones(replica: &Replica, term: &Term) {
     while term.sleep(LOOK).await {
         looks += 1;
         let store = replica.store();
-        if store.tombstones() > MANY {
+        if state::tombstones::count(&store) > MANY {
             reap_tombstones_up_to(replica, store.index()).await;
             continue;
         }
@@ -35,7 +35,7 @@ pub(super) async fn reap_tombstones(replica: &Replica, term: &Term) {
         indexes.push_back(store.index());
         if indexes.len() > KEPT_PASSES
             && let Some(index) = indexes.pop_front()
-            && store.has_tombstones_up_to(index)
+            && state::tombstones::has_tombstones_up_to(&store, index)
         {
             reap_tombstones_up_to(replica, index).await;
         }

@@ -224,7 +224,7 @@ impl PeerStreamHandler {
         let store = self.peerings.replica.store();
         match store.peering_with_id(id) {
             Some(row) => !row.peering.state.is_live(),
-            None => store.farewell(id).is_some(),
+            None => state::farewell::get(&store, id).is_some(),
         }
     }
 

@@ -52,7 +52,7 @@ impl Dial {
     pub(super) fn all(store: &Store) -> BTreeMap<Str, Self> {
         let rows = store.all_peerings();
         let live = rows.iter().filter_map(|row| Self::of_row(store, row));
-        let over = store.farewells().filter_map(Self::of_farewell);
+        let over = state::farewell::all(store).filter_map(Self::of_farewell);
         over.chain(live).map(|dial| (dial.id.clone(), dial)).collect()
     }
 
@@ -60,7 +60,7 @@ impl Dial {
     fn newest(store: &Store, id: &str) -> Option<Self> {
         let row = store.peering_with_id(id);
         row.and_then(|row| Self::of_row(store, &row))
-            .or_else(|| store.farewell(id).and_then(Self::of_farewell))
+            .or_else(|| state::farewell::get(store, id).and_then(Self::of_farewell))
     }
 
     fn of_row(store: &Store, row: &StoredPeering) -> Option<Self> {
@@ -251,7 +251,7 @@ async fn opened(
 /// A stream has ended well. If the peering was deleted here, and the other side has `heard` of
 /// it, nothing is left to say. A failure to write that down costs one more call.
 async fn ended(peerings: &PeeringManager, dial: &Dial, heard: bool) {
-    if heard && peerings.replica.store().farewell(&dial.id).is_some() {
+    if heard && state::farewell::get(&peerings.replica.store(), &dial.id).is_some() {
         let known = Command::PeeringTerminate { id: dial.id.clone(), epoch: None };
         if let Err(error) = peerings.replica.command(known).await {
             tracing::debug!(%error, peer_name = %dial.peer_name, "the farewell is kept");

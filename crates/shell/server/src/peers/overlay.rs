@@ -61,7 +61,7 @@ impl StreamOverlay {
     pub(crate) fn live_state(&self, row: &StoredPeering) -> (StoredPeering, Option<LinkStatus>) {
         let mut row = row.clone();
         let (store, streams) = (self.replica.store(), &self.streams);
-        let had_stream = store.had_stream(&row.peering);
+        let had_stream = state::peering::had_stream(&store, &row.peering);
         let record = match streams.record(&row.peering.id) {
             Some(record) => record,
             None if had_stream && row.peering.state.is_live() => StreamRecord::default(),

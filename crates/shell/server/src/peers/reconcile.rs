@@ -89,7 +89,7 @@ async fn clean_up(peerings: &PeeringManager, store: &Store) -> bool {
         }
     }
     let mut is_clean = true;
-    for row in store.all_peerings().iter().filter(|row| store.needs_cleanup(row)) {
+    for row in store.all_peerings().iter().filter(|row| state::peering::needs_cleanup(store, row)) {
         let id = &row.peering.id;
         if let Err(error) = peerings.remove_imported(id).await {
             tracing::warn!(%error, peering_id = %id, "removing what a peering left failed; it is tried again");

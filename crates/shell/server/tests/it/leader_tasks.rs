@@ -200,7 +200,7 @@ async fn a_restored_node_goes_when_its_agent_does_not_join_in_a_day_and_a_restar
 
     let server = started(directory.path(), FIRST).await;
     until("it has its certificate", || server.certificate().is_ready()).await;
-    let end = || server.store().next_node_end();
+    let end = || state::awaited_nodes::next_node_end(&server.store());
     pass(Duration::from_secs(23 * 3_600)).await;
     server.cluster().command(&Caller::Server, Command::NodesExpire).await.unwrap();
     assert!(end().is_some(), "its time is not over");
@@ -245,7 +245,9 @@ async fn a_restore_is_finished_after_its_client_has_left() {
     assert!(futures_util::FutureExt::now_or_never(finishing).is_none());
     // The next restore can begin once that one has ended.
     drop(client.begin_restore(&Caller::Server).await.unwrap());
-    assert!(server.store().restored_at() > 0 && !server.store().is_being_restored());
+    assert!(
+        server.store().restored_at() > 0 && !state::restore::is_being_restored(&server.store(),)
+    );
     server.shutdown().await;
 }
 

@@ -5,88 +5,90 @@ use model::{
     acl::{AuthMethod, BindingRule},
 };
 
-use super::conflict;
+use super::tokens;
 use crate::{
     AclRefusal, Key, Refusal, Reply,
-    apply::Transaction,
+    apply::{tenancy, transaction::Transaction},
     keys::{acl_key, acl_prefix},
+    refusal::conflict,
 };
 
-impl Transaction<'_> {
-    pub(super) fn auth_method_put(&mut self, method: &AuthMethod) -> Result<Reply, Refusal> {
-        let place = method.tenancy();
-        self.require_tenancy(&place)?;
-        let key = acl_key(&place, &method.name.to_lowercase());
-        let mut method = method.clone();
-        if let Some(stored) = self.store.acl_auth_methods.get(&key) {
-            if stored.kind != method.kind {
-                return conflict("the Type field of an Auth Method is immutable");
-            }
-            // Its rules and its tokens know it by this name, in whichever case it is asked for.
-            method.name = stored.name.clone();
+pub(super) fn auth_method_put(
+    tx: &mut Transaction<'_>,
+    method: &AuthMethod,
+) -> Result<Reply, Refusal> {
+    let place = method.tenancy();
+    tenancy::require_tenancy(tx.store, &place)?;
+    let key = acl_key(&place, &method.name.to_lowercase());
+    let mut method = method.clone();
+    if let Some(stored) = tx.store.acl_auth_methods.get(&key) {
+        if stored.kind != method.kind {
+            return conflict("the Type field of an Auth Method is immutable");
         }
-        self.put_row(|store| &mut store.acl_auth_methods, key, method);
-        Ok(Reply::Done)
+        // Its rules and its tokens know it by this name, in whichever case it is asked for.
+        method.name = stored.name.clone();
     }
+    tx.put_row(|store| &mut store.acl_auth_methods, key, method);
+    Ok(Reply::Done)
+}
 
-    pub(super) fn auth_method_delete(
-        &mut self,
-        place: &Tenancy,
-        name: &Str,
-    ) -> Result<Reply, Refusal> {
-        let key = acl_key(place, &name.to_lowercase());
-        let removed = self.remove(|store| &mut store.acl_auth_methods, &key);
-        let method = removed.ok_or(Refusal::Acl(AclRefusal::NotFound))?;
-        let rules: Vec<Key> = self
-            .store
-            .acl_binding_rules
-            .range(&acl_prefix(place))
-            .filter(|(_, rule)| rule.value.auth_method.eq_ignore_ascii_case(&method.name))
-            .map(|(key, _)| key.clone())
-            .collect();
-        for rule in &rules {
-            self.remove(|store| &mut store.acl_binding_rules, rule);
-        }
-        let tokens: Vec<Key> = self
-            .store
-            .acl_tokens
-            .range(&acl_prefix(place))
-            .filter(|(_, token)| token.value.auth_method.eq_ignore_ascii_case(&method.name))
-            .map(|(key, _)| key.clone())
-            .collect();
-        for token in &tokens {
-            self.remove_token(token);
-        }
-        Ok(Reply::Done)
+pub(super) fn auth_method_delete(
+    tx: &mut Transaction<'_>,
+    place: &Tenancy,
+    name: &Str,
+) -> Result<Reply, Refusal> {
+    let key = acl_key(place, &name.to_lowercase());
+    let removed = tx.remove(|store| &mut store.acl_auth_methods, &key);
+    let method = removed.ok_or(Refusal::Acl(AclRefusal::NotFound))?;
+    let rules: Vec<Key> = tx
+        .store
+        .acl_binding_rules
+        .range(&acl_prefix(place))
+        .filter(|(_, rule)| rule.value.auth_method.eq_ignore_ascii_case(&method.name))
+        .map(|(key, _)| key.clone())
+        .collect();
+    for rule in &rules {
+        tx.remove(|store| &mut store.acl_binding_rules, rule);
     }
+    let tokens: Vec<Key> = tx
+        .store
+        .acl_tokens
+        .range(&acl_prefix(place))
+        .filter(|(_, token)| token.value.auth_method.eq_ignore_ascii_case(&method.name))
+        .map(|(key, _)| key.clone())
+        .collect();
+    for token in &tokens {
+        tokens::remove(tx, token);
+    }
+    Ok(Reply::Done)
+}
 
-    pub(super) fn binding_rule_put(
-        &mut self,
-        rule: &BindingRule,
-        create: bool,
-    ) -> Result<Reply, Refusal> {
-        let place = rule.tenancy();
-        self.require_tenancy(&place)?;
-        let key = acl_key(&place, &rule.id);
-        let method = acl_key(&place, &rule.auth_method.to_lowercase());
-        let Some(method) = self.store.acl_auth_methods.get(&method) else {
-            let name = &rule.auth_method;
-            return conflict(format!("cannot find auth method with name {name:?}"));
-        };
-        let rule = BindingRule { auth_method: method.name.clone(), ..rule.clone() };
-        match self.store.acl_binding_rules.get(&key) {
-            None if !create => return conflict(format!("cannot find binding rule {}", rule.id)),
-            Some(stored) if !stored.auth_method.eq_ignore_ascii_case(&rule.auth_method) => {
-                return conflict("the AuthMethod field of an Binding Rule is immutable");
-            }
-            _ => {}
+pub(super) fn binding_rule_put(
+    tx: &mut Transaction<'_>,
+    rule: &BindingRule,
+    create: bool,
+) -> Result<Reply, Refusal> {
+    let place = rule.tenancy();
+    tenancy::require_tenancy(tx.store, &place)?;
+    let key = acl_key(&place, &rule.id);
+    let method = acl_key(&place, &rule.auth_method.to_lowercase());
+    let Some(method) = tx.store.acl_auth_methods.get(&method) else {
+        let name = &rule.auth_method;
+        return conflict(format!("cannot find auth method with name {name:?}"));
+    };
+    let rule = BindingRule { auth_method: method.name.clone(), ..rule.clone() };
+    match tx.store.acl_binding_rules.get(&key) {
+        None if !create => return conflict(format!("cannot find binding rule {}", rule.id)),
+        Some(stored) if !stored.auth_method.eq_ignore_ascii_case(&rule.auth_method) => {
+            return conflict("the AuthMethod field of an Binding Rule is immutable");
         }
-        self.put_row(|store| &mut store.acl_binding_rules, key, rule);
-        Ok(Reply::Done)
+        _ => {}
     }
+    tx.put_row(|store| &mut store.acl_binding_rules, key, rule);
+    Ok(Reply::Done)
+}
 
-    pub(super) fn binding_rule_delete(&mut self, key: &Key) -> Result<Reply, Refusal> {
-        let removed = self.remove(|store| &mut store.acl_binding_rules, key);
-        removed.map(|_| Reply::Done).ok_or(Refusal::Acl(AclRefusal::NotFound))
-    }
+pub(super) fn binding_rule_delete(tx: &mut Transaction<'_>, key: &Key) -> Result<Reply, Refusal> {
+    let removed = tx.remove(|store| &mut store.acl_binding_rules, key);
+    removed.map(|_| Reply::Done).ok_or(Refusal::Acl(AclRefusal::NotFound))
 }

@@ -8,128 +8,128 @@ use model::{
     acl::{ANONYMOUS_ACCESSOR, Token, fingerprint},
 };
 
-use super::{Linked, conflict};
-use crate::{AclRefusal, Key, Refusal, Reply, apply::Transaction, keys::acl_key};
+use super::links::{self, Linked};
+use crate::{
+    AclRefusal, Key, Refusal, Reply,
+    apply::{tenancy, transaction::Transaction},
+    keys::acl_key,
+    refusal::conflict,
+};
 
 /// Number of tokens that one command removes because they are over.
 const EXPIRED_AT_ONCE: usize = 4_096;
 
-impl Transaction<'_> {
-    pub(super) fn token_put(&mut self, token: &Token, create: bool) -> Result<Reply, Refusal> {
-        let place = token.tenancy();
-        self.require_tenancy(&place)?;
-        let key = acl_key(&place, &token.accessor_id);
-        let mut token = token.clone();
-        if create && !token.auth_method.is_empty() {
-            let store = &*self.store;
-            token
-                .grants
-                .policies
-                .retain(|link| (Linked::POLICY.find)(store, &place, link).is_some());
-            token.roles.retain(|link| (Linked::ROLE.find)(store, &place, link).is_some());
-            if token.roles.is_empty() && token.grants == Default::default() {
-                return Err(Refusal::Acl(AclRefusal::NoRights));
-            }
+pub(super) fn put(tx: &mut Transaction<'_>, token: &Token, create: bool) -> Result<Reply, Refusal> {
+    let place = token.tenancy();
+    tenancy::require_tenancy(tx.store, &place)?;
+    let key = acl_key(&place, &token.accessor_id);
+    let mut token = token.clone();
+    if create && !token.auth_method.is_empty() {
+        let store = &*tx.store;
+        token.grants.policies.retain(|link| (Linked::POLICY.find)(store, &place, link).is_some());
+        token.roles.retain(|link| (Linked::ROLE.find)(store, &place, link).is_some());
+        if token.roles.is_empty() && token.grants == Default::default() {
+            return Err(Refusal::Acl(AclRefusal::NoRights));
         }
-        token.grants.policies = self.links(Linked::POLICY, &place, &token.grants.policies)?;
-        token.roles = self.links(Linked::ROLE, &place, &token.roles)?;
-        if create {
-            for (field, id) in
-                [("AccessorID", &*token.accessor_id), ("SecretID", token.secret_id.expose())]
-            {
-                let id = Key::of(&[&fingerprint(id)]);
-                if self.store.acl_token_ids.get(&id).is_some() {
-                    return conflict(format!("Invalid Token: {field} is already in use"));
-                }
-                self.put(|store| &mut store.acl_token_ids, id, key.clone());
-            }
-            if let Some(end) = token.expiration_time {
-                let end = end_key(end, &token);
-                self.put(|store| &mut store.acl_token_ends, end, key.clone());
-            }
-        } else if self.store.acl_tokens.get(&key).is_none_or(|stored| stored.is_expired(self.now()))
+    }
+    token.grants.policies =
+        links::resolve(tx.store, Linked::POLICY, &place, &token.grants.policies)?;
+    token.roles = links::resolve(tx.store, Linked::ROLE, &place, &token.roles)?;
+    if create {
+        for (field, id) in
+            [("AccessorID", &*token.accessor_id), ("SecretID", token.secret_id.expose())]
         {
-            return conflict(format!("Cannot find token {:?}", token.accessor_id));
-        }
-        self.put_row(|store| &mut store.acl_tokens, key, token.sealed());
-        Ok(Reply::Done)
-    }
-
-    pub(super) fn token_delete(
-        &mut self,
-        key: &Key,
-        asked_with: Option<&str>,
-    ) -> Result<Reply, Refusal> {
-        let stored = self.store.acl_tokens.get(key).ok_or(Refusal::Acl(AclRefusal::NotFound))?;
-        if &*stored.accessor_id == ANONYMOUS_ACCESSOR {
-            return conflict("Delete operation not permitted on the anonymous token");
-        }
-        if asked_with == Some(&*fingerprint(stored.secret_id.expose())) {
-            return conflict("Deletion of the request's authorization token is not permitted");
-        }
-        self.remove_token(key);
-        Ok(Reply::Done)
-    }
-
-    pub(super) fn log_out(&mut self, secret: &str) -> Result<Reply, Refusal> {
-        let key = self.store.acl_token_ids.get(&Key::of(&[secret])).cloned();
-        let token = key.as_deref().and_then(|key| self.store.acl_tokens.get(key));
-        // An accessor is no secret, though it leads to the token too.
-        let token = token.filter(|token| *fingerprint(token.secret_id.expose()) == *secret);
-        match (key.as_deref(), token) {
-            (Some(key), Some(token)) if !token.is_expired(self.now()) => {
-                if token.auth_method.is_empty() {
-                    return Err(Refusal::Acl(AclRefusal::NoLogin));
-                }
-                self.remove_token(key);
-                Ok(Reply::Done)
+            let id = Key::of(&[&fingerprint(id)]);
+            if tx.store.acl_token_ids.get(&id).is_some() {
+                return conflict(format!("Invalid Token: {field} is already in use"));
             }
-            _ => Err(Refusal::Acl(AclRefusal::NotFound)),
-        }
-    }
-
-    pub(super) fn bootstrap(
-        &mut self,
-        token: &Token,
-        reset: Option<u64>,
-    ) -> Result<Reply, Refusal> {
-        let only = Key::of(&[]);
-        if let Some(last) = self.store.acl_bootstrap.get(&only)
-            && reset != Some(**last)
-        {
-            return Err(Refusal::Acl(AclRefusal::Bootstrapped(**last)));
-        }
-        self.token_put(token, true)?;
-        let index = self.index();
-        self.put(|store| &mut store.acl_bootstrap, only, index);
-        Ok(Reply::Index(index))
-    }
-
-    pub(super) fn expire_tokens(&mut self) -> Reply {
-        // Everything that begins with an earlier time.
-        let until = Key::with_partial(&[], &sortable(Timestamp(self.now().0.saturating_add(1))));
-        let over: Vec<Arc<Key>> = self
-            .store
-            .acl_token_ends
-            .rows
-            .range(..until)
-            .take(EXPIRED_AT_ONCE)
-            .map(|(_, row)| row.value.clone())
-            .collect();
-        for key in &over {
-            self.remove_token(key);
-        }
-        Reply::Bool(over.len() == EXPIRED_AT_ONCE)
-    }
-
-    pub(super) fn remove_token(&mut self, key: &Key) {
-        let Some(token) = self.remove(|store| &mut store.acl_tokens, key) else { return };
-        for id in [&*token.accessor_id, token.secret_id.expose()] {
-            self.remove(|store| &mut store.acl_token_ids, &Key::of(&[&fingerprint(id)]));
+            tx.put(|store| &mut store.acl_token_ids, id, key.clone());
         }
         if let Some(end) = token.expiration_time {
-            self.remove(|store| &mut store.acl_token_ends, &end_key(end, &token));
+            let end = end_key(end, &token);
+            tx.put(|store| &mut store.acl_token_ends, end, key.clone());
         }
+    } else if tx.store.acl_tokens.get(&key).is_none_or(|stored| stored.is_expired(tx.now())) {
+        return conflict(format!("Cannot find token {:?}", token.accessor_id));
+    }
+    tx.put_row(|store| &mut store.acl_tokens, key, token.sealed());
+    Ok(Reply::Done)
+}
+
+pub(super) fn delete(
+    tx: &mut Transaction<'_>,
+    key: &Key,
+    asked_with: Option<&str>,
+) -> Result<Reply, Refusal> {
+    let stored = tx.store.acl_tokens.get(key).ok_or(Refusal::Acl(AclRefusal::NotFound))?;
+    if &*stored.accessor_id == ANONYMOUS_ACCESSOR {
+        return conflict("Delete operation not permitted on the anonymous token");
+    }
+    if asked_with == Some(&*fingerprint(stored.secret_id.expose())) {
+        return conflict("Deletion of the request's authorization token is not permitted");
+    }
+    remove(tx, key);
+    Ok(Reply::Done)
+}
+
+pub(super) fn log_out(tx: &mut Transaction<'_>, secret: &str) -> Result<Reply, Refusal> {
+    let key = tx.store.acl_token_ids.get(&Key::of(&[secret])).cloned();
+    let token = key.as_deref().and_then(|key| tx.store.acl_tokens.get(key));
+    // An accessor is no secret, though it leads to the token too.
+    let token = token.filter(|token| *fingerprint(token.secret_id.expose()) == *secret);
+    match (key.as_deref(), token) {
+        (Some(key), Some(token)) if !token.is_expired(tx.now()) => {
+            if token.auth_method.is_empty() {
+                return Err(Refusal::Acl(AclRefusal::NoLogin));
+            }
+            remove(tx, key);
+            Ok(Reply::Done)
+        }
+        _ => Err(Refusal::Acl(AclRefusal::NotFound)),
+    }
+}
+
+pub(super) fn bootstrap(
+    tx: &mut Transaction<'_>,
+    token: &Token,
+    reset: Option<u64>,
+) -> Result<Reply, Refusal> {
+    let only = Key::of(&[]);
+    if let Some(last) = tx.store.acl_bootstrap.get(&only)
+        && reset != Some(**last)
+    {
+        return Err(Refusal::Acl(AclRefusal::Bootstrapped(**last)));
+    }
+    put(tx, token, true)?;
+    let index = tx.index();
+    tx.put(|store| &mut store.acl_bootstrap, only, index);
+    Ok(Reply::Index(index))
+}
+
+pub(super) fn expire(tx: &mut Transaction<'_>) -> Reply {
+    // Everything that begins with an earlier time.
+    let until = Key::with_partial(&[], &sortable(Timestamp(tx.now().0.saturating_add(1))));
+    let over: Vec<Arc<Key>> = tx
+        .store
+        .acl_token_ends
+        .rows
+        .range(..until)
+        .take(EXPIRED_AT_ONCE)
+        .map(|(_, row)| row.value.clone())
+        .collect();
+    for key in &over {
+        remove(tx, key);
+    }
+    Reply::Bool(over.len() == EXPIRED_AT_ONCE)
+}
+
+pub(in crate::apply) fn remove(tx: &mut Transaction<'_>, key: &Key) {
+    let Some(token) = tx.remove(|store| &mut store.acl_tokens, key) else { return };
+    for id in [&*token.accessor_id, token.secret_id.expose()] {
+        tx.remove(|store| &mut store.acl_token_ids, &Key::of(&[&fingerprint(id)]));
+    }
+    if let Some(end) = token.expiration_time {
+        tx.remove(|store| &mut store.acl_token_ends, &end_key(end, &token));
     }
 }
 

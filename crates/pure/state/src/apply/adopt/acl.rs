@@ -16,7 +16,8 @@ use syntax::duration::GoDuration;
 use super::{Adoption, fields, keep_creation, row};
 use crate::{
     AclCommand, Key, Refusal, Reply,
-    acl_warnings::{method_warning, policy_warning},
+    acl_warnings::{binding_rule_warning, method_warning, policy_warning},
+    apply::acl,
     keys::acl_key,
     official::Value,
     table::Table,
@@ -65,7 +66,8 @@ impl Adoption<'_> {
         }
         let ((create, modify), key) = (policy.indexes(), acl_key(&policy.tenancy(), &policy.id));
         let name = policy.name.clone();
-        let put = self.at(modify, |to| to.acl(&AclCommand::PolicyPut { policy, create: true }));
+        let put =
+            self.at(modify, |tx| acl::apply(tx, &AclCommand::PolicyPut { policy, create: true }));
         if self.has_taken(put, "policy", &name) {
             keep_creation(&mut self.store.acl_policies, &key, create);
         }
@@ -78,7 +80,7 @@ impl Adoption<'_> {
         known(&self.store.acl_policies, &mut role.grants.policies);
         let name = role.name.clone();
         self.check_grants(&role.grants, "role", &name);
-        let put = self.at(modify, |to| to.acl(&AclCommand::RolePut { role, create: true }));
+        let put = self.at(modify, |tx| acl::apply(tx, &AclCommand::RolePut { role, create: true }));
         if self.has_taken(put, "role", &name) {
             keep_creation(&mut self.store.acl_roles, &key, create);
         }
@@ -97,7 +99,7 @@ impl Adoption<'_> {
         if let Some(warning) = method_warning(&method) {
             self.remark(&warning);
         }
-        let put = self.at(modify, |to| to.acl(&AclCommand::AuthMethodPut(method)));
+        let put = self.at(modify, |tx| acl::apply(tx, &AclCommand::AuthMethodPut(method)));
         if self.has_taken(put, "auth method", &name) {
             keep_creation(&mut self.store.acl_auth_methods, &key, create);
         }
@@ -108,10 +110,11 @@ impl Adoption<'_> {
         let rule: BindingRule = row(content(record)?)?;
         let ((create, modify), key) = (rule.indexes(), acl_key(&rule.tenancy(), &rule.id));
         let id = rule.id.clone();
-        if let Some(warning) = self.store.binding_rule_warning(&rule) {
+        if let Some(warning) = binding_rule_warning(&self.store, &rule) {
             self.remark(&warning);
         }
-        let put = self.at(modify, |to| to.acl(&AclCommand::BindingRulePut { rule, create: true }));
+        let put = self
+            .at(modify, |tx| acl::apply(tx, &AclCommand::BindingRulePut { rule, create: true }));
         if self.has_taken(put, "binding rule", &id) {
             keep_creation(&mut self.store.acl_binding_rules, &key, create);
         }
@@ -166,8 +169,9 @@ impl Adoption<'_> {
             ..Token::new(&Tenancy::default(), accessor.into(), secret)
         };
         let key = acl_key(&token.tenancy(), accessor);
-        let put = self
-            .at(number("ModifyIndex"), |to| to.acl(&AclCommand::TokenPut { token, create: true }));
+        let put = self.at(number("ModifyIndex"), |tx| {
+            acl::apply(tx, &AclCommand::TokenPut { token, create: true })
+        });
         if self.has_taken(put, "token", accessor) {
             keep_creation(&mut self.store.acl_tokens, &key, number("CreateIndex"));
         }
@@ -179,7 +183,7 @@ impl Adoption<'_> {
         if record.text("Key") == BOOTSTRAP
             && let Some(index) = record.get("Value").and_then(Value::number)
         {
-            self.at(index, |to| to.put(|store| &mut store.acl_bootstrap, Key::of(&[]), index));
+            self.at(index, |tx| tx.put(|store| &mut store.acl_bootstrap, Key::of(&[]), index));
         }
     }
 

@@ -4,7 +4,7 @@ use model::{AutopilotConfig, Indexed};
 use syntax::duration::GoDuration;
 
 use super::{Adoption, fields, keep_creation, row};
-use crate::{Key, official::Value};
+use crate::{Key, apply::autopilot, official::Value};
 
 /// These are numbers of nanoseconds in official archives.
 const DURATIONS: [&str; 2] = ["LastContactThreshold", "ServerStabilizationTime"];
@@ -18,7 +18,7 @@ impl Adoption<'_> {
         }
         let config: AutopilotConfig = row(fields)?;
         let (create, modify) = config.indexes();
-        self.at(modify, |to| to.autopilot_put(&config, None));
+        self.at(modify, |tx| autopilot::put(tx, &config, None));
         keep_creation(&mut self.store.autopilot, &Key::of(&[]), create);
         Ok(())
     }

@@ -91,7 +91,7 @@ impl Adoption<'_> {
             create_index: number("CreateIndex"),
         };
         let modify = number("ModifyIndex");
-        self.at(modify, |to| to.put(|store| &mut store.ca, Key::of(&[]), ca));
+        self.at(modify, |tx| tx.put(|store| &mut store.ca, Key::of(&[]), ca));
     }
 
     fn remark_new_ca(&mut self, reason: &str) {

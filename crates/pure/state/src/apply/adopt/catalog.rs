@@ -5,6 +5,7 @@ use serde_json::Value as Json;
 
 use super::{Adoption, fields, json, keep_creation, row};
 use crate::{
+    apply::{catalog, kv, session},
     keys::{check_key, kv_key, node_key, service_key, session_key},
     official::Value,
 };
@@ -19,7 +20,7 @@ impl Adoption<'_> {
             let service: NodeService = row(json(service))?;
             let (create, modify) = service.indexes();
             let key = service_key(&scope, name, &service.namespace, &service.id);
-            self.at(modify, |to| to.put_service(&scope, name, service));
+            self.at(modify, |tx| catalog::put_service(tx, &scope, name, service));
             keep_creation(&mut self.store.services, &key, create);
         } else if let Some(check) = there("Check") {
             let mut fields = fields(check)?;
@@ -29,7 +30,7 @@ impl Adoption<'_> {
             let check: HealthCheck = row(fields)?;
             let (create, modify) = check.indexes();
             let key = check_key(&scope, name, &check.namespace, &check.check_id);
-            let put = self.at(modify, |to| to.put_check(&scope, name, check));
+            let put = self.at(modify, |tx| catalog::put_check(tx, &scope, name, check));
             put.map_err(|refusal| refusal.to_string())?;
             keep_creation(&mut self.store.checks, &key, create);
         } else {
@@ -37,7 +38,7 @@ impl Adoption<'_> {
             fields["Meta"] = fields["NodeMeta"].take();
             let node: Node = row(fields)?;
             let ((create, modify), key) = (node.indexes(), node_key(&scope, name));
-            self.at(modify, |to| to.put_node(&scope, node));
+            self.at(modify, |tx| catalog::put_node(tx, &scope, node));
             keep_creation(&mut self.store.nodes, &key, create);
         }
         Ok(())
@@ -47,7 +48,7 @@ impl Adoption<'_> {
         let session: Session = row(json(record))?;
         let (create, modify) = session.indexes();
         let key = session_key(&session.tenancy(), &session.id);
-        self.at(modify, |to| to.begin_session(&session));
+        self.at(modify, |tx| session::begin_session(tx, &session));
         keep_creation(&mut self.store.sessions, &key, create);
         Ok(())
     }
@@ -59,7 +60,7 @@ impl Adoption<'_> {
         let mut entry: KvEntry = row(fields)?;
         entry.value = record.get("Value").and_then(Value::bytes).unwrap_or_default().to_vec();
         let ((create, modify), key) = (entry.indexes(), kv_key(&entry.tenancy(), &entry.key));
-        self.at(modify, |to| to.put_entry(entry));
+        self.at(modify, |tx| kv::put_entry(tx, entry));
         keep_creation(&mut self.store.kv, &key, create);
         Ok(())
     }

@@ -66,7 +66,7 @@ impl Adoption<'_> {
             self.remark(&format!("the config entry {kind}/{name} breaks a rule: {error}"));
         }
         let key = config_key(&Tenancy::default(), kind, decoded.name());
-        self.at(modify, |to| to.put_row(|store| &mut store.config, key.clone(), decoded));
+        self.at(modify, |tx| tx.put_row(|store| &mut store.config, key.clone(), decoded));
         keep_creation(&mut self.store.config, &key, create);
         Ok(())
     }

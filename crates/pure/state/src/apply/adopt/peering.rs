@@ -9,6 +9,7 @@ use model::{
 use super::{Adoption, keep_creation};
 use crate::{
     Key,
+    apply::peering,
     keys::peering_key,
     official::{Message, Value},
 };
@@ -60,7 +61,7 @@ impl Adoption<'_> {
         let key = peering_key(DEFAULT, &peering.name);
         let manual_addresses = owned(&mut row.texts(18));
         let row = StoredPeering { peering, manual_addresses, live: None };
-        self.at(modify, |to| to.put_peering(row));
+        self.at(modify, |tx| peering::put_peering(tx, row));
         keep_creation(&mut self.store.peerings, &key, create);
         Ok(())
     }
@@ -78,7 +79,7 @@ impl Adoption<'_> {
             create_index: 0,
             modify_index: 0,
         };
-        self.at(modify, |to| to.put_row(|store| &mut store.trust_bundles, key.clone(), bundle));
+        self.at(modify, |tx| tx.put_row(|store| &mut store.trust_bundles, key.clone(), bundle));
         keep_creation(&mut self.store.trust_bundles, &key, create);
         Ok(())
     }
@@ -94,7 +95,7 @@ impl Adoption<'_> {
             pending: secret(stream.text(2)),
         };
         let index = self.store.index;
-        self.at(index, |to| to.put(|store| &mut store.secrets, Key::of(&[row.text(1)]), secrets));
+        self.at(index, |tx| tx.put(|store| &mut store.secrets, Key::of(&[row.text(1)]), secrets));
         Ok(())
     }
 }

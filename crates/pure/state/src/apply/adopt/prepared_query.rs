@@ -3,7 +3,11 @@
 use model::{NodeCoordinate, PreparedQuery, shown, tenancy::default_name};
 
 use super::{Adoption, fields, json, keep_creation, row};
-use crate::{keys::query_key, official::Value};
+use crate::{
+    apply::{coordinates, prepared_query},
+    keys::query_key,
+    official::Value,
+};
 
 impl Adoption<'_> {
     /// What was in force goes on, even if it could not be written now.
@@ -16,7 +20,7 @@ impl Adoption<'_> {
         }
         let key = query_key(&query.partition, &query.id);
         let (create, modify) = (query.create_index, query.modify_index);
-        self.at(modify, |to| to.put_prepared_query(&query));
+        self.at(modify, |tx| prepared_query::put_prepared_query(tx, &query));
         keep_creation(&mut self.store.prepared_queries, &key, create);
         Ok(())
     }
@@ -27,7 +31,7 @@ impl Adoption<'_> {
         let usable = rows.into_iter().filter(|row| row.coord.validate().is_ok());
         let ours = usable.map(|row| NodeCoordinate { partition: default_name(), ..row });
         let last = self.last;
-        self.at(last, |to| ours.for_each(|row| to.put_coordinate(row)));
+        self.at(last, |tx| ours.for_each(|row| coordinates::put_coordinate(tx, row)));
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use model::{
 };
 
 use super::{Adoption, json};
-use crate::official::Value;
+use crate::{apply::virtual_addresses, official::Value};
 
 impl Adoption<'_> {
     pub(super) fn virtual_address(&mut self, record: &Value<'_>) -> Result<(), String> {
@@ -33,7 +33,7 @@ impl Adoption<'_> {
             create_index: index("CreateIndex"),
             modify_index: index("ModifyIndex"),
         };
-        self.at(index("ModifyIndex"), |to| to.keep_virtual_address(row));
+        self.at(index("ModifyIndex"), |tx| virtual_addresses::keep_virtual_address(tx, row));
         Ok(())
     }
 }

@@ -48,7 +48,7 @@ fn restored(node_grace: u64) -> Store {
     let lock = json!({"KvAcquire": {"entry": {"Key": "lock", "Session": "s"}}});
     assert_eq!(apply(&mut old, command(lock)).reply, Reply::Bool(true));
     let Command::Register(own) = register_member("server", "consul", "passing") else { panic!() };
-    assert_eq!(old.replace_servers(own), 2);
+    assert_eq!(restore::replace_servers(&mut old, own), 2);
 
     let mut store = Store::default();
     let bytes = Secret::new(pack_for_log(&old).unwrap().into());
@@ -83,12 +83,15 @@ fn nodes_of_absent_agents_stay_for_a_while_with_all_that_is_on_them() {
     let mut store = restored(NODE_GRACE);
     assert_eq!(nodes(&store), ["One".into(), "outside".into(), "server".into(), Str::from("two")]);
     assert_eq!(awaited(&store), ["One".into(), Str::from("two")]);
-    assert_eq!(store.next_node_end(), Some(124 * HOUR));
+    assert_eq!(crate::awaited_nodes::next_node_end(&store), Some(124 * HOUR));
 
     assert_eq!(at(&mut store, 124 * HOUR - 1, Command::NodesExpire), Reply::Bool(false));
     assert_eq!(awaited(&store).len(), 2);
-    assert!(store.overdue_nodes(124 * HOUR - 1).is_empty());
-    assert_eq!(store.overdue_nodes(124 * HOUR), ["One".into(), Str::from("two")]);
+    assert!(crate::awaited_nodes::overdue_nodes(&store, 124 * HOUR - 1).is_empty());
+    assert_eq!(
+        crate::awaited_nodes::overdue_nodes(&store, 124 * HOUR),
+        ["One".into(), Str::from("two")]
+    );
     assert_eq!(instances(&store, Scope::default(), "web").len(), 1);
     assert!(is_locked(&store));
 
@@ -97,7 +100,7 @@ fn nodes_of_absent_agents_stay_for_a_while_with_all_that_is_on_them() {
     assert!(awaited(&store).is_empty());
     assert!(instances(&store, Scope::default(), "web").is_empty());
     assert!(!is_locked(&store), "its holder went with its node");
-    assert_eq!(store.next_node_end(), None);
+    assert_eq!(crate::awaited_nodes::next_node_end(&store), None);
 }
 
 #[test]
@@ -117,7 +120,7 @@ fn a_node_with_the_name_of_a_server_in_another_partition_is_awaited_too() {
     };
     namesake.scope = Scope::local("team");
     apply(&mut old, Command::Register(namesake));
-    let awaited = old.nodes_of_absent_agents();
+    let awaited = crate::awaited_nodes::nodes_of_absent_agents(&old);
     assert_eq!(awaited, [Key::of(&["team", "", "server"])]);
 }
 
@@ -157,7 +160,7 @@ fn a_node_is_removed_before_its_time_only_if_its_agent_is_awaited() {
 #[test]
 fn without_any_grace_the_nodes_are_overdue_at_once_and_go_some_at_a_time() {
     let mut store = restored(0);
-    assert_eq!(store.next_node_end(), Some(100 * HOUR));
+    assert_eq!(crate::awaited_nodes::next_node_end(&store), Some(100 * HOUR));
     assert_eq!(at(&mut store, 100 * HOUR, Command::NodesExpire), Reply::Bool(false));
     assert_eq!(nodes(&store), ["outside".into(), Str::from("server")]);
 

@@ -1,6 +1,7 @@
 //! A write of a config entry looks only at entries that can lead to it, and chains are bounded.
 
 use model::{
+    Timestamp,
     config_entry::Entries,
     mesh::{
         config_graph::{Links, settle},
@@ -116,12 +117,12 @@ fn a_stored_chain_above_the_limit_loads_and_is_named_in_a_warning() {
     old.write_snapshot_to(&mut bytes).unwrap();
     let mut store = Store::read_snapshot(&bytes).unwrap();
     assert_eq!(store.config.entries("service-router"), old.config.entries("service-router"));
-    let [warning] = &store.chain_warnings()[..] else { panic!("not one warning") };
+    let [warning] = &crate::chain_warnings(&store)[..] else { panic!("not one warning") };
     assert!(warning.starts_with("the config entries of the service \"web\" are kept"), "{warning}");
     assert!(warning.contains("more than 10000 failover targets"), "{warning}");
     apply(&mut store, Command::RaiseApplyVersion { version: APPLY_VERSION });
     assert_eq!(delete(&mut store, "service-router", "web"), Reply::Bool(true));
-    assert_eq!(store.chain_warnings(), [""; 0]);
+    assert_eq!(crate::chain_warnings(&store), [""; 0]);
 }
 
 /// Writes `count` splitters whose chains have 9,000 nested splits each, and all lead to `shared`.

@@ -38,16 +38,16 @@ fn a_deleted_peering_is_remembered_until_the_other_side_knows() {
         assert!(store.peering_with_id(id).is_none());
     }
     // An acceptor only answers; a dialer has all that it needs to dial.
-    assert_eq!(store.farewell("id-1").unwrap().secret, None);
-    let farewell = store.farewell("id-2").unwrap();
+    assert_eq!(farewell::get(&store, "id-1").unwrap().secret, None);
+    let farewell = farewell::get(&store, "id-2").unwrap();
     assert!(farewell.secret.as_ref().unwrap().matches(&secret("stream")));
     assert_eq!(farewell.row.dial_addresses(), ["192.0.2.1:8503".into()]);
     assert_eq!(farewell.row.peering.peer_ca_pems, ["PEM\n"]);
     let snapshot = Store::read_snapshot(&store.write_snapshot().unwrap()).unwrap();
-    assert_eq!(snapshot.farewells().count(), 2);
+    assert_eq!(farewell::all(&snapshot).count(), 2);
 
     apply(&mut store, Command::PeeringTerminate { id: "id-2".into(), epoch: None });
-    assert!(store.farewell("id-2").is_none() && store.farewell("id-1").is_some());
+    assert!(farewell::get(&store, "id-2").is_none() && farewell::get(&store, "id-1").is_some());
 }
 
 #[test]
@@ -62,9 +62,9 @@ fn deletions_are_remembered_for_thirty_days_and_so_many_at_most() {
         store.apply(index, &Envelope { now: deleted_at + days * DAY, ..envelope(index, command) });
     };
     wait(&mut store, 29);
-    assert!(store.farewell("id-1").is_some() && store.has_peerings());
+    assert!(farewell::get(&store, "id-1").is_some() && store.has_peerings());
     wait(&mut store, 30);
-    assert!(store.farewell("id-1").is_none());
+    assert!(farewell::get(&store, "id-1").is_none());
 
     for number in 0..1_100 {
         let id = format!("gamma-{number}");
@@ -73,7 +73,9 @@ fn deletions_are_remembered_for_thirty_days_and_so_many_at_most() {
         finish(&mut store, &id);
     }
     assert_eq!(store.farewells.rows.len(), 1_024);
-    assert!(store.farewell("gamma-0").is_none() && store.farewell("gamma-1099").is_some());
+    assert!(
+        farewell::get(&store, "gamma-0").is_none() && farewell::get(&store, "gamma-1099").is_some()
+    );
 }
 
 /// What the peer was to hear would end the new peering.
@@ -84,9 +86,9 @@ fn who_dials_the_same_peering_again_has_no_end_to_tell() {
     delete(&mut store, "gamma");
     finish(&mut store, "id-2");
     apply(&mut store, dialer("gamma", "id-3", "elsewhere"));
-    assert!(store.farewell("id-2").is_some());
+    assert!(farewell::get(&store, "id-2").is_some());
     apply(&mut store, dialer("delta", "id-4", "far"));
-    assert!(store.farewell("id-2").is_none());
+    assert!(farewell::get(&store, "id-2").is_none());
 }
 
 #[test]
@@ -118,9 +120,12 @@ fn a_terminated_peering_keeps_no_certificates() {
     apply(&mut store, dialer("beta", "id-1", "far"));
     apply(&mut store, Command::PeeringTerminate { id: "id-1".into(), epoch: None });
     let row = |store: &Store| store.peering_with_id("id-1").unwrap();
-    assert!(store.needs_cleanup(&row(&store)));
+    assert!(peering::needs_cleanup(&store, &row(&store)));
     finish(&mut store, "id-1");
-    assert!(row(&store).peering.peer_ca_pems.is_empty() && !store.needs_cleanup(&row(&store)));
+    assert!(
+        row(&store).peering.peer_ca_pems.is_empty()
+            && !peering::needs_cleanup(&store, &row(&store))
+    );
 }
 
 /// Servers of the release before must come to the same store.
@@ -132,5 +137,5 @@ fn before_all_servers_know_better_a_terminated_peering_is_in_the_way() {
     let refused = Reply::Refused(Refusal::Terminated("beta".into()));
     assert_eq!(generate(&mut store, "beta", "id-2", "t"), refused);
     delete(&mut store, "beta");
-    assert_eq!(store.farewells().count(), 0);
+    assert_eq!(farewell::all(&store).count(), 0);
 }

@@ -4,7 +4,11 @@
 use model::{QualifiedName, catalog::Deregistration};
 
 use super::*;
-use crate::{Touched, exports::Affected, table::visits};
+use crate::{
+    Touched,
+    exports::Affected,
+    table::{Table, visits},
+};
 
 /// Many instances, all of them well.
 fn filled(count: usize) -> Store {

@@ -7,7 +7,7 @@ use model::{
 };
 
 use super::*;
-use crate::{APPLY_VERSION, TableId};
+use crate::{APPLY_VERSION, TableId, table::Table};
 
 const ID: &str = "ab12cd34-2222-3333-4444-555555555555";
 const OTHER_ID: &str = "ab99cd34-2222-3333-4444-555555555555";
@@ -108,7 +108,7 @@ fn duplicates_from_an_old_log_stay_and_are_reported() {
     apply(&mut store, with_id("b", ID));
     apply(&mut store, Command::RaiseApplyVersion { version: APPLY_VERSION });
     apply(&mut store, with_id("b", ID));
-    let duplicates: Vec<_> = store.duplicate_node_ids().into_values().collect();
+    let duplicates: Vec<_> = crate::node_ids::duplicate_node_ids(&store).into_values().collect();
     assert_eq!(duplicates, [["a".into(), "b".into()]]);
     apply(&mut store, with_id("c", ID));
     assert_eq!(names(&store), ["c"]);

@@ -165,11 +165,11 @@ fn a_deleted_namespace_takes_its_rows_along_and_no_others() {
     apply(&mut store, Command::NamespaceDelete { tenancy: gone.clone() });
     let reply = apply(&mut store, kv_put_in(&gone, "k", "late")).reply;
     assert!(matches!(reply, Reply::Refused(Refusal::TenancyDeleting { .. })), "{reply:?}");
-    assert_eq!(store.marked_namespaces(), std::slice::from_ref(&gone));
+    assert_eq!(tenancy::marked_namespaces(&store), std::slice::from_ref(&gone));
     let cleanup =
         || Command::TenancyCleanup { partition: "team".into(), namespace: Some("dev".into()) };
     while apply(&mut store, cleanup()).reply == Reply::Bool(true) {}
-    assert!(!store.has_namespace(&gone) && store.marked_namespaces().is_empty());
+    assert!(!store.has_namespace(&gone) && tenancy::marked_namespaces(&store).is_empty());
     assert!(ids(&store, "team", "dev").is_empty() && value(&store, &gone).is_none());
     for (partition, namespace) in &PLACES[..3] {
         assert_eq!(ids(&store, partition, namespace).len(), 1, "{partition}/{namespace}");

@@ -10,144 +10,148 @@ use model::{
 use super::Done;
 use crate::{
     Refusal, Store,
-    apply::{Transaction, cas_holds},
+    apply::{
+        catalog,
+        transaction::{Transaction, cas_holds},
+    },
     apply_version::NODE_RENAMES,
     keys::{check_key, node_id_prefix, node_key, node_of_id_index, scope_prefix, service_key},
 };
 
-impl Transaction<'_> {
-    pub(super) fn txn_node(&mut self, verb: CatalogVerb, node: &Node) -> Done {
-        let scope = Scope::local(&node.partition);
-        let name = &node.node;
-        let stored = match verb {
-            CatalogVerb::Get => self.store.find_node(&scope, node),
-            _ => self.store.nodes.get(&node_key(&scope, name)),
-        };
-        let stored = stored.cloned();
-        let stale = |deed: &str| format!("failed to {deed} node {name:?}, index is stale");
-        match verb {
-            CatalogVerb::Get => {
-                let found = stored.ok_or_else(|| format!("node {name:?} doesn't exist"))?;
-                return Ok(vec![TxnResult::Node(found)]);
-            }
-            CatalogVerb::Cas if !holds(node.modify_index, stored.as_deref()) => {
-                return Err(stale("set"));
-            }
-            CatalogVerb::Set | CatalogVerb::Cas => self.set_node(&scope, node)?,
-            CatalogVerb::DeleteCas if !is_at(node.modify_index, stored.as_deref()) => {
-                return Err(stale("delete"));
-            }
-            CatalogVerb::Delete | CatalogVerb::DeleteCas => {
-                self.remove_node(&scope, name);
-                return Ok(Vec::new());
-            }
+pub(super) fn apply_node(tx: &mut Transaction<'_>, verb: CatalogVerb, node: &Node) -> Done {
+    let scope = Scope::local(&node.partition);
+    let name = &node.node;
+    let stored = match verb {
+        CatalogVerb::Get => find_node(tx.store, &scope, node),
+        _ => tx.store.nodes.get(&node_key(&scope, name)),
+    };
+    let stored = stored.cloned();
+    let stale = |deed: &str| format!("failed to {deed} node {name:?}, index is stale");
+    match verb {
+        CatalogVerb::Get => {
+            let found = stored.ok_or_else(|| format!("node {name:?} doesn't exist"))?;
+            return Ok(vec![TxnResult::Node(found)]);
         }
-        let written = self.store.nodes.get(&node_key(&scope, name));
-        Ok(written.cloned().map(TxnResult::Node).into_iter().collect())
-    }
-
-    fn set_node(&mut self, scope: &Scope, node: &Node) -> Result<(), String> {
-        let mut registration = Registration {
-            scope: scope.clone(),
-            node: node.clone(),
-            // In a transaction, a node need not have an address.
-            skip_node_update: true,
-            service: None,
-            checks: Vec::new(),
-        };
-        registration.normalise().map_err(|error| error.to_string())?;
-        let refused = |refusal: Refusal| refusal.to_string();
-        self.require_partition(&scope.partition).map_err(refused)?;
-        self.refuse_taken_name(scope, &registration.node).map_err(refused)?;
-        self.put_or_rename_node(scope, registration.node);
-        Ok(())
-    }
-
-    pub(super) fn txn_service(
-        &mut self,
-        verb: CatalogVerb,
-        node: &Str,
-        service: &NodeService,
-    ) -> Done {
-        let scope = Scope::local(&service.partition);
-        let id = service.kept_id();
-        let key = service_key(&scope, node, &service.namespace, id);
-        let stored = self.store.services.get(&key).cloned();
-        let stale = |deed: &str| {
-            format!("failed to {deed} service {id:?} on node {node:?}, index is stale")
-        };
-        match verb {
-            CatalogVerb::Get => {
-                let missing = || format!("service {id:?} on node {node:?} doesn't exist");
-                return Ok(vec![TxnResult::Service(stored.ok_or_else(missing)?)]);
-            }
-            CatalogVerb::Cas if !holds(service.modify_index, stored.as_deref()) => {
-                return Err(stale("set"));
-            }
-            CatalogVerb::Set | CatalogVerb::Cas => {
-                self.register_on(&scope, node, Some(service.clone()), Vec::new())?;
-            }
-            CatalogVerb::DeleteCas if !is_at(service.modify_index, stored.as_deref()) => {
-                return Err(stale("delete"));
-            }
-            CatalogVerb::Delete | CatalogVerb::DeleteCas => {
-                self.remove_service(&scope, node, &service.namespace, id);
-                return Ok(Vec::new());
-            }
+        CatalogVerb::Cas if !holds(node.modify_index, stored.as_deref()) => {
+            return Err(stale("set"));
         }
-        let written = self.store.services.get(&key);
-        Ok(written.cloned().map(TxnResult::Service).into_iter().collect())
-    }
-
-    pub(super) fn txn_check(&mut self, verb: CatalogVerb, check: &HealthCheck) -> Done {
-        let scope = Scope::local(&check.partition);
-        let (node, id) = (&check.node, check.kept_id());
-        let key = check_key(&scope, node, &check.namespace, id);
-        let stored = self.store.checks.get(&key).cloned();
-        let stale =
-            |deed: &str| format!("failed to {deed} check {id:?} on node {node:?}, index is stale");
-        match verb {
-            CatalogVerb::Get => {
-                let missing = || format!("check {id:?} on node {node:?} doesn't exist");
-                return Ok(vec![TxnResult::Check(stored.ok_or_else(missing)?)]);
-            }
-            CatalogVerb::Cas if !holds(check.modify_index, stored.as_deref()) => {
-                return Err(stale("set"));
-            }
-            CatalogVerb::Set | CatalogVerb::Cas => {
-                self.register_on(&scope, node, None, vec![check.clone()])?;
-            }
-            CatalogVerb::DeleteCas if !is_at(check.modify_index, stored.as_deref()) => {
-                return Err(stale("delete"));
-            }
-            CatalogVerb::Delete | CatalogVerb::DeleteCas => {
-                self.remove_check(&scope, node, &key);
-                return Ok(Vec::new());
-            }
+        CatalogVerb::Set | CatalogVerb::Cas => set_node(tx, &scope, node)?,
+        CatalogVerb::DeleteCas if !is_at(node.modify_index, stored.as_deref()) => {
+            return Err(stale("delete"));
         }
-        let written = self.store.checks.get(&key);
-        Ok(written.cloned().map(TxnResult::Check).into_iter().collect())
+        CatalogVerb::Delete | CatalogVerb::DeleteCas => {
+            catalog::remove_node(tx, &scope, name);
+            return Ok(Vec::new());
+        }
     }
+    let written = tx.store.nodes.get(&node_key(&scope, name));
+    Ok(written.cloned().map(TxnResult::Node).into_iter().collect())
+}
 
-    /// Registers something on a node that has to be there already.
-    fn register_on(
-        &mut self,
-        scope: &Scope,
-        node: &Str,
-        service: Option<NodeService>,
-        checks: Vec<HealthCheck>,
-    ) -> Result<(), String> {
-        let stored = self.store.nodes.get(&node_key(scope, node));
-        let node = stored.ok_or_else(|| Refusal::MissingNode.to_string())?;
-        let registration = Registration {
-            scope: scope.clone(),
-            node: Node::clone(node),
-            skip_node_update: true,
-            service,
-            checks,
-        };
-        self.register(registration).map(drop).map_err(|refusal| refusal.to_string())
+fn set_node(tx: &mut Transaction<'_>, scope: &Scope, node: &Node) -> Result<(), String> {
+    let mut registration = Registration {
+        scope: scope.clone(),
+        node: node.clone(),
+        // In a transaction, a node need not have an address.
+        skip_node_update: true,
+        service: None,
+        checks: Vec::new(),
+    };
+    registration.normalise().map_err(|error| error.to_string())?;
+    let refused = |refusal: Refusal| refusal.to_string();
+    tx.store.require_partition(&scope.partition).map_err(refused)?;
+    catalog::refuse_taken_name(tx.store, scope, &registration.node).map_err(refused)?;
+    catalog::put_or_rename_node(tx, scope, registration.node);
+    Ok(())
+}
+
+pub(super) fn apply_service(
+    tx: &mut Transaction<'_>,
+    verb: CatalogVerb,
+    node: &Str,
+    service: &NodeService,
+) -> Done {
+    let scope = Scope::local(&service.partition);
+    let id = service.kept_id();
+    let key = service_key(&scope, node, &service.namespace, id);
+    let stored = tx.store.services.get(&key).cloned();
+    let stale =
+        |deed: &str| format!("failed to {deed} service {id:?} on node {node:?}, index is stale");
+    match verb {
+        CatalogVerb::Get => {
+            let missing = || format!("service {id:?} on node {node:?} doesn't exist");
+            return Ok(vec![TxnResult::Service(stored.ok_or_else(missing)?)]);
+        }
+        CatalogVerb::Cas if !holds(service.modify_index, stored.as_deref()) => {
+            return Err(stale("set"));
+        }
+        CatalogVerb::Set | CatalogVerb::Cas => {
+            register_on(tx, &scope, node, Some(service.clone()), Vec::new())?;
+        }
+        CatalogVerb::DeleteCas if !is_at(service.modify_index, stored.as_deref()) => {
+            return Err(stale("delete"));
+        }
+        CatalogVerb::Delete | CatalogVerb::DeleteCas => {
+            catalog::remove_service(tx, &scope, node, &service.namespace, id);
+            return Ok(Vec::new());
+        }
     }
+    let written = tx.store.services.get(&key);
+    Ok(written.cloned().map(TxnResult::Service).into_iter().collect())
+}
+
+pub(super) fn apply_check(
+    tx: &mut Transaction<'_>,
+    verb: CatalogVerb,
+    check: &HealthCheck,
+) -> Done {
+    let scope = Scope::local(&check.partition);
+    let (node, id) = (&check.node, check.kept_id());
+    let key = check_key(&scope, node, &check.namespace, id);
+    let stored = tx.store.checks.get(&key).cloned();
+    let stale =
+        |deed: &str| format!("failed to {deed} check {id:?} on node {node:?}, index is stale");
+    match verb {
+        CatalogVerb::Get => {
+            let missing = || format!("check {id:?} on node {node:?} doesn't exist");
+            return Ok(vec![TxnResult::Check(stored.ok_or_else(missing)?)]);
+        }
+        CatalogVerb::Cas if !holds(check.modify_index, stored.as_deref()) => {
+            return Err(stale("set"));
+        }
+        CatalogVerb::Set | CatalogVerb::Cas => {
+            register_on(tx, &scope, node, None, vec![check.clone()])?;
+        }
+        CatalogVerb::DeleteCas if !is_at(check.modify_index, stored.as_deref()) => {
+            return Err(stale("delete"));
+        }
+        CatalogVerb::Delete | CatalogVerb::DeleteCas => {
+            catalog::remove_check(tx, &scope, node, &key);
+            return Ok(Vec::new());
+        }
+    }
+    let written = tx.store.checks.get(&key);
+    Ok(written.cloned().map(TxnResult::Check).into_iter().collect())
+}
+
+/// Registers something on a node that has to be there already.
+fn register_on(
+    tx: &mut Transaction<'_>,
+    scope: &Scope,
+    node: &Str,
+    service: Option<NodeService>,
+    checks: Vec<HealthCheck>,
+) -> Result<(), String> {
+    let stored = tx.store.nodes.get(&node_key(scope, node));
+    let node = stored.ok_or_else(|| Refusal::MissingNode.to_string())?;
+    let registration = Registration {
+        scope: scope.clone(),
+        node: Node::clone(node),
+        skip_node_update: true,
+        service,
+        checks,
+    };
+    catalog::register(tx, registration).map(drop).map_err(|refusal| refusal.to_string())
 }
 
 /// Whether a row may be written that is expected to have this index; 0 for "not there".
@@ -160,21 +164,23 @@ fn is_at<R: Indexed>(index: u64, stored: Option<&R>) -> bool {
     stored.is_some_and(|row| row.indexes().1 == index)
 }
 
-impl Store {
-    /// The node with the id of `wanted`, or without one that of its name.
-    pub(crate) fn find_node(&self, scope: &Scope, wanted: &Node) -> Option<&Arc<Node>> {
-        let of_name = self.nodes.get(&node_key(scope, &wanted.node));
-        if self.apply_version < NODE_RENAMES && !wanted.id.is_empty() {
-            // Older log entries compared IDs exactly, and must replay as they were applied.
-            let all = scope_prefix(scope);
-            let rows = self.nodes.range(&all).map(|(_, row)| &row.value);
-            return of_name.into_iter().chain(rows).find(|node| node.id == wanted.id);
-        }
-        let has_id = |node: &Arc<Node>| node.id.eq_ignore_ascii_case(&wanted.id);
-        if wanted.id.is_empty() || of_name.is_some_and(has_id) {
-            return of_name;
-        }
-        let (first, _) = self.nodes_by_id.range(&node_id_prefix(scope, &wanted.id)).next()?;
-        self.nodes.get(&node_of_id_index(first)?).filter(|node| has_id(node))
+/// The node with the id of `wanted`, or without one that of its name.
+pub(crate) fn find_node<'s>(
+    store: &'s Store,
+    scope: &Scope,
+    wanted: &Node,
+) -> Option<&'s Arc<Node>> {
+    let of_name = store.nodes.get(&node_key(scope, &wanted.node));
+    if store.apply_version < NODE_RENAMES && !wanted.id.is_empty() {
+        // Older log entries compared IDs exactly, and must replay as they were applied.
+        let all = scope_prefix(scope);
+        let rows = store.nodes.range(&all).map(|(_, row)| &row.value);
+        return of_name.into_iter().chain(rows).find(|node| node.id == wanted.id);
     }
+    let has_id = |node: &Arc<Node>| node.id.eq_ignore_ascii_case(&wanted.id);
+    if wanted.id.is_empty() || of_name.is_some_and(has_id) {
+        return of_name;
+    }
+    let (first, _) = store.nodes_by_id.range(&node_id_prefix(scope, &wanted.id)).next()?;
+    store.nodes.get(&node_of_id_index(first)?).filter(|node| has_id(node))
 }

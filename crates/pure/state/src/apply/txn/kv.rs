@@ -7,76 +7,73 @@ use model::{KvEntry, TxnResult, txn::KvVerb};
 use super::Done;
 use crate::{
     Refusal, Reply,
-    apply::Transaction,
+    apply::{kv, transaction::Transaction},
     keys::{kv_key, kv_prefix},
 };
 
-impl Transaction<'_> {
-    pub(super) fn txn_kv(&mut self, verb: KvVerb, entry: &KvEntry) -> Done {
-        let (tenancy, name) = (entry.tenancy(), &entry.key);
-        let key = kv_key(&tenancy, name);
-        let stored = || self.store.kv.get(&key).cloned();
-        match verb {
-            KvVerb::Get => {
-                let found = stored().ok_or_else(|| format!("key {name:?} doesn't exist"))?;
-                return Ok(vec![TxnResult::Kv(found)]);
-            }
-            KvVerb::GetOrEmpty => {
-                let empty = || Arc::new(KvEntry { value: Vec::new(), ..entry.clone() });
-                return Ok(vec![TxnResult::Kv(stored().unwrap_or_else(empty))]);
-            }
-            KvVerb::GetTree => {
-                let tree = kv_prefix(&tenancy, name);
-                let rows = self.store.kv.range(&tree);
-                return Ok(rows.map(|(_, row)| TxnResult::Kv(row.value.clone())).collect());
-            }
-            KvVerb::CheckNotExists if stored().is_some() => {
-                return Err(format!("key {name:?} exists"));
-            }
-            KvVerb::CheckNotExists => return Ok(Vec::new()),
-            KvVerb::CheckIndex => check_index(entry, stored().as_deref())?,
-            KvVerb::CheckSession => check_session(entry, stored().as_deref())?,
-            KvVerb::Lock if self.is_delayed(&key) => {
-                return Err(format!("failed to lock key {name:?} due to lock delay"));
-            }
-            KvVerb::Set
-            | KvVerb::Cas
-            | KvVerb::Lock
-            | KvVerb::Unlock
-            | KvVerb::Delete
-            | KvVerb::DeleteTree
-            | KvVerb::DeleteCas => self.write(verb, entry)?,
+pub(super) fn apply(tx: &mut Transaction<'_>, verb: KvVerb, entry: &KvEntry) -> Done {
+    let (tenancy, name) = (entry.tenancy(), &entry.key);
+    let key = kv_key(&tenancy, name);
+    let stored = || tx.store.kv.get(&key).cloned();
+    match verb {
+        KvVerb::Get => {
+            let found = stored().ok_or_else(|| format!("key {name:?} doesn't exist"))?;
+            return Ok(vec![TxnResult::Kv(found)]);
         }
-        // Without the value: who wrote it knows it, and who checks did not ask for it.
-        let left = self.store.kv.get(&key);
-        let plain = left.map(|row| KvEntry { value: Vec::new(), ..KvEntry::clone(row) });
-        Ok(plain.map(|row| TxnResult::Kv(Arc::new(row))).into_iter().collect())
+        KvVerb::GetOrEmpty => {
+            let empty = || Arc::new(KvEntry { value: Vec::new(), ..entry.clone() });
+            return Ok(vec![TxnResult::Kv(stored().unwrap_or_else(empty))]);
+        }
+        KvVerb::GetTree => {
+            let tree = kv_prefix(&tenancy, name);
+            let rows = tx.store.kv.range(&tree);
+            return Ok(rows.map(|(_, row)| TxnResult::Kv(row.value.clone())).collect());
+        }
+        KvVerb::CheckNotExists if stored().is_some() => {
+            return Err(format!("key {name:?} exists"));
+        }
+        KvVerb::CheckNotExists => return Ok(Vec::new()),
+        KvVerb::CheckIndex => check_index(entry, stored().as_deref())?,
+        KvVerb::CheckSession => check_session(entry, stored().as_deref())?,
+        KvVerb::Lock if kv::is_delayed(tx.store, &key) => {
+            return Err(format!("failed to lock key {name:?} due to lock delay"));
+        }
+        KvVerb::Set
+        | KvVerb::Cas
+        | KvVerb::Lock
+        | KvVerb::Unlock
+        | KvVerb::Delete
+        | KvVerb::DeleteTree
+        | KvVerb::DeleteCas => write(tx, verb, entry)?,
     }
+    // Without the value: who wrote it knows it, and who checks did not ask for it.
+    let left = tx.store.kv.get(&key);
+    let plain = left.map(|row| KvEntry { value: Vec::new(), ..KvEntry::clone(row) });
+    Ok(plain.map(|row| TxnResult::Kv(Arc::new(row))).into_iter().collect())
+}
 
-    fn write(&mut self, verb: KvVerb, entry: &KvEntry) -> Result<(), String> {
-        let (tenancy, name, index) = (entry.tenancy(), &entry.key, entry.modify_index);
-        let (reply, problem) = match verb {
-            KvVerb::Cas => (self.kv_put(entry, Some(index)), "set key {}, index is stale"),
-            KvVerb::Lock => (self.kv_acquire(entry), "lock key {}, lock is already held"),
-            KvVerb::Unlock => (
-                self.kv_release(entry),
-                "unlock key {}, lock isn't held, or is held by another session",
-            ),
-            KvVerb::DeleteCas => (
-                self.kv_delete(&tenancy, name, Some(index), false),
-                "delete key {}, index is stale",
-            ),
-            KvVerb::Delete => (self.kv_delete(&tenancy, name, None, false), ""),
-            KvVerb::DeleteTree => (self.kv_delete(&tenancy, name, None, true), ""),
-            _ => (self.kv_put(entry, None), ""),
-        };
-        match reply {
-            Ok(Reply::Bool(false)) => {
-                Err(format!("failed to {}", problem.replace("{}", &format!("{name:?}"))))
-            }
-            Ok(_) => Ok(()),
-            Err(refusal) => Err(Refusal::to_string(&refusal)),
+fn write(tx: &mut Transaction<'_>, verb: KvVerb, entry: &KvEntry) -> Result<(), String> {
+    let (tenancy, name, index) = (entry.tenancy(), &entry.key, entry.modify_index);
+    let (reply, problem) = match verb {
+        KvVerb::Cas => (kv::put(tx, entry, Some(index)), "set key {}, index is stale"),
+        KvVerb::Lock => (kv::acquire(tx, entry), "lock key {}, lock is already held"),
+        KvVerb::Unlock => (
+            kv::release(tx, entry),
+            "unlock key {}, lock isn't held, or is held by another session",
+        ),
+        KvVerb::DeleteCas => {
+            (kv::delete(tx, &tenancy, name, Some(index), false), "delete key {}, index is stale")
         }
+        KvVerb::Delete => (kv::delete(tx, &tenancy, name, None, false), ""),
+        KvVerb::DeleteTree => (kv::delete(tx, &tenancy, name, None, true), ""),
+        _ => (kv::put(tx, entry, None), ""),
+    };
+    match reply {
+        Ok(Reply::Bool(false)) => {
+            Err(format!("failed to {}", problem.replace("{}", &format!("{name:?}"))))
+        }
+        Ok(_) => Ok(()),
+        Err(refusal) => Err(Refusal::to_string(&refusal)),
     }
 }
 

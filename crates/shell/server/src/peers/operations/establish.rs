@@ -90,7 +90,7 @@ fn stored(peerings: &PeeringManager, partition: &Str, name: &Str) -> Option<Arc<
 /// the token.
 fn refuse_name(peerings: &PeeringManager, partition: &Str, name: &Str) -> Result<(), RpcError> {
     let store = peerings.replica.store();
-    let refusal = match store.may_establish(partition, name) {
+    let refusal = match state::peering::may_establish(&store, partition, name) {
         Ok(()) => return Ok(()),
         Err(refusal) => refusal,
     };

@@ -59,7 +59,7 @@ fn policies_keep_the_meaning_that_they_had_in_consul() {
         assert_eq!(may_write(&restored, Resource::Key, key), expected, "{key}");
     }
     assert_named(&restored, &["\"blocks\" was rewritten", "\"nameless\" was rewritten"]);
-    assert_eq!(restored.store.acl_warnings(), [""; 0]);
+    assert_eq!(crate::acl_warnings(&restored.store), [""; 0]);
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn whatever_fails_here_is_named() {
             "the prepared query \"geo-\"",
         ],
     );
-    assert_eq!(restored.store.acl_warnings(), restored.remarks[..3]);
+    assert_eq!(crate::acl_warnings(&restored.store), restored.remarks[..3]);
 }
 
 #[test]

@@ -1,0 +1,82 @@
+//! Writes health check rows and their indexes. Callers invalidate the sessions that depend on a
+//! check, because invalidating a session can in turn write checks.
+
+use std::sync::Arc;
+
+use model::{CheckStatus, HealthCheck, Scope, catalog::SERF_HEALTH, tenancy::default_name};
+
+use super::{
+    later_indexes,
+    transaction::{Transaction, Written},
+};
+use crate::{
+    Key, Refusal,
+    keys::{check_key, instance_check_key, node_key, service_key},
+};
+
+/// Returns the stored check if it changed.
+pub(super) fn write(
+    tx: &mut Transaction<'_>,
+    scope: &Scope,
+    node: &str,
+    mut check: HealthCheck,
+) -> Result<Option<Arc<HealthCheck>>, Refusal> {
+    if check.service_id.is_empty() {
+        // Nodes, and what is checked of them, belong to no namespace.
+        check.namespace = default_name();
+    }
+    if &*check.check_id == SERF_HEALTH && !is_critical(&check) {
+        end_wait(tx, scope, node);
+    }
+    let key = check_key(scope, node, &check.namespace, &check.check_id);
+    if !check.service_id.is_empty() {
+        let service = service_key(scope, node, &check.namespace, &check.service_id);
+        let service = tx.store.services.get(&service).ok_or_else(|| unknown_service(&check))?;
+        check.service_name = service.service.clone();
+        check.service_tags = service.tags.clone();
+    }
+    let written = tx.put_row(|store| &mut store.checks, key, check);
+    let Some(Written { before, now: check }) = written else { return Ok(None) };
+    let instance = instance_check_key(scope, node, &check);
+    if let Some(before) = &before {
+        let old = instance_check_key(scope, node, before);
+        if old != instance {
+            tx.remove(|store| &mut store.checks_by_instance, &old);
+        }
+    }
+    if tx.store.checks_by_instance.get(&instance).is_none() {
+        tx.put(|store| &mut store.checks_by_instance, instance, ());
+    }
+    later_indexes::list_status(tx, scope, node, before.as_deref(), Some(&check));
+    Ok(Some(check))
+}
+
+pub(super) fn delete(
+    tx: &mut Transaction<'_>,
+    scope: &Scope,
+    node: &str,
+    key: &Key,
+) -> Option<Arc<HealthCheck>> {
+    let check = tx.remove(|store| &mut store.checks, key)?;
+    let instance = instance_check_key(scope, node, &check);
+    tx.remove(|store| &mut store.checks_by_instance, &instance);
+    later_indexes::list_status(tx, scope, node, Some(&check), None);
+    if &*check.check_id == SERF_HEALTH {
+        end_wait(tx, scope, node);
+    }
+    Some(check)
+}
+
+/// The node has its agent again, or is without one for good: from now on it is like any other.
+fn end_wait(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
+    tx.remove(|store| &mut store.awaited_nodes, &node_key(scope, node));
+}
+
+/// Whether a check fails, which ends the sessions that depend on it.
+pub(super) fn is_critical(check: &HealthCheck) -> bool {
+    &*check.status == CheckStatus::Critical.as_str()
+}
+
+pub(super) fn unknown_service(check: &HealthCheck) -> Refusal {
+    Refusal::UnknownService { service: check.service_id.clone(), check: check.check_id.clone() }
+}

@@ -1,0 +1,158 @@
+//! Row-level writes, on which the command handlers are built.
+//!
+//! Blocking queries rely on one invariant: a row keeps its create index, and its modify index rises
+//! only when its content changes.
+
+use std::sync::Arc;
+
+use model::{Indexed, Timestamp};
+
+use crate::{Key, Store, Touched, table::Table};
+
+/// Write access to the store while one command is applied. Records the rows it changes, so that
+/// blocking queries can be woken. It has no rollback of its own; see [`Store::apply`].
+pub(super) struct Transaction<'s> {
+    pub(super) store: &'s mut Store,
+    pub(super) touched: Vec<Touched>,
+    /// The leader's wall clock in milliseconds, if it differs from the log time.
+    pub(super) wall_clock: Option<u64>,
+}
+
+impl<'s> Transaction<'s> {
+    pub(super) const fn new(store: &'s mut Store) -> Self {
+        Self { store, touched: Vec::new(), wall_clock: None }
+    }
+
+    /// The index of the command being applied.
+    pub(super) const fn index(&self) -> u64 {
+        self.store.index
+    }
+
+    /// The leader's wall clock. It can go back: durations are measured by `store.now`.
+    pub(super) fn now(&self) -> Timestamp {
+        Timestamp::from_millis(self.wall_clock.unwrap_or(self.store.now))
+    }
+
+    pub(super) fn put<V>(
+        &mut self,
+        table: fn(&mut Store) -> &mut Table<V>,
+        key: Key,
+        value: impl Into<Arc<V>>,
+    ) {
+        let index = self.index();
+        let table = table(self.store);
+        table.put(index, key.clone(), value);
+        self.touched.push(Touched { table: table.id, key });
+    }
+
+    pub(super) fn remove<V>(
+        &mut self,
+        table: fn(&mut Store) -> &mut Table<V>,
+        key: &Key,
+    ) -> Option<Arc<V>> {
+        let index = self.index();
+        let table = table(self.store);
+        let removed = table.remove(index, key)?;
+        self.touched.push(Touched { table: table.id, key: key.clone() });
+        Some(removed)
+    }
+
+    /// Writes a row unless the same is stored; whatever indexes it comes with are ignored. `None`
+    /// if nothing changed.
+    pub(super) fn put_row<V: Indexed>(
+        &mut self,
+        table: fn(&mut Store) -> &mut Table<V>,
+        key: Key,
+        mut row: V,
+    ) -> Option<Written<V>> {
+        let before = table(self.store).get(&key).cloned();
+        if !stamp(&mut row, before.as_deref(), self.index()) {
+            return None;
+        }
+        let now = Arc::new(row);
+        self.put(table, key, now.clone());
+        Some(Written { before, now })
+    }
+}
+
+/// What [`Transaction::put_row`] wrote.
+pub(super) struct Written<V> {
+    pub(super) before: Option<Arc<V>>,
+    pub(super) now: Arc<V>,
+}
+
+/// Gives `row` the indexes that it has when the command at `index` writes it over `stored`. False
+/// if its content stays the same: then there is nothing to write.
+pub(super) fn stamp<V: Indexed>(row: &mut V, stored: Option<&V>, index: u64) -> bool {
+    let Some(stored) = stored else {
+        row.set_indexes(index, index);
+        return true;
+    };
+    let (create, modify) = stored.indexes();
+    row.set_indexes(create, modify);
+    let changes = row != stored;
+    if changes {
+        row.set_indexes(create, index);
+    }
+    changes
+}
+
+/// Whether a check-and-set may go on: `cas` is the expected `ModifyIndex`, 0 for "not there".
+pub(super) fn cas_holds(cas: Option<u64>, stored: Option<u64>) -> bool {
+    cas.is_none_or(|expected| expected == stored.unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use model::Partition;
+
+    use super::*;
+
+    fn partition(description: &str) -> Partition {
+        Partition { description: description.into(), ..Partition::builtin() }
+    }
+
+    /// Writes a partition by the command at `index`: the indexes of the stored row, and whether
+    /// readers wake.
+    fn put(store: &mut Store, index: u64, description: &str) -> ((u64, u64), bool) {
+        store.index = index;
+        let key = Key::of(&["p"]);
+        let mut transaction = Transaction::new(store);
+        let table: fn(&mut Store) -> &mut Table<Partition> = |store| &mut store.partitions;
+        let written = transaction.put_row(table, key.clone(), partition(description)).is_some();
+        assert_eq!(written, !transaction.touched.is_empty());
+        let row = store.partitions.get(&key).unwrap();
+        assert_eq!(*row.description, *description);
+        assert_eq!(store.partitions.index_of(&key), row.modify_index);
+        (row.indexes(), written)
+    }
+
+    #[test]
+    fn a_new_row_has_the_index_of_its_command() {
+        assert_eq!(put(&mut Store::default(), 5, "a"), ((5, 5), true));
+    }
+
+    #[test]
+    fn a_change_keeps_the_first_index_and_raises_the_second() {
+        let mut store = Store::default();
+        put(&mut store, 5, "a");
+        assert_eq!(put(&mut store, 7, "b"), ((5, 7), true));
+        assert_eq!(put(&mut store, 9, "a"), ((5, 9), true));
+    }
+
+    #[test]
+    fn the_same_content_changes_no_index_and_wakes_nobody() {
+        let mut store = Store::default();
+        put(&mut store, 5, "a");
+        put(&mut store, 7, "b");
+        assert_eq!(put(&mut store, 9, "b"), ((5, 7), false));
+    }
+
+    #[test]
+    fn a_row_that_was_deleted_is_new_again() {
+        let mut store = Store::default();
+        put(&mut store, 5, "a");
+        store.partitions.remove(6, &Key::of(&["p"]));
+        assert_eq!(put(&mut store, 7, "a"), ((7, 7), true));
+    }
+}
