@@ -429,7 +429,7 @@ fn what_a_clean_up_that_was_overtaken_removed_counts_no_more() {
     }
     apply(&mut store, Command::PeeringTerminate { id: "id-1".into(), epoch: None });
     let needs_cleanup =
-        |store: &Store| peering::needs_cleanup(&store, &store.peering_with_id("id-1").unwrap());
+        |store: &Store| peering::needs_cleanup(store, &store.peering_with_id("id-1").unwrap());
     let cleanup = || Command::PeeringCleanup { id: "id-1".into() };
     assert!(needs_cleanup(&store));
     assert_eq!(apply(&mut store, cleanup()).reply, Reply::Bool(true), "there is more to do");
