@@ -246,7 +246,7 @@ async fn a_restore_is_finished_after_its_client_has_left() {
     // The next restore can begin once that one has ended.
     drop(client.begin_restore(&Caller::Server).await.unwrap());
     assert!(
-        server.store().restored_at() > 0 && !state::restore::is_being_restored(&server.store(),)
+        server.store().restored_at() > 0 && !state::restore::is_being_restored(&server.store())
     );
     server.shutdown().await;
 }
