@@ -126,10 +126,10 @@ impl Reader<'_> {
         let mut tried = None;
         for place in places {
             failovers += usize::from(!place.is_first);
-            let mut nodes = self.instances_at(&place, &query.service, wanted.connect);
+            let mut nodes = instances_at(self, &place, &query.service, wanted.connect);
             Sequence::new(wanted.seed).shuffle(&mut nodes);
             if place.scope.is_local() {
-                self.bring_near(&mut nodes, &place.scope, &query.service.near, wanted);
+                bring_near(self, &mut nodes, &place.scope, &query.service.near, wanted);
             }
             if wanted.limit > 0 {
                 nodes.truncate(wanted.limit);
@@ -145,56 +145,56 @@ impl Reader<'_> {
         let (service, ttl) = (query.service.service.clone(), query.dns.ttl.clone());
         Ok(Executed { service, namespace, nodes, ttl, scope, failovers })
     }
+}
 
-    fn instances_at(
-        &self,
-        place: &Place,
-        wanted: &WantedService,
-        connect: bool,
-    ) -> Vec<CheckServiceNode> {
-        let query = ServiceQuery {
-            scope: place.scope.clone(),
-            namespace: place.namespace.clone(),
-            name: wanted.service.clone(),
-            connect: connect || wanted.connect,
-            tags: Vec::new(),
-        };
-        let mut instances = self.query(&query);
-        instances.retain(|instance| is_wanted(instance, wanted));
-        instances
-    }
+fn instances_at(
+    reader: &Reader<'_>,
+    place: &Place,
+    wanted: &WantedService,
+    connect: bool,
+) -> Vec<CheckServiceNode> {
+    let query = ServiceQuery {
+        scope: place.scope.clone(),
+        namespace: place.namespace.clone(),
+        name: wanted.service.clone(),
+        connect: connect || wanted.connect,
+        tags: Vec::new(),
+    };
+    let mut instances = reader.query(&query);
+    instances.retain(|instance| is_wanted(instance, wanted));
+    instances
+}
 
-    /// Puts the instances first that are nearest to a node, and of these the ones on it.
-    fn bring_near(
-        &self,
-        nodes: &mut [CheckServiceNode],
-        scope: &Scope,
-        own: &Str,
-        wanted: &Execution,
-    ) {
-        let near = if wanted.near.is_empty() { own } else { &wanted.near };
-        let near = match &**near {
-            NEAR_AGENT => Some(wanted.agent.clone()),
-            NEAR_ADDRESS => wanted.address.and_then(|address| self.node_at(scope, address)),
-            "" => None,
-            _ => Some(near.clone()),
-        };
-        let Some(near) = near.filter(|_| nodes.len() > 1) else { return };
-        let named = nodes.iter().map(|instance| &*instance.node.node);
-        let concerned: BTreeSet<String> = named.chain([&*near]).map(str::to_lowercase).collect();
-        let known =
-            concerned.iter().flat_map(|node| self.coordinates_of_node(&scope.partition, node));
-        if let Some(distances) = Distances::new(&near, &known.collect::<Vec<_>>()) {
-            distances.sort(nodes, |instance| &instance.node.node);
-        }
-        nodes.sort_by_key(|instance| instance.node.node.to_lowercase() != near.to_lowercase());
+/// Puts the instances first that are nearest to a node, and of these the ones on it.
+fn bring_near(
+    reader: &Reader<'_>,
+    nodes: &mut [CheckServiceNode],
+    scope: &Scope,
+    own: &Str,
+    wanted: &Execution,
+) {
+    let near = if wanted.near.is_empty() { own } else { &wanted.near };
+    let near = match &**near {
+        NEAR_AGENT => Some(wanted.agent.clone()),
+        NEAR_ADDRESS => wanted.address.and_then(|address| node_at(reader, scope, address)),
+        "" => None,
+        _ => Some(near.clone()),
+    };
+    let Some(near) = near.filter(|_| nodes.len() > 1) else { return };
+    let named = nodes.iter().map(|instance| &*instance.node.node);
+    let concerned: BTreeSet<String> = named.chain([&*near]).map(str::to_lowercase).collect();
+    let known =
+        concerned.iter().flat_map(|node| reader.coordinates_of_node(&scope.partition, node));
+    if let Some(distances) = Distances::new(&near, &known.collect::<Vec<_>>()) {
+        distances.sort(nodes, |instance| &instance.node.node);
     }
+    nodes.sort_by_key(|instance| instance.node.node.to_lowercase() != near.to_lowercase());
+}
 
-    fn node_at(&self, scope: &Scope, address: IpAddr) -> Option<Str> {
-        let nodes = self.query_unfiltered(&NodeList { scope: scope.clone() });
-        let has_it = |text: &str| text.parse() == Ok(address.to_canonical());
-        nodes.iter().find(|node| has_it(&node.address)).map(|node| node.node.clone())
-    }
+fn node_at(reader: &Reader<'_>, scope: &Scope, address: IpAddr) -> Option<Str> {
+    let nodes = reader.query_unfiltered(&NodeList { scope: scope.clone() });
+    let has_it = |text: &str| text.parse() == Ok(address.to_canonical());
+    nodes.iter().find(|node| has_it(&node.address)).map(|node| node.node.clone())
 }
 
 /// Where to look, in the order of the query. Other datacenters are left out: none can be reached

@@ -92,7 +92,7 @@ impl Reader<'_> {
     /// whether or not it has instances; `*` stands for all typical services that have any. `consul`
     /// is never among them.
     pub fn exports_to(&self, partition: &str, peer: &str) -> Vec<QualifiedName> {
-        self.collect_exports(partition, peer, |service| self.names_meant(partition, service))
+        collect_exports(self, partition, peer, |service| names_meant(self, partition, service))
     }
 
     /// Those of [`Self::exports_to`] that are among `wanted`, which are in lower case. The other
@@ -104,40 +104,20 @@ impl Reader<'_> {
         wanted: &BTreeSet<QualifiedName>,
     ) -> Vec<QualifiedName> {
         let texts: BTreeSet<&str> = wanted.iter().map(|service| &*service.name).collect();
-        self.collect_exports(partition, peer, |service| match &*service.name {
+        collect_exports(self, partition, peer, |service| match &*service.name {
             "*" => wanted
                 .iter()
                 .filter(|name| [ALL_NAMESPACES, &name.namespace].contains(&&*service.namespace))
-                .filter_map(|name| self.typical_service(partition, name))
+                .filter_map(|name| typical_service(self, partition, name))
                 .collect(),
             name => {
                 let is_wanted = texts.get(&*fold(name)).is_some_and(|name| {
                     let namespace = service.namespace.to_lowercase().into();
                     wanted.contains(&QualifiedName { namespace, name: (*name).into() })
                 });
-                if is_wanted { self.names_meant(partition, service) } else { Vec::new() }
+                if is_wanted { names_meant(self, partition, service) } else { Vec::new() }
             }
         })
-    }
-
-    /// What `names_of` finds for the elements of the entry that name `peer`: sorted, each once.
-    fn collect_exports(
-        &self,
-        partition: &str,
-        peer: &str,
-        names_of: impl FnMut(&ExportedService) -> Vec<QualifiedName>,
-    ) -> Vec<QualifiedName> {
-        // Byte for byte, as official builds do, though peerings are looked up without regard to
-        // case (peering/T-21).
-        let is_for_peer = |service: &&ExportedService| {
-            service.consumers.iter().any(|consumer| &*consumer.peer == peer)
-        };
-        let entry = self.exported_services_entry(partition);
-        let mut names: Vec<QualifiedName> =
-            elements(entry.as_deref()).iter().filter(is_for_peer).flat_map(names_of).collect();
-        names.sort();
-        names.dedup();
-        names
     }
 
     /// The instances of an exported service that a peer sees: typical ones of exactly this name.
@@ -182,9 +162,9 @@ impl Reader<'_> {
     /// Every exported service with its consumers; `*` is resolved.
     pub(crate) fn exported(&self, partition: &str) -> Vec<Exported> {
         let mut all: BTreeMap<QualifiedName, Consumers> = BTreeMap::new();
-        let entry = self.exported_services_entry(partition);
+        let entry = exported_services_entry(self, partition);
         for service in elements(entry.as_deref()) {
-            for name in self.names_meant(partition, service) {
+            for name in names_meant(self, partition, service) {
                 let consumers = all.entry(name).or_default();
                 for Consumer { peer, partition } in &service.consumers {
                     if !peer.is_empty() {
@@ -203,38 +183,65 @@ impl Reader<'_> {
         };
         all.into_iter().map(row).collect()
     }
+}
 
-    fn exported_services_entry(&self, partition: &str) -> Option<Arc<ConfigEntry>> {
-        self.entry(&Tenancy::of_partition(partition), "exported-services", partition)
-    }
+/// What `names_of` finds for the elements of the entry that name `peer`: sorted, each once.
+fn collect_exports(
+    reader: &Reader<'_>,
+    partition: &str,
+    peer: &str,
+    names_of: impl FnMut(&ExportedService) -> Vec<QualifiedName>,
+) -> Vec<QualifiedName> {
+    // Byte for byte, as official builds do, though peerings are looked up without regard to
+    // case (peering/T-21).
+    let is_for_peer = |service: &&ExportedService| {
+        service.consumers.iter().any(|consumer| &*consumer.peer == peer)
+    };
+    let entry = exported_services_entry(reader, partition);
+    let mut names: Vec<QualifiedName> =
+        elements(entry.as_deref()).iter().filter(is_for_peer).flat_map(names_of).collect();
+    names.sort();
+    names.dedup();
+    names
+}
 
-    /// The services that an element of the entry speaks of.
-    fn names_meant(&self, partition: &str, service: &ExportedService) -> Vec<QualifiedName> {
-        match &*service.name {
-            "*" => self.typical_services(partition, &service.namespace),
-            name if name.eq_ignore_ascii_case(CONSUL) => Vec::new(),
-            _ => vec![QualifiedName {
-                namespace: service.namespace.clone(),
-                name: service.name.clone(),
-            }],
+fn exported_services_entry(reader: &Reader<'_>, partition: &str) -> Option<Arc<ConfigEntry>> {
+    reader.entry(&Tenancy::of_partition(partition), "exported-services", partition)
+}
+
+/// The services that an element of the entry speaks of.
+fn names_meant(
+    reader: &Reader<'_>,
+    partition: &str,
+    service: &ExportedService,
+) -> Vec<QualifiedName> {
+    match &*service.name {
+        "*" => typical_services(reader, partition, &service.namespace),
+        name if name.eq_ignore_ascii_case(CONSUL) => Vec::new(),
+        _ => {
+            vec![QualifiedName { namespace: service.namespace.clone(), name: service.name.clone() }]
         }
     }
+}
 
-    /// One of [`Self::typical_services`], as its instances spell it.
-    fn typical_service(&self, partition: &str, service: &QualifiedName) -> Option<QualifiedName> {
-        let key = name_prefix(&Scope::local(partition), &service.namespace, &service.name);
-        let name = self.get(&self.store.service_names, &key)?;
-        (!name.name.eq_ignore_ascii_case(CONSUL)).then(|| QualifiedName::clone(name))
-    }
+/// One of [`Self::typical_services`], as its instances spell it.
+fn typical_service(
+    reader: &Reader<'_>,
+    partition: &str,
+    service: &QualifiedName,
+) -> Option<QualifiedName> {
+    let key = name_prefix(&Scope::local(partition), &service.namespace, &service.name);
+    let name = reader.get(&reader.store.service_names, &key)?;
+    (!name.name.eq_ignore_ascii_case(CONSUL)).then(|| QualifiedName::clone(name))
+}
 
-    fn typical_services(&self, partition: &str, namespace: &str) -> Vec<QualifiedName> {
-        let prefix = namespace_prefix(&Scope::local(partition), namespace);
-        let names = self.range(&self.store.service_names, &prefix).into_iter();
-        names
-            .map(|(_, name)| QualifiedName::clone(name))
-            .filter(|name| !name.name.eq_ignore_ascii_case(CONSUL))
-            .collect()
-    }
+fn typical_services(reader: &Reader<'_>, partition: &str, namespace: &str) -> Vec<QualifiedName> {
+    let prefix = namespace_prefix(&Scope::local(partition), namespace);
+    let names = reader.range(&reader.store.service_names, &prefix).into_iter();
+    names
+        .map(|(_, name)| QualifiedName::clone(name))
+        .filter(|name| !name.name.eq_ignore_ascii_case(CONSUL))
+        .collect()
 }
 
 /// The elements of an `exported-services` entry.

@@ -30,7 +30,7 @@ impl StoreQuery for PolicyList {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        let mut policies = reader.rows(&reader.store.acl_policies, &self.tenancy);
+        let mut policies = read::rows(reader, &reader.store.acl_policies, &self.tenancy);
         policies.sort_by(|a, b| a.name.cmp(&b.name));
         policies
     }
@@ -57,7 +57,7 @@ impl StoreQuery for PolicyGet {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.policy(&self.tenancy, &self.id)
+        read::policy(reader, &self.tenancy, &self.id)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -82,7 +82,7 @@ impl StoreQuery for PolicyGetByName {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.policy_named(&self.tenancy, &self.name)
+        read::policy_named(reader, &self.tenancy, &self.name)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -108,7 +108,7 @@ impl StoreQuery for RoleList {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.roles(&self.tenancy, &self.policy)
+        read::roles(reader, &self.tenancy, &self.policy)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -133,7 +133,7 @@ impl StoreQuery for RoleGet {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.role(&self.tenancy, &self.id)
+        read::role(reader, &self.tenancy, &self.id)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -158,7 +158,7 @@ impl StoreQuery for RoleGetByName {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.role_named(&self.tenancy, &self.name)
+        read::role_named(reader, &self.tenancy, &self.name)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -183,7 +183,7 @@ impl StoreQuery for TokenList {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.tokens(&self.tenancy, &self.filter)
+        read::tokens(reader, &self.tenancy, &self.filter)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -208,7 +208,7 @@ impl StoreQuery for TokenGet {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.token(&acl_key(&self.tenancy, &self.accessor))
+        read::token(reader, &acl_key(&self.tenancy, &self.accessor))
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -235,7 +235,8 @@ impl StoreQuery for TokenGetSelf {
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
         let key = reader.get(&reader.store.acl_token_ids, &Key::of(&[&self.fingerprint]))?;
         // The index also holds accessor IDs, which must not authenticate.
-        reader.token(key).filter(|token| fingerprint(token.secret_id.expose()) == self.fingerprint)
+        read::token(reader, key)
+            .filter(|token| fingerprint(token.secret_id.expose()) == self.fingerprint)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -260,7 +261,7 @@ impl StoreQuery for TokenGetExpanded {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.expanded_token(&self.tenancy, &self.accessor)
+        expanded::expanded_token(reader, &self.tenancy, &self.accessor)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -286,7 +287,7 @@ impl StoreQuery for AuthMethodList {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.rows(&reader.store.acl_auth_methods, &self.tenancy)
+        read::rows(reader, &reader.store.acl_auth_methods, &self.tenancy)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -338,7 +339,7 @@ impl StoreQuery for BindingRuleList {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        let mut rules = reader.rows(&reader.store.acl_binding_rules, &self.tenancy);
+        let mut rules = read::rows(reader, &reader.store.acl_binding_rules, &self.tenancy);
         rules.retain(|rule| {
             self.method.is_empty() || rule.auth_method.eq_ignore_ascii_case(&self.method)
         });

@@ -122,7 +122,7 @@ impl Reader<'_> {
             rows.insert(key(&row), row);
         }
         for wildcard in all {
-            for row in self.expand_wildcard(&wildcard) {
+            for row in expand_wildcard(self, &wildcard) {
                 // An explicit entry takes precedence over the wildcard.
                 rows.entry(key(&row)).or_insert(row);
             }
@@ -133,7 +133,7 @@ impl Reader<'_> {
     pub(super) fn all_gateway_services(&self, partition: &str) -> Vec<GatewayService> {
         let mut gateways: Vec<ServiceId> = [INGRESS_GATEWAY, TERMINATING_GATEWAY]
             .into_iter()
-            .flat_map(|kind| self.entries_of_all(partition, kind))
+            .flat_map(|kind| entries_of_all(self, partition, kind))
             .map(|entry| {
                 let (partition, namespace) =
                     (entry.tenancy().partition().clone(), entry.tenancy().namespace().clone());
@@ -145,78 +145,13 @@ impl Reader<'_> {
         gateways.iter().flat_map(|id| self.gateway_services(&id.tenancy, &id.name)).collect()
     }
 
-    /// The entries of a kind in all namespaces of a partition.
-    fn entries_of_all(&self, partition: &str, kind: &str) -> Vec<Arc<ConfigEntry>> {
-        let namespaces = self.namespaces(partition).into_iter();
-        let tenancies = namespaces.map(|namespace| Tenancy {
-            partition: partition.into(),
-            namespace: namespace.name.clone(),
-        });
-        tenancies.flat_map(|tenancy| self.entries(&tenancy, kind)).collect()
-    }
-
-    /// Expands a wildcard row into one row per matching service.
-    fn expand_wildcard(&self, wildcard: &GatewayService) -> Vec<GatewayService> {
-        let ServiceId { tenancy, .. } = wildcard.service.clone().into();
-        let scope = Scope::local(&tenancy.partition);
-        let names =
-            self.range(&self.store.service_names, &namespace_prefix(&scope, &tenancy.namespace));
-        let names = names.into_iter().map(|(_, row)| row.name.clone());
-        let in_catalog = names
-            .map(|name| ServiceId { tenancy: tenancy.clone(), name })
-            .filter(|service| self.matches_wildcard(&wildcard.gateway_kind, service))
-            .map(|service| (service.name, SERVICE));
-        let defaults = self.entries(&tenancy, "service-defaults");
-        let outside = defaults.iter().filter(|entry| is_destination(entry));
-        let outside = outside.map(|entry| (entry.name().clone(), DESTINATION));
-        let all = in_catalog.chain(outside).filter(|(name, _)| {
-            &*wildcard.gateway_kind != INGRESS_GATEWAY
-                || self.protocol_of(&tenancy, name) == *wildcard.protocol
-        });
-        all.map(|(name, kind)| {
-            let kind = if &*wildcard.gateway_kind == TERMINATING_GATEWAY { kind } else { "" };
-            GatewayService { service_kind: kind.into(), ..wildcard.for_one(&name) }
-        })
-        .collect()
-    }
-
-    /// An ingress wildcard matches services in the mesh; a terminating one matches services with an
-    /// instance outside it.
-    fn matches_wildcard(&self, gateway_kind: &str, service: &ServiceId) -> bool {
-        let ServiceId { tenancy, name } = service;
-        if &**name == CONSUL {
-            return false;
-        }
-        let key = name_prefix(&Scope::local(&tenancy.partition), &tenancy.namespace, name);
-        if gateway_kind == INGRESS_GATEWAY {
-            return !self.range(&self.store.services_by_destination, &key).is_empty();
-        }
-        let instances = self.range(&self.store.services_by_name, &key).into_iter();
-        let mut instances = instances.filter_map(|(key, _)| instance_of_name_index(key));
-        instances.any(|key| {
-            let service = self.get(&self.store.services, &key);
-            service.is_some_and(|service| service.kind.is_empty() && !service.connect.native)
-        })
-    }
-
     fn kind_behind_gateway(&self, service: &ServiceId) -> &'static str {
         let ServiceId { tenancy, name } = service;
         let key = name_prefix(&Scope::local(&tenancy.partition), &tenancy.namespace, name);
         if !self.range(&self.store.services_by_name, &key).is_empty() {
             return SERVICE;
         }
-        if self.is_external(service) { DESTINATION } else { "" }
-    }
-
-    /// True if `service-defaults` defines an external destination for the service.
-    fn is_external(&self, ServiceId { tenancy, name }: &ServiceId) -> bool {
-        let defaults = self.service_defaults(tenancy, name);
-        defaults.is_some_and(|defaults| defaults.destination.is_some())
-    }
-
-    fn protocol_of(&self, tenancy: &Tenancy, service: &str) -> String {
-        let own = self.service_defaults(tenancy, service);
-        protocol(own, self.proxy_defaults(&tenancy.partition))
+        if is_external(self, service) { DESTINATION } else { "" }
     }
 
     /// The instances of a service. A mesh lookup includes the terminating gateways in front of it.
@@ -238,14 +173,14 @@ impl Reader<'_> {
         service: &Str,
     ) -> Vec<CheckServiceNode> {
         let service = ServiceId { tenancy: tenancy.clone(), name: service.clone() };
-        let gateways = self.entries_of_all(&tenancy.partition, kind);
+        let gateways = entries_of_all(self, &tenancy.partition, kind);
         let routes_to_service = |entry: &&Arc<ConfigEntry>| {
             behind_gateway(entry).iter().any(|named| {
                 named.tenancy == service.tenancy
                     && (named.name.eq_ignore_ascii_case(&service.name)
                         || &*named.name == ANY_SERVICE
-                            && (self.matches_wildcard(kind, &service)
-                                || self.is_external(&service)))
+                            && (matches_wildcard(self, kind, &service)
+                                || is_external(self, &service)))
             })
         };
         let found = gateways.iter().filter(routes_to_service);
@@ -261,6 +196,71 @@ impl Reader<'_> {
             })
             .collect()
     }
+}
+
+/// The entries of a kind in all namespaces of a partition.
+fn entries_of_all(reader: &Reader<'_>, partition: &str, kind: &str) -> Vec<Arc<ConfigEntry>> {
+    let namespaces = reader.namespaces(partition).into_iter();
+    let tenancies = namespaces.map(|namespace| Tenancy {
+        partition: partition.into(),
+        namespace: namespace.name.clone(),
+    });
+    tenancies.flat_map(|tenancy| reader.entries(&tenancy, kind)).collect()
+}
+
+/// Expands a wildcard row into one row per matching service.
+fn expand_wildcard(reader: &Reader<'_>, wildcard: &GatewayService) -> Vec<GatewayService> {
+    let ServiceId { tenancy, .. } = wildcard.service.clone().into();
+    let scope = Scope::local(&tenancy.partition);
+    let names =
+        reader.range(&reader.store.service_names, &namespace_prefix(&scope, &tenancy.namespace));
+    let names = names.into_iter().map(|(_, row)| row.name.clone());
+    let in_catalog = names
+        .map(|name| ServiceId { tenancy: tenancy.clone(), name })
+        .filter(|service| matches_wildcard(reader, &wildcard.gateway_kind, service))
+        .map(|service| (service.name, SERVICE));
+    let defaults = reader.entries(&tenancy, "service-defaults");
+    let outside = defaults.iter().filter(|entry| is_destination(entry));
+    let outside = outside.map(|entry| (entry.name().clone(), DESTINATION));
+    let all = in_catalog.chain(outside).filter(|(name, _)| {
+        &*wildcard.gateway_kind != INGRESS_GATEWAY
+            || protocol_of(reader, &tenancy, name) == *wildcard.protocol
+    });
+    all.map(|(name, kind)| {
+        let kind = if &*wildcard.gateway_kind == TERMINATING_GATEWAY { kind } else { "" };
+        GatewayService { service_kind: kind.into(), ..wildcard.for_one(&name) }
+    })
+    .collect()
+}
+
+/// An ingress wildcard matches services in the mesh; a terminating one matches services with an
+/// instance outside it.
+fn matches_wildcard(reader: &Reader<'_>, gateway_kind: &str, service: &ServiceId) -> bool {
+    let ServiceId { tenancy, name } = service;
+    if &**name == CONSUL {
+        return false;
+    }
+    let key = name_prefix(&Scope::local(&tenancy.partition), &tenancy.namespace, name);
+    if gateway_kind == INGRESS_GATEWAY {
+        return !reader.range(&reader.store.services_by_destination, &key).is_empty();
+    }
+    let instances = reader.range(&reader.store.services_by_name, &key).into_iter();
+    let mut instances = instances.filter_map(|(key, _)| instance_of_name_index(key));
+    instances.any(|key| {
+        let service = reader.get(&reader.store.services, &key);
+        service.is_some_and(|service| service.kind.is_empty() && !service.connect.native)
+    })
+}
+
+/// True if `service-defaults` defines an external destination for the service.
+fn is_external(reader: &Reader<'_>, ServiceId { tenancy, name }: &ServiceId) -> bool {
+    let defaults = reader.service_defaults(tenancy, name);
+    defaults.is_some_and(|defaults| defaults.destination.is_some())
+}
+
+fn protocol_of(reader: &Reader<'_>, tenancy: &Tenancy, service: &str) -> String {
+    let own = reader.service_defaults(tenancy, service);
+    protocol(own, reader.proxy_defaults(&tenancy.partition))
 }
 
 fn is_destination(entry: &ConfigEntry) -> bool {

@@ -55,7 +55,7 @@ impl StoreQuery for KvList {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.keys(&self.tenancy, &self.prefix)
+        keys(reader, &self.tenancy, &self.prefix)
     }
 
     fn permissions(&self, key_list: KeyListPolicy) -> Required {
@@ -82,7 +82,7 @@ impl StoreQuery for KvListKeys {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.listing(&self.tenancy, &self.prefix, &self.separator)
+        listing(reader, &self.tenancy, &self.prefix, &self.separator)
     }
 
     fn permissions(&self, key_list: KeyListPolicy) -> Required {
@@ -92,7 +92,7 @@ impl StoreQuery for KvListKeys {
     fn filter(&self) -> Filter<Self> {
         // A folder is visible if any key in it is.
         Filter::<Self>::with(|query, _, acl| {
-            let keys = acl.visible(acl.reader.keys(&query.tenancy, &query.prefix));
+            let keys = acl.visible(keys(acl.reader, &query.tenancy, &query.prefix));
             listed(keys, &query.prefix, &query.separator)
         })
     }
@@ -118,37 +118,35 @@ pub struct Listed {
     pub entry: Option<Arc<KvEntry>>,
 }
 
-impl Reader<'_> {
-    fn keys(&self, tenancy: &Tenancy, prefix: &str) -> Vec<Arc<KvEntry>> {
-        let rows = self.range(&self.store.kv, &kv_prefix(tenancy, prefix));
-        rows.into_iter().map(|(_, row)| row.clone()).collect()
-    }
+fn keys(reader: &Reader<'_>, tenancy: &Tenancy, prefix: &str) -> Vec<Arc<KvEntry>> {
+    let rows = reader.range(&reader.store.kv, &kv_prefix(tenancy, prefix));
+    rows.into_iter().map(|(_, row)| row.clone()).collect()
+}
 
-    /// Keys and folders directly below `prefix`, in key order.
-    fn listing(&self, tenancy: &Tenancy, prefix: &str, separator: &str) -> Vec<Listed> {
-        let (table, all) = (&self.store.kv, kv_prefix(tenancy, prefix));
-        self.watch(table, &all);
-        let mut listed = Vec::new();
-        let mut rows = table.range_from(&all, all.clone()).peekable();
-        while let Some((_, row)) = rows.next() {
-            let Some(name) = folder(&row.value.key, prefix, separator) else {
-                listed.push(Listed { name: row.value.key.clone(), entry: Some(row.value.clone()) });
-                continue;
-            };
-            listed.push(Listed { name: name.into(), entry: None });
-            let folder = kv_prefix(tenancy, name);
-            let mut steps = 0;
-            while rows.next_if(|(key, _)| key.starts_with(&folder)).is_some() {
-                steps += 1;
-                if steps == STEPS {
-                    let Some(behind) = folder.behind() else { return listed };
-                    rows = table.range_from(&all, behind).peekable();
-                    break;
-                }
+/// Keys and folders directly below `prefix`, in key order.
+fn listing(reader: &Reader<'_>, tenancy: &Tenancy, prefix: &str, separator: &str) -> Vec<Listed> {
+    let (table, all) = (&reader.store.kv, kv_prefix(tenancy, prefix));
+    reader.watch(table, &all);
+    let mut listed = Vec::new();
+    let mut rows = table.range_from(&all, all.clone()).peekable();
+    while let Some((_, row)) = rows.next() {
+        let Some(name) = folder(&row.value.key, prefix, separator) else {
+            listed.push(Listed { name: row.value.key.clone(), entry: Some(row.value.clone()) });
+            continue;
+        };
+        listed.push(Listed { name: name.into(), entry: None });
+        let folder = kv_prefix(tenancy, name);
+        let mut steps = 0;
+        while rows.next_if(|(key, _)| key.starts_with(&folder)).is_some() {
+            steps += 1;
+            if steps == STEPS {
+                let Some(behind) = folder.behind() else { return listed };
+                rows = table.range_from(&all, behind).peekable();
+                break;
             }
         }
-        listed
     }
+    listed
 }
 
 /// Groups sorted entries into the keys and folders directly below `prefix`.

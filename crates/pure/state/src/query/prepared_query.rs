@@ -192,7 +192,7 @@ impl Reader<'_> {
         let names = &self.store.prepared_query_names;
         let id = match self.get(names, &query_name_key(partition, name)) {
             Some(id) => id.clone(),
-            None => self.template_for(partition, name).ok_or(NoQuery::Unknown)?,
+            None => template_for(self, partition, name).ok_or(NoQuery::Unknown)?,
         };
         let query = self.prepared_query(partition, &id)?;
         match query.is_template() {
@@ -200,27 +200,27 @@ impl Reader<'_> {
             false => Ok(query),
         }
     }
+}
 
-    /// The ID of the template whose name is the longest prefix of `name`.
-    fn template_for(&self, partition: &str, name: &str) -> Option<Arc<Str>> {
-        let templates = &self.store.prepared_query_templates;
-        // Any new template could become the longest match.
-        self.watch(templates, &Key::of(&[partition]));
-        let mut begin = name.to_lowercase();
-        loop {
-            // Any matching prefix sorts at or before this row, so it is also a prefix of the row.
-            let (key, id) = templates.last_until(&Key::of(&[partition, &begin]))?;
-            let [of, prefix] = key.parts_exact::<2>()?;
-            if of != partition {
-                return None;
-            }
-            if begin.starts_with(&prefix) {
-                return Some(id.clone());
-            }
-            let both = begin.char_indices().zip(prefix.chars());
-            let common = both.take_while(|((_, one), other)| one == other).last();
-            begin.truncate(common.map_or(0, |((at, last), _)| at + last.len_utf8()));
+/// The ID of the template whose name is the longest prefix of `name`.
+fn template_for(reader: &Reader<'_>, partition: &str, name: &str) -> Option<Arc<Str>> {
+    let templates = &reader.store.prepared_query_templates;
+    // Any new template could become the longest match.
+    reader.watch(templates, &Key::of(&[partition]));
+    let mut begin = name.to_lowercase();
+    loop {
+        // Any matching prefix sorts at or before this row, so it is also a prefix of the row.
+        let (key, id) = templates.last_until(&Key::of(&[partition, &begin]))?;
+        let [of, prefix] = key.parts_exact::<2>()?;
+        if of != partition {
+            return None;
         }
+        if begin.starts_with(&prefix) {
+            return Some(id.clone());
+        }
+        let both = begin.char_indices().zip(prefix.chars());
+        let common = both.take_while(|((_, one), other)| one == other).last();
+        begin.truncate(common.map_or(0, |((at, last), _)| at + last.len_utf8()));
     }
 }
 

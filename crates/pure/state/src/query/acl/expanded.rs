@@ -8,61 +8,59 @@ use model::{
     acl::{Grants, Link, Policy, Role, TemplatedPolicy},
 };
 
-use super::ExpandedToken;
+use super::{ExpandedToken, read};
 use crate::{Reader, keys::acl_key};
 
-impl Reader<'_> {
-    pub(super) fn expanded_token(
-        &self,
-        tenancy: &Tenancy,
-        accessor: &str,
-    ) -> Option<ExpandedToken> {
-        let token = self.token(&acl_key(tenancy, accessor))?;
-        let own = token.roles.iter().filter_map(|link| self.role(tenancy, &link.id));
-        let mut roles: Vec<Arc<Role>> = own.collect();
-        let mut policies: Vec<Arc<Policy>> = Vec::new();
-        let mut ids = BTreeSet::new();
-        let mut add = |policy: Arc<Policy>| {
-            if ids.insert(policy.id.clone()) {
-                policies.push(policy);
-            }
-        };
-        let (default_policies, default_roles) = self.defaults_of(tenancy);
-        for role in default_roles {
-            if !roles.iter().any(|known| known.id == role.id) {
-                roles.push(role);
-            }
+pub(super) fn expanded_token(
+    reader: &Reader<'_>,
+    tenancy: &Tenancy,
+    accessor: &str,
+) -> Option<ExpandedToken> {
+    let token = read::token(reader, &acl_key(tenancy, accessor))?;
+    let own = token.roles.iter().filter_map(|link| read::role(reader, tenancy, &link.id));
+    let mut roles: Vec<Arc<Role>> = own.collect();
+    let mut policies: Vec<Arc<Policy>> = Vec::new();
+    let mut ids = BTreeSet::new();
+    let mut add = |policy: Arc<Policy>| {
+        if ids.insert(policy.id.clone()) {
+            policies.push(policy);
         }
-        let of_roles = roles.iter().map(|role| (role.tenancy(), &role.grants));
-        for (tenancy, grants) in [(tenancy.clone(), &token.grants)].into_iter().chain(of_roles) {
-            self.linked_policies(&tenancy, &grants.policies).into_iter().for_each(&mut add);
-            templates(grants).for_each(|template| add(Arc::new(template.policy(&tenancy))));
+    };
+    let (default_policies, default_roles) = defaults_of(reader, tenancy);
+    for role in default_roles {
+        if !roles.iter().any(|known| known.id == role.id) {
+            roles.push(role);
         }
-        default_policies.into_iter().for_each(add);
-        Some(ExpandedToken { token, policies, roles })
     }
+    let of_roles = roles.iter().map(|role| (role.tenancy(), &role.grants));
+    for (tenancy, grants) in [(tenancy.clone(), &token.grants)].into_iter().chain(of_roles) {
+        read::linked_policies(reader, &tenancy, &grants.policies).into_iter().for_each(&mut add);
+        templates(grants).for_each(|template| add(Arc::new(template.policy(&tenancy))));
+    }
+    default_policies.into_iter().for_each(add);
+    Some(ExpandedToken { token, policies, roles })
+}
 
-    /// The default policies and roles of a namespace. Links are resolved in that namespace first,
-    /// then in the default namespace.
-    fn defaults_of(&self, tenancy: &Tenancy) -> (Vec<Arc<Policy>>, Vec<Arc<Role>>) {
-        let Some(namespace) = self.namespace(tenancy) else { return Default::default() };
-        let tenancies = [tenancy.clone(), Tenancy::of_partition(&tenancy.partition)];
-        let policy = |link: &Link| {
-            tenancies.iter().find_map(|tenancy| match &*link.id {
-                "" => self.policy_named(tenancy, &link.name),
-                id => self.policy(tenancy, id),
-            })
-        };
-        let role = |link: &Link| {
-            tenancies.iter().find_map(|tenancy| match &*link.id {
-                "" => self.role_named(tenancy, &link.name),
-                id => self.role(tenancy, id),
-            })
-        };
-        let policies = namespace.acl_defaults("PolicyDefaults");
-        let roles = namespace.acl_defaults("RoleDefaults");
-        (policies.iter().filter_map(policy).collect(), roles.iter().filter_map(role).collect())
-    }
+/// The default policies and roles of a namespace. Links are resolved in that namespace first,
+/// then in the default namespace.
+fn defaults_of(reader: &Reader<'_>, tenancy: &Tenancy) -> (Vec<Arc<Policy>>, Vec<Arc<Role>>) {
+    let Some(namespace) = reader.namespace(tenancy) else { return Default::default() };
+    let tenancies = [tenancy.clone(), Tenancy::of_partition(&tenancy.partition)];
+    let policy = |link: &Link| {
+        tenancies.iter().find_map(|tenancy| match &*link.id {
+            "" => read::policy_named(reader, tenancy, &link.name),
+            id => read::policy(reader, tenancy, id),
+        })
+    };
+    let role = |link: &Link| {
+        tenancies.iter().find_map(|tenancy| match &*link.id {
+            "" => read::role_named(reader, tenancy, &link.name),
+            id => read::role(reader, tenancy, id),
+        })
+    };
+    let policies = namespace.acl_defaults("PolicyDefaults");
+    let roles = namespace.acl_defaults("RoleDefaults");
+    (policies.iter().filter_map(policy).collect(), roles.iter().filter_map(role).collect())
 }
 
 /// Service and node identities, as templated policies, followed by the explicit ones.

@@ -15,81 +15,90 @@ use crate::{
     table::Table,
 };
 
-impl Reader<'_> {
-    pub(super) fn policy(&self, tenancy: &Tenancy, id: &str) -> Option<Arc<Policy>> {
-        self.get(&self.store.acl_policies, &acl_key(tenancy, id)).cloned()
-    }
+pub(super) fn policy(reader: &Reader<'_>, tenancy: &Tenancy, id: &str) -> Option<Arc<Policy>> {
+    reader.get(&reader.store.acl_policies, &acl_key(tenancy, id)).cloned()
+}
 
-    pub(super) fn policy_named(&self, tenancy: &Tenancy, name: &str) -> Option<Arc<Policy>> {
-        let id = self.get(&self.store.acl_policy_names, &acl_key(tenancy, &name.to_lowercase()))?;
-        self.policy(tenancy, id)
-    }
+pub(super) fn policy_named(
+    reader: &Reader<'_>,
+    tenancy: &Tenancy,
+    name: &str,
+) -> Option<Arc<Policy>> {
+    let id = reader.get(&reader.store.acl_policy_names, &acl_key(tenancy, &name.to_lowercase()))?;
+    policy(reader, tenancy, id)
+}
 
-    pub(super) fn role(&self, tenancy: &Tenancy, id: &str) -> Option<Arc<Role>> {
-        let role = self.get(&self.store.acl_roles, &acl_key(tenancy, id))?;
-        let policies = self.linked_policies(tenancy, &role.grants.policies);
-        Some(Arc::new(with_policies(role, policies.iter().map(|policy| link_to(policy)).collect())))
-    }
+pub(super) fn role(reader: &Reader<'_>, tenancy: &Tenancy, id: &str) -> Option<Arc<Role>> {
+    let role = reader.get(&reader.store.acl_roles, &acl_key(tenancy, id))?;
+    let policies = linked_policies(reader, tenancy, &role.grants.policies);
+    Some(Arc::new(with_policies(role, policies.iter().map(|policy| link_to(policy)).collect())))
+}
 
-    pub(super) fn role_named(&self, tenancy: &Tenancy, name: &str) -> Option<Arc<Role>> {
-        let id = self.get(&self.store.acl_role_names, &acl_key(tenancy, &name.to_lowercase()))?;
-        self.role(tenancy, id)
-    }
+pub(super) fn role_named(reader: &Reader<'_>, tenancy: &Tenancy, name: &str) -> Option<Arc<Role>> {
+    let id = reader.get(&reader.store.acl_role_names, &acl_key(tenancy, &name.to_lowercase()))?;
+    role(reader, tenancy, id)
+}
 
-    pub(super) fn roles(&self, tenancy: &Tenancy, policy: &str) -> Vec<Arc<Role>> {
-        let mut roles = self.rows(&self.store.acl_roles, tenancy);
-        roles.retain(|role| policy.is_empty() || has_link(&role.grants.policies, policy));
-        roles.sort_by(|a, b| a.name.cmp(&b.name));
-        self.named_roles(tenancy, roles)
-    }
+pub(super) fn roles(reader: &Reader<'_>, tenancy: &Tenancy, policy: &str) -> Vec<Arc<Role>> {
+    let mut roles = rows(reader, &reader.store.acl_roles, tenancy);
+    roles.retain(|role| policy.is_empty() || has_link(&role.grants.policies, policy));
+    roles.sort_by(|a, b| a.name.cmp(&b.name));
+    named_roles(reader, tenancy, roles)
+}
 
-    pub(super) fn token(&self, key: &Key) -> Option<Arc<Token>> {
-        let mut token = Token::clone(self.get(&self.store.acl_tokens, key)?);
-        let tenancy = token.tenancy();
-        let policies = self.linked_policies(&tenancy, &token.grants.policies);
-        token.grants.policies = policies.iter().map(|policy| link_to(policy)).collect();
-        let roles = token.roles.iter().filter_map(|link| self.role(&tenancy, &link.id));
-        token.roles = roles.map(|role| link_to_role(&role)).collect();
-        Some(Arc::new(token))
-    }
+pub(super) fn token(reader: &Reader<'_>, key: &Key) -> Option<Arc<Token>> {
+    let mut token = Token::clone(reader.get(&reader.store.acl_tokens, key)?);
+    let tenancy = token.tenancy();
+    let policies = linked_policies(reader, &tenancy, &token.grants.policies);
+    token.grants.policies = policies.iter().map(|policy| link_to(policy)).collect();
+    let roles = token.roles.iter().filter_map(|link| role(reader, &tenancy, &link.id));
+    token.roles = roles.map(|role| link_to_role(&role)).collect();
+    Some(Arc::new(token))
+}
 
-    pub(super) fn rows<V>(&self, table: &Table<V>, tenancy: &Tenancy) -> Vec<Arc<V>> {
-        let prefix = acl_prefix(tenancy);
-        self.watch(table, &prefix);
-        table.range(&prefix).map(|(_, row)| row.value.clone()).collect()
-    }
+pub(super) fn rows<V>(reader: &Reader<'_>, table: &Table<V>, tenancy: &Tenancy) -> Vec<Arc<V>> {
+    let prefix = acl_prefix(tenancy);
+    reader.watch(table, &prefix);
+    table.range(&prefix).map(|(_, row)| row.value.clone()).collect()
+}
 
-    fn named_roles(&self, tenancy: &Tenancy, roles: Vec<Arc<Role>>) -> Vec<Arc<Role>> {
-        let policies = names(&self.rows(&self.store.acl_policies, tenancy), link_to);
-        let named = |role: Arc<Role>| {
-            Arc::new(with_policies(&role, named(&role.grants.policies, &policies)))
-        };
-        roles.into_iter().map(named).collect()
-    }
+fn named_roles(reader: &Reader<'_>, tenancy: &Tenancy, roles: Vec<Arc<Role>>) -> Vec<Arc<Role>> {
+    let policies = names(&rows(reader, &reader.store.acl_policies, tenancy), link_to);
+    let named =
+        |role: Arc<Role>| Arc::new(with_policies(&role, named(&role.grants.policies, &policies)));
+    roles.into_iter().map(named).collect()
+}
 
-    pub(super) fn linked_policies(&self, tenancy: &Tenancy, links: &[Link]) -> Vec<Arc<Policy>> {
-        links.iter().filter_map(|link| self.policy(tenancy, &link.id)).collect()
-    }
+pub(super) fn linked_policies(
+    reader: &Reader<'_>,
+    tenancy: &Tenancy,
+    links: &[Link],
+) -> Vec<Arc<Policy>> {
+    links.iter().filter_map(|link| policy(reader, tenancy, &link.id)).collect()
+}
 
-    pub(super) fn tokens(&self, tenancy: &Tenancy, filter: &TokenFilter) -> Vec<Arc<Token>> {
-        let TokenFilter { policy, role, auth_method, service } = filter;
-        let mut tokens = self.rows(&self.store.acl_tokens, tenancy);
-        tokens.retain(|token| {
-            (policy.is_empty() || has_link(&token.grants.policies, policy))
-                && (role.is_empty() || has_link(&token.roles, role))
-                && (auth_method.is_empty() || token.auth_method.eq_ignore_ascii_case(auth_method))
-                && (service.is_empty() || speaks_for(token, service))
-        });
-        let policies = names(&self.rows(&self.store.acl_policies, tenancy), link_to);
-        let roles = names(&self.rows(&self.store.acl_roles, tenancy), link_to_role);
-        let with_names = |token: Arc<Token>| {
-            let mut token = Token::clone(&token);
-            token.grants.policies = named(&token.grants.policies, &policies);
-            token.roles = named(&token.roles, &roles);
-            Arc::new(token)
-        };
-        tokens.into_iter().map(with_names).collect()
-    }
+pub(super) fn tokens(
+    reader: &Reader<'_>,
+    tenancy: &Tenancy,
+    filter: &TokenFilter,
+) -> Vec<Arc<Token>> {
+    let TokenFilter { policy, role, auth_method, service } = filter;
+    let mut tokens = rows(reader, &reader.store.acl_tokens, tenancy);
+    tokens.retain(|token| {
+        (policy.is_empty() || has_link(&token.grants.policies, policy))
+            && (role.is_empty() || has_link(&token.roles, role))
+            && (auth_method.is_empty() || token.auth_method.eq_ignore_ascii_case(auth_method))
+            && (service.is_empty() || speaks_for(token, service))
+    });
+    let policies = names(&rows(reader, &reader.store.acl_policies, tenancy), link_to);
+    let roles = names(&rows(reader, &reader.store.acl_roles, tenancy), link_to_role);
+    let with_names = |token: Arc<Token>| {
+        let mut token = Token::clone(&token);
+        token.grants.policies = named(&token.grants.policies, &policies);
+        token.roles = named(&token.roles, &roles);
+        Arc::new(token)
+    };
+    tokens.into_iter().map(with_names).collect()
 }
 
 /// Untracked token lookups.

@@ -134,7 +134,7 @@ impl Reader<'_> {
         };
         self.range(table, &name_prefix(scope, namespace, name))
             .into_iter()
-            .filter_map(|(key, _)| self.instance(scope, &instance_of_name_index(key)?))
+            .filter_map(|(key, _)| instance(self, scope, &instance_of_name_index(key)?))
             .filter(|instance| is_tagged(&instance.service))
             .collect()
     }
@@ -144,36 +144,7 @@ impl Reader<'_> {
     pub(crate) fn instances_of_kind(&self, scope: &Scope, kind: &str) -> Vec<CheckServiceNode> {
         self.range(&self.store.services_by_kind, &kind_prefix(scope, kind))
             .into_iter()
-            .filter_map(|(key, _)| self.instance(scope, &instance_of_kind_index(key)?))
-            .collect()
-    }
-
-    fn instance(&self, scope: &Scope, key: &Key) -> Option<CheckServiceNode> {
-        let service = self.get(&self.store.services, key)?;
-        let row = self.get(&self.store.nodes, &node_of(key)?)?;
-        let mut checks = self.checks_of(scope, &row.node, DEFAULT, "");
-        // An instance's checks are indexed below its own key.
-        checks.extend(self.checks_at(key));
-        let (node, service) = (row.clone(), service.clone());
-        Some(CheckServiceNode { node, service, checks: in_order(checks) })
-    }
-
-    /// The checks of an instance, or the node's own checks if `service_id` is empty.
-    fn checks_of(
-        &self,
-        scope: &Scope,
-        node: &str,
-        namespace: &str,
-        service_id: &str,
-    ) -> Vec<Arc<HealthCheck>> {
-        self.checks_at(&checks_of_instance(scope, node, namespace, service_id))
-    }
-
-    fn checks_at(&self, prefix: &Key) -> Vec<Arc<HealthCheck>> {
-        self.range(&self.store.checks_by_instance, prefix)
-            .into_iter()
-            .filter_map(|(key, _)| check_key_of_index(key))
-            .filter_map(|key| self.get(&self.store.checks, &key).cloned())
+            .filter_map(|(key, _)| instance(self, scope, &instance_of_kind_index(key)?))
             .collect()
     }
 
@@ -236,10 +207,40 @@ impl Reader<'_> {
         Some(
             self.range(&self.store.services_by_name, &prefix)
                 .into_iter()
-                .filter_map(|(key, _)| self.instance(&scope, &instance_of_name_index(key)?))
+                .filter_map(|(key, _)| instance(self, &scope, &instance_of_name_index(key)?))
                 .collect(),
         )
     }
+}
+
+fn instance(reader: &Reader<'_>, scope: &Scope, key: &Key) -> Option<CheckServiceNode> {
+    let service = reader.get(&reader.store.services, key)?;
+    let row = reader.get(&reader.store.nodes, &node_of(key)?)?;
+    let mut checks = checks_of(reader, scope, &row.node, DEFAULT, "");
+    // An instance's checks are indexed below its own key.
+    checks.extend(checks_at(reader, key));
+    let (node, service) = (row.clone(), service.clone());
+    Some(CheckServiceNode { node, service, checks: in_order(checks) })
+}
+
+/// The checks of an instance, or the node's own checks if `service_id` is empty.
+fn checks_of(
+    reader: &Reader<'_>,
+    scope: &Scope,
+    node: &str,
+    namespace: &str,
+    service_id: &str,
+) -> Vec<Arc<HealthCheck>> {
+    checks_at(reader, &checks_of_instance(scope, node, namespace, service_id))
+}
+
+fn checks_at(reader: &Reader<'_>, prefix: &Key) -> Vec<Arc<HealthCheck>> {
+    reader
+        .range(&reader.store.checks_by_instance, prefix)
+        .into_iter()
+        .filter_map(|(key, _)| check_key_of_index(key))
+        .filter_map(|key| reader.get(&reader.store.checks, &key).cloned())
+        .collect()
 }
 
 /// The checks of one node, sorted by lowercase service ID and namespace. Node checks have an empty
