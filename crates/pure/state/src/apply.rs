@@ -19,7 +19,7 @@ pub mod farewell;
 mod import;
 mod import_budget;
 mod kv;
-pub(crate) mod later_indexes;
+mod later_indexes;
 pub mod node_ids;
 pub mod peering;
 mod prepared_query;

@@ -23,6 +23,7 @@ mod remembered;
 mod store;
 
 mod apply;
+mod backfill;
 mod snapshot;
 
 mod framing;

@@ -98,7 +98,7 @@ macro_rules! document {
                     replies: self.remembered.into_iter().collect(),
                     config_index: Default::default(),
                 };
-                crate::apply::later_indexes::fill_later_indexes(&mut store);
+                crate::backfill::fill_later_indexes(&mut store);
                 store
             }
         }

@@ -1,12 +1,12 @@
 //! Indexes that the first releases did not have, so that questions cost what their answers are
 //! long: checks by status, and the names of services. Snapshots of those releases do not hold them.
 
-use model::{HealthCheck, NodeService, QualifiedName, Scope};
+use model::{HealthCheck, NodeService, Scope};
 
-use super::{node_ids, transaction::Transaction};
+use super::transaction::Transaction;
 use crate::{
-    Key, Store,
-    keys::{instance_of_name_index, name_prefix, status_key},
+    backfill::typical_name,
+    keys::{name_prefix, status_key},
 };
 
 /// Keeps `checks_by_status` when a check becomes `now` (absent: it is removed).
@@ -46,47 +46,5 @@ pub(super) fn list_service_name(tx: &mut Transaction<'_>, scope: &Scope, changed
     match name {
         Some(name) => tx.put(|store| &mut store.service_names, key, name),
         None => drop(tx.remove(|store| &mut store.service_names, &key)),
-    }
-}
-
-/// The name of a service as its first typical instance, which is one without a kind, spells it.
-fn typical_name(store: &Store, service: &Key) -> Option<QualifiedName> {
-    let instances = store.services_by_name.range(service);
-    let mut rows =
-        instances.filter_map(|(key, _)| store.services.get(&instance_of_name_index(key)?));
-    rows.find(|instance| instance.kind.is_empty()).map(|instance| QualifiedName {
-        namespace: instance.namespace.clone(),
-        name: instance.service.clone(),
-    })
-}
-
-/// Fills the tables of this file if they are empty, as after a snapshot of an earlier release.
-pub(crate) fn fill_later_indexes(store: &mut Store) {
-    store.config_index.refresh(&store.config);
-    node_ids::fill_node_id_index(store);
-    if store.checks_by_status.is_new() {
-        // What went before is not known one by one, so that the index of every answer is that
-        // of the newest change.
-        store.checks_by_status.floor = store.checks.newest();
-        for (key, row) in &store.checks.rows {
-            let Some([partition, peer, node, ..]) = key.parts_exact::<5>() else { continue };
-            let scope = Scope { partition: partition.into(), peer: peer.into() };
-            store.checks_by_status.put(row.index, status_key(&scope, &node, &row.value), ());
-        }
-    }
-    if store.service_names.is_new() {
-        store.service_names.floor = store.services.newest();
-        for (key, row) in &store.services.rows {
-            let Some([partition, peer, ..]) = key.parts_exact::<5>() else { continue };
-            let NodeService { namespace, service, kind, .. } = &*row.value;
-            let key = name_prefix(&Scope::local(&partition), namespace, service);
-            if peer.is_empty()
-                && kind.is_empty()
-                && store.service_names.get(&key).is_none()
-                && let Some(name) = typical_name(store, &key)
-            {
-                store.service_names.put(row.index, key, name);
-            }
-        }
     }
 }

@@ -72,17 +72,3 @@ pub fn duplicate_node_ids(store: &Store) -> BTreeMap<(Str, Str), Vec<Str>> {
     names.retain(|_, names| names.len() > 1);
     names
 }
-
-/// Builds `nodes_by_id` after reading a snapshot that was written without it.
-pub(super) fn fill_node_id_index(store: &mut Store) {
-    if !store.nodes_by_id.is_new() {
-        return;
-    }
-    for (key, row) in &store.nodes.rows {
-        let Some([partition, peer, name]) = key.parts_exact::<3>() else { continue };
-        let scope = Scope { partition: partition.into(), peer: peer.into() };
-        if let Some(key) = node_id_key(&scope, &row.value.id, &name) {
-            store.nodes_by_id.put(row.index, key, ());
-        }
-    }
-}

@@ -9,8 +9,11 @@ use model::{
         PeeredName, ServiceAddress, ServiceName, TERMINATING_GATEWAY, VIRTUAL_ADDRESS,
         VirtualAddress,
     },
-    gateway_service::{ANY_SERVICE, behind_gateway},
-    mesh::{config_graph::Links, discovery_chain::ServiceId},
+    mesh::{
+        config_graph::Links,
+        discovery_chain::ServiceId,
+        gateway_service::{ANY_SERVICE, behind_gateway},
+    },
     tenancy::ALL_NAMESPACES,
 };
 

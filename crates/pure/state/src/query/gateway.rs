@@ -7,8 +7,10 @@ use model::{
     acl::{Access::Read, Required, Resource, Right},
     catalog::{CONSUL, INGRESS_GATEWAY, ServiceName, TERMINATING_GATEWAY},
     config_entry::Entries,
-    gateway_service::{ANY_SERVICE, behind_gateway},
-    mesh::discovery_chain::{ServiceId, protocol},
+    mesh::{
+        discovery_chain::{ServiceId, protocol},
+        gateway_service::{ANY_SERVICE, behind_gateway},
+    },
 };
 use serde::{Deserialize, Serialize};
 

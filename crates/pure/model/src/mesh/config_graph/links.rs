@@ -8,8 +8,10 @@ use crate::{
     config_entry::{
         Entries, EntryKind, HttpRoute, ServiceResolver, ServiceRouter, ServiceSplitter, TcpRoute,
     },
-    gateway_service::behind_gateway,
-    mesh::discovery_chain::{ServiceId, related, routed, split},
+    mesh::{
+        discovery_chain::{ServiceId, related, routed, split},
+        gateway_service::behind_gateway,
+    },
 };
 
 /// The kinds by which one service's discovery chain leads to another service, in the order in

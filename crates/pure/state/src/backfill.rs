@@ -1,0 +1,64 @@
+//! Rebuilds the secondary indexes that are missing from the snapshots of earlier releases.
+
+use model::{NodeService, QualifiedName, Scope};
+
+use crate::{
+    Key, Store,
+    keys::{instance_of_name_index, name_prefix, node_id_key, status_key},
+};
+
+/// The name of a service as its first typical instance, which is one without a kind, spells it.
+pub(crate) fn typical_name(store: &Store, service: &Key) -> Option<QualifiedName> {
+    let instances = store.services_by_name.range(service);
+    let mut rows =
+        instances.filter_map(|(key, _)| store.services.get(&instance_of_name_index(key)?));
+    rows.find(|instance| instance.kind.is_empty()).map(|instance| QualifiedName {
+        namespace: instance.namespace.clone(),
+        name: instance.service.clone(),
+    })
+}
+
+/// Fills the derived tables if they are empty, as after a snapshot of an earlier release.
+pub(crate) fn fill_later_indexes(store: &mut Store) {
+    store.config_index.refresh(&store.config);
+    fill_node_id_index(store);
+    if store.checks_by_status.is_new() {
+        // What went before is not known one by one, so that the index of every answer is that
+        // of the newest change.
+        store.checks_by_status.floor = store.checks.newest();
+        for (key, row) in &store.checks.rows {
+            let Some([partition, peer, node, ..]) = key.parts_exact::<5>() else { continue };
+            let scope = Scope { partition: partition.into(), peer: peer.into() };
+            store.checks_by_status.put(row.index, status_key(&scope, &node, &row.value), ());
+        }
+    }
+    if store.service_names.is_new() {
+        store.service_names.floor = store.services.newest();
+        for (key, row) in &store.services.rows {
+            let Some([partition, peer, ..]) = key.parts_exact::<5>() else { continue };
+            let NodeService { namespace, service, kind, .. } = &*row.value;
+            let key = name_prefix(&Scope::local(&partition), namespace, service);
+            if peer.is_empty()
+                && kind.is_empty()
+                && store.service_names.get(&key).is_none()
+                && let Some(name) = typical_name(store, &key)
+            {
+                store.service_names.put(row.index, key, name);
+            }
+        }
+    }
+}
+
+/// Builds `nodes_by_id` after reading a snapshot that was written without it.
+fn fill_node_id_index(store: &mut Store) {
+    if !store.nodes_by_id.is_new() {
+        return;
+    }
+    for (key, row) in &store.nodes.rows {
+        let Some([partition, peer, name]) = key.parts_exact::<3>() else { continue };
+        let scope = Scope { partition: partition.into(), peer: peer.into() };
+        if let Some(key) = node_id_key(&scope, &row.value.id, &name) {
+            store.nodes_by_id.put(row.index, key, ());
+        }
+    }
+}
