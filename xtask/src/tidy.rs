@@ -22,6 +22,7 @@ mod purity;
 mod sleeps;
 mod spawns;
 mod traps;
+mod vocabulary;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -57,6 +58,7 @@ pub(crate) fn run() -> Result<(), String> {
     findings.extend(methods::check(&files));
     findings.extend(first_line::check(&files));
     findings.extend(names::check(&files));
+    findings.extend(vocabulary::check(&files));
     findings.extend(sleeps::check(&files));
     findings.extend(spawns::check(&files));
     findings.extend(cycles::check(&files));
