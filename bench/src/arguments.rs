@@ -1,62 +1,60 @@
-//! The command line: binaries by name, and what to run on them.
+//! Command-line parsing: the binaries to compare and the cases to run.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::case::Case;
 
-/// How the program is called.
 pub const USAGE: &str = "\
 usage: cargo xtask bench NAME=PATH [NAME=PATH …] [--cases=kv,dns] [--rounds=5] [--seconds=3] [--size=1]
        cargo xtask profile CASE NAME=PATH [--seconds=3]";
 
-/// The name by which an Envoy is told from a `consul`: it runs the case `calls` only.
+/// Subject name that marks a binary as Envoy rather than `consul`. Envoy runs only the `calls`
+/// case.
 pub const ENVOY: &str = "envoy";
 
-/// The longest load that may be asked for, in seconds. A typing error does not run for days.
+/// Maximum `--seconds`, so that a typo cannot start a run of days.
 const MOST_SECONDS: f64 = 600.0;
 
-/// The largest `--size`: a million instances.
+/// Maximum `--size`, which corresponds to a million instances.
 const MOST_SIZE: usize = 1_000;
 
-/// A binary under measurement.
+/// A binary to benchmark, with the name of its column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subject {
-    /// The heading of its column.
     pub name: String,
-    /// The `consul` binary, or Envoy's under its name.
+    /// Path of a `consul` binary, or of Envoy if the name is `envoy`.
     pub binary: PathBuf,
 }
 
-/// A whole run.
+/// Parameters of a benchmark run.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
-    /// The first one is compared with each of the others.
+    /// Binaries to measure. The first is compared with each of the others.
     pub subjects: Vec<Subject>,
-    /// What to run, in order.
+    /// Cases to run, in order.
     pub cases: Vec<Case>,
-    /// How many rounds to run.
     pub rounds: u32,
-    /// How long a load lasts.
+    /// Duration of each load phase.
     pub window: Duration,
-    /// How much there is in a server before a case begins: blocks of 50 services with 20 instances
-    /// each, the first of which is the case's own.
+    /// Amount of preloaded data, in blocks of 50 services with 20 instances each. The first block
+    /// is left for the case to fill.
     pub size: usize,
 }
 
-/// What the user asked for.
+/// The parsed command line.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Request {
-    /// Rounds and a table.
+    /// Runs all rounds and prints a table.
     Run(Plan),
-    /// One case, and where the server's time goes.
+    /// Runs one case under a profiler.
     Profile(Plan),
-    /// The limit's server: its HTTP and UDP ports and the folder of its log.
+    /// Runs the baseline server with the given HTTP port, UDP port and log directory.
     Serve(u16, u16, PathBuf),
 }
 
 impl Request {
-    /// Reads the words after the program's name.
+    /// Parses the arguments after the program name.
     pub fn parse(words: &[String]) -> Result<Self, String> {
         match words.split_first() {
             Some((verb, rest)) if verb == "serve" => serve(rest),
@@ -78,7 +76,7 @@ fn profile(words: &[String]) -> Result<Plan, String> {
     let plan = Plan { cases: vec![case], rounds: 1, ..plan(rest)? };
     match plan.subjects.len() {
         1 => Ok(plan),
-        _ => Err(format!("a profile is of one binary\n{USAGE}")),
+        _ => Err(format!("profile takes exactly one binary\n{USAGE}")),
     }
 }
 
@@ -122,7 +120,7 @@ fn plan(words: &[String]) -> Result<Plan, String> {
     if plan.subjects.is_empty() { Err(USAGE.to_owned()) } else { Ok(plan) }
 }
 
-/// The name becomes part of node and file names; `limit` is taken.
+/// Returns `true` if `name` is usable in node and file names. `limit` is reserved.
 fn is_name(name: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
     !name.is_empty() && name != "limit" && !name.starts_with('-') && name.chars().all(plain)
@@ -137,11 +135,11 @@ mod tests {
     }
 
     #[test]
-    fn binaries_and_options_are_read() {
+    fn parses_binaries_and_options() {
         let Ok(Request::Run(plan)) =
             parse("ours=a/consul --cases=dns,kv other=b --rounds=2 --seconds=0.5 --size=10")
         else {
-            panic!("a run was asked for")
+            panic!("expected a run")
         };
         let names: Vec<&str> = plan.subjects.iter().map(|s| s.name.as_str()).collect();
         assert_eq!(names, ["ours", "other"]);
@@ -151,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_profile_is_of_one_case_and_one_binary() {
+    fn profile_takes_one_case_and_one_binary() {
         assert!(
             matches!(parse("profile kv ours=a"), Ok(Request::Profile(plan)) if plan.cases == [Case::Kv])
         );
@@ -160,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_refused() {
+    fn rejects_invalid_arguments() {
         for line in [
             "",
             "ours",

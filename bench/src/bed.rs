@@ -1,5 +1,4 @@
-//! The bed in which servers are started: folders, processes, and a profiler beside them if one is
-//! wanted.
+//! Starts the servers under test and manages their directories, processes and optional profiler.
 
 use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
@@ -18,34 +17,34 @@ use crate::envoy::{self, Way};
 use crate::sampler::Sampler;
 use crate::server::{Ports, Server};
 
-/// Configuration that every binary gets besides its names and ports, in HCL. With
-/// `raft_multiplier = 1`, which official documentation advises for production, an election takes a
-/// second or two there and not five to ten. Connections per client are not limited to 200, the
-/// default of official builds, because thousands of readers come from one address here.
+/// HCL configuration shared by all binaries.
+///
+/// `raft_multiplier = 1`, Consul's production recommendation, cuts its election time from 5-10 s to
+/// 1-2 s. The per-client connection limit is raised from 200 because thousands of readers share one
+/// address.
 const SETTINGS: &str = "disable_update_check = true
 performance { raft_multiplier = 1 }
 limits { http_max_conns_per_client = 10000 }";
 
-/// What a server holds beside the rows of a case, for each step of the size: services, and
-/// instances of each.
+/// Number of background services preloaded per unit of `--size`.
 const SERVICES: usize = 50;
 const INSTANCES: usize = 20;
 
 const SHORT: Duration = Duration::from_millis(500);
 
-/// Whose server is started.
+/// The implementation being measured.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Maker {
-    /// A `consul` binary under the name of its column.
+    /// Column name and path of a `consul` binary.
     Consul(String, PathBuf),
-    /// An Envoy under the name of its column: it is a sidecar and no server.
+    /// Column name and path of an Envoy binary, which acts only as a sidecar.
     Envoy(String, PathBuf),
-    /// What this machine allows: fixed answers, echoes and a bare log.
+    /// The baseline that shows this machine's limit: canned responses, echoes and a bare log.
     Limit,
 }
 
 impl Maker {
-    /// The heading of the column.
+    /// Returns the column heading.
     pub fn name(&self) -> &str {
         match self {
             Self::Consul(name, _) | Self::Envoy(name, _) => name,
@@ -53,22 +52,22 @@ impl Maker {
         }
     }
 
-    /// Whether the case can be run with it.
+    /// Returns `true` if this target can run `case`.
     pub fn runs(&self, case: Case) -> bool {
         !matches!(self, Self::Envoy(..)) || case == Case::Calls
     }
 }
 
-/// Folders of a run; they and the servers go when it is dropped.
+/// The directories and processes of a run. Both are cleaned up on drop.
 #[derive(Debug)]
 pub struct Bed {
-    /// How long a load lasts.
+    /// Duration of each load phase.
     pub window: Duration,
     /// See [`crate::arguments::Plan::size`].
     size: usize,
     scratch: Scratch,
     data: PathBuf,
-    // After `scratch`: the processes end before their data go.
+    // Declared after `scratch` so that processes are killed before their data is removed.
     _data_keeper: Keeper,
     own: PathBuf,
     started: Cell<u32>,
@@ -76,14 +75,15 @@ pub struct Bed {
 }
 
 impl Bed {
-    /// Data directories will be below `folder`, which should be on a real disk. `own` is this
-    /// program, which is also the limit's server.
+    /// Creates a harness with data directories under `folder`, which should be on a real disk.
+    /// `own` is this executable, which also runs the baseline server.
     pub fn new(folder: &Path, own: &Path, window: Duration, size: usize) -> Result<Self, String> {
         let data = folder.join(format!("run-{}", std::process::id()));
         let failed = |e: std::io::Error| format!("{}: {e}", data.display());
         std::fs::create_dir_all(&data).map_err(failed)?;
         let data_keeper = Keeper::start(Some(&data)).map_err(failed)?;
-        let scratch = Scratch::new("bench").map_err(|e| format!("cannot make a folder: {e}"))?;
+        let scratch = Scratch::new("bench")
+            .map_err(|e| format!("cannot create a temporary directory: {e}"))?;
         allow_many_connections();
         Ok(Self {
             window,
@@ -97,7 +97,8 @@ impl Bed {
         })
     }
 
-    /// Whether the loads are so short that the cases themselves are tried, and nothing is measured.
+    /// Returns `true` if the window is too short to measure, so the cases are only being
+    /// smoke-tested.
     pub fn is_short(&self) -> bool {
         self.window < SHORT
     }
@@ -107,17 +108,17 @@ impl Bed {
         self.size
     }
 
-    /// From now on every server gets a profiler, which leaves what it finds in `folder`.
+    /// Attaches a profiler to every server started from now on, writing its output to `folder`.
     pub fn sample_into(&self, folder: &Path) {
         self.samples.replace(Some(folder.to_path_buf()));
     }
 
-    /// Starts a server and waits until it acknowledges a write. The span is that between the two.
+    /// Starts a server and returns it with the time until its first acknowledged write.
     pub async fn start_timed(&self, maker: &Maker) -> Result<(Server, Duration), String> {
         self.launch(maker, "").await
     }
 
-    /// `settings` are added to those of every server.
+    /// Starts a server with `settings` appended to the shared configuration.
     async fn launch(&self, maker: &Maker, settings: &str) -> Result<(Server, Duration), String> {
         let number = self.started.get() + 1;
         self.started.set(number);
@@ -127,14 +128,13 @@ impl Bed {
         let ports = Ports { http: ports::one(), dns: ports::one() };
         let (command, plan) = match maker {
             Maker::Consul(_, binary) => {
-                // Each server is a cluster of its own; datacenters of peers may not have the same
-                // name.
+                // Each server is its own cluster, and peers need distinct datacenter names.
                 let mut plan = Plan::new(binary, &node, &format!("dc-{node}"));
                 (plan.http, plan.dns) = (ports.http, Some(ports.dns));
                 plan.more = format!("{SETTINGS}\n{settings}");
                 (plan.complete(consul(binary), &self.scratch, &data)?, Some(plan))
             }
-            Maker::Envoy(name, _) => return Err(format!("{name} is an Envoy and no server")),
+            Maker::Envoy(name, _) => return Err(format!("{name} is an Envoy, not a server")),
             Maker::Limit => {
                 let mut command = Command::new(&self.own);
                 let ports = [ports.http.to_string(), ports.dns.to_string()];
@@ -144,7 +144,8 @@ impl Bed {
         };
         let failed = |e| format!("cannot start {node}: {e}");
         if !self.is_short() {
-            // What a build or the last server has left to write would hold up this one's syncs.
+            // Flush dirty pages from a build or an earlier server, which would slow this server's
+            // fsyncs.
             rustix::fs::sync();
         }
         let start = Instant::now();
@@ -158,10 +159,10 @@ impl Bed {
         Ok((server, took))
     }
 
-    /// Ends a server and starts it again with its configuration and data. The span is that from
-    /// the start to the first acknowledged write.
+    /// Restarts a server with the same configuration and data. Returns the time from start to the
+    /// first acknowledged write.
     pub async fn restart(&self, server: &mut Server) -> Result<Duration, String> {
-        let plan = server.plan.as_ref().ok_or("the limit's server cannot be started again")?;
+        let plan = server.plan.as_ref().ok_or("the baseline server cannot be restarted")?;
         let command = plan.complete(consul(&plan.binary), &self.scratch, &server.data)?;
         server.end()?;
         let start = Instant::now();
@@ -170,17 +171,17 @@ impl Bed {
         Ok(start.elapsed())
     }
 
-    /// Starts a process that is no server; it ends with this run at the latest.
+    /// Spawns a helper process that is killed at the end of the run.
     pub fn spawn(&self, name: &str, command: Command) -> Result<Process, String> {
         self.scratch.spawn(name, command).map_err(|e| format!("cannot start {name}: {e}"))
     }
 
-    /// Writes what two Envoys are told, the callee's first.
+    /// Writes the configurations of two Envoys and returns their paths, the callee's first.
     pub(crate) fn configure_envoys(&self, name: &str, way: Way) -> Result<[PathBuf; 2], String> {
         envoy::configure(&self.scratch, name, way)
     }
 
-    /// Starts a server and waits until it acknowledges a write and is at rest.
+    /// Starts a server, preloads it according to `--size` and waits until it is idle.
     pub async fn start(&self, maker: &Maker) -> Result<Server, String> {
         let (server, _) = self.start_timed(maker).await?;
         if !server.is_limit() {
@@ -192,7 +193,7 @@ impl Bed {
         Ok(server)
     }
 
-    /// The same with more settings, and nothing in it whatever the size.
+    /// Starts an empty server with additional `settings` and waits until it is idle.
     pub async fn start_empty(&self, maker: &Maker, settings: &str) -> Result<Server, String> {
         let (server, _) = self.launch(maker, settings).await?;
         server.rest().await?;
@@ -200,12 +201,12 @@ impl Bed {
     }
 }
 
-/// Raises the limit of open files for this process and the servers that it starts: each of
-/// thousands of readers takes one.
+/// Raises the open file limit for this process and its children, since each of thousands of readers
+/// needs a descriptor.
 fn allow_many_connections() {
     use rustix::process::{Resource, getrlimit, setrlimit};
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
-    // If the system refuses, the case that needs so many files fails and says so.
+    // If this fails, the case that needs the descriptors reports an error.
     let _ = setrlimit(Resource::Nofile, limit);
 }

@@ -1,54 +1,54 @@
-//! The cases by name, in the order in which they run.
+//! The benchmark cases, in execution order.
 
-/// One case: some servers of one binary are started, loaded, checked and ended.
+/// A benchmark case. It starts servers of one binary, applies load, verifies the results and stops
+/// them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Case {
-    /// From the start of the process to the first acknowledged write.
+    /// Time from process start to the first acknowledged write.
     Start,
-    /// Memory and CPU of a server that nobody asks.
+    /// Memory and CPU usage of an idle server.
     Idle,
-    /// Writing and reading keys.
+    /// KV writes and reads.
     Kv,
-    /// One writer alone.
+    /// A single sequential writer.
     Lone,
-    /// Writing while snapshots are taken.
+    /// Write latency during Raft snapshots.
     Snapshots,
-    /// Transactions.
+    /// KV transactions.
     Txn,
-    /// Beginning and ending sessions.
+    /// Session creation and destruction.
     Session,
-    /// A lock that changes hands.
+    /// Lock handover between two sessions.
     Lock,
-    /// Writing while many sessions expire.
+    /// Write latency while many sessions expire.
     Expiry,
-    /// Registering services in the catalog.
+    /// Catalog registrations.
     Register,
-    /// Reading the health of a service.
+    /// Service health reads.
     Health,
-    /// The same with many tokens and policies.
+    /// Service health reads with many ACL tokens and policies.
     Tokens,
-    /// A and SRV questions.
+    /// DNS A and SRV queries.
     Dns,
     /// Blocking queries for one service.
     Readers,
-    /// Two clusters.
+    /// Establishing and syncing a peering.
     Peering,
     /// Calls between services, through their sidecars.
     Calls,
-    /// Single questions and changes beside many instances.
+    /// Cost of single queries and writes with many instances.
     Growth,
-    /// Single questions and a restart beside many keys.
+    /// Cost of single queries and a restart with many keys.
     Keys,
-    /// Single questions and changes beside many configuration entries.
+    /// Cost of single queries and writes with many config entries.
     Entries,
-    /// Single changes and questions beside many services that a peer sees.
+    /// Cost of single writes and queries with many exported services.
     Exports,
-    /// One change that many peers see.
+    /// Fan-out of one change to many peers.
     Hub,
 }
 
 impl Case {
-    /// All of them.
     pub const ALL: [Self; 21] = [
         Self::Start,
         Self::Idle,
@@ -73,7 +73,7 @@ impl Case {
         Self::Hub,
     ];
 
-    /// What the command line calls it.
+    /// Returns the name used on the command line.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Start => "start",
@@ -100,12 +100,12 @@ impl Case {
         }
     }
 
-    /// The case of that name. The error lists the names.
+    /// Looks up a case by name. The error lists the valid names.
     pub fn named(name: &str) -> Result<Self, String> {
         Self::ALL.into_iter().find(|case| case.name() == name).ok_or_else(|| {
-            // Hidden from the optimiser, which takes minutes over a join of so many constants.
+            // `black_box` stops the optimizer from spending minutes on a join of so many constants.
             let names = std::hint::black_box(&Self::ALL.map(Self::name)[..]).join(", ");
-            format!("\"{name}\" is no case; there are {names}")
+            format!("unknown case \"{name}\"; valid cases are {names}")
         })
     }
 }

@@ -1,5 +1,5 @@
-//! The cases, one file each; `cost` is what several of them share. A case gives its numbers by the
-//! names of [`crate::metric::METRICS`].
+//! The benchmark cases, one per module, plus the shared `cost` helpers. Each case reports values
+//! under the IDs in [`crate::metric::METRICS`].
 
 mod calls;
 mod cost;
@@ -34,10 +34,10 @@ use crate::load::{Job, Load, drive};
 use crate::server::Server;
 use crate::statistics::percentile;
 
-/// Numbers by the names of the metrics.
+/// Measured values by metric ID.
 pub type Numbers = Vec<(&'static str, f64)>;
 
-/// Runs one case on fresh servers. An error says what was wrong; a wrong answer is one.
+/// Runs one case on fresh servers. An incorrect response is an error.
 pub async fn run(case: Case, bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     let work = Box::pin(async {
         match case {
@@ -64,13 +64,13 @@ pub async fn run(case: Case, bed: &Bed, maker: &Maker) -> Result<Numbers, String
             Case::Hub => hub::run(bed, maker).await,
         }
     });
-    // Each wait in a case has a deadline of its own. This one ends a case that hangs all the same.
+    // Each wait has its own timeout. This one is a backstop for a case that hangs anyway.
     let patience = 2 * PATIENCE + 3 * bed.window;
     let outcome = tokio::time::timeout(patience, work).await;
-    outcome.unwrap_or_else(|_| Err(format!("hangs for {patience:?}")))
+    outcome.unwrap_or_else(|_| Err(format!("timed out after {patience:?}")))
 }
 
-/// A load with the server's CPU time: the load, its jobs, and microseconds for each answer.
+/// Runs a load and returns its statistics, its jobs and the server's CPU microseconds per response.
 async fn measured<J: Job>(
     server: &Server,
     jobs: Vec<J>,
@@ -83,12 +83,12 @@ async fn measured<J: Job>(
     Ok((load, jobs, each))
 }
 
-/// Microseconds of CPU time for each answer.
+/// Returns the CPU time per response, in microseconds.
 fn each(used: Duration, answers: u64) -> f64 {
     used.as_secs_f64() * 1e6 / (answers.max(1) as f64)
 }
 
-/// The median in microseconds.
+/// Returns the median, in microseconds.
 fn median(spans: &[Duration]) -> f64 {
     let mut spans: Vec<u32> = spans.iter().map(|span| span.as_micros() as u32).collect();
     f64::from(percentile(&mut spans, 50).unwrap_or(0))

@@ -1,4 +1,4 @@
-//! What the cases put into the catalog.
+//! Helpers that populate the catalog and KV store for the cases.
 
 use std::time::{Duration, Instant};
 
@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 use crate::load::{Connection, Template, request};
 use crate::server::Server;
 
-/// How many clients fill a server at the same time.
+/// Number of concurrent clients used to populate a server.
 pub const TOGETHER: usize = 25;
 
-/// A registration of one instance with a passing check, on a node of its own. `change` ends up in
-/// the service's metadata.
+/// Returns the registration body for an instance with a passing check on its own node. `change` is
+/// stored in the service metadata.
 pub fn instance(service: &str, number: usize, change: &str) -> String {
     let address = format!("10.0.{}.{}", number / 250, number % 250 + 1);
     json!({
@@ -37,12 +37,11 @@ pub fn instance(service: &str, number: usize, change: &str) -> String {
     .to_string()
 }
 
-/// The port of an instance.
 pub fn port(number: usize) -> u16 {
     8000 + number as u16
 }
 
-/// Registers `instances` of a service, one after the other. Returns the longest that one took.
+/// Registers `instances` instances of a service sequentially and returns the maximum latency.
 pub async fn register(
     server: &Server,
     service: &str,
@@ -58,8 +57,8 @@ pub async fn register(
     Ok(longest)
 }
 
-/// Registers `instances` of each service, some at a time, because each registration waits for the
-/// disk. Returns the longest that one took.
+/// Registers `instances` instances of each service, concurrently because each write waits for the
+/// disk. Returns the maximum latency.
 pub async fn register_all(
     server: &Server,
     services: &[String],
@@ -73,8 +72,8 @@ pub async fn register_all(
     Ok(longest)
 }
 
-/// Puts the keys `PREFIX000000000000`, `PREFIX000000000001` and so on, some at a time. Returns the
-/// longest that one took.
+/// Concurrently writes the keys `PREFIX000000000000`, `PREFIX000000000001` and so on. Returns the
+/// maximum latency.
 pub async fn put_keys(
     server: &Server,
     prefix: &str,
@@ -98,7 +97,7 @@ pub async fn put_keys(
     longest_of(join_all((0..TOGETHER).map(put)).await)
 }
 
-/// How long a write took.
+/// Sends a write and returns its latency.
 async fn write(connection: &mut Connection, request: &[u8]) -> Result<Duration, String> {
     let start = Instant::now();
     connection.ask(request).await?.succeeded()?;
@@ -109,12 +108,12 @@ fn longest_of(outcomes: Vec<Result<Duration, String>>) -> Result<Duration, Strin
     outcomes.into_iter().try_fold(Duration::ZERO, |longest, took| Ok(longest.max(took?)))
 }
 
-/// How many rows an answer has.
+/// Returns the length of a JSON array, or 0 for any other value.
 pub fn rows(json: &Value) -> usize {
     json.as_array().map_or(0, Vec::len)
 }
 
-/// An error unless an answer has that many rows.
+/// Fails unless `json` has the expected number of rows.
 pub fn expect_rows(what: &str, json: &Value, wanted: usize) -> Result<(), String> {
     match rows(json) {
         found if found == wanted => Ok(()),

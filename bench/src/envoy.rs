@@ -1,4 +1,4 @@
-//! Two Envoys in the places of two sidecars: what they are told, with certificates like services'.
+//! Static configurations and service certificates for two Envoys that act as a sidecar pair.
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -8,9 +8,8 @@ use pki::{NewRoot, ServiceRequest, issue_service, new_root, request_service};
 use product_tests::scratch::Scratch;
 use serde_json::{Value, json};
 
-/// How long a certificate holds.
 const LIFETIME: Duration = Duration::from_secs(3_600);
-/// The cluster's id and trust domain; one that `pki` takes, and nobody's.
+/// A placeholder cluster ID, which also forms the trust domain.
 const CLUSTER: &str = "11111111-2222-3333-4444-555555555555";
 const TCP_PROXY: &str =
     "type.googleapis.com/envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy";
@@ -20,18 +19,18 @@ const SERVER_TLS: &str =
 const CLIENT_TLS: &str =
     "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext";
 
-/// Ports of the loopback address.
+/// The loopback ports that a call passes through.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Way {
-    /// Where the caller's sidecar listens for the caller.
+    /// Upstream listener of the caller's sidecar.
     pub(crate) local: u16,
-    /// Where the callee's sidecar listens for other sidecars.
+    /// Public listener of the callee's sidecar.
     pub(crate) public: u16,
-    /// Where the called service listens.
+    /// Port of the called service.
     pub(crate) service: u16,
 }
 
-/// Writes the configuration of the callee's and the caller's Envoy.
+/// Writes both configurations and returns their paths, the callee's first.
 pub(crate) fn configure(scratch: &Scratch, name: &str, way: Way) -> Result<[PathBuf; 2], String> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(|e| e.to_string())?.as_secs();
     let root = new_root(CLUSTER, &CaSettings::default(), now).map_err(|e| e.to_string())?;
@@ -49,7 +48,7 @@ fn uri(service: &str) -> String {
     format!("spiffe://{CLUSTER}.consul/ns/default/dc/dc1/svc/{service}")
 }
 
-/// The certificate of a service, and whom it trusts.
+/// Returns a TLS context with a new certificate for `service` and the trusted root.
 fn tls(root: &NewRoot, service: &str, now: u64) -> Result<Value, String> {
     let new = request_service(&uri(service)).map_err(|e| e.to_string())?;
     let request = ServiceRequest::read(&new.csr_pem).map_err(|e| e.to_string())?;
@@ -65,7 +64,7 @@ fn tls(root: &NewRoot, service: &str, now: u64) -> Result<Value, String> {
     }))
 }
 
-/// Lets only the caller in, as an intention would.
+/// Returns the callee's configuration, whose RBAC filter admits only the caller, like an intention.
 fn callee(tls: &Value, way: Way) -> Value {
     let allowed = json!({"authenticated": {"principal_name": {"exact": uri("web")}}});
     let rbac = json!({"@type": RBAC, "stat_prefix": "calls", "rules": {"action": "ALLOW", "policies": {
@@ -79,7 +78,7 @@ fn callee(tls: &Value, way: Way) -> Value {
     bootstrap(way.public, &chain, way.service, &Value::Null)
 }
 
-/// Calls nobody but the callee.
+/// Returns the caller's configuration, which verifies the callee's SPIFFE ID.
 fn caller(tls: &Value, way: Way) -> Value {
     let mut tls = tls.clone();
     tls["validation_context"]["match_typed_subject_alt_names"] =

@@ -1,5 +1,13 @@
-//! Side-by-side measurements of `consul` binaries: the same configuration, the same load,
-//! interleaved rounds, one table.
+//! Side-by-side benchmarks of `consul` binaries under the same configuration and load.
+//!
+//! `arguments` parses the plan, and `rounds` runs each of the `cases` on each binary in rotation so
+//! that background noise affects all equally. A case starts fresh servers, drives them with the
+//! single-threaded generator in `load`, and reads CPU and memory usage from `/proc`. Responses are
+//! verified, so that a fast but wrong server fails the case.
+//!
+//! `limit` is a baseline server with no application logic, which shows what the machine allows.
+//! `results` prints medians and ratios against the goals in `metric`, and `profile` runs one case
+//! under `perf`.
 
 pub mod statistics;
 

@@ -1,6 +1,8 @@
-//! The limit: what this machine and these libraries allow a server that has nothing to think about.
-//! Fixed answers over hyper, writes that are answered after a bare group commit, readers that all
-//! wake at once, writes that go on to a second server, and echoes over UDP.
+//! The baseline server, which shows the limit of this machine and these libraries without
+//! application logic.
+//!
+//! It serves canned responses over hyper, acknowledges writes after a bare group commit, wakes all
+//! blocked readers at once, relays writes to a second server and echoes UDP datagrams.
 
 mod commit;
 mod http;
@@ -15,52 +17,52 @@ use tokio::net::{TcpListener, UdpSocket};
 use crate::load::request;
 use commit::Log;
 
-/// Length of an answer about a key with a value of 128 bytes, roughly.
+/// Approximate size of a KV response for a 128-byte value, in bytes.
 pub const KEY_BYTES: usize = 266;
-/// Length of an answer about the health of 20 instances, roughly.
+/// Approximate size of a health response with 20 instances, in bytes.
 pub const HEALTH_BYTES: usize = 15_800;
-/// Length of the same answer compressed, roughly.
+/// Approximate size of that response when gzipped, in bytes.
 pub const PACKED_HEALTH_BYTES: usize = 1_600;
 
-/// A request for so many bytes.
+/// Returns a request for a response of `bytes` bytes.
 pub fn fixed(bytes: usize) -> Vec<u8> {
     request("GET", &format!("/fixed/{bytes}"), "")
 }
 
-/// A request for so many bytes that is answered when there was a [`waking`] after the first `seen`
-/// ones. A request that comes after that waking is answered at once.
+/// Returns a request for `bytes` bytes that blocks until there have been more than `seen` wake-ups.
+/// See [`waking`].
 pub fn waiting(bytes: usize, seen: usize) -> Vec<u8> {
     request("GET", &format!("/waiting/{bytes}/{seen}"), "")
 }
 
-/// The request that answers all that wait.
+/// Returns a request that wakes all blocked readers.
 pub fn waking() -> Vec<u8> {
     request("PUT", "/waking", "")
 }
 
-/// A write that answers all that wait, once it is on disk.
+/// Returns a write that wakes all blocked readers once it is on disk.
 pub fn waking_write(body: &str) -> Vec<u8> {
     request("PUT", relay::LANDING, body)
 }
 
-/// A write that is passed on, once it is on disk, to the limit's server at this port, where it is
-/// written too before it answers all that wait there.
+/// Returns a write that is committed and then relayed to the baseline server on `port`, which
+/// commits it and wakes its readers.
 pub fn relayed(port: u16, body: &str) -> Vec<u8> {
     request("PUT", &format!("/relayed/{port}"), body)
 }
 
-/// Serves until the process is ended.
+/// Serves until the process exits.
 pub fn serve(http: u16, udp: u16, folder: &Path) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|e| format!("cannot start the runtime: {e}"))?;
-    let log = Log::open(&folder.join("log")).map_err(|e| format!("the log: {e}"))?;
+    let log = Log::open(&folder.join("log")).map_err(|e| format!("cannot open the log: {e}"))?;
     runtime.block_on(async {
         let bound = TcpListener::bind((Ipv4Addr::LOCALHOST, http)).await;
         let listener = bound.map_err(|e| format!("port {http}: {e}"))?;
         let bound = UdpSocket::bind((Ipv4Addr::LOCALHOST, udp)).await;
         let socket = bound.map_err(|e| format!("UDP port {udp}: {e}"))?;
         let outcome = tokio::join!(http::accept(listener, Arc::new(log)), echo(socket));
-        outcome.0.and(outcome.1).map_err(|e| format!("cannot go on: {e}"))
+        outcome.0.and(outcome.1).map_err(|e| format!("server failed: {e}"))
     })
 }
 

@@ -1,5 +1,5 @@
-//! The load: many keep-alive connections that each ask again as soon as they were answered, on one
-//! thread, because the server needs the other core.
+//! Closed-loop load generator over many keep-alive connections. It runs on one thread to leave the
+//! other core to the server.
 
 mod connection;
 mod question;
@@ -19,33 +19,33 @@ use tokio::task::JoinSet;
 
 use crate::statistics::percentile;
 
-/// What one connection asks, and whether the answer is right.
+/// The requests of one connection and the validation of their responses.
 pub trait Job: Send + 'static {
-    /// The bytes of the next request.
+    /// Returns the bytes of the next request.
     fn request(&mut self) -> &[u8];
 
-    /// An error ends the case: a wrong answer must not count as a fast one.
+    /// Validates a response. An error fails the case, so that a wrong response cannot count as a
+    /// fast one.
     fn check(&mut self, reply: &Reply<'_>) -> Result<(), String>;
 }
 
-/// What came of a load.
+/// Throughput and latency of a load run.
 #[derive(Debug, Default)]
 pub struct Load {
-    /// Answers, all of them right.
+    /// Number of validated responses.
     pub answers: u64,
-    /// How long it took.
     pub took: Duration,
-    /// The time that each answer took, in microseconds.
+    /// Latency of each response, in microseconds.
     latencies: Vec<u32>,
 }
 
 impl Load {
-    /// Answers in a second.
+    /// Returns the responses per second.
     pub fn rate(&self) -> f64 {
         self.answers as f64 / self.took.as_secs_f64().max(1e-9)
     }
 
-    /// The latency that `percent` of the answers did not exceed, in milliseconds.
+    /// Returns the latency percentile, in milliseconds.
     pub fn latency(&mut self, percent: usize) -> f64 {
         percentile(&mut self.latencies, percent).map_or(0.0, |us| f64::from(us) / 1000.0)
     }
@@ -61,8 +61,8 @@ impl Load {
     }
 }
 
-/// Runs each job on a connection of its own to a port of the loopback address. All connections are
-/// open before the clock starts. Gives the jobs back, so that what they wrote can be looked for.
+/// Runs each job on its own loopback connection for `window`, connecting all before the clock
+/// starts. Returns the jobs so that their writes can be verified.
 pub async fn drive<J: Job>(
     port: u16,
     jobs: Vec<J>,

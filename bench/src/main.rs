@@ -1,8 +1,8 @@
-//! `bench`: measures `consul` binaries side by side, or shows where one of them spends its time.
+//! `bench`: benchmarks `consul` binaries side by side, or profiles one of them.
 #![allow(
     clippy::print_stdout,
     clippy::print_stderr,
-    reason = "a command line tool talks to its user"
+    reason = "a command-line tool prints to the terminal"
 )]
 
 use std::process::ExitCode;
@@ -44,7 +44,7 @@ fn show(plan: &Plan) -> Result<(), String> {
     Ok(())
 }
 
-/// Below the build folder: a real disk, and nothing that git sees.
+/// Returns a directory under `target`, which is on a real disk and ignored by git.
 fn folder() -> std::path::PathBuf {
     root().join("target/bench")
 }

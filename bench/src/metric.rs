@@ -1,24 +1,21 @@
-//! What is measured, in the order of the table, and what is hoped for.
+//! The metrics, in table order, and their performance goals.
 
 use crate::case::Case;
 
-/// A number of a case.
+/// A value that a case reports.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Metric {
-    /// The case that gives the number.
     pub case: Case,
-    /// The name under which the case gives it.
+    /// Identifier under which the case reports the value.
     pub id: &'static str,
-    /// Its name in the table, with its unit.
+    /// Row label, including the unit.
     pub label: &'static str,
-    /// The target.
     pub target: Target,
 }
 
 impl Metric {
-    /// Whether the limit's server gives this number too. Of the numbers about peering it gives only
-    /// the one about a change that reaches the peer; a service without sidecars has none about
-    /// them; and nobody has a session there that expires, nor a token.
+    /// Returns `true` if the baseline server also reports this metric. It has no sessions, ACLs,
+    /// sidecars or stored data, and only simulates one replicated change for peering.
     pub fn has_limit(&self) -> bool {
         match self.case {
             Case::Expiry | Case::Tokens => false,
@@ -30,25 +27,25 @@ impl Metric {
     }
 }
 
-/// The target for the first binary, compared with another one.
+/// Performance goal for the first binary, relative to another.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Target {
-    /// Nothing; the number explains others.
+    /// No goal; the metric is informational.
     None,
-    /// At least so many times the other's.
+    /// At least this multiple of the other binary's value.
     AtLeast(f64),
-    /// At most so many times the other's.
+    /// At most this multiple of the other binary's value.
     AtMost(f64),
-    /// At least so many times the other's, or so many times the limit's.
+    /// At least the first multiple of the other binary's value, or the second of the baseline's.
     AtLeastOrLimit(f64, f64),
-    /// At most so many times the other's, or so many times the limit's.
+    /// At most the first multiple of the other binary's value, or the second of the baseline's.
     AtMostOrLimit(f64, f64),
-    /// At most this number.
+    /// At most this absolute value.
     Below(f64),
 }
 
 impl Target {
-    /// Whether medians reach it; `None` when there is nothing to compare with.
+    /// Checks the medians against the goal. Returns `None` if there is nothing to compare with.
     pub fn reached(self, first: f64, other: Option<f64>, limit: Option<f64>) -> Option<bool> {
         let of_other = |share: f64| other.map(|other| other * share);
         let of_limit = |share: f64| limit.map(|limit| limit * share);
@@ -68,7 +65,7 @@ impl Target {
         }
     }
 
-    /// As the table shows it.
+    /// Formats the goal for the table.
     pub fn text(self) -> String {
         match self {
             Self::None => String::new(),
@@ -80,7 +77,7 @@ impl Target {
             Self::AtMostOrLimit(share, near) => {
                 format!("≤ {}, or {near}× the limit", fraction(share))
             }
-            Self::Below(bound) => format!("≤ {bound} (as a number)"),
+            Self::Below(bound) => format!("≤ {bound} (absolute)"),
         }
     }
 }
@@ -92,7 +89,7 @@ fn either(one: Option<bool>, two: Option<bool>) -> Option<bool> {
     }
 }
 
-/// `1/3` for a third.
+/// Formats a unit fraction as `1/3`, and anything else as a decimal.
 fn fraction(share: f64) -> String {
     let parts = (1.0 / share).round();
     if (parts * share - 1.0).abs() < 1e-9 && parts > 1.0 {
@@ -106,12 +103,12 @@ const fn metric(case: Case, id: &'static str, label: &'static str, target: Targe
     Metric { case, id, label, target }
 }
 
-/// A number that grows with the size. At no size is it to be above the other's.
+/// Defines a metric that grows with `--size` and must not exceed the other binary's at any size.
 const fn cost(case: Case, id: &'static str, label: &'static str) -> Metric {
     metric(case, id, label, Target::AtMost(1.0))
 }
 
-/// All metrics, in the order of the table.
+/// All metrics, in table order.
 pub const METRICS: &[Metric] = &[
     metric(
         Case::Start,
@@ -133,14 +130,19 @@ pub const METRICS: &[Metric] = &[
     metric(
         Case::Snapshots,
         "instances",
-        "longest write while instances come, ms",
+        "max write latency while registering instances, ms",
         Target::Below(50.0),
     ),
-    metric(Case::Snapshots, "keys", "longest write while keys come, ms", Target::Below(50.0)),
+    metric(
+        Case::Snapshots,
+        "keys",
+        "max write latency while loading keys, ms",
+        Target::Below(50.0),
+    ),
     metric(
         Case::Snapshots,
         "longest",
-        "longest write while snapshots are taken, ms",
+        "max write latency during snapshots, ms",
         Target::AtMostOrLimit(1.0 / 3.0, 2.0),
     ),
     metric(Case::Txn, "rate", "transaction of 64 keys, 16 clients, per s", Target::AtLeast(3.0)),
@@ -159,16 +161,11 @@ pub const METRICS: &[Metric] = &[
         "session create or destroy, server CPU, µs each",
         Target::AtMost(1.0),
     ),
-    metric(
-        Case::Lock,
-        "hand_over",
-        "lock, from one holder to the next, p50, ms",
-        Target::AtMost(0.5),
-    ),
+    metric(Case::Lock, "hand_over", "lock handover, p50, ms", Target::AtMost(0.5)),
     metric(
         Case::Expiry,
         "longest",
-        "longest write while 10,000 sessions expire, ms",
+        "max write latency while 10,000 sessions expire, ms",
         Target::Below(50.0),
     ),
     metric(Case::Register, "rate", "catalog register, 64 clients, per s", Target::AtLeast(3.0)),
@@ -185,21 +182,16 @@ pub const METRICS: &[Metric] = &[
     metric(
         Case::Health,
         "go_rate",
-        "health of 20 instances, as Go's clients ask, per s",
+        "health of 20 instances, gzip, per s",
         Target::AtLeastOrLimit(4.0, 0.85),
     ),
     metric(
         Case::Health,
         "go_cpu",
-        "health of 20 instances, as Go's clients ask, server CPU, µs each",
+        "health of 20 instances, gzip, server CPU, µs each",
         Target::AtMost(0.1),
     ),
-    metric(
-        Case::Health,
-        "go_size",
-        "health of 20 instances, as Go's clients ask, bytes",
-        Target::AtMost(1.1),
-    ),
+    metric(Case::Health, "go_size", "health of 20 instances, gzip, bytes", Target::AtMost(1.1)),
     metric(
         Case::Tokens,
         "cpu",
@@ -209,7 +201,7 @@ pub const METRICS: &[Metric] = &[
     metric(
         Case::Tokens,
         "share",
-        "health with 10,000 tokens, CPU, times that without access control",
+        "health with 10,000 tokens, CPU relative to ACLs disabled",
         Target::Below(1.2),
     ),
     metric(Case::Dns, "a_rate", "DNS A, 32 clients, per s", Target::AtLeast(3.0)),
@@ -219,7 +211,7 @@ pub const METRICS: &[Metric] = &[
     metric(
         Case::Readers,
         "last_wake",
-        "2,000 blocked readers, last one answered, ms",
+        "2,000 blocked readers, time to wake all, ms",
         Target::AtMostOrLimit(1.0 / 3.0, 1.3),
     ),
     metric(Case::Readers, "memory", "2,000 blocked readers, memory, kB each", Target::AtMost(0.5)),
@@ -238,16 +230,16 @@ pub const METRICS: &[Metric] = &[
     metric(
         Case::Peering,
         "sync",
-        "peering, 200 services of 20 instances synchronised, ms",
+        "peering, sync of 200 services with 20 instances, ms",
         Target::AtMost(1.0 / 8.0),
     ),
+    metric(Case::Peering, "sync_cpu", "peering, sync, CPU per side, ms", Target::AtMost(1.0 / 8.0)),
     metric(
         Case::Peering,
-        "sync_cpu",
-        "peering, that synchronisation, CPU, ms a side",
-        Target::AtMost(1.0 / 8.0),
+        "sync_rss",
+        "peering, memory per side after sync, MB",
+        Target::AtMost(0.4),
     ),
-    metric(Case::Peering, "sync_rss", "peering, memory after it, MB a side", Target::AtMost(0.4)),
     metric(
         Case::Peering,
         "change",
@@ -257,37 +249,37 @@ pub const METRICS: &[Metric] = &[
     metric(
         Case::Calls,
         "first",
-        "sidecars, start to first answered call, ms",
+        "sidecars, start to first successful call, ms",
         Target::Below(1000.0),
     ),
-    metric(Case::Calls, "rate", "sidecars, 64 callers, answers per s", Target::AtLeast(1.0)),
+    metric(Case::Calls, "rate", "sidecars, 64 callers, responses per s", Target::AtLeast(1.0)),
     metric(Case::Calls, "p99", "sidecars, 64 callers, p99, ms", Target::AtMost(1.0)),
-    metric(Case::Calls, "cpu", "sidecars, CPU of both, µs a call", Target::None),
+    metric(Case::Calls, "cpu", "sidecars, CPU of both, µs per call", Target::None),
     metric(Case::Calls, "stream", "sidecars, one stream, MB per s", Target::AtLeast(1.0)),
     metric(Case::Calls, "rss", "sidecars, memory of both, MB", Target::AtMost(1.0 / 3.0)),
-    cost(Case::Growth, "instance", "growth, one more instance, which a peer sees, CPU, µs"),
+    cost(Case::Growth, "instance", "growth, add an exported instance, CPU, µs"),
     cost(Case::Growth, "critical", "growth, critical checks, CPU, µs"),
-    cost(Case::Growth, "nodes", "growth, the UI's list of nodes, CPU, µs"),
-    cost(Case::Growth, "services", "growth, the UI's list of services, CPU, µs"),
+    cost(Case::Growth, "nodes", "growth, UI node list, CPU, µs"),
+    cost(Case::Growth, "services", "growth, UI service list, CPU, µs"),
     cost(Case::Growth, "memory", "growth, memory, MB"),
     cost(Case::Keys, "folders", "keys, list of folders, CPU, µs"),
-    cost(Case::Keys, "deleted", "keys, one beside deleted ones, CPU, µs"),
+    cost(Case::Keys, "deleted", "keys, list a prefix with many deleted keys, CPU, µs"),
     cost(Case::Keys, "memory", "keys, memory, MB"),
     cost(Case::Keys, "restart", "keys, restart to first acknowledged write, ms"),
     cost(Case::Keys, "memory_again", "keys, memory after the restart, MB"),
-    cost(Case::Entries, "source", "entries, one more source of many, CPU, µs"),
-    cost(Case::Entries, "intention", "entries, an intention, CPU, µs"),
+    cost(Case::Entries, "source", "entries, add a source to a large intention, CPU, µs"),
+    cost(Case::Entries, "intention", "entries, write an intention, CPU, µs"),
     cost(Case::Entries, "defaults", "entries, service-defaults, CPU, µs"),
-    cost(Case::Entries, "call", "entries, whether one may call, CPU, µs"),
-    cost(Case::Entries, "call_of_many", "entries, whether one of many may call, CPU, µs"),
-    cost(Case::Entries, "match", "entries, intentions about a service, CPU, µs"),
-    cost(Case::Exports, "comes_out", "exports, a service comes, exporter, CPU, µs"),
-    cost(Case::Exports, "comes_in", "exports, a service comes, importer, CPU, µs"),
-    cost(Case::Exports, "goes_out", "exports, a service goes, exporter, CPU, µs"),
-    cost(Case::Exports, "goes_in", "exports, a service goes, importer, CPU, µs"),
+    cost(Case::Entries, "call", "entries, intention check, CPU, µs"),
+    cost(Case::Entries, "call_of_many", "entries, intention check with many sources, CPU, µs"),
+    cost(Case::Entries, "match", "entries, intention match, CPU, µs"),
+    cost(Case::Exports, "comes_out", "exports, add a service, exporter, CPU, µs"),
+    cost(Case::Exports, "comes_in", "exports, add a service, importer, CPU, µs"),
+    cost(Case::Exports, "goes_out", "exports, remove a service, exporter, CPU, µs"),
+    cost(Case::Exports, "goes_in", "exports, remove a service, importer, CPU, µs"),
     cost(Case::Exports, "read", "exports, health of an imported service, CPU, µs"),
-    cost(Case::Hub, "cpu", "hub, one more instance, CPU, µs"),
-    cost(Case::Hub, "all", "hub, until all peers have it, ms"),
+    cost(Case::Hub, "cpu", "hub, add an instance, CPU, µs"),
+    cost(Case::Hub, "all", "hub, replication to all peers, ms"),
 ];
 
 #[cfg(test)]
@@ -295,7 +287,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_target_is_reached_at_its_bound_and_not_beyond() {
+    fn goal_bounds_are_inclusive() {
         assert_eq!(Target::AtLeast(2.0).reached(20.0, Some(10.0), None), Some(true));
         assert_eq!(Target::AtLeast(2.0).reached(19.0, Some(10.0), None), Some(false));
         assert_eq!(Target::AtMost(0.5).reached(5.0, Some(10.0), None), Some(true));
@@ -306,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn near_the_limit_is_good_enough_where_it_says_so() {
+    fn goal_can_be_met_relative_to_baseline() {
         let target = Target::AtLeastOrLimit(4.0, 0.85);
         assert_eq!(target.reached(90.0, Some(50.0), Some(100.0)), Some(true));
         assert_eq!(target.reached(80.0, Some(50.0), Some(100.0)), Some(false));
@@ -317,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_read_as_they_were_said() {
+    fn formats_goals() {
         assert_eq!(Target::AtMost(1.0 / 3.0).text(), "≤ 1/3");
         assert_eq!(Target::AtMost(0.4).text(), "≤ 0.4");
         assert_eq!(Target::AtMost(1.0).text(), "≤ 1");
@@ -327,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn no_number_is_named_twice() {
+    fn metric_ids_are_unique_per_case() {
         for (at, metric) in METRICS.iter().enumerate() {
             let again = METRICS[..at].iter().any(|m| (m.case, m.id) == (metric.case, metric.id));
             assert!(!again, "{metric:?}");

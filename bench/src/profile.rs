@@ -1,4 +1,4 @@
-//! `cargo xtask profile CASE`: where a server spends its CPU time while a case runs on it.
+//! `cargo xtask profile CASE`: CPU profile of the servers while a case runs.
 
 mod stacks;
 
@@ -13,11 +13,11 @@ use crate::arguments::Plan;
 use crate::bed::{Bed, Maker};
 use crate::{cases, rounds, sampler};
 
-/// How many functions the report lists.
+/// Number of functions listed by self time.
 const SHOWN: usize = 30;
 
-/// Runs the plan's case once and reports for each of its servers; folded stacks are left in
-/// `folder`.
+/// Runs the plan's case once and returns a report for each of its servers. Folded stacks are
+/// written under `folder`.
 pub fn run(plan: &Plan, bed: &Bed, folder: &Path) -> Result<String, String> {
     let (Some(subject), Some(case)) = (plan.subjects.first(), plan.cases.first()) else {
         return Err("nothing to profile".to_owned());
@@ -31,7 +31,7 @@ pub fn run(plan: &Plan, bed: &Bed, folder: &Path) -> Result<String, String> {
     bed.sample_into(&folder);
     let maker = Maker::Consul(subject.name.clone(), binary);
     let numbers = rounds::runtime()?.block_on(cases::run(*case, bed, &maker))?;
-    let mut report = format!("{} under the case {}:", subject.name, case.name());
+    let mut report = format!("{}, case {}:", subject.name, case.name());
     for (id, number) in numbers {
         let _ = write!(report, " {id} {number:.2}");
     }
@@ -45,17 +45,17 @@ pub fn run(plan: &Plan, bed: &Bed, folder: &Path) -> Result<String, String> {
 fn section(threads: &Path) -> Result<String, String> {
     let text = std::fs::read_to_string(threads).map_err(|e| format!("{threads:?}: {e}"))?;
     let node = threads.file_stem().unwrap_or_default().to_string_lossy();
-    let mut report = format!("\n{node}, CPU time by the name of the thread:\n{text}");
+    let mut report = format!("\n{node}, CPU time by thread name:\n{text}");
     if !sampler::is_present() {
-        report += "There is no perf here, so functions cannot be told apart.\n";
+        report += "perf is not installed, so there is no breakdown by function.\n";
         return Ok(report);
     }
     let stacks = Stacks::read(&script(&threads.with_extension("perf"))?);
     let folded = threads.with_extension("folded");
     std::fs::write(&folded, stacks.folded()).map_err(|e| format!("{folded:?}: {e}"))?;
-    let _ = writeln!(report, "\n{} samples. In the function itself:", stacks.samples());
+    let _ = writeln!(report, "\n{} samples. Self time:", stacks.samples());
     report += &list(&stacks.own(SHOWN), stacks.samples());
-    let _ = writeln!(report, "\nIn the function and what it calls:");
+    let _ = writeln!(report, "\nTotal time, including callees:");
     report += &list(&stacks.with_callees(2 * SHOWN), stacks.samples());
     let _ = writeln!(report, "\nFolded stacks, for any flame graph viewer: {}", folded.display());
     Ok(report)
@@ -67,7 +67,7 @@ fn list(functions: &[(String, u64)], samples: u64) -> String {
     functions.iter().map(line).collect()
 }
 
-/// The samples as text.
+/// Returns the `perf script` output for a recording.
 fn script(file: &Path) -> Result<String, String> {
     let output = Command::new("perf")
         .args(["script", "--no-inline", "-F", "comm,ip,sym", "-i"])

@@ -1,4 +1,4 @@
-//! The numbers of all rounds, and the table that is made of them.
+//! Collects the measurements of all rounds and renders the result table.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -7,40 +7,39 @@ use crate::case::Case;
 use crate::metric::{METRICS, Metric, Target};
 use crate::statistics::Summary;
 
-/// The numbers of all rounds.
+/// Measurements and failures of all rounds.
 #[derive(Debug, Default)]
 pub struct Results {
-    /// Subjects in the order of the command line, then the limit.
+    /// Subjects in command-line order, followed by the baseline.
     columns: Vec<String>,
     numbers: BTreeMap<(Case, &'static str, String), Vec<f64>>,
     failures: Vec<String>,
 }
 
 impl Results {
-    /// Nothing yet. `subjects` are the names on the command line.
+    /// Creates empty results for the subjects named on the command line.
     pub fn new(subjects: impl Iterator<Item = String>) -> Self {
         let columns = subjects.chain(std::iter::once("limit".to_owned())).collect();
         Self { columns, ..Self::default() }
     }
 
-    /// Notes what one run of a case gave.
+    /// Records the measurements from one run of a case.
     pub fn add(&mut self, case: Case, column: &str, numbers: Vec<(&'static str, f64)>) {
         for (id, number) in numbers {
             self.numbers.entry((case, id, column.to_owned())).or_default().push(number);
         }
     }
 
-    /// Notes that a run of a case failed.
+    /// Records a failed run of a case.
     pub fn add_failure(&mut self, why: String) {
         self.failures.push(why);
     }
 
-    /// What failed.
     pub fn failures(&self) -> &[String] {
         &self.failures
     }
 
-    /// How many rounds gave this number.
+    /// Returns the number of rounds that reported this metric.
     pub fn count(&self, case: Case, id: &'static str, column: &str) -> usize {
         self.numbers.get(&(case, id, column.to_owned())).map_or(0, Vec::len)
     }
@@ -49,8 +48,8 @@ impl Results {
         Summary::of(self.numbers.get(&(metric.case, metric.id, column.to_owned()))?)
     }
 
-    /// A Markdown table: medians with their spread, the first binary's ratio to each of the others,
-    /// the target and whether it is reached against all of them.
+    /// Renders a Markdown table with medians and ranges, the first binary's ratio to each other
+    /// one, the goal, and whether it is met against all of them.
     pub fn table(&self) -> String {
         let subjects = self.columns.len().saturating_sub(1);
         let (first, others) = match self.columns[..subjects].split_first() {
@@ -71,7 +70,7 @@ impl Results {
             }
         }
         for why in &self.failures {
-            // A case that failed may have been fast because its answers were wrong.
+            // List failures, since a failed case may have been fast only because it was wrong.
             let _ = writeln!(text, "\nFailed: {why}");
         }
         text
@@ -89,7 +88,7 @@ fn row(metric: &Metric, found: &[Option<Summary>], others: usize) -> Vec<String>
     }));
     cells.push(metric.target.text());
     let verdicts: Vec<bool> = match first {
-        // A target that is a number needs nobody to compare with.
+        // An absolute goal needs no other binary.
         Some(first) if others == 0 => {
             metric.target.reached(first, None, limit).into_iter().collect()
         }
@@ -112,7 +111,7 @@ fn cell(summary: Summary) -> String {
     format!("{} ({}..{})", number(median), number(least), number(most))
 }
 
-/// Three digits or so.
+/// Formats a value with about three significant digits.
 fn number(value: f64) -> String {
     match value.abs() {
         v if v >= 100.0 => format!("{value:.0}"),
@@ -142,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_has_medians_spread_ratio_and_verdict() {
+    fn row_shows_median_range_ratio_and_verdict() {
         let table = two(&[30.0, 10.0, 20.0], &[9.0, 11.0, 10.0]).table();
         let last = table.lines().last().unwrap();
         assert_eq!(
@@ -153,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_binary_did_not_give_is_left_open() {
+    fn missing_measurement_leaves_cells_blank() {
         let table = two(&[19.0], &[]).table();
         assert!(
             table.lines().last().unwrap().ends_with("| 19.0 (19.0..19.0) | – | – | – | ≥ 2× |  |")
@@ -161,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_stand_below_the_table() {
+    fn lists_failures_below_table() {
         let mut results = two(&[1.0], &[1.0]);
         results.add_failure("other, dns: wrong".to_owned());
         assert!(results.table().ends_with("\nFailed: other, dns: wrong\n"));

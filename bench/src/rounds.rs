@@ -1,5 +1,5 @@
-//! The rounds: every case on every binary in turn, so that what else the machine does meets all of
-//! them alike.
+//! Runs every case on every binary in interleaved rounds, so that background noise affects all
+//! equally.
 
 use std::io::Write;
 
@@ -8,8 +8,7 @@ use crate::bed::{Bed, Maker};
 use crate::cases;
 use crate::results::Results;
 
-/// Runs the plan; progress goes to `say`. What fails is noted in the results, and the next one
-/// runs.
+/// Runs the plan, writing progress to `say`. A failed case is recorded and the run continues.
 pub fn run(plan: &Plan, bed: &Bed, say: &mut dyn Write) -> Result<Results, String> {
     let mut makers = Vec::new();
     for subject in &plan.subjects {
@@ -42,14 +41,14 @@ pub fn run(plan: &Plan, bed: &Bed, say: &mut dyn Write) -> Result<Results, Strin
                 };
                 writeln!(say, "{line}").map_err(|e| format!("cannot print: {e}"))?;
             }
-            // Each round begins with another binary.
+            // Rotate the order so that no binary always runs first.
             makers.rotate_left(1);
         }
     }
     Ok(results)
 }
 
-/// One thread: the load is to leave the other core to the server.
+/// Builds a single-threaded runtime, leaving the other core to the server.
 pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|e| format!("cannot start the runtime: {e}"))

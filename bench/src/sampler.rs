@@ -1,5 +1,4 @@
-//! A profiler beside a server: `perf`, where there is one, and the CPU time of each thread, which
-//! the system always knows.
+//! Profiles a server with `perf`, if installed, and always records per-thread CPU time.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -11,16 +10,14 @@ use product_tests::scratch::Scratch;
 
 use crate::usage;
 
-/// Samples per second of CPU time; not a round number, so that sampling does not fall into step
-/// with timers.
+/// Samples per second of CPU time. It is not a round number, to avoid lockstep with timers.
 const FREQUENCY: &str = "299";
-/// How perf unwinds stacks: by tables, because release builds have no frame pointers. It copies 16
-/// KiB of each stack and unwinds them later.
+/// DWARF unwinding from 16 KiB stack copies, because release builds have no frame pointers.
 const STACK: &str = "dwarf,16384";
-/// How long perf may take to write what it has.
+/// Time allowed for perf to write its data.
 const FLUSH: Duration = Duration::from_secs(30);
 
-/// A profiler of one server.
+/// A profiler attached to one server.
 #[derive(Debug)]
 pub struct Sampler {
     perf: Option<Process>,
@@ -28,7 +25,7 @@ pub struct Sampler {
 }
 
 impl Sampler {
-    /// Begins. What it finds will be in `NODE.perf` and `NODE.threads` in `folder`.
+    /// Starts profiling. Output goes to `NODE.perf` and `NODE.threads` in `folder`.
     pub fn start(
         scratch: &Scratch,
         folder: &Path,
@@ -50,7 +47,7 @@ impl Sampler {
         Ok(Self { perf, threads: folder.join(format!("{node}.threads")) })
     }
 
-    /// Ends, while the server still runs.
+    /// Stops profiling. The server must still be running.
     pub fn finish(mut self, server: u32) -> Result<(), String> {
         let mut text = String::new();
         for (name, used) in usage::by_thread(server)? {
@@ -66,7 +63,7 @@ impl Sampler {
     }
 }
 
-/// Whether there is a `perf` on this machine.
+/// Returns `true` if `perf` is installed.
 pub fn is_present() -> bool {
     let mut version = Command::new("perf");
     version.arg("--version").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());

@@ -1,4 +1,4 @@
-//! A running server: an agent of the binary under measurement, or the limit's server in its place.
+//! A running server: an agent of the binary under test, or the baseline server.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -15,42 +15,39 @@ use crate::load::{Connection, request};
 use crate::sampler::Sampler;
 use crate::usage;
 
-/// Pause between two attempts at the first write.
+/// Interval between attempts at the first write.
 const ATTEMPT: Duration = Duration::from_millis(2);
-/// How long one attempt may take at first. A server without a leader may hold a write for seconds
-/// beyond its election; who asks again is answered at once.
+/// Initial timeout of one attempt. A leaderless server may hold a write for seconds after its
+/// election, whereas a retry succeeds immediately.
 const HOLD: Duration = Duration::from_millis(100);
-/// A server is at rest when it needs no more than this share of a core in such a span.
+/// Observation window, and the share of a core below which a server counts as idle.
 const REST: (Duration, f64) = (Duration::from_millis(250), 0.1);
 
-/// An answer to a single question.
+/// A successful response with its body parsed.
 #[derive(Debug)]
 pub struct Answer {
-    /// `X-Consul-Index`, 0 without one.
+    /// Value of `X-Consul-Index`, or 0 if absent.
     pub index: u64,
-    /// The body as JSON.
     pub json: Value,
-    /// The body's length in bytes.
+    /// Body length, in bytes.
     pub length: usize,
 }
 
-/// Where a server listens on the loopback address.
+/// Loopback ports of a server.
 #[derive(Debug, Clone, Copy)]
 pub struct Ports {
-    /// The HTTP API.
     pub http: u16,
     /// DNS over UDP.
     pub dns: u16,
 }
 
-/// A server. Dropping it kills it and removes its data.
+/// A server process. Dropping it kills the process and removes its data.
 #[derive(Debug)]
 pub struct Server {
-    /// Its ports.
     pub ports: Ports,
-    /// A profiler beside it.
+    /// Attached profiler, if any.
     pub(crate) sampler: Option<Sampler>,
-    /// What an agent was started with.
+    /// Agent parameters, or `None` for the baseline server.
     pub(crate) plan: Option<Plan>,
     pub(crate) process: Process,
     pub(crate) data: PathBuf,
@@ -61,31 +58,33 @@ impl Server {
         Self { ports, sampler: None, plan, process, data }
     }
 
-    /// Whether it is the limit's.
+    /// Returns `true` for the baseline server.
     pub const fn is_limit(&self) -> bool {
         self.plan.is_none()
     }
 
-    /// Its process.
+    /// Returns the process ID.
     pub fn id(&self) -> u32 {
         self.process.id()
     }
 
-    /// Ends the process as a service manager does. The data stay.
+    /// Stops the process with SIGTERM, keeping its data.
     pub(crate) fn end(&mut self) -> Result<(), String> {
         self.finish_profile();
-        self.process.signal("TERM").map_err(|e| self.with_log(&format!("cannot be ended: {e}")))?;
+        self.process
+            .signal("TERM")
+            .map_err(|e| self.with_log(&format!("cannot be stopped: {e}")))?;
         self.process.wait(PATIENCE).map(drop)
     }
 
     fn finish_profile(&mut self) {
         if let Some(sampler) = self.sampler.take() {
-            // The report says what is missing.
+            // Ignore errors; missing output shows in the report.
             drop(sampler.finish(self.id()));
         }
     }
 
-    /// Writes a key until that is acknowledged; an error when the process ends or never does.
+    /// Retries a KV write until it is acknowledged. Fails if the process exits or on timeout.
     pub async fn first_write(&mut self) -> Result<(), String> {
         let deadline = Instant::now() + PATIENCE;
         let mut patience = HOLD;
@@ -93,14 +92,14 @@ impl Server {
             let why = match timeout(patience, self.write_once()).await {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(why)) => why,
-                Err(_) => format!("no answer within {patience:?}"),
+                Err(_) => format!("no response within {patience:?}"),
             };
             patience += patience / 50;
             if let Some(status) = self.process.ended() {
-                return Err(self.with_log(&format!("has ended ({status})")));
+                return Err(self.with_log(&format!("exited ({status})")));
             }
             if Instant::now() > deadline {
-                return Err(self.with_log(&format!("acknowledges no write: {why}")));
+                return Err(self.with_log(&format!("did not acknowledge a write: {why}")));
             }
             sleep(ATTEMPT).await;
         }
@@ -112,7 +111,7 @@ impl Server {
         reply.succeeded()
     }
 
-    /// One request that has to succeed.
+    /// Sends a request that must return 200.
     pub async fn ask(&self, method: &str, path: &str, body: &str) -> Result<Answer, String> {
         let mut connection = Connection::open(self.ports.http).await?;
         let reply = connection.ask(&request(method, path, body)).await?;
@@ -125,8 +124,7 @@ impl Server {
         })
     }
 
-    /// Like [`Self::ask`], again and again while a server that has just started is not ready for
-    /// it.
+    /// Like [`Self::ask`], but retries while a newly started server is not ready.
     pub async fn ask_until_done(
         &self,
         method: &str,
@@ -142,7 +140,7 @@ impl Server {
         }
     }
 
-    /// Waits until the server has nothing to do.
+    /// Waits until the server's CPU usage shows that it is idle.
     pub async fn rest(&self) -> Result<(), String> {
         let deadline = Instant::now() + PATIENCE;
         let (span, share) = REST;
@@ -154,27 +152,28 @@ impl Server {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                return Err(self.with_log(&format!("is busy for {PATIENCE:?} though nobody asks")));
+                return Err(self.with_log(&format!("did not become idle within {PATIENCE:?}")));
             }
         }
     }
 
-    /// CPU time so far.
+    /// Returns the CPU time used so far.
     pub fn cpu(&self) -> Result<Duration, String> {
         usage::cpu(self.id())
     }
 
-    /// Resident memory in MB of 1,000,000 bytes.
+    /// Returns the resident memory, in MB (1,000,000 bytes).
     pub fn megabytes(&self) -> Result<f64, String> {
         Ok(usage::resident(self.id())? as f64 / 1e6)
     }
 
-    /// Number of bytes that it gave to the disk so far.
+    /// Returns the number of bytes written to disk so far.
     pub fn written(&self) -> Result<u64, String> {
         usage::written(self.id())
     }
 
-    /// The names of the snapshots in its data directory: files of ours, folders of official builds.
+    /// Returns the names of the complete snapshots, which are files for Proconsul and directories
+    /// for Consul.
     pub fn snapshots(&self) -> BTreeSet<String> {
         let raft = self.data.join("raft");
         let names = |folder: PathBuf| std::fs::read_dir(folder).into_iter().flatten().flatten();
@@ -185,7 +184,7 @@ impl Server {
         all.filter(|name| !name.ends_with(".tmp")).collect()
     }
 
-    /// A message with the end of the server's log.
+    /// Formats an error with the server's name and the tail of its log.
     pub fn with_log(&self, what: &str) -> String {
         format!("{} {what}\n{}", self.process.name(), log::tail(&self.process.log(), 8))
     }
@@ -194,7 +193,7 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.finish_profile();
-        // What cannot be removed here is removed by the keeper of the run.
+        // Anything left over is removed when the run ends.
         if self.process.kill().is_ok() {
             drop(std::fs::remove_dir_all(&self.data));
         }

@@ -1,4 +1,4 @@
-//! The way of a call: from a local port through the caller's sidecar and the callee's to a service.
+//! Sets up a call path from a local port through the caller's and callee's sidecars to a service.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -17,15 +17,15 @@ use crate::load::Connection;
 use crate::server::Server;
 use crate::usage;
 
-/// Pause between two attempts at the first call.
+/// Interval between attempts at the first call.
 const ATTEMPT: Duration = Duration::from_millis(2);
 
-/// A service that can be called, and what stands before it. Dropping it ends all of them.
+/// A service and its sidecar pair. All are stopped on drop.
 #[derive(Debug)]
 pub struct Sidecars {
-    /// Where the caller calls.
+    /// Port that the caller connects to.
     pub port: u16,
-    /// From the start of the sidecars to the first answer.
+    /// Time from starting the sidecars to the first successful call.
     pub first_call: Duration,
     proxies: Vec<Process>,
     _agent: Option<Server>,
@@ -33,8 +33,8 @@ pub struct Sidecars {
 }
 
 impl Sidecars {
-    /// Starts a service with fixed answers and the sidecars of `maker`: none for the limit, whose
-    /// service is called directly.
+    /// Starts a canned-response service and the target's sidecars. The baseline has no sidecars and
+    /// calls the service directly.
     pub async fn start(bed: &Bed, maker: &Maker) -> Result<Self, String> {
         let service = bed.start(&Maker::Limit).await?;
         let way = Way { local: ports::one(), public: ports::one(), service: service.ports.http };
@@ -56,7 +56,7 @@ impl Sidecars {
                 for file in bed.configure_envoys(name, way)? {
                     let mut command = Command::new(binary);
                     command.arg("-c").arg(file).args(["--log-level", "warn"]);
-                    // Envoys that may take over from each other would need numbers of their own.
+                    // With hot restart, each Envoy would need a distinct base ID.
                     command.arg("--disable-hot-restart");
                     commands.push(command);
                 }
@@ -80,7 +80,7 @@ impl Sidecars {
             let Err(why) = self.call().await else { return Ok(()) };
             if Instant::now() > deadline {
                 let logs: String = self.proxies.iter().map(Process::log).collect();
-                return Err(format!("no call is answered: {why}\n{logs}"));
+                return Err(format!("no call succeeded: {why}\n{logs}"));
             }
             sleep(ATTEMPT).await;
         }
@@ -91,12 +91,12 @@ impl Sidecars {
         connection.ask(&limit::fixed(limit::KEY_BYTES)).await?.succeeded()
     }
 
-    /// CPU time of both sidecars so far.
+    /// Returns the combined CPU time of both sidecars.
     pub fn cpu(&self) -> Result<Duration, String> {
         self.proxies.iter().map(|proxy| usage::cpu(proxy.id())).sum()
     }
 
-    /// Resident memory of both sidecars in MB of 1,000,000 bytes.
+    /// Returns the combined resident memory of both sidecars, in MB (1,000,000 bytes).
     pub fn megabytes(&self) -> Result<f64, String> {
         let bytes: Result<u64, String> =
             self.proxies.iter().map(|proxy| usage::resident(proxy.id())).sum();

@@ -1,18 +1,16 @@
-//! Medians, percentiles and spreads of a few numbers.
+//! Medians, percentiles and ranges.
 
-/// What the rounds say together.
+/// Median and range of a metric across rounds.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Summary {
-    /// The middle value; of an even number the mean of the middle two.
+    /// The middle value, or the mean of the middle two.
     pub median: f64,
-    /// The smallest.
     pub least: f64,
-    /// The largest.
     pub most: f64,
 }
 
 impl Summary {
-    /// `None` without values.
+    /// Summarizes `values`, or returns `None` if there are none.
     pub fn of(values: &[f64]) -> Option<Self> {
         let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
@@ -30,7 +28,7 @@ fn middle(sorted: &[f64]) -> Option<f64> {
     Some((sorted.get(half - 1)? + upper) / 2.0)
 }
 
-/// The value that `percent` of the values do not exceed (nearest rank); `None` without values.
+/// Returns the nearest-rank percentile, or `None` if `values` is empty.
 pub fn percentile(values: &mut [u32], percent: usize) -> Option<u32> {
     values.sort_unstable();
     let rank = (values.len() * percent).div_ceil(100).max(1) - 1;
@@ -42,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_is_the_middle_and_the_spread_the_ends() {
+    fn summary_has_median_and_range() {
         let summary = Summary::of(&[9.0, 1.0, 4.0]).unwrap();
         assert_eq!(summary, Summary { median: 4.0, least: 1.0, most: 9.0 });
         assert_eq!(Summary::of(&[1.0, 2.0]).unwrap().median, 1.5);
@@ -50,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_are_values_that_occurred() {
+    fn percentile_uses_nearest_rank() {
         let mut values: Vec<u32> = (1..=200).rev().collect();
         assert_eq!(percentile(&mut values, 50), Some(100));
         assert_eq!(percentile(&mut values, 99), Some(198));

@@ -1,19 +1,18 @@
-//! What a process has used, as `/proc` tells it: CPU time and resident memory.
+//! Reads a process's CPU time, memory and disk writes from `/proc`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// CPU time of a process, user and system, of all its threads, those that have ended included.
-/// Ticks of the system, often 10 ms.
+/// Returns the user and system CPU time of all threads, including exited ones. The resolution is
+/// one clock tick, usually 10 ms.
 pub fn cpu(pid: u32) -> Result<Duration, String> {
     let path = format!("/proc/{pid}/stat");
-    let ticks = ticks_of(&read(&path)?).ok_or_else(|| format!("{path} is not understood"))?;
+    let ticks = ticks_of(&read(&path)?).ok_or_else(|| format!("cannot parse {path}"))?;
     let in_a_second = rustix::param::clock_ticks_per_second().max(1);
     Ok(Duration::from_secs_f64(ticks as f64 / in_a_second as f64))
 }
 
-/// CPU time of the threads that run now, in nanoseconds; fine enough for a server that does almost
-/// nothing.
+/// Returns the CPU time of the live threads with nanosecond resolution, for nearly idle servers.
 pub fn fine_cpu(pid: u32) -> Result<Duration, String> {
     let mut nanoseconds = 0;
     for_each_thread(pid, "schedstat", |_, text| {
@@ -22,7 +21,7 @@ pub fn fine_cpu(pid: u32) -> Result<Duration, String> {
     Ok(Duration::from_nanos(nanoseconds))
 }
 
-/// CPU time by the name of the thread, largest first.
+/// Returns the CPU time by thread name, largest first.
 pub fn by_thread(pid: u32) -> Result<Vec<(String, Duration)>, String> {
     let mut names = BTreeMap::new();
     for_each_thread(pid, "comm", |thread, text| {
@@ -39,23 +38,24 @@ pub fn by_thread(pid: u32) -> Result<Vec<(String, Duration)>, String> {
     Ok(threads)
 }
 
-/// Resident memory now, in bytes.
+/// Returns the resident memory, in bytes.
 pub fn resident(pid: u32) -> Result<u64, String> {
     let path = format!("/proc/{pid}/status");
-    resident_of(&read(&path)?).ok_or_else(|| format!("{path} names no VmRSS"))
+    resident_of(&read(&path)?).ok_or_else(|| format!("{path} has no VmRSS field"))
 }
 
-/// Number of bytes that went to a disk because of this process, or will.
+/// Returns the number of bytes that the process has caused to be written to disk, including pending
+/// writes.
 pub fn written(pid: u32) -> Result<u64, String> {
     let path = format!("/proc/{pid}/io");
-    written_of(&read(&path)?).ok_or_else(|| format!("{path} names no write_bytes"))
+    written_of(&read(&path)?).ok_or_else(|| format!("{path} has no write_bytes field"))
 }
 
 fn read(path: &str) -> Result<String, String> {
     std::fs::read_to_string(path).map_err(|e| format!("{path}: {e}"))
 }
 
-/// A thread that ends in the middle is passed over.
+/// Visits `file` of each thread, skipping threads that exit concurrently.
 fn for_each_thread(pid: u32, file: &str, mut with: impl FnMut(&str, &str)) -> Result<(), String> {
     let path = format!("/proc/{pid}/task");
     for entry in std::fs::read_dir(&path).map_err(|e| format!("{path}: {e}"))?.flatten() {
@@ -70,8 +70,8 @@ fn first_number(text: &str) -> Option<u64> {
     text.split_whitespace().next()?.parse().ok()
 }
 
-/// `utime` and `stime`, fields 14 and 15 of proc(5). The program's name may hold blanks and
-/// brackets.
+/// Sums `utime` and `stime`, fields 14 and 15 of proc(5). The command name may contain spaces and
+/// parentheses.
 fn ticks_of(stat: &str) -> Option<u64> {
     let (_, after) = stat.rsplit_once(')')?;
     let mut fields = after.split_whitespace().skip(11);
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ticks_are_found_behind_any_name() {
+    fn parses_ticks_after_any_command_name() {
         let stat = "7 (a) b) S 1 7 7 0 -1 4194560 1 2 3 4 120 30 0 0 20 0 8 0 99 1 2";
         assert_eq!(ticks_of(stat), Some(150));
         assert_eq!(ticks_of("7 (a S 1"), None);
@@ -102,13 +102,13 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_read_in_bytes() {
+    fn parses_resident_memory_in_bytes() {
         assert_eq!(resident_of("VmPeak:\t 9 kB\nVmRSS:\t    12 kB\n"), Some(12 * 1024));
         assert_eq!(resident_of("VmPeak:\t 9 kB\n"), None);
     }
 
     #[test]
-    fn bytes_for_the_disk_are_not_those_of_calls() {
+    fn parses_write_bytes_not_wchar() {
         assert_eq!(
             written_of("wchar: 7\nwrite_bytes: 4096\ncancelled_write_bytes: 0\n"),
             Some(4096)
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_can_be_read() {
+    fn reads_usage_of_current_process() {
         let own = std::process::id();
         assert!(resident(own).unwrap() > 100_000);
         written(own).unwrap();

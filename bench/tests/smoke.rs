@@ -1,5 +1,5 @@
-//! Each case for a moment on a debug build, so that the measurements themselves cannot rot. Their
-//! numbers mean nothing here.
+//! Runs every case briefly on a debug build to keep the benchmarks working. The measurements are
+//! meaningless here.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use bench::rounds;
 use product_tests::binary::{self, Build};
 
 #[test]
-fn every_case_gives_every_number_and_every_answer_is_right() {
+fn every_case_succeeds_and_reports_all_metrics() {
     let own = Path::new(env!("CARGO_BIN_EXE_bench"));
     let binary = binary::path(Build::Plain).unwrap_or_else(|why| panic!("{why}"));
     let subjects = vec![Subject { name: "ours".to_owned(), binary }];

@@ -1,28 +1,28 @@
-//! The committed inputs: `corpus/TARGET/*`.
+//! Loads the committed seed inputs in `corpus/TARGET/*`.
 
 use std::{
     fs, io,
     path::{Path, PathBuf},
 };
 
-/// One input.
+/// A corpus file.
 #[derive(Clone, Debug)]
 pub struct Input {
-    /// Where it is.
+    /// Path of the file.
     pub path: PathBuf,
-    /// What it is.
+    /// Contents of the file.
     pub bytes: Vec<u8>,
 }
 
-/// The directory that holds those of all targets.
+/// Returns the root directory of all corpora.
 pub fn directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus")
 }
 
-/// The inputs of a target, in the order of their names.
+/// Loads a target's inputs, sorted by file name.
 ///
 /// # Errors
-/// A directory or a file that cannot be read.
+/// Fails if the directory or a file cannot be read.
 pub fn of(target: &str) -> io::Result<Vec<Input>> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(directory().join(target))? {

@@ -1,29 +1,29 @@
-//! Laws that many targets share.
+//! Invariants and input helpers shared by the targets.
 
-/// How long anything made of an input may be: so many bytes of our own words, and so many for each
-/// byte of the input, which may be repeated in escapes.
+/// Allowance for fixed text in any output, in bytes. Each input byte may add `ESCAPED` more, to
+/// allow for escaping.
 const WORDS: usize = 1_024;
 const ESCAPED: usize = 16;
 
-/// An error says something, in one line, and is not much longer than what it is about.
+/// Asserts that an error is a single non-empty line of bounded length.
 pub(crate) fn one_line(error: &str, input: &[u8]) {
-    assert!(!error.is_empty(), "an error without words");
-    assert!(!error.contains(['\n', '\r']), "an error of several lines: {error:?}");
+    assert!(!error.is_empty(), "empty error message");
+    assert!(!error.contains(['\n', '\r']), "multi-line error message: {error:?}");
     assert_bounded("an error", error.len(), input);
 }
 
-/// What is made of an input grows with it and no faster.
+/// Asserts that an output's length is at most linear in the input's.
 pub(crate) fn assert_bounded(what: &str, length: usize, input: &[u8]) {
     let most = WORDS + ESCAPED * input.len();
     assert!(length <= most, "{what} of {length} bytes for an input of {} bytes", input.len());
 }
 
-/// The input as text, if it is one: parsers of texts get no other.
+/// Returns the input as text if it is valid UTF-8.
 pub(crate) fn text(data: &[u8]) -> Option<&str> {
     std::str::from_utf8(data).ok()
 }
 
-/// A choice that the first byte makes, and the rest of the input.
+/// Selects one of `choices` by the first byte and returns it with the remaining input.
 pub(crate) fn choice<'d, T: Copy>(data: &'d [u8], choices: &[T]) -> Option<(T, &'d [u8])> {
     let (first, rest) = data.split_first()?;
     let chosen = choices.get(usize::from(*first) % choices.len())?;

@@ -1,10 +1,11 @@
-//! Fuzz targets: every parser that reads strangers' bytes, with what must hold for any bytes (see
-//! README.md).
+//! Fuzz targets for every parser that reads untrusted input (see README.md).
 //!
-//! A target is a function from bytes to nothing that panics when a law is broken. `tests/replay.rs`
-//! runs each over its committed corpus and over mutations of it; `libfuzzer/` lets libFuzzer look
-//! for more.
-#![warn(missing_docs)]
+//! A target is a `fn(&[u8])` that panics when an invariant is violated, such as a failed round trip
+//! or an unbounded error message. [`TARGETS`] lists them all.
+//!
+//! `tests/replay.rs` runs each target on its committed corpus and on deterministic mutations of it.
+//! `tests/growth.rs` checks that run time is linear in input size. `libfuzzer/` has the entry
+//! points for coverage-guided fuzzing.
 
 mod law;
 

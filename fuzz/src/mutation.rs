@@ -1,16 +1,16 @@
-//! Mutations of inputs: the same seed gives the same ones on every machine.
+//! Deterministic input mutation: a seed yields the same mutations on every machine.
 
-/// A sequence of numbers that look random (SplitMix64).
+/// A SplitMix64 pseudo-random generator.
 #[derive(Clone, Debug)]
 pub struct Chance(u64);
 
 impl Chance {
-    /// The sequence of a seed.
+    /// Creates a generator from a numeric seed.
     pub const fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The sequence of a name.
+    /// Creates a generator seeded with the FNV-1a hash of `name`.
     pub fn named(name: &str) -> Self {
         let seed = name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
@@ -26,7 +26,7 @@ impl Chance {
         bits ^ bits >> 31
     }
 
-    /// A number below `end`; 0 when there is none.
+    /// Returns a number in `0..end`, or 0 if `end` is 0.
     pub fn below(&mut self, end: usize) -> usize {
         let end = u64::try_from(end).unwrap_or(u64::MAX).max(1);
         usize::try_from(self.next() % end).unwrap_or(0)
@@ -36,7 +36,7 @@ impl Chance {
         self.next().to_le_bytes()[0]
     }
 
-    /// A piece of `bytes` of at most 64.
+    /// Returns a random slice of at most 64 bytes.
     fn piece<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
         let start = self.below(bytes.len());
         let length = self.below(64.min(bytes.len() - start) + 1);
@@ -44,7 +44,7 @@ impl Chance {
     }
 }
 
-/// Bytes that mean something to many parsers.
+/// Byte sequences that are significant to many parsers.
 const INTERESTING: &[&[u8]] = &[
     b"\0",
     b"\xff",
@@ -85,8 +85,8 @@ const INTERESTING: &[&[u8]] = &[
     b"true",
 ];
 
-/// A changed copy of `input`: one to four changes, at most `longest` bytes. `other` is another
-/// input to take pieces of.
+/// Returns a copy of `input` with one to four mutations, truncated to `longest` bytes. `other`
+/// supplies fragments for splicing.
 pub fn mutated(
     chance: &mut Chance,
     input: &[u8],
@@ -121,13 +121,13 @@ fn change(chance: &mut Chance, bytes: &mut Vec<u8>, other: &[u8], dictionary: &[
             let length = chance.below(bytes.len() - at) + 1;
             bytes.drain(at..(at + length).min(bytes.len()));
         }
-        // A piece again, up to 16 times.
+        // Insert up to 16 copies of a slice.
         4 => {
             let piece = chance.piece(bytes).to_vec();
             let times = 1 << chance.below(5);
             insert(bytes, at, &piece.repeat(times));
         }
-        // The front of this and the back of the other.
+        // Crossover: a prefix of this input and a suffix of the other.
         5 => {
             bytes.truncate(at);
             bytes.extend_from_slice(&other[chance.below(other.len() + 1).min(other.len())..]);
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_gives_the_same_mutations() {
+    fn same_seed_yields_same_mutations() {
         let many = |seed| {
             let mut chance = Chance::new(seed);
             (0..200)
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn mutations_stay_within_their_length_and_differ() {
+    fn mutations_are_varied_and_respect_max_length() {
         let mut chance = Chance::named("x");
         let all: std::collections::BTreeSet<Vec<u8>> =
             (0..2_000).map(|_| mutated(&mut chance, b"", b"", &[], 32)).collect();

@@ -1,23 +1,23 @@
-//! The table of targets.
+//! Registry of the fuzz targets.
 
 use crate::targets;
 
-/// A parser and the laws that it obeys.
+/// A fuzz target and its replay parameters.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
-    /// The name of its module, of the directory of its corpus and of libFuzzer's binary.
+    /// Name of its module, corpus directory and libFuzzer binary.
     pub name: &'static str,
-    /// Panics when the bytes break a law.
+    /// Entry point, which panics if the input violates an invariant.
     pub run: fn(&[u8]),
-    /// Mutations that the replay tries.
+    /// Number of mutations that the replay test tries.
     pub mutations: u32,
-    /// Words that mutations may insert: those that the parser knows.
+    /// Tokens that the mutator may insert.
     pub dictionary: &'static [&'static str],
-    /// The longest input that a replay makes, in bytes.
+    /// Maximum length of a mutated input, in bytes.
     pub longest: usize,
 }
 
-/// A row: `row!(module, mutations, longest)`.
+/// Builds a `Target` from a module name, a mutation count and a maximum input length.
 macro_rules! row {
     ($name:ident, $mutations:literal, $longest:literal) => {
         Target {
@@ -30,7 +30,7 @@ macro_rules! row {
     };
 }
 
-/// Every target, those of the lowest crates first.
+/// All targets, with the lowest-level crates first.
 pub const TARGETS: &[Target] = &[
     row!(hcl, 36_000, 4_096),
     row!(filter, 18_000, 1_024),

@@ -1,7 +1,7 @@
-//! One module for each target: `run` holds any bytes against the laws, `DICTIONARY` are words that
-//! its parser knows.
+//! One module per target. Its `run` checks the invariants for one input, and its `DICTIONARY` lists
+//! tokens for the mutator.
 
-// Languages that people type.
+// User-facing languages.
 pub mod filter;
 pub mod go_duration;
 pub mod go_time;
@@ -24,7 +24,7 @@ pub mod config_file;
 pub mod grpc_message;
 pub mod peer_stream;
 
-// What is on disk.
+// On-disk formats.
 pub mod local_record;
 pub mod raft_record;
 pub mod snapshot_archive;
@@ -36,7 +36,7 @@ pub mod dns_name;
 pub mod dns_packet;
 pub mod dns_reply;
 
-// What others' servers say.
+// Responses from external servers.
 pub mod certificate;
 pub mod redirect;
 
@@ -46,5 +46,5 @@ pub mod http_path;
 pub mod http_query;
 pub mod http_request;
 
-// The cluster that some of them run against.
+// Shared state store fixture.
 mod store;

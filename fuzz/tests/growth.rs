@@ -1,5 +1,4 @@
-//! What an input costs grows with its length and no faster: a kilobyte is not to hold up a server
-//! for minutes.
+//! Checks that parsing time is linear in input length, so that a small input cannot stall a server.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -11,21 +10,21 @@ use fuzz::{
 };
 use rustix::time::{ClockId, clock_gettime};
 
-/// The length of the short inputs in bytes, and how many times as long the long ones are.
+/// Length of the short inputs, in bytes. The long ones are [`TIMES`] times as long.
 const SHORT: usize = 4 << 10;
 const TIMES: usize = 8;
-/// How many times as long a long input may take. A linear parser takes [`TIMES`] as long, a
-/// quadratic one the square of that; noise and caches come on top.
+/// Maximum ratio of long to short run time. A linear parser gives [`TIMES`] plus noise and cache
+/// effects, and a quadratic one its square.
 const MOST: u32 = 20;
-/// An input that takes less than this is no burden, however the time grew.
+/// Run time below which an input passes regardless of growth.
 const NOTHING: Duration = Duration::from_millis(400);
-/// How often an input is tried that seems to cost too much.
+/// Number of measurements before an input counts as too slow.
 const TRIES: u32 = 3;
-/// How many pieces of each target's corpus are repeated. With more of them:
-/// `FUZZ_PIECES=500 cargo test -p fuzz --test growth`.
+/// Number of corpus fragments tested per target. Override it with `FUZZ_PIECES=500 cargo test -p
+/// fuzz --test growth`.
 const PIECES: usize = 2;
 
-/// CPU time of this thread that the input takes.
+/// Returns the thread CPU time that `run` spends on `input`.
 fn cost(run: fn(&[u8]), input: &[u8]) -> Duration {
     let now = || {
         let time = clock_gettime(ClockId::ThreadCPUTime);
@@ -36,9 +35,10 @@ fn cost(run: fn(&[u8]), input: &[u8]) -> Duration {
     now() - start
 }
 
-/// The second is [`TIMES`] as long as the first.
+/// Describes the timings if they grow superlinearly. `long` must be [`TIMES`] times as long as
+/// `short`.
 fn grew_too_much(run: fn(&[u8]), short: &[u8], long: &[u8]) -> Option<String> {
-    // Whatever else the machine does makes it dearer, never cheaper: one good try is enough.
+    // Noise only adds time, so one passing attempt is enough.
     let mut text = None;
     for _ in 0..TRIES {
         let after = cost(run, long);
@@ -55,7 +55,7 @@ fn grew_too_much(run: fn(&[u8]), short: &[u8], long: &[u8]) -> Option<String> {
     text
 }
 
-/// `input` with a piece of it repeated until it is so long.
+/// Returns `input` with `start..end` repeated until it is at least `length` bytes long.
 fn stretched(input: &[u8], start: usize, end: usize, length: usize) -> Vec<u8> {
     let mut bytes = input[..start].to_vec();
     while bytes.len() < length {
@@ -89,19 +89,19 @@ fn judge(target: &Target, pieces: usize) -> Vec<String> {
 }
 
 #[test]
-fn a_repeated_piece_costs_as_much_as_it_is_long() {
+fn repeated_fragment_costs_linear_time() {
     let pieces = std::env::var("FUZZ_PIECES").map_or(PIECES, |text| text.parse().unwrap());
     let problems: Vec<String> = TARGETS.iter().flat_map(|target| judge(target, pieces)).collect();
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
 #[test]
-fn a_planted_quadratic_parser_is_found() {
+fn detects_planted_quadratic_parser() {
     let planted = |data: &[u8]| {
         let found = data.iter().filter(|byte| !data.contains(&byte.wrapping_add(1))).count();
         assert!(found <= data.len());
     };
-    // Large enough that it takes a while even when it is optimised.
+    // Large enough to be slow even in an optimized build.
     let (short, long) = (vec![7; 4 * SHORT], vec![7; 4 * SHORT * TIMES]);
     assert!(grew_too_much(planted, &short, &long).is_some());
     let linear =
@@ -109,7 +109,7 @@ fn a_planted_quadratic_parser_is_found() {
     assert_eq!(grew_too_much(linear, &short, &long), None);
 }
 
-/// The same key in so many spellings that each is another one.
+/// Builds a JSON body with `count` distinct spellings of the same key.
 fn spellings(count: usize) -> Vec<u8> {
     let mut body = String::from("{");
     for number in 0..count {
@@ -122,12 +122,12 @@ fn spellings(count: usize) -> Vec<u8> {
     }
     body.pop();
     body.push('}');
-    // In front, the endpoint: a registration.
+    // The first byte selects the registration endpoint.
     [b"\0", body.as_bytes()].concat()
 }
 
 #[test]
-fn a_key_in_many_spellings_costs_as_much_as_it_is_long() {
+fn many_spellings_of_one_key_cost_linear_time() {
     let problem =
         grew_too_much(targets::http_body::run, &spellings(100_000 / TIMES), &spellings(100_000));
     assert_eq!(problem, None);

@@ -1,4 +1,4 @@
-//! Every target over its corpus, then over mutations of it: the same ones on every machine.
+//! Runs every target on its corpus and on deterministic mutations of it.
 
 use std::{
     cell::Cell,
@@ -19,15 +19,15 @@ use fuzz::{
     mutation::{Chance, mutated},
 };
 
-/// How much all corpora may take together, in bytes.
+/// Maximum total size of all corpora, in bytes.
 const BUDGET: usize = 1_500_000;
 
 thread_local! {
-    /// Whether this thread runs a target, whose panic the test reports itself.
+    /// `true` while this thread runs a target, whose panics the test reports itself.
     static EXPECTED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Panics of threads that nobody waits for: an agent's, while it answers a request.
+/// Panics on background threads, such as an agent's while it serves a request.
 static ELSEWHERE: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 fn watch_panics() {
@@ -45,7 +45,7 @@ fn watch_panics() {
     });
 }
 
-/// The text of the panic that the bytes cause.
+/// Runs the target on `bytes` and returns the panic message, if any.
 fn panic_of(target: &Target, bytes: &[u8]) -> Option<String> {
     EXPECTED.set(true);
     let caught = panic::catch_unwind(AssertUnwindSafe(|| (target.run)(bytes)));
@@ -53,10 +53,10 @@ fn panic_of(target: &Target, bytes: &[u8]) -> Option<String> {
     let payload = caught.err()?;
     let text = payload.downcast_ref::<String>().cloned();
     let text = text.or_else(|| payload.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-    Some(text.unwrap_or_else(|| "a panic without words".to_owned()))
+    Some(text.unwrap_or_else(|| "panic without a message".to_owned()))
 }
 
-/// Runs the corpus and its mutations; the first input that breaks a law is kept in a file.
+/// Runs the corpus and its mutations. The first failing mutation is saved to a file.
 fn replay(target: &Target) -> Result<(), String> {
     let inputs = corpus::of(target.name)
         .map_err(|error| format!("{}: the corpus cannot be read: {error}", target.name))?;
@@ -76,7 +76,7 @@ fn replay(target: &Target) -> Result<(), String> {
         if let Some(text) = panic_of(target, &bytes) {
             let path = kept(target.name, &bytes);
             let place = path.display();
-            return Err(format!("{}: mutation {number}, kept in {place}: {text}", target.name));
+            return Err(format!("{}: mutation {number}, saved to {place}: {text}", target.name));
         }
     }
     Ok(())
@@ -84,14 +84,14 @@ fn replay(target: &Target) -> Result<(), String> {
 
 fn kept(name: &str, bytes: &[u8]) -> PathBuf {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("found-by-{name}"));
-    fs::write(&path, bytes).expect("the input is kept");
+    fs::write(&path, bytes).expect("cannot save the failing input");
     path
 }
 
 #[test]
-fn no_corpus_and_no_mutation_of_it_breaks_a_law() {
+fn corpus_and_mutations_uphold_invariants() {
     watch_panics();
-    // One target alone: FUZZ_TARGET=hcl cargo test -p fuzz --test replay
+    // To run a single target: FUZZ_TARGET=hcl cargo test -p fuzz --test replay
     let only = std::env::var("FUZZ_TARGET").ok();
     let (next, problems) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     let work = || {
@@ -111,13 +111,13 @@ fn no_corpus_and_no_mutation_of_it_breaks_a_law() {
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
-/// A parser with a defect that no seed reaches.
+/// A parser with a bug that no corpus input triggers.
 fn planted(data: &[u8]) {
     assert!(data.first() != Some(&b'#') || data.len() < 8, "planted");
 }
 
 #[test]
-fn a_planted_panic_is_found_by_mutations() {
+fn mutations_find_planted_panic() {
     watch_panics();
     // The seeds are DNS names, none of which begins with `#`.
     let target = Target {
@@ -127,22 +127,25 @@ fn a_planted_panic_is_found_by_mutations() {
         dictionary: &["#"],
         longest: 64,
     };
-    let problem = replay(&target).expect_err("the defect is found");
+    let problem = replay(&target).expect_err("the planted bug should be found");
     assert!(problem.contains("mutation") && problem.ends_with("planted"), "{problem}");
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("found-by-dns_name");
-    assert!(panic_of(&target, &fs::read(path).unwrap()).is_some(), "what is kept breaks it again");
+    assert!(
+        panic_of(&target, &fs::read(path).unwrap()).is_some(),
+        "the saved input must reproduce the panic"
+    );
 }
 
 #[test]
-fn a_target_without_a_corpus_is_a_problem() {
+fn missing_corpus_is_an_error() {
     let target = Target { name: "nobody", run: |_| {}, mutations: 1, dictionary: &[], longest: 1 };
     assert!(replay(&target).unwrap_err().contains("cannot be read"));
 }
 
 #[test]
-fn targets_corpora_and_entries_of_libfuzzer_belong_together() {
+fn every_target_has_corpus_and_libfuzzer_entry() {
     let names: BTreeSet<String> = TARGETS.iter().map(|target| target.name.to_owned()).collect();
-    assert_eq!(names.len(), TARGETS.len(), "each name once");
+    assert_eq!(names.len(), TARGETS.len(), "target names must be unique");
     let listed = |directory: PathBuf| -> BTreeSet<String> {
         let entries = fs::read_dir(directory).unwrap().map(Result::unwrap);
         let stem = |entry: fs::DirEntry| entry.path().file_stem().unwrap().to_owned();
@@ -161,7 +164,7 @@ fn targets_corpora_and_entries_of_libfuzzer_belong_together() {
 }
 
 #[test]
-fn the_corpora_are_small() {
+fn corpora_stay_within_size_budget() {
     let sizes = TARGETS.iter().flat_map(|target| corpus::of(target.name).unwrap());
     let total: usize = sizes.map(|input| input.bytes.len()).sum();
     assert!(total <= BUDGET, "{total} bytes");

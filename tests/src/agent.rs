@@ -1,4 +1,4 @@
-//! One agent of the binary under test: a server on loopback with a data directory.
+//! Runs the binary under test as a loopback server with its own data directory.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -12,33 +12,30 @@ use crate::process::Process;
 use crate::scratch::Scratch;
 use crate::{log, ports};
 
-/// What an agent is started with.
+/// Startup parameters of a test agent.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// The binary.
     pub binary: PathBuf,
-    /// Node name; also the name of its files.
+    /// Node name, also used to name the agent's files.
     pub node: String,
-    /// Datacenter.
     pub datacenter: String,
-    /// Port of the HTTP API.
     pub http: u16,
-    /// Port of the peering service.
+    /// gRPC TLS port, used for peering.
     pub grpc_tls: u16,
-    /// Port of gossip within the cluster.
+    /// LAN gossip port.
     pub serf_lan: u16,
-    /// Port between servers.
+    /// Server RPC port.
     pub server: u16,
-    /// Port of DNS, where it is on.
+    /// DNS port, or `None` to disable DNS.
     pub dns: Option<u16>,
-    /// More configuration, in HCL.
+    /// HCL appended to the generated configuration.
     pub more: String,
-    /// More environment.
+    /// Additional environment variables.
     pub env: Vec<(String, String)>,
 }
 
 impl Plan {
-    /// A plan with fresh ports.
+    /// Creates a spec with newly allocated ports.
     pub fn new(binary: &Path, node: &str, datacenter: &str) -> Self {
         Self {
             binary: binary.to_path_buf(),
@@ -54,7 +51,7 @@ impl Plan {
         }
     }
 
-    /// The configuration file's text.
+    /// Renders the HCL configuration file.
     pub fn config(&self, data: &Path) -> String {
         let Self { node, datacenter, http, grpc_tls, serf_lan, server, more, .. } = self;
         let dns = self.dns.map_or_else(|| "-1".to_owned(), |port| port.to_string());
@@ -81,8 +78,8 @@ ports {{
         )
     }
 
-    /// Lets `command` start an agent by this plan, whose configuration file is written into
-    /// `scratch`.
+    /// Writes the configuration file to `scratch` and adds the agent's arguments and environment to
+    /// `command`.
     pub fn complete(
         &self,
         mut command: Command,
@@ -101,30 +98,29 @@ ports {{
 /// A running agent.
 #[derive(Debug)]
 pub struct Agent {
-    /// What it was started with.
     pub plan: Plan,
-    /// The process.
     pub process: Process,
-    /// The ACL token that requests and commands carry.
+    /// ACL token sent with requests and CLI commands.
     pub token: Option<String>,
     scratch: Scratch,
 }
 
 impl Agent {
-    /// Starts the agent and waits until it leads.
+    /// Starts the agent and waits for it to become leader.
     pub fn start(scratch: &Scratch, plan: Plan) -> Result<Self, String> {
         let mut agent = Self::launch(scratch, plan)?;
         agent.wait_for_leader()?;
         Ok(agent)
     }
 
-    /// Starts the agent and does not wait.
+    /// Starts the agent without waiting for a leader.
     pub fn launch(scratch: &Scratch, plan: Plan) -> Result<Self, String> {
         let command = consul(&plan.binary);
         Self::launch_by(scratch, plan, command)
     }
 
-    /// The same in a shell that runs `first` before it. A later start is without it.
+    /// Like `launch`, but runs the shell snippet `first` before executing the agent. Restarts do
+    /// not repeat it.
     pub fn launch_after(scratch: &Scratch, plan: Plan, first: &str) -> Result<Self, String> {
         let command = shell(&plan.binary, first);
         Self::launch_by(scratch, plan, command)
@@ -139,12 +135,12 @@ impl Agent {
         Ok(Self::attach(scratch, plan, process))
     }
 
-    /// Takes over a process that was started in another way.
+    /// Wraps an agent process that was started elsewhere.
     pub fn attach(scratch: &Scratch, plan: Plan, process: Process) -> Self {
         Self { plan, process, token: None, scratch: scratch.clone() }
     }
 
-    /// Kills the agent with SIGKILL and starts it again, without waiting for it.
+    /// Kills the agent with SIGKILL and restarts it without waiting for a leader.
     pub fn kill_and_launch(self) -> Result<Self, String> {
         let Self { plan, mut process, token, scratch } = self;
         process.kill().map_err(|e| format!("cannot kill {}: {e}", plan.node))?;
@@ -152,13 +148,13 @@ impl Agent {
         Ok(Self { token, ..Self::launch(&scratch, plan)? })
     }
 
-    /// Waits until the server answers that there is a leader.
+    /// Waits until `/v1/status/leader` reports a leader.
     pub fn wait_for_leader(&mut self) -> Result<(), String> {
         let port = self.plan.http;
         poll::until(PATIENCE, || {
             if let Some(status) = self.process.ended() {
-                // Nothing will change any more; the deadline need not pass.
-                return Ok(Err(format!("{} has ended ({status})", self.plan.node)));
+                // The process has exited, so fail without waiting for the timeout.
+                return Ok(Err(format!("{} exited ({status})", self.plan.node)));
             }
             let answer = http::request(port, "GET", "/v1/status/leader", "")?;
             if answer.status == 200
@@ -166,7 +162,7 @@ impl Agent {
             {
                 Ok(Ok(()))
             } else {
-                Err(format!("status/leader says {} {}", answer.status, answer.body.trim()))
+                Err(format!("status/leader returned {} {}", answer.status, answer.body.trim()))
             }
         })
         .unwrap_or_else(Err)
@@ -175,12 +171,12 @@ impl Agent {
         })
     }
 
-    /// One request to the HTTP API.
+    /// Sends a request to the HTTP API.
     pub fn request(&self, method: &str, path: &str, body: &str) -> Result<Answer, String> {
         http::request_as(self.token.as_deref(), self.plan.http, method, path, body)
     }
 
-    /// One request that has to succeed with 200; the body as JSON.
+    /// Sends a request and returns its JSON body. Any status other than 200 is an error.
     pub fn ask(&self, method: &str, path: &str, body: &str) -> Result<Value, String> {
         let answer = self.request(method, path, body)?;
         match answer.status {
@@ -191,7 +187,7 @@ impl Agent {
         }
     }
 
-    /// Reads `path` until `holds` is content with the JSON.
+    /// Polls `path` until its JSON body satisfies the predicate.
     pub fn await_json(
         &self,
         path: &str,
@@ -201,11 +197,14 @@ impl Agent {
     ) -> Result<Value, String> {
         poll::until(within, || {
             let value = self.ask("GET", path, "")?;
-            if holds(&value) { Ok(value) } else { Err(format!("{path} says {value}")) }
+            if holds(&value) { Ok(value) } else { Err(format!("{path} returned {value}")) }
         })
         .map_err(|e| {
             let tail = log::tail(&self.process.log(), 15);
-            format!("{} after {within:?}: not yet: {what}: {e}\nlog:\n{tail}", self.plan.node)
+            format!(
+                "{}: timed out after {within:?} waiting for: {what}: {e}\nlog:\n{tail}",
+                self.plan.node
+            )
         })
     }
 
@@ -219,7 +218,7 @@ impl Agent {
     }
 }
 
-/// The binary with none of the caller's own `CONSUL_…` settings.
+/// Returns a command for the binary with all inherited `CONSUL_*` variables removed.
 pub fn consul(binary: &Path) -> Command {
     let mut command = Command::new(binary);
     for (name, _) in
@@ -230,7 +229,7 @@ pub fn consul(binary: &Path) -> Command {
     command
 }
 
-/// The binary, started by a shell that runs `first` before it.
+/// Returns a command that runs the shell snippet `first` and then executes the binary.
 pub fn shell(binary: &Path, first: &str) -> Command {
     let mut command = consul(Path::new("sh"));
     command.args(["-c", &format!("{first}\nexec \"$0\" \"$@\"")]).arg(binary);

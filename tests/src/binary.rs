@@ -1,5 +1,5 @@
-//! The `consul` binary under test: built by cargo, then copied to a folder of its own that can
-//! stand in a PATH.
+//! Builds the `consul` binary under test and copies it to a dedicated directory that can be added
+//! to `PATH`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,23 +8,23 @@ use std::sync::OnceLock;
 
 use crate::project;
 
-/// Which build is meant.
+/// Build variant of the binary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Build {
-    /// What users get.
+    /// Default features, as shipped.
     Plain,
-    /// With failpoints compiled in, for tests that hold something back.
+    /// Built with failpoints, for tests that stall an operation.
     Failpoints,
 }
 
-/// The environment variable that names another binary for the plain build.
+/// Environment variable that overrides the path of the plain binary.
 pub const OVERRIDE: &str = "CONSUL_BINARY";
 
-/// The same for the build with failpoints.
+/// Environment variable that overrides the path of the failpoints binary.
 pub const FAILPOINTS_OVERRIDE: &str = "CONSUL_FAILPOINTS_BINARY";
 
-/// Path of the binary that the build's environment variable names, or else of one that is built,
-/// once per process.
+/// Returns the path of the binary, building it once per process unless the environment overrides
+/// it.
 pub fn path(build: Build) -> Result<PathBuf, String> {
     static PLAIN: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     static FAILPOINTS: OnceLock<Result<PathBuf, String>> = OnceLock::new();
@@ -37,12 +37,12 @@ pub fn path(build: Build) -> Result<PathBuf, String> {
     cache.get_or_init(|| given(variable).unwrap_or_else(|| make(arguments, name))).clone()
 }
 
-/// The build for servers, for what runs for long.
+/// Builds the release binary with jemalloc, for long-running tests.
 pub fn optimized() -> Result<PathBuf, String> {
     make(&["--release", "--features", "jemalloc"], "optimized")
 }
 
-/// The build that is packaged: the one for servers, without debug information.
+/// Builds the binary for packaging: the release build without debug information.
 pub fn distributed() -> Result<PathBuf, String> {
     make(&["--profile", "dist", "--features", "jemalloc"], "distributed")
 }
@@ -52,7 +52,7 @@ fn given(variable: &str) -> Option<Result<PathBuf, String>> {
     Some(given.canonicalize().map_err(|e| format!("{variable}={}: {e}", given.display())))
 }
 
-/// Builds with more arguments to cargo; the copy is in a folder of this name.
+/// Runs `cargo build` with extra `arguments` and copies the binary to the directory `name`.
 fn make(arguments: &[&str], name: &str) -> Result<PathBuf, String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
@@ -70,14 +70,14 @@ fn make(arguments: &[&str], name: &str) -> Result<PathBuf, String> {
         .output()
         .map_err(|e| format!("cannot start cargo: {e}"))?;
     if !output.status.success() {
-        return Err("the consul binary does not build".to_owned());
+        return Err("failed to build the consul binary".to_owned());
     }
     let messages = String::from_utf8_lossy(&output.stdout);
-    let built = executable(&messages).ok_or("cargo names no consul binary")?;
+    let built = executable(&messages).ok_or("cargo's output lists no consul binary")?;
     set_aside(&built, name)
 }
 
-/// Copies a binary into the folder `name`, where the next build does not replace it.
+/// Copies a binary to the directory `name` so that the next build does not overwrite it.
 pub fn set_aside(built: &Path, name: &str) -> Result<PathBuf, String> {
     let folder = built.with_file_name("products").join(name);
     let target = folder.join("consul");
@@ -85,7 +85,7 @@ pub fn set_aside(built: &Path, name: &str) -> Result<PathBuf, String> {
     Ok(target)
 }
 
-/// The path of the binary in cargo's messages, one JSON object a line.
+/// Extracts the binary's path from cargo's JSON-lines output.
 fn executable(messages: &str) -> Option<PathBuf> {
     let objects =
         messages.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
@@ -94,7 +94,8 @@ fn executable(messages: &str) -> Option<PathBuf> {
     paths.rfind(|path| path.file_stem().is_some_and(|stem| stem == "consul"))
 }
 
-/// Cargo writes both builds to the same path; each gets a folder of its own.
+/// Copies `built` to `target` unless the copy is current. Cargo writes all feature variants to the
+/// same path.
 fn copy_aside(built: &Path, folder: &Path, target: &Path) -> io::Result<()> {
     std::fs::create_dir_all(folder)?;
     let source = std::fs::metadata(built)?;
@@ -104,7 +105,7 @@ fn copy_aside(built: &Path, folder: &Path, target: &Path) -> io::Result<()> {
     {
         return Ok(());
     }
-    // Renamed into place, because somebody may be running the old copy just now.
+    // Copy and rename, because the old copy may be running.
     let fresh = folder.join(format!(".consul-{}", std::process::id()));
     std::fs::copy(built, &fresh)?;
     std::fs::rename(&fresh, target)
@@ -115,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_binary_is_read_from_cargos_messages() {
+    fn finds_binary_in_cargo_messages() {
         let messages = r#"{"reason":"compiler-artifact","executable":null}
 {"reason":"compiler-artifact","executable":"/x/target/debug/consul"}
 {"reason":"build-finished","success":true}"#;

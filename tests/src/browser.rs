@@ -1,5 +1,5 @@
-//! A real browser, driven by the scripts in `tests/browser/` over three clusters. What they need is
-//! installed where that is ours to do, and named where it is not.
+//! Runs the browser scripts in `tests/browser/` against three clusters. Missing dependencies are
+//! installed where possible and reported otherwise.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,32 +10,34 @@ use crate::project;
 use crate::scratch::Scratch;
 use crate::tell;
 
-/// The environment variable that names another Chromium.
+/// Environment variable that overrides the path of Chromium.
 const OVERRIDE: &str = "CHROMIUM";
-/// The secret of a token with all rights, in the cluster that checks tokens.
+/// Secret of the management token of the cluster with ACLs enabled.
 const TOKEN: &str = "5b1c2d3e-4f50-4617-8293-a4b5c6d7e8f9";
-/// What the browser is called, on Debian and elsewhere.
+/// Executable names of the browser, in search order.
 const BROWSERS: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chrome"];
 
-/// A browser and the programs that drive it.
+/// A Chromium installation and the scripts that drive it.
 #[derive(Debug, Clone)]
 pub struct Browser {
     chromium: PathBuf,
     folder: PathBuf,
 }
 
-/// Finds the browser, and installs what is missing if this is Debian and we are root. The error
-/// says in one line what is missing and how to get it.
+/// Locates the browser, installing missing packages when running as root on Debian. The one-line
+/// error explains how to install anything still missing.
 pub fn prepare() -> Result<Browser, String> {
     install_as_root(&missing_packages())?;
     let chromium = chromium().ok_or(
-        "the tests of the web UI need Chromium: on Debian, apt-get install chromium; elsewhere, \
-         name one with CHROMIUM=PATH",
+        "the web UI tests need Chromium: on Debian, apt-get install chromium; elsewhere, set \
+         CHROMIUM=PATH",
     )?;
     if !is_there("node") || !is_there("npm") {
-        return Err("the tests of the web UI need Node.js 18 or newer with npm: on Debian, \
-                    apt-get install nodejs npm"
-            .to_owned());
+        return Err(
+            "the web UI tests need Node.js 18 or newer with npm: on Debian, apt-get install \
+             nodejs npm"
+                .to_owned(),
+        );
     }
     let folder = project::root().join("tests/browser");
     install_node_modules(&folder)?;
@@ -43,14 +45,15 @@ pub fn prepare() -> Result<Browser, String> {
 }
 
 impl Browser {
-    /// Checks the types of all scripts, those that browsers get included.
+    /// Type-checks all scripts, including those served to browsers.
     pub fn check_types(&self) -> Result<(), String> {
         run(Command::new("npm").args(["run", "--silent", "types"]).current_dir(&self.folder))
     }
 
-    /// Runs one of the scripts over three clusters, which end with it. The third one checks tokens.
+    /// Runs `script` against three temporary clusters. The third has ACLs enabled.
     pub fn run(&self, script: &str, arguments: &[String], consul: &Path) -> Result<(), String> {
-        let scratch = Scratch::new("browser").map_err(|e| format!("cannot make a folder: {e}"))?;
+        let scratch = Scratch::new("browser")
+            .map_err(|e| format!("cannot create a temporary directory: {e}"))?;
         let start = |node: &str, datacenter: &str, more: &str| {
             let mut plan = Plan::new(consul, node, datacenter);
             plan.more = format!("ui_config {{ enabled = true }}\n{more}");
@@ -76,13 +79,13 @@ impl Browser {
         let outcome = run(&mut node);
         if outcome.is_err() {
             drop(scratch.leave_folder());
-            tell(&format!("The logs of both servers are in {}", scratch.folder().display()));
+            tell(&format!("Server logs are in {}", scratch.folder().display()));
         }
         outcome
     }
 }
 
-/// The packages of Debian that have what is not here yet.
+/// Returns the required Debian packages that are not installed.
 fn missing_packages() -> Vec<&'static str> {
     let wanted = [
         ("chromium", chromium().is_some()),

@@ -1,6 +1,5 @@
-//! Programs that people already use with a cluster, each as its makers publish it: clients in Go,
-//! Python and JavaScript, Prometheus' discovery of targets (all in `tests/clients/`) and HAProxy.
-//! They find our server where they would find an official one.
+//! Runs unmodified third-party Consul clients against the server: the Go, Python and JavaScript
+//! libraries, Prometheus service discovery (all in `tests/clients/`) and HAProxy.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,7 +10,7 @@ use crate::programs::{self, Unpacked, run};
 use crate::scratch::Scratch;
 use crate::{http, ports, project, serve_http, tell};
 
-/// The programs, ready to be started.
+/// The installed third-party clients.
 #[derive(Debug, Clone)]
 pub struct Clients {
     folder: PathBuf,
@@ -19,8 +18,8 @@ pub struct Clients {
     haproxy: Unpacked,
 }
 
-/// Finds the languages and installs the clients below the project's folder. The error says in one
-/// line what is missing and how to get it.
+/// Checks for the language toolchains and installs the clients inside the project directory. The
+/// one-line error explains how to install anything missing.
 pub fn prepare() -> Result<Clients, String> {
     for (program, package) in [
         ("go", "Go 1.26 or newer (https://go.dev/dl/)"),
@@ -28,7 +27,7 @@ pub fn prepare() -> Result<Clients, String> {
         ("npm", "Node.js 18 or newer with npm: on Debian, apt-get install nodejs npm"),
     ] {
         if !programs::is_there(program) {
-            return Err(format!("the tests of published clients need {package}"));
+            return Err(format!("the third-party client tests need {package}"));
         }
     }
     let folder = project::root().join("tests/clients");
@@ -41,9 +40,10 @@ pub fn prepare() -> Result<Clients, String> {
 }
 
 impl Clients {
-    /// Lets each program do its work with a server of its own.
+    /// Starts a server and runs every client against it.
     pub fn run(&self, consul: &Path) -> Result<(), String> {
-        let scratch = Scratch::new("clients").map_err(|e| format!("cannot make a folder: {e}"))?;
+        let scratch = Scratch::new("clients")
+            .map_err(|e| format!("cannot create a temporary directory: {e}"))?;
         let mut plan = Plan::new(consul, "server-01", "dc1");
         plan.dns = Some(ports::one());
         let agent = Agent::start(&scratch, plan)?;
@@ -55,7 +55,7 @@ impl Clients {
         outcome
     }
 
-    /// The programs of `tests/clients`, which judge for themselves.
+    /// Runs the programs in `tests/clients`, which make their own assertions.
     fn programs(&self, agent: &Agent) -> Result<(), String> {
         let address = format!("127.0.0.1:{}", agent.plan.http);
         register(agent, "metrics", agent.plan.http)?;
@@ -69,23 +69,23 @@ impl Clients {
         let mut javascript = Command::new("node");
         javascript.arg(self.folder.join("javascript/client.js"));
         for (name, mut program) in [
-            ("The client in Go", go("go")),
-            ("The client in Python", python),
-            ("The client in JavaScript", javascript),
-            ("Prometheus' discovery of targets", go("prometheus")),
+            ("Go client", go("go")),
+            ("Python client", python),
+            ("JavaScript client", javascript),
+            ("Prometheus service discovery", go("prometheus")),
         ] {
             run(program.env("CONSUL_HTTP_ADDR", &address)).map_err(|e| format!("{name}: {e}"))?;
-            tell(&format!("{name} did its work."));
+            tell(&format!("{name} passed."));
         }
         Ok(())
     }
 
-    /// HAProxy follows the SRV records of a service: it calls an instance that came, and none that
-    /// has gone.
+    /// Checks that HAProxy follows a service's SRV records as an instance is registered and
+    /// deregistered.
     fn proxy(&self, scratch: &Scratch, agent: &Agent) -> Result<(), String> {
         let (backend, port) = (ports::one(), ports::one());
         std::thread::spawn(move || serve_http::run(backend));
-        let dns = agent.plan.dns.ok_or("the agent answers no DNS")?;
+        let dns = agent.plan.dns.ok_or("DNS is not enabled on the agent")?;
         let config = self.config("haproxy/haproxy.cfg", &[("DNS", dns), ("PROXY", port)])?;
         let config = scratch.write("haproxy.cfg", &config).map_err(|e| e.to_string())?;
         let mut haproxy = self.haproxy.command();
@@ -94,22 +94,22 @@ impl Clients {
         let answers = |status| {
             poll::until(PATIENCE, || match http::request(port, "GET", "/", "")? {
                 answer if answer.status == status => Ok(answer.body),
-                answer => Err(format!("HAProxy answers {}, not {status}", answer.status)),
+                answer => Err(format!("HAProxy returned {}, expected {status}", answer.status)),
             })
         };
         answers(503)?;
         register(agent, "web", backend)?;
         let body = answers(200)?;
         if body.trim() != format!("ok from port {backend}") {
-            return Err(format!("HAProxy called somebody else: {body}"));
+            return Err(format!("HAProxy routed to the wrong backend: {body}"));
         }
         agent.request("PUT", "/v1/agent/service/deregister/web", "")?;
         answers(503)?;
-        tell("HAProxy followed the instances of a service.");
+        tell("HAProxy service discovery passed.");
         Ok(())
     }
 
-    /// A configuration file with these ports in it.
+    /// Reads the configuration template `name` and substitutes `ports`.
     fn config(&self, name: &str, ports: &[(&str, u16)]) -> Result<String, String> {
         let path = self.folder.join(name);
         let text =

@@ -1,8 +1,8 @@
-//! The walkthrough's commands call `curl`; whether it is there is asked before anything is built.
+//! Checks for `curl`, which the walkthrough needs, before anything is built.
 
 use std::process::{Command, Stdio};
 
-/// One line that says what to do when `curl` is missing.
+/// Fails with an installation hint if `curl` is missing.
 pub fn require() -> Result<(), String> {
     let mut version = Command::new("curl");
     version.arg("--version").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());

@@ -1,37 +1,35 @@
-//! `dig`, run against a server on loopback, and what it printed.
+//! Runs `dig` against a loopback server and parses its output.
 
 use std::process::{Command, Stdio};
 
-/// What an answer says; each record is one line `name ttl class type data`, sections are sorted.
+/// A parsed DNS response. Each record is one `name ttl class type data` line, and sections are
+/// sorted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Reply {
     /// `NOERROR`, `NXDOMAIN`, …
     pub status: String,
-    /// `qr aa rd`, in the order of the header.
+    /// Header flags in wire order, such as `qr aa rd`.
     pub flags: String,
-    /// The OPT record: `version: 0, flags:; udp: 1232`, and the client's subnet; empty without one.
+    /// OPT record (`version: 0, flags:; udp: 1232`) and client subnet, or empty if absent.
     pub edns: String,
-    /// The extended error (RFC 8914), with its number; empty without one.
+    /// Extended DNS error (RFC 8914) including its code, or empty if absent.
     pub hint: String,
-    /// The question section.
     pub question: Vec<String>,
-    /// The answer section.
     pub answer: Vec<String>,
-    /// The authority section.
     pub authority: Vec<String>,
     /// The additional section without the OPT record.
     pub additional: Vec<String>,
-    /// Bytes of the message.
+    /// Message size, in bytes.
     pub size: usize,
 }
 
-/// Whether there is a `dig` on this machine.
+/// Returns `true` if `dig` is installed.
 pub fn is_present() -> bool {
     let version = Command::new("dig").arg("-v").stdin(Stdio::null()).output();
     version.is_ok_and(|output| output.status.success())
 }
 
-/// Installs `dig` where we may. The error says how to get it.
+/// Installs `dig` if it is missing and permissions allow. The error explains how to install it.
 pub fn prepare() -> Result<(), String> {
     if !is_present() {
         crate::programs::install_as_root(&["dnsutils"])?;
@@ -40,12 +38,12 @@ pub fn prepare() -> Result<(), String> {
     is_present().then_some(()).ok_or_else(|| missing.to_owned())
 }
 
-/// Asks the server on a port of the loopback address. `question` is what follows on dig's command
-/// line, such as `web.service.consul SRV +tcp`. An error means that there was no answer.
+/// Queries the loopback server on `port`. `question` holds dig's arguments, such as
+/// `web.service.consul SRV +tcp`. Fails if there is no response.
 pub fn ask(port: u16, question: &str) -> Result<Reply, String> {
     let port = port.to_string();
     let output = Command::new("dig")
-        // Not the caller's ~/.digrc.
+        // `-r` ignores the user's ~/.digrc.
         .args(["-r", "@127.0.0.1", "-p", &port, "+time=30", "+tries=2"])
         .args(question.split_whitespace())
         .stdin(Stdio::null())
@@ -56,7 +54,7 @@ pub fn ask(port: u16, question: &str) -> Result<Reply, String> {
 }
 
 impl Reply {
-    /// Reads what dig prints.
+    /// Parses dig's output.
     pub fn read(text: &str) -> Result<Self, String> {
         let mut reply = Self::default();
         let mut section: Option<&str> = None;
@@ -93,13 +91,12 @@ impl Reply {
             "ANSWER" => &mut self.answer,
             "AUTHORITY" => &mut self.authority,
             "ADDITIONAL" => &mut self.additional,
-            other => return Err(format!("dig printed a section {other}")),
+            other => return Err(format!("unknown section in dig output: {other}")),
         })
     }
 }
 
-/// One record, its words separated by single spaces; the serial number of an SOA record is the time
-/// it was made.
+/// Collapses a record's whitespace and masks the SOA serial, which is a timestamp.
 pub fn record(line: &str) -> String {
     let mut words: Vec<&str> = line.trim_start_matches(';').split_whitespace().collect();
     if let [_name, _ttl, _class, "SOA", _server, _mailbox, serial, ..] = words.as_mut_slice() {
@@ -123,7 +120,7 @@ mod tests {
         ;; Query time: 0 msec\n;; SERVER: 127.0.0.1#8600\n;; MSG SIZE  rcvd: 117\n";
 
     #[test]
-    fn what_dig_prints_is_read_and_no_answer_is_an_error() {
+    fn parses_dig_output_and_fails_without_response() {
         let reply = Reply::read(PRINTED).unwrap();
         assert_eq!((reply.status.as_str(), reply.flags.as_str()), ("NXDOMAIN", "qr aa rd"));
         assert_eq!(reply.edns, "version: 0, flags:; udp: 1232 subnet: 192.0.2.0/24/0");

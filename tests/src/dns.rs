@@ -1,4 +1,4 @@
-//! One DNS message to a port of the loopback address, and the one that comes back.
+//! Exchanges a raw DNS message with a loopback server.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use crate::poll::{self, PATIENCE};
 
-/// How long to wait for an answer before the question is sent again.
+/// Time to wait for a response before resending the query.
 const AGAIN: Duration = Duration::from_secs(10);
 
-/// Over UDP. As clients do, asks again when nothing comes.
+/// Sends a query over UDP, retrying on timeout like a real client.
 pub fn over_udp(port: u16, question: &[u8]) -> io::Result<Vec<u8>> {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
     socket.set_read_timeout(Some(AGAIN))?;
@@ -23,7 +23,7 @@ pub fn over_udp(port: u16, question: &[u8]) -> io::Result<Vec<u8>> {
     Ok(answer)
 }
 
-/// Over TCP, where each message has its length in front.
+/// Sends a length-prefixed query over TCP.
 pub fn over_tcp(port: u16, question: &[u8]) -> io::Result<Vec<u8>> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;

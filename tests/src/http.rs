@@ -1,4 +1,4 @@
-//! A plain HTTP/1.1 client for one request a connection.
+//! Minimal HTTP/1.1 client that sends one request per connection.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -7,24 +7,21 @@ use serde_json::Value;
 
 use crate::poll::PATIENCE;
 
-/// An answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
-    /// The status code.
     pub status: u16,
-    /// Header lines as sent, without the status line.
+    /// Raw header lines, excluding the status line.
     pub headers: Vec<String>,
-    /// The body as text.
     pub body: String,
 }
 
 impl Answer {
-    /// The body as JSON; `Null` when it is none.
+    /// Parses the body as JSON, or returns `Null` if it is not valid JSON.
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or(Value::Null)
     }
 
-    /// The value of a header, whatever the case of its name.
+    /// Looks up a header by case-insensitive name.
     pub fn header(&self, name: &str) -> Option<&str> {
         let parts = self.headers.iter().filter_map(|line| line.split_once(':'));
         parts
@@ -34,12 +31,12 @@ impl Answer {
     }
 }
 
-/// Sends one request to the loopback address. An error means that no whole answer came back.
+/// Sends a request to a loopback port. Fails if no complete response is received.
 pub fn request(port: u16, method: &str, path: &str, body: &str) -> Result<Answer, String> {
     request_as(None, port, method, path, body)
 }
 
-/// The same with an ACL token.
+/// Like `request`, with an optional ACL token.
 pub fn request_as(
     token: Option<&str>,
     port: u16,
@@ -60,7 +57,7 @@ pub fn request_as(
     stream.write_all(body.as_bytes()).map_err(failed)?;
     let mut bytes = Vec::new();
     stream.read_to_end(&mut bytes).map_err(failed)?;
-    parse(&bytes).ok_or_else(|| format!("{method} {path}: the answer ends early"))
+    parse(&bytes).ok_or_else(|| format!("{method} {path}: truncated response"))
 }
 
 fn parse(bytes: &[u8]) -> Option<Answer> {
@@ -100,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_read_plain_and_chunked_and_a_torn_one_is_none() {
+    fn parses_plain_and_chunked_responses_and_rejects_truncated() {
         let plain =
             parse(b"HTTP/1.1 404 Not Found\r\ncontent-length: 2\r\nX-A: b\r\n\r\nno").unwrap();
         assert_eq!(

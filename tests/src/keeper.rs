@@ -1,13 +1,13 @@
-//! The keeper: a shell that outlives us for a moment, however we end, and then kills what we
-//! started and removes what we wrote. Its only input is a pipe from us; the end of that pipe is the
-//! news of our death, by Ctrl-C or SIGKILL alike.
+//! A helper shell that kills child processes and removes temporary files after this process exits.
+//!
+//! It reads commands from a pipe and cleans up at EOF, so it also works after Ctrl-C or SIGKILL.
 
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
 
-/// Process groups are killed, so that children of children go too.
+/// The reaper's script. It kills whole process groups so that grandchildren are included.
 const SCRIPT: &str = r#"
 trap '' INT TERM HUP
 groups=' '
@@ -24,7 +24,7 @@ for group in $groups; do kill -9 "-$group"; done
 [ -z "$folder" ] || rm -rf "$folder" || rm -rf "$folder"
 "#;
 
-/// A handle on the keeper. Dropping it makes the keeper act.
+/// Handle to the reaper shell. Dropping it triggers the cleanup.
 #[derive(Debug)]
 pub struct Keeper {
     shell: Child,
@@ -32,7 +32,7 @@ pub struct Keeper {
 }
 
 impl Keeper {
-    /// Starts a keeper that will remove `folder`, if one is given.
+    /// Starts a reaper that removes `folder`, if given, on cleanup.
     pub fn start(folder: Option<&Path>) -> io::Result<Self> {
         let mut shell = Command::new("sh")
             .args(["-c", SCRIPT])
@@ -49,22 +49,22 @@ impl Keeper {
         Ok(keeper)
     }
 
-    /// The process group `group` is to be killed in the end.
+    /// Registers a process group to be killed on cleanup.
     pub fn add(&mut self, group: u32) -> io::Result<()> {
         self.order("add", &group.to_string())
     }
 
-    /// The process group `group` has ended; its number may be somebody else's soon.
+    /// Unregisters a process group that has exited, since its ID may be reused.
     pub fn drop_group(&mut self, group: u32) -> io::Result<()> {
         self.order("drop", &group.to_string())
     }
 
-    /// The folder is to stay.
+    /// Preserves the directory on cleanup.
     pub fn leave_folder(&mut self) -> io::Result<()> {
         self.order("folder", "")
     }
 
-    /// Everything is to stay as it is.
+    /// Cancels the cleanup, preserving both the processes and the directory.
     pub fn leave_all(&mut self) -> io::Result<()> {
         self.order("keep", "")
     }
@@ -79,7 +79,7 @@ impl Keeper {
 impl Drop for Keeper {
     fn drop(&mut self) {
         self.orders = None;
-        // The keeper ends by itself at the end of its input; the wait is for its work to be done.
+        // The shell exits at EOF; wait for it to finish cleaning up.
         drop(self.shell.wait());
     }
 }
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_started_and_written_is_gone_after_the_keeper() {
+    fn kills_groups_and_removes_dir_on_drop() {
         let folder = std::env::temp_dir().join(format!("keeper-{}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();
         let mut sleepers: Vec<Child> = (0..3)
@@ -112,11 +112,11 @@ mod tests {
         assert!(!sleepers[0].wait().unwrap().success());
         assert!(!sleepers[2].wait().unwrap().success());
         drop(sleepers[1].stdin.take());
-        assert!(sleepers[1].wait().unwrap().success(), "a dropped group is left alone");
+        assert!(sleepers[1].wait().unwrap().success(), "an unregistered group must not be killed");
     }
 
     #[test]
-    fn what_is_to_stay_stays() {
+    fn keeps_dir_when_requested() {
         let folder = std::env::temp_dir().join(format!("keeper-stay-{}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();
         let mut keeper = Keeper::start(Some(&folder)).unwrap();

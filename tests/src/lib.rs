@@ -1,5 +1,17 @@
-//! What the whole-product tests and `cargo xtask demo` share: the real binary, started and watched
-//! from outside.
+//! Harness shared by the end-to-end tests and `cargo xtask demo`.
+//!
+//! The harness treats the real `consul` binary as a black box and observes it only through HTTP,
+//! DNS, the CLI and its logs.
+//!
+//! - `binary` builds the binary, and `agent` and `peers` run it as single-server clusters on
+//!   loopback `ports`.
+//! - `scratch` owns a run's temporary directory and child processes, and cleans up both even after
+//!   SIGKILL.
+//! - `http`, `dns` and `dig` are minimal clients; `poll` waits for conditions with a timeout.
+//! - `mirror` checks that imported services match what the peer exports.
+//! - `walkthrough`, `storm` and `soak` are the long scenarios: the documented tutorial, crash
+//!   recovery and leak detection.
+//! - `browser`, `clients` and `lint` drive external programs.
 
 pub mod project;
 

@@ -8,7 +8,7 @@ use std::process::Command;
 use crate::programs::{self, run};
 use crate::project;
 
-/// Files that are older than their language's linter, and are not linted.
+/// Files exempt from linting because they predate their language's linter.
 const EXEMPT: &str = include_str!("../lint/exempt.txt");
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,15 +19,14 @@ enum Language {
     Shell,
 }
 
-/// The error names what the linters need and this machine lacks.
+/// Fails with an installation hint if the linters' prerequisites are missing.
 pub fn prepare() -> Result<(), String> {
     let missing =
         "the linters need Node.js 18 or newer with npm: on Debian, apt-get install nodejs npm";
     programs::is_there("npm").then_some(()).ok_or_else(|| missing.to_owned())
 }
 
-/// Lints those of `files` (path below the root, and text) that are scripts, and returns their
-/// number.
+/// Lints the scripts among `files` (root-relative path and contents) and returns their count.
 pub fn check<'a>(files: impl Iterator<Item = (&'a str, &'a str)>) -> Result<usize, String> {
     let scripts = scripts(files);
     for group in scripts.chunk_by(|a, b| a.0 == b.0) {
@@ -65,7 +64,7 @@ fn language(path: &str, text: &str) -> Option<Language> {
     })
 }
 
-/// Types are checked with the browser tests.
+/// Runs ESLint. Type checking is part of the browser tests.
 fn javascript(root: &Path, paths: &[&str]) -> Result<(), String> {
     let folder = root.join("tests/lint");
     programs::install_node_modules(&folder)?;
@@ -104,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_scripts_are_found_by_extension_or_interpreter_and_exempt_ones_are_not() {
+    fn detects_scripts_by_extension_or_shebang_unless_exempt() {
         let files = [
             ("tools/run", "#!/usr/bin/env bash\n"),
             ("a/b.py", ""),

@@ -1,20 +1,20 @@
-//! Reading what a process said.
+//! Helpers for reading process logs.
 
 use std::path::Path;
 
-/// The whole log; empty when there is none yet.
+/// Returns the whole log, or an empty string if it does not exist yet.
 pub fn read(path: &Path) -> String {
     let bytes = std::fs::read(path).unwrap_or_default();
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// The last lines of a text, for a message.
+/// Returns the last `lines` lines of `text`.
 pub fn tail(text: &str, lines: usize) -> String {
     let all: Vec<&str> = text.lines().collect();
     all[all.len().saturating_sub(lines)..].join("\n")
 }
 
-/// The first line that shows a panic or a failed allocation, if there is one.
+/// Returns the first line that indicates a panic, allocation failure or stack overflow.
 pub fn panic_line(text: &str) -> Option<&str> {
     text.lines().find(|line| {
         line.contains("panicked at")
@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn panics_and_tails_are_found() {
+    fn finds_panic_line_and_tail() {
         let text = "one\nthread 'main' panicked at src/main.rs:1\nthree";
         assert_eq!(panic_line(text), Some("thread 'main' panicked at src/main.rs:1"));
         assert_eq!(panic_line("all is well"), None);

@@ -1,4 +1,4 @@
-//! Whether what an importer answers is what its peer exports: row for row and field for field.
+//! Checks that an importer's view of a service matches its peer's exports, field by field.
 
 use std::collections::BTreeSet;
 
@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use crate::agent::Agent;
 
-/// Asks both sides for all instances of a service that is exported; `peer` is the importer's name
-/// for the exporter. An error shows the first difference.
+/// Compares all instances of an exported service on both sides. `peer` is the importer's name for
+/// the exporter. The error shows the first difference.
 pub fn same(exporter: &Agent, importer: &Agent, peer: &str, service: &str) -> Result<(), String> {
     let path = format!("/v1/health/service/{service}");
     let theirs = exporter.ask("GET", &path, "")?;
@@ -15,8 +15,8 @@ pub fn same(exporter: &Agent, importer: &Agent, peer: &str, service: &str) -> Re
     compare(&theirs, &ours, peer).map_err(|why| format!("{service} of {peer}: {why}"))
 }
 
-/// Like [`same`], for an exporter that exports everything: the importer has all of its services,
-/// and no others.
+/// Like [`same`], for a wildcard export: the importer must have all of the exporter's services and
+/// no others.
 pub fn all_the_same(exporter: &Agent, importer: &Agent, peer: &str) -> Result<(), String> {
     let exported = exporter.ask("GET", "/v1/catalog/services", "")?;
     let mut exported = names(&exported);
@@ -32,16 +32,16 @@ pub fn all_the_same(exporter: &Agent, importer: &Agent, peer: &str) -> Result<()
     exported.iter().try_for_each(|service| same(exporter, importer, peer, service))
 }
 
-/// Services with instances that were imported from a peer.
+/// Returns the names of the services with instances imported from `peer`.
 pub fn imported_names(importer: &Agent, peer: &str) -> Result<BTreeSet<String>, String> {
     let path = format!("/v1/catalog/services?peer={peer}");
     let mut imported = names(&importer.ask("GET", &path, "")?);
-    // The importer adds this proxy itself, for callers in the mesh.
+    // The importer synthesizes these proxies for mesh clients.
     imported.retain(|name| !name.ends_with("-sidecar-proxy"));
     Ok(imported)
 }
 
-/// Compares two answers with instances of one service: the exporter's own, and the importer's.
+/// Compares the exporter's and the importer's health responses for one service.
 pub fn compare(theirs: &Value, ours: &Value, peer: &str) -> Result<(), String> {
     let expected = sorted(rows(theirs).iter().map(|row| exported(row, peer)).collect());
     let found = sorted(rows(ours).iter().cloned().map(without_indexes).collect());
@@ -72,7 +72,8 @@ fn sorted(mut rows: Vec<Value>) -> Vec<Value> {
     rows
 }
 
-/// A row of the exporter as its peer should answer it: with the peer's name, and all checks in one.
+/// Converts an exporter's row to its expected imported form: peer name set and checks aggregated
+/// into one.
 fn exported(row: &Value, peer: &str) -> Value {
     let mut row = without_indexes(row.clone());
     let statuses: Vec<&str> =
@@ -103,7 +104,7 @@ fn exported(row: &Value, peer: &str) -> Value {
     row
 }
 
-/// Drops the indexes, because each store counts its own.
+/// Removes the Raft indexes, which differ between clusters.
 fn without_indexes(mut row: Value) -> Value {
     let drop_from = |part: &mut Value| {
         if let Some(fields) = part.as_object_mut() {
@@ -134,10 +135,10 @@ mod tests {
     }
 
     #[test]
-    fn any_change_of_an_imported_row_is_found() {
+    fn detects_any_change_to_imported_row() {
         let theirs = json!([instance("a"), instance("b")]);
         let ours = json!([exported(&theirs[1], "peer"), exported(&theirs[0], "peer")]);
-        assert_eq!(compare(&theirs, &ours, "peer"), Ok(()), "whatever the order and the indexes");
+        assert_eq!(compare(&theirs, &ours, "peer"), Ok(()), "order and indexes are ignored");
         for (pointer, value) in [
             ("/1/Service/Port", json!(81)),
             ("/1/Service/Address", json!("10.1.0.2")),

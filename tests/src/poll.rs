@@ -1,16 +1,15 @@
-//! Waiting for a fact with a deadline. The only place of the tests that sleeps.
+//! Polling with a timeout. This is the only place where tests sleep.
 
 use std::time::{Duration, Instant};
 
-/// The deadline for anything that takes a moment on an idle machine. It is far above what a slow
-/// and busy machine needs, because nobody waits this long unless something is wrong.
+/// Default timeout for operations that are quick on an idle machine. It is generous enough for a
+/// slow, busy machine and only elapses on failure.
 pub const PATIENCE: Duration = Duration::from_secs(300);
 
-/// How long to rest between two attempts.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Tries until an attempt succeeds or the deadline has passed; then the last error, which always
-/// comes from a real attempt.
+/// Retries `attempt` until it succeeds or the timeout elapses, then returns the last attempt's
+/// error.
 pub fn until<T, E>(within: Duration, mut attempt: impl FnMut() -> Result<T, E>) -> Result<T, E> {
     let deadline = Instant::now() + within;
     loop {
@@ -27,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_attempt_that_succeeds_later_is_waited_for() {
+    fn retries_until_success() {
         let mut left = 3;
         let outcome = until(Duration::from_secs(30), || {
             left -= 1;
@@ -37,7 +36,7 @@ mod tests {
     }
 
     #[test]
-    fn the_deadline_ends_with_the_last_error() {
+    fn returns_last_error_on_timeout() {
         assert_eq!(until(Duration::ZERO, || Err::<(), _>("not yet")), Err("not yet"));
     }
 }

@@ -1,4 +1,4 @@
-//! Ports of the loopback address that nobody listens on.
+//! Allocates unused loopback ports.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
@@ -7,29 +7,28 @@ use std::sync::Mutex;
 
 use crate::random::Random;
 
-/// The ports to choose from. Most systems give outgoing connections local ports above this range,
-/// so that none of those takes a port between its choice here and its use.
+/// Candidate ports. They lie below the usual ephemeral range so that an outgoing connection cannot
+/// take a port between allocation and use.
 const RANGE: Range<u16> = 12_000..31_000;
 
-/// Where the range may end earlier and still leaves enough ports.
+/// Upper bounds to which `RANGE` may shrink while leaving enough ports.
 const ENOUGH: Range<u16> = 14_000..RANGE.end;
 
-/// Ports that are never given to others: the data of earlier releases (`tests/data/released`) are
-/// at home there.
+/// Ports reserved for the data directories of earlier releases (`tests/data/released`).
 pub const RELEASED: Range<u16> = 23_100..23_300;
 
-/// Ports that are never given to others either: the sample archives of official servers dial them.
+/// Ports reserved because the sample Consul snapshot archives dial them.
 pub const ARCHIVED: [u16; 2] = [30_405, 24_505];
 
-/// Ports that agents in tests name as the recorded ones did, without listening there.
+/// Ports that test agents advertise, without listening, to match the Consul recordings.
 const RECORDED: [Range<u16>; 2] = [18_300..18_303, 28_300..28_303];
 
-/// Where Linux says from which port on outgoing connections have theirs.
+/// File in which Linux exposes the ephemeral port range.
 const OUTGOING: &str = "/proc/sys/net/ipv4/ip_local_port_range";
 
 static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
-/// `count` ports that are free for TCP and UDP, and that this process has not been given before.
+/// Returns `count` ports that are free for TCP and UDP and not yet allocated by this process.
 pub fn free(count: usize) -> Vec<u16> {
     let mut random = Random::seeded(Random::fresh_seed() ^ (u64::from(std::process::id()) << 32));
     let mut given = GIVEN.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
@@ -46,12 +45,13 @@ pub fn free(count: usize) -> Vec<u16> {
     ports
 }
 
-/// One such port.
+/// Allocates a single free port.
 pub fn one() -> u16 {
     free(1)[0]
 }
 
-/// The ports to choose from. Where outgoing connections leave too few, they are shared with them.
+/// Returns the candidate ports below the ephemeral range, or all of `RANGE` if that would leave too
+/// few.
 fn below(outgoing: &str) -> Range<u16> {
     let first = outgoing.split_whitespace().next().and_then(|first| first.parse().ok());
     RANGE.start..first.filter(|first| ENOUGH.contains(first)).unwrap_or(RANGE.end)
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_are_below_those_of_outgoing_connections() {
+    fn range_ends_below_ephemeral_ports() {
         for (outgoing, range) in [
             ("32768\t60999\n", RANGE),
             ("", RANGE),
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_in_use_or_at_home_in_released_data_is_not_free_and_none_is_given_twice() {
+    fn skips_bound_reserved_and_already_allocated_ports() {
         assert!(!is_free(RELEASED.start));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, one())).unwrap();
         assert!(!is_free(listener.local_addr().unwrap().port()));

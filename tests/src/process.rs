@@ -1,4 +1,4 @@
-//! A process in the background: its log, its signals, its end.
+//! A background child process with a log file.
 
 use std::fs::File;
 use std::io;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::keeper::Keeper;
 use crate::{log, poll};
 
-/// A running process. Dropping it kills it, unless `leave` was called.
+/// A running process. It is killed on drop unless `leave` was called.
 #[derive(Debug)]
 pub struct Process {
     name: String,
@@ -38,27 +38,25 @@ impl Process {
         Ok(Self { name: name.to_owned(), child, log, keeper, leave: false })
     }
 
-    /// The name given at the start.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its process id, which is also its group's.
+    /// Returns the process ID, which is also the process group ID.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Where its output goes.
     pub fn log_path(&self) -> &Path {
         &self.log
     }
 
-    /// All of its output so far.
+    /// Returns all output so far.
     pub fn log(&self) -> String {
         log::read(&self.log)
     }
 
-    /// `Some` once the process has ended.
+    /// Returns the exit status, or `None` if the process is still running.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
@@ -69,7 +67,7 @@ impl Process {
         Command::new("sh").args(["-c", &order]).status().map(drop)
     }
 
-    /// Kills the process and its children with SIGKILL and waits for its end.
+    /// Kills the process group with SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) -> io::Result<()> {
         let order = format!("kill -9 -{}", self.id());
         Command::new("sh").args(["-c", &order]).stderr(Stdio::null()).status()?;
@@ -77,13 +75,13 @@ impl Process {
         self.child.wait().map(drop)
     }
 
-    /// Waits for the end.
+    /// Waits for the process to exit, up to a timeout.
     pub fn wait(&mut self, within: Duration) -> Result<ExitStatus, String> {
         let outcome = poll::until(within, || self.ended().ok_or(()));
-        outcome.map_err(|()| format!("{} still runs after {within:?}", self.name))
+        outcome.map_err(|()| format!("{} is still running after {within:?}", self.name))
     }
 
-    /// Lets the process run on when this handle is dropped.
+    /// Keeps the process running when this handle is dropped.
     pub fn leave(&mut self) {
         self.leave = true;
     }

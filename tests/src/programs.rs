@@ -1,9 +1,9 @@
-//! Programs that tests need beside Rust: finding them, and getting them where that is ours to do.
+//! Locates and, where possible, installs the external programs that tests need.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// The path of a program in `PATH`.
+/// Searches `PATH` for `program`.
 pub(crate) fn found(program: &str) -> Option<PathBuf> {
     let folders = std::env::var_os("PATH")?;
     std::env::split_paths(&folders).map(|folder| folder.join(program)).find(|path| path.is_file())
@@ -13,7 +13,7 @@ pub(crate) fn is_there(program: &str) -> bool {
     found(program).is_some()
 }
 
-/// Runs a command whose output is shown as it comes.
+/// Runs a command with inherited stdout and stderr.
 pub(crate) fn run(command: &mut Command) -> Result<(), String> {
     let name = command.get_program().to_string_lossy().into_owned();
     let status = command.stdin(Stdio::null()).status();
@@ -23,15 +23,15 @@ pub(crate) fn run(command: &mut Command) -> Result<(), String> {
     }
 }
 
-/// Whether a file is there and not older than another one.
+/// Returns `true` if `file` exists and is at least as new as `than`.
 pub(crate) fn is_newer(file: &Path, than: &Path) -> bool {
     let changed = |path: &Path| path.metadata().and_then(|metadata| metadata.modified()).ok();
     changed(file).is_some_and(|file| changed(than).is_some_and(|than| file >= than))
 }
 
-/// Installs what the folder's `package-lock.json` names, unless that is done.
+/// Installs the packages in the directory's `package-lock.json` unless they are up to date.
 pub(crate) fn install_node_modules(folder: &Path) -> Result<(), String> {
-    // npm leaves this file when it has installed all that the lock file names.
+    // npm writes this file after a complete install.
     let installed = folder.join("node_modules/.package-lock.json");
     if is_newer(&installed, &folder.join("package-lock.json")) {
         return Ok(());
@@ -41,7 +41,7 @@ pub(crate) fn install_node_modules(folder: &Path) -> Result<(), String> {
         .current_dir(folder))
 }
 
-/// A Python that has the packages of the lock file.
+/// Returns the interpreter of a virtualenv with the lock file's packages, creating it if needed.
 pub(crate) fn python(lock: &Path, folder: &Path) -> Result<PathBuf, String> {
     let python = folder.join("bin/python");
     let done = folder.join("installed");
@@ -54,7 +54,7 @@ pub(crate) fn python(lock: &Path, folder: &Path) -> Result<PathBuf, String> {
     Ok(python)
 }
 
-/// Installs Debian packages if this is Debian and we are root; does nothing otherwise.
+/// Installs Debian packages when running as root on Debian, and does nothing otherwise.
 pub(crate) fn install_as_root(packages: &[&str]) -> Result<(), String> {
     if packages.is_empty() || !is_ours_to_install() {
         return Ok(());
@@ -76,7 +76,7 @@ fn apt() -> Command {
     apt
 }
 
-/// A program, and where the libraries are that came with it.
+/// An executable and the directory of any libraries unpacked with it.
 #[derive(Debug, Clone)]
 pub(crate) struct Unpacked {
     program: PathBuf,
@@ -84,7 +84,7 @@ pub(crate) struct Unpacked {
 }
 
 impl Unpacked {
-    /// Starts the program.
+    /// Returns a command that runs the program.
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         if let Some(libraries) = &self.libraries {
@@ -94,8 +94,8 @@ impl Unpacked {
     }
 }
 
-/// A program of the machine, or else of Debian's package of that name, unpacked into a folder:
-/// nothing is installed, and no service starts.
+/// Finds `name` in `PATH`, or else unpacks the Debian package of that name into a directory without
+/// installing it or starting services.
 pub(crate) fn unpacked(name: &str, folder: &Path) -> Result<Unpacked, String> {
     if let Some(program) = found(name) {
         return Ok(Unpacked { program, libraries: None });
@@ -109,15 +109,15 @@ pub(crate) fn unpacked(name: &str, folder: &Path) -> Result<Unpacked, String> {
     };
     if program(&root).is_none() {
         unpack(name, &root).map_err(|error| {
-            format!("the tests need {name}: install it, or let apt-get find it ({error})")
+            format!("the tests need {name}: install it, or make it available to apt-get ({error})")
         })?;
     }
-    let program =
-        program(&root).ok_or_else(|| format!("Debian's package {name} has no such program"))?;
+    let program = program(&root)
+        .ok_or_else(|| format!("Debian package {name} contains no program of that name"))?;
     Ok(Unpacked { program, libraries: libraries(&root) })
 }
 
-/// Downloads a package with those that it needs and that are not installed, and unpacks them.
+/// Downloads and unpacks a package and its missing dependencies.
 fn unpack(package: &str, root: &Path) -> Result<(), String> {
     std::fs::create_dir_all(root).map_err(|e| format!("{}: {e}", root.display()))?;
     let packages = match needed(package)? {
@@ -137,7 +137,7 @@ fn unpack(package: &str, root: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// What an installation would install.
+/// Returns the packages that `apt-get install` would install.
 fn needed(package: &str) -> Result<Vec<String>, String> {
     let plan = Command::new("apt-get")
         .args(["install", "--simulate", "--no-install-recommends", package])
@@ -149,7 +149,7 @@ fn needed(package: &str) -> Result<Vec<String>, String> {
     Ok(names.map(str::to_owned).collect())
 }
 
-/// The folder for the libraries of this machine's architecture, such as `usr/lib/x86_64-linux-gnu`.
+/// Returns the multiarch library directory, such as `usr/lib/x86_64-linux-gnu`.
 fn libraries(root: &Path) -> Option<PathBuf> {
     let folders = std::fs::read_dir(root.join("usr/lib")).ok()?;
     folders.filter_map(Result::ok).map(|folder| folder.path()).find(|path| {
@@ -162,13 +162,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_is_found_by_its_name() {
+    fn finds_program_in_path() {
         assert!(found("sh").is_some_and(|path| path.ends_with("sh")));
         assert_eq!(found("no-such-program"), None);
     }
 
     #[test]
-    fn what_is_missing_is_older_than_everything() {
+    fn missing_file_is_never_newer() {
         let manifest = crate::project::root().join("Cargo.toml");
         assert!(is_newer(&manifest, &manifest));
         assert!(!is_newer(&crate::project::root().join("no-such-file"), &manifest));

@@ -1,9 +1,9 @@
-//! Where the project is.
+//! Locates the project root.
 
 use std::path::PathBuf;
 
-/// The project's root folder. Cargo tells at run time which checkout is meant; what the compiler
-/// saw may have moved since.
+/// Returns the project root. Prefers the run-time `CARGO_MANIFEST_DIR`, since the checkout may have
+/// moved after compilation.
 pub fn root() -> PathBuf {
     let package = std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);
     let package = package.unwrap_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")));
@@ -15,7 +15,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_root_holds_the_workspace() {
+    fn root_contains_workspace() {
         assert!(root().join("xtask/Cargo.toml").is_file(), "{}", root().display());
     }
 }

@@ -1,23 +1,22 @@
-//! Seeded chance: the same seed draws the same names again.
+//! Seeded pseudo-random numbers and names, for reproducible runs.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 
-/// A splitmix64 generator. For names and order, never for secrets.
+/// A splitmix64 generator. Not suitable for secrets.
 #[derive(Debug, Clone)]
 pub struct Random(u64);
 
 impl Random {
-    /// A generator that repeats itself for the same seed.
     pub fn seeded(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// A seed that is different in every run, short enough to type.
+    /// Returns a random seed that is short enough to type.
     pub fn fresh_seed() -> u64 {
         RandomState::new().build_hasher().finish() % 1_000_000
     }
 
-    /// The next 64 bits.
+    /// Returns the next 64 random bits.
     pub fn bits(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;
@@ -26,13 +25,12 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number below `end`; 0 when `end` is 0.
+    /// Returns a number in `0..end`, or 0 if `end` is 0.
     pub fn below(&mut self, end: u64) -> u64 {
         self.bits() % end.max(1)
     }
 
-    /// A name that is a valid DNS label, node name and datacenter: a word, a hyphen and four
-    /// hexadecimal digits.
+    /// Returns a name such as `amber-1f2e` that is valid as a DNS label, node name and datacenter.
     pub fn name(&mut self) -> String {
         const WORDS: [&str; 16] = [
             "amber", "birch", "cedar", "delta", "ember", "fjord", "grove", "heron", "islet",
@@ -48,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_repeats_itself_and_names_differ() {
+    fn same_seed_yields_same_distinct_names() {
         let draw = |seed| {
             let mut random = Random::seeded(seed);
             (0..20).map(|_| random.name()).collect::<Vec<_>>()

@@ -1,5 +1,4 @@
-//! A folder for one run, and the processes that live in it. All of it goes when the run ends,
-//! however it ends.
+//! A temporary directory and the processes of one run. Both are cleaned up however the run ends.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,7 +9,7 @@ use crate::keeper::Keeper;
 use crate::process::Process;
 use crate::random::Random;
 
-/// A cheap handle; the last one dropped ends the run.
+/// Cloneable handle to a run's directory. Cleanup happens when the last handle is dropped.
 #[derive(Debug, Clone)]
 pub struct Scratch {
     folder: PathBuf,
@@ -18,7 +17,7 @@ pub struct Scratch {
 }
 
 impl Scratch {
-    /// A new, empty folder below the system's folder for temporary files.
+    /// Creates an empty directory under the system's temporary directory.
     pub fn new(purpose: &str) -> io::Result<Self> {
         let name = format!("consul-{purpose}-{}-{:06}", std::process::id(), Random::fresh_seed());
         let folder = std::env::temp_dir().join(name);
@@ -28,35 +27,32 @@ impl Scratch {
         Ok(Self { folder, keeper })
     }
 
-    /// The folder.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// A path in the folder.
     pub fn path(&self, name: &str) -> PathBuf {
         self.folder.join(name)
     }
 
-    /// Writes a file in the folder.
     pub fn write(&self, name: &str, text: &str) -> io::Result<PathBuf> {
         let path = self.path(name);
         std::fs::write(&path, text)?;
         Ok(path)
     }
 
-    /// Starts a process that ends with this run; its output goes to `NAME.log`.
+    /// Spawns a process that is killed at the end of the run. Its output goes to `NAME.log`.
     pub fn spawn(&self, name: &str, command: Command) -> io::Result<Process> {
         let log = self.path(&format!("{name}.log"));
         Process::start(name, command, log, Arc::clone(&self.keeper))
     }
 
-    /// Leaves the folder in place after the run.
+    /// Preserves the directory after the run.
     pub fn leave_folder(&self) -> io::Result<()> {
         self.keeper().leave_folder()
     }
 
-    /// Leaves the folder and the processes in place after the run.
+    /// Preserves the directory and the processes after the run.
     pub fn leave_all(&self) -> io::Result<()> {
         self.keeper().leave_all()
     }
@@ -66,8 +62,8 @@ impl Scratch {
     }
 }
 
-/// Bytes of all files below a directory. Somebody may be writing there: what goes in the meantime
-/// counts as nothing.
+/// Returns the total size of all files under `directory`, in bytes. Files deleted concurrently
+/// count as zero.
 pub fn bytes_below(directory: &Path) -> io::Result<u64> {
     let mut sum = 0;
     for file in std::fs::read_dir(directory)? {
@@ -89,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_of_all_files_are_counted() {
+    fn dir_size_sums_nested_files() {
         let scratch = Scratch::new("bytes").unwrap();
         std::fs::create_dir(scratch.path("inner")).unwrap();
         for name in ["a", "inner/b", "inner/c"] {

@@ -1,5 +1,5 @@
-//! A small HTTP service with a health that can be set from outside: `GET /fail` makes it answer
-//! 503, `GET /ok` 200 again.
+//! A small HTTP service with controllable health: after `GET /fail` it returns 503, and after `GET
+//! /ok` 200.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Serves on the loopback address until the process is ended.
+/// Serves on a loopback port until the process exits.
 pub fn run(port: u16) -> io::Result<()> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
     let healthy = Arc::new(AtomicBool::new(true));
     for stream in listener.incoming() {
         let (stream, healthy) = (stream?, Arc::clone(&healthy));
-        // A client that goes away in the middle of its request is no reason to stop.
+        // Ignore clients that disconnect mid-request.
         std::thread::spawn(move || drop(answer(stream, port, &healthy)));
     }
     Ok(())
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn health_is_as_told() {
+    fn fail_and_ok_toggle_health() {
         let healthy = AtomicBool::new(true);
         let mut statuses = Vec::new();
         for path in ["/", "/fail", "/", "/any", "/ok", "/"] {

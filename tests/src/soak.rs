@@ -1,6 +1,7 @@
-//! The soak: two peered clusters under a churn that goes on for an hour, and what they have left
-//! over when it ends. Memory may not grow, no task and no file descriptor may stay behind, and both
-//! sides have to hold the same in the end.
+//! Soak test: runs two peered clusters under an hour of churn and checks for leaks.
+//!
+//! The run passes if memory does not grow, no tasks or file descriptors are leaked, and both
+//! clusters converge to the same data.
 
 mod stop;
 mod tally;

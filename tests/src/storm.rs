@@ -1,7 +1,11 @@
-//! The crash loop: one data directory, eight writers, SIGKILL in the middle of their writes, and a
-//! look at the very first answers of the next start. Whatever was acknowledged in any round has to
-//! be in them. The same with two servers that are peers: kills in the middle of a full sync, and in
-//! the end each holds what the other exports.
+//! Crash-recovery test.
+//!
+//! Each round runs eight writers against one data directory, kills the agent with SIGKILL
+//! mid-write, restarts it and checks its very first responses. They must reflect every write
+//! acknowledged in any round.
+//!
+//! The peered variant runs two servers and kills them during a full sync. Each must eventually have
+//! imported exactly what the other exports.
 
 mod ledger;
 

@@ -1,8 +1,9 @@
-//! Words past the capture of the test harness.
+//! Output that bypasses the test harness's capture.
 
 use std::io::Write;
 
-/// A line for whoever reads the result of the tests, such as what this machine does not allow.
+/// Prints a line even when output is captured, such as the reason a check was skipped on this
+/// machine.
 pub fn tell(line: &str) {
     drop(std::io::stdout().write_all(format!("{line}\n").as_bytes()));
 }

@@ -1,8 +1,8 @@
-//! docs/start/walkthrough.md as a program: its commands are run as they stand there, and print what
+//! Executes docs/start/walkthrough.md: runs its commands as written and checks that they print what
 //! it shows.
 //!
-//! Read in this order: `page` takes the document apart, `names` draws this run's names and ports,
-//! `shell` runs one command, `expectation` and `shown` judge its output, `run` does it all.
+//! `page` parses the document, `names` randomizes names and ports, `shell` runs a command,
+//! `expectation` and `shown` check its output, and `run` drives the whole run.
 
 mod expectation;
 mod json_path;

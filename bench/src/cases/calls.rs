@@ -1,4 +1,5 @@
-//! Calls through a pair of sidecars: 64 callers with short answers, then one with long ones.
+//! Calls through a pair of sidecars: 64 callers with small responses, then one with large
+//! responses.
 
 use super::{Numbers, each, milliseconds};
 use crate::bed::{Bed, Maker};
@@ -7,7 +8,6 @@ use crate::load::{Job, Reply, drive};
 use crate::sidecars::Sidecars;
 
 const CALLERS: usize = 64;
-/// Length of a long answer, in bytes.
 const LONG: usize = 1 << 20;
 
 pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
@@ -53,7 +53,7 @@ impl Job for Caller {
         reply.succeeded()?;
         match reply.body.len() {
             length if length == self.length => Ok(()),
-            length => Err(format!("{length} bytes came instead of {}", self.length)),
+            length => Err(format!("received {length} bytes, expected {}", self.length)),
         }
     }
 }

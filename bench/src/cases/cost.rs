@@ -1,4 +1,4 @@
-//! The CPU time of one request on a server that is otherwise at rest.
+//! Measures the CPU time of a single request on an otherwise idle server.
 
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use crate::load::{Connection, request};
 use crate::server::Server;
 use crate::usage::fine_cpu;
 
-/// How often each cost is measured. The result is the median.
+/// Number of measurements per cost. The median is reported.
 pub(super) const TIMES: usize = 7;
-/// Pause after a change, so that what follows from it counts too, such as telling the peer.
+/// Delay after a write, so that follow-up work such as replication to a peer is included.
 pub(super) const SETTLED: Duration = Duration::from_millis(100);
 
-/// What a right answer is.
+/// Expected response body.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Wanted {
     Exactly(&'static str),
@@ -30,7 +30,7 @@ impl Wanted {
     }
 }
 
-/// CPU time of a change and of all that follows from it, in microseconds.
+/// Returns the CPU time of a write and its follow-up work, in microseconds.
 pub(super) async fn of_change(
     server: &Server,
     change: impl Fn(usize) -> Vec<u8>,
@@ -46,8 +46,8 @@ pub(super) async fn of_change(
     Ok(median(&costs))
 }
 
-/// CPU time of an answer, in microseconds. A `change` comes before each question, with a new text
-/// each time: an answer that was kept cannot serve where it depends on what has changed.
+/// Returns the CPU time of a query, in microseconds. A unique `change` precedes each query to
+/// invalidate any cached result that depends on it.
 pub(super) async fn of_question(
     server: &Server,
     (path, wanted): (&str, Wanted),
@@ -63,7 +63,7 @@ pub(super) async fn of_question(
         costs.push(fine_cpu(server.id())?.saturating_sub(before));
         reply.succeeded()?;
         if !wanted.fits(&String::from_utf8_lossy(reply.body)) {
-            return Err(format!("the answer to {path} is not {wanted:?}"));
+            return Err(format!("the response to {path} does not match {wanted:?}"));
         }
     }
     Ok(median(&costs))

@@ -1,4 +1,4 @@
-//! A and SRV questions for a service with three instances, over UDP.
+//! A and SRV queries over UDP for a service with three instances.
 
 use super::{Numbers, each};
 use crate::bed::{Bed, Maker};
@@ -32,7 +32,7 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     Ok(numbers)
 }
 
-/// One answer, with all addresses, or all ports.
+/// Verifies that one response contains all addresses or ports.
 async fn check_once(server: &Server, kind: Kind, question: &mut Question) -> Result<(), String> {
     let answer = ask(server.ports.dns, question).await?;
     question.with_id(1);

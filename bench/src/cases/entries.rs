@@ -1,5 +1,5 @@
-//! What configuration entries cost beside each other. For each step of the size there are 100
-//! services with an intention, 50 exported names, and 50 sources of calls to one service.
+//! Cost of config entry operations at scale. Each unit of `--size` adds 100 services with an
+//! intention, 50 exported names and 50 sources for one popular service.
 
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
@@ -82,7 +82,8 @@ async fn fill(server: &Server, size: usize) -> Result<(), String> {
     Ok(())
 }
 
-/// The callers are denied: where no intention is found, a call is allowed.
+/// Builds an intentions entry. It denies its callers, so that a match is distinguishable from the
+/// default allow.
 fn intentions(destination: &str, size: usize) -> Value {
     let callers = if destination == POPULAR { size * SOURCES } else { 1 };
     let source = |number| json!({ "Name": caller(destination, number), "Action": "deny" });
@@ -90,7 +91,7 @@ fn intentions(destination: &str, size: usize) -> Value {
     json!({ "Kind": "service-intentions", "Name": destination, "Sources": sources })
 }
 
-/// Each destination has callers of its own, since official builds look intentions up by the caller.
+/// Returns a caller name unique to `destination`, since Consul looks up intentions by source.
 fn caller(destination: &str, number: usize) -> String {
     format!("{destination}-caller-{number}")
 }

@@ -1,5 +1,5 @@
-//! Eight clients that write while 10,000 sessions expire, each of which holds a lock. The number is
-//! the longest that anybody waited.
+//! Eight clients write while 10,000 sessions expire, each holding a lock. Reports the maximum write
+//! latency.
 
 use futures_util::future::join_all;
 
@@ -12,7 +12,6 @@ use crate::server::Server;
 
 const CLIENTS: u64 = 8;
 const SESSIONS: usize = 10_000;
-/// As many when the load is short: then only the case itself is tried.
 const FEW: usize = 100;
 
 pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
@@ -20,14 +19,14 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
         return Ok(Vec::new());
     }
     let server = bed.start_empty(maker, "session_ttl_min = \"1s\"").await?;
-    // All have to be there before the first one expires, which takes twice this time.
+    // All sessions must exist before the first expires, which happens after twice the TTL.
     let (sessions, life) = if bed.is_short() { (FEW, "1s") } else { (SESSIONS, "10s") };
     server.ask_until_done("PUT", "/v1/session/create", r#"{"Name":"first","TTL":"1s"}"#).await?;
     let begin = (0..TOGETHER).map(|client| hold(&server, client, sessions, life));
     join_all(begin).await.into_iter().collect::<Result<(), String>>()?;
     let mut open = open(&server).await?;
     if open < sessions {
-        return Err(format!("{} of {sessions} sessions have expired too early", sessions - open));
+        return Err(format!("{} of {sessions} sessions expired too early", sessions - open));
     }
     let mut puts: Vec<Put> = (0..CLIENTS).map(|client| Put::new(client, VALUE)).collect();
     let mut longest: f64 = 0.0;
@@ -40,7 +39,7 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     Ok(vec![("longest", longest)])
 }
 
-/// Begins sessions, each with a lock that is deleted with it.
+/// Creates sessions, each holding a lock that is deleted with it.
 async fn hold(server: &Server, client: usize, sessions: usize, life: &str) -> Result<(), String> {
     let mut connection = Connection::open(server.ports.http).await?;
     let wanted = format!(r#"{{"Name":"bench","TTL":"{life}","Behavior":"delete"}}"#);

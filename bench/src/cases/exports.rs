@@ -1,5 +1,5 @@
-//! What a service that comes or goes costs two peers, beside 200 exported ones for each step of the
-//! size. The protocol sends the whole list of names each time.
+//! Cost to both peers of adding or removing a service, with 200 exported services per unit of
+//! `--size`. The protocol resends the whole list of names each time.
 
 use std::time::Duration;
 
@@ -16,12 +16,11 @@ use crate::server::Server;
 use crate::usage::fine_cpu;
 
 const SERVICES: usize = 200;
-/// Number of reads whose mean is taken.
+/// Number of reads to average over.
 const READS: u64 = 200;
-/// Pause between two looks at what was imported.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Two clusters, of which one sees all services of the other.
+/// Two peered clusters, one of which exports all its services.
 struct Pair {
     exporting: Server,
     importing: Server,
@@ -63,8 +62,8 @@ impl Pair {
         Ok(pair)
     }
 
-    /// CPU time of the exporter and of the importer for a change after which a service has so many
-    /// instances, in microseconds. It includes a quarter of a second of rest.
+    /// Returns the exporter's and importer's CPU time, in microseconds, for a write that leaves a
+    /// service with `instances` instances. Includes 250 ms of idle time.
     async fn changes(
         &self,
         path: &str,
@@ -78,7 +77,7 @@ impl Pair {
             connection.ask(&request("PUT", path, &body(&name))).await?.succeeded()?;
             self.rest().await?;
             let mut after = self.cpu()?;
-            // Servers that wait for their disks seem to be at rest too.
+            // A server that is waiting for its disk also looks idle.
             if !self.wait_for(&name, instances).await? {
                 self.rest().await?;
                 after = self.cpu()?;
@@ -89,7 +88,8 @@ impl Pair {
         Ok([median(&exporter), median(&importer)])
     }
 
-    /// Waits until the importer has so many instances of a service; whether it had them at once.
+    /// Waits until the importer has `instances` instances of a service. Returns `true` if it
+    /// already had them.
     async fn wait_for(&self, name: &str, instances: usize) -> Result<bool, String> {
         let mut at_once = true;
         while rows(&self.importing.ask("GET", &health(name), "").await?.json) != instances {
@@ -99,7 +99,7 @@ impl Pair {
         Ok(at_once)
     }
 
-    /// CPU time of the importer for a read of one service, in microseconds.
+    /// Returns the importer's CPU time per read of one service, in microseconds.
     async fn reads(&self) -> Result<f64, String> {
         let path = health("service-0");
         let mut connection = Connection::open(self.importing.ports.http).await?;

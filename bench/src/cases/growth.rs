@@ -1,5 +1,5 @@
-//! What single questions and changes cost a server whose catalog holds 1,000 instances for each
-//! step of the size, all of which a peer sees.
+//! Cost of single queries and writes with 1,000 instances per unit of `--size`, all exported to a
+//! peer.
 
 use tokio::time::sleep;
 
@@ -14,7 +14,7 @@ use crate::load::request;
 const SERVICES: usize = 50;
 const INSTANCES: usize = 20;
 
-/// Questions by the names of their metrics.
+/// Queries by metric ID.
 const QUESTIONS: [(&str, (&str, Wanted)); 3] = [
     ("critical", ("/v1/health/state/critical", Exactly("[]"))),
     ("nodes", ("/v1/internal/ui/nodes", Containing("\"own-49-19\""))),
@@ -26,14 +26,14 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
         return Ok(Vec::new());
     }
     let (server, peer) = (bed.start(maker).await?, bed.start_empty(maker, "").await?);
-    // The bed has left room for these.
+    // The harness leaves the first block of services for the case to register.
     let own: Vec<String> = (0..SERVICES).map(|number| format!("own-{number}")).collect();
     register_all(&server, &own, INSTANCES).await?;
     establish(&server, &peer).await?;
     export_everything(&server).await?;
-    // The first look may be before the peer is told.
+    // Replication may not have started yet at the first idle check.
     sleep(SETTLED).await;
-    // The exporter is at rest too while it waits for a peer that has much to write.
+    // The exporter also looks idle while it waits for a busy importer.
     peer.rest().await?;
     server.rest().await?;
 

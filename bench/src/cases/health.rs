@@ -1,6 +1,6 @@
-//! 64 clients that read the health of one service with 20 instances, plain and then as Go's clients
-//! ask. The first answer is read in full; every other one has to have its length, and one in 256 is
-//! read in full again.
+//! 64 clients read the health of a service with 20 instances, first uncompressed and then with gzip
+//! like Go clients. The first response and every 256th are parsed; the rest are checked by length
+//! and index.
 
 use std::io::{Read, Write};
 
@@ -15,9 +15,7 @@ use crate::load::{Connection, Job, Reply, request, request_of_go};
 use crate::server::Server;
 
 const CLIENTS: usize = 64;
-/// How many instances the service has.
 pub(super) const INSTANCES: usize = 20;
-/// The name of the service.
 pub(super) const SERVICE: &str = "web";
 const PATH: &str = "/v1/health/service/web?passing";
 const SAMPLE: u64 = 256;
@@ -49,7 +47,7 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
 struct Reader {
     request: Vec<u8>,
     length: usize,
-    /// The index of the rows, which nobody changes; `None` for the limit, which has no index.
+    /// Expected index, which is constant during the run. `None` for the baseline.
     index: Option<u64>,
     read: u64,
 }
@@ -59,7 +57,7 @@ impl Reader {
         Self { request: limit::fixed(length), length, index: None, read: 0 }
     }
 
-    /// Asks once, and remembers what the answer looks like.
+    /// Sends the request once and records the expected length and index.
     async fn begin(server: &Server, request: Vec<u8>) -> Result<Self, String> {
         let mut connection = Connection::open(server.ports.http).await?;
         let reply = connection.ask(&request).await?;
@@ -70,7 +68,7 @@ impl Reader {
     }
 }
 
-/// Reads an answer in full, compressed or not.
+/// Parses a plain or gzipped response and checks the instance count.
 fn expect_instances(body: &[u8]) -> Result<(), String> {
     let mut text = Vec::new();
     let read = match body.starts_with(&[0x1f, 0x8b]) {

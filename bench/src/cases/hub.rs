@@ -1,5 +1,5 @@
-//! One more instance at a cluster that exports 2,000 services of 5 instances to several peers: one
-//! peer for each step of the size, and 50 at most.
+//! Cost of adding an instance on a cluster that exports 2,000 five-instance services to several
+//! peers: one per unit of `--size`, up to 50.
 
 use std::time::Instant;
 
@@ -18,9 +18,9 @@ use crate::usage::fine_cpu;
 const SERVICES: usize = 2_000;
 const FEW: usize = 10;
 const INSTANCES: usize = 5;
-/// Each peer is a process that holds all instances.
+/// Maximum number of peers. Each is a process that holds all instances.
 const MOST_PEERS: usize = 50;
-/// The service that gets more instances, as peers read it.
+/// Path at which peers read the service that gains instances.
 const HEALTH: &str = "/v1/health/service/service-0?peer=exporting";
 
 pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
@@ -81,7 +81,8 @@ fn instances_in(reply: &Reply<'_>) -> Result<usize, String> {
     Ok(rows(&serde_json::from_slice(reply.body).unwrap_or_default()))
 }
 
-/// A connection on which a question waits for the next change after so many instances.
+/// Checks that the service has `instances` instances and starts a blocking query for the next
+/// change.
 async fn blocked_reader(peer: &Server, instances: usize) -> Result<Connection, String> {
     let now = peer.ask("GET", HEALTH, "").await?;
     expect_rows(HEALTH, &now.json, instances)?;
@@ -90,7 +91,7 @@ async fn blocked_reader(peer: &Server, instances: usize) -> Result<Connection, S
     Ok(reader)
 }
 
-/// Waits for an answer with so many instances.
+/// Keeps blocking until a response has `instances` instances.
 async fn woken(mut reader: Connection, instances: usize) -> Result<(), String> {
     loop {
         let reply = reader.receive().await?;

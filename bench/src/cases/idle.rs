@@ -1,4 +1,4 @@
-//! A server that nobody asks: its memory, and the CPU time it needs all the same.
+//! Memory and CPU usage of an idle server.
 
 use super::Numbers;
 use crate::bed::{Bed, Maker};

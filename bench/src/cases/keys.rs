@@ -1,5 +1,5 @@
-//! What many keys cost: listing, memory, and a restart. For each step of the size there are 10,000
-//! keys of 100 bytes in one folder, and 1,000 that were just deleted one by one.
+//! Cost of listing, memory and restart with many keys. Each unit of `--size` adds 10,000 keys of
+//! 100 bytes under one prefix, and 1,000 individually deleted keys.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -13,12 +13,11 @@ use crate::server::Server;
 
 const KEYS: usize = 10_000;
 const DELETED: usize = 1_000;
-/// Length of a value, in bytes.
 const VALUE: usize = 100;
 /// Number of keys in one transaction.
 const OPERATIONS: usize = 50;
 
-/// Questions by the names of their metrics.
+/// Queries by metric ID.
 const QUESTIONS: [(&str, (&str, Wanted)); 2] = [
     ("deleted", ("/v1/kv/gone/?keys", Exactly(r#"["gone/but-one"]"#))),
     ("folders", ("/v1/kv/?keys&separator=/", Exactly(r#"["first","folder/","gone/"]"#))),
@@ -53,7 +52,7 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     }
 }
 
-/// Sets or deletes so many keys of a folder.
+/// Sets or deletes `keys` keys under a prefix.
 async fn change_all(server: &Server, verb: &str, folder: &str, keys: usize) -> Result<(), String> {
     let mut connection = Connection::open(server.ports.http).await?;
     let value = STANDARD.encode([b'x'; VALUE]);

@@ -1,6 +1,6 @@
-//! 64 clients that write keys, then read them. Every write has another value; afterwards each
-//! client's last one has to be there, and the store's index has to have risen by at least the
-//! number of writes.
+//! 64 clients write keys and then read them. Every write has a distinct value. Afterwards each
+//! client's last value must be stored, and the index must have grown by at least the number of
+//! writes.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -13,12 +13,11 @@ use crate::load::{Job, Reply, Template, request};
 use crate::server::Server;
 
 const CLIENTS: u64 = 64;
-/// Length of a value, in bytes.
 pub(super) const VALUE: usize = 128;
-/// How many keys each client has; it writes them in turn.
+/// Number of keys that each client cycles through.
 const KEYS: u64 = 16;
 
-/// Where the counter stands in a value.
+/// Placeholder for the counter in a value.
 const MARK: &str = "############";
 
 pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
@@ -66,13 +65,13 @@ async fn check_writes(
         let (path, value) = put.last();
         let answer = server.ask("GET", &path, "").await?;
         if answer.json[0]["Value"].as_str() != Some(&STANDARD.encode(value)) {
-            return Err(format!("{path} does not hold what was acknowledged last"));
+            return Err(format!("{path} does not hold the last acknowledged value"));
         }
     }
     Ok(())
 }
 
-/// So many bytes, the client and the counter in front.
+/// Builds a value of `bytes` bytes that starts with the client number and counter.
 fn value(client: u64, counter: &str, bytes: usize) -> String {
     let front = format!("{client:04}-{counter}-");
     format!("{front:x<bytes$}")
@@ -82,7 +81,7 @@ fn path(client: u64, key: u64) -> String {
     format!("/v1/kv/bench/{client:02}/{key:02}")
 }
 
-/// A client that writes its keys in turn.
+/// A client that writes its keys round-robin.
 pub(super) struct Put {
     client: u64,
     bytes: usize,
@@ -91,7 +90,7 @@ pub(super) struct Put {
 }
 
 impl Put {
-    /// Each value has so many bytes.
+    /// Creates a client whose values are `bytes` bytes long.
     pub(super) fn new(client: u64, bytes: usize) -> Self {
         let body = value(client, MARK, bytes);
         let templates =
@@ -99,7 +98,7 @@ impl Put {
         Self { client, bytes, templates, written: 0 }
     }
 
-    /// Path and value of the last write that was acknowledged.
+    /// Returns the path and value of the last acknowledged write.
     fn last(&self) -> (String, String) {
         let counter = self.written.saturating_sub(1);
         let value = value(self.client, &format!("{counter:012}"), self.bytes);
@@ -116,7 +115,7 @@ impl Job for Put {
     fn check(&mut self, reply: &Reply<'_>) -> Result<(), String> {
         reply.succeeded()?;
         if !reply.body.starts_with(b"true") {
-            return Err("a write was answered with something else than true".to_owned());
+            return Err("a write did not return true".to_owned());
         }
         self.written += 1;
         Ok(())
@@ -125,7 +124,7 @@ impl Job for Put {
 
 struct Get {
     request: Vec<u8>,
-    /// The value in base64, as it stands in the answer; empty for the limit, which stores nothing.
+    /// Expected base64 value, or empty for the baseline, which stores nothing.
     wanted: Vec<u8>,
 }
 
@@ -151,7 +150,7 @@ impl Job for Get {
         reply.succeeded()?;
         let wanted = self.wanted.as_slice();
         if !wanted.is_empty() && !reply.body.windows(wanted.len()).any(|window| window == wanted) {
-            return Err("a key was read with another value than it has".to_owned());
+            return Err("a read returned the wrong value".to_owned());
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! A lock that two sessions hand to each other: from the release by the one to the acquisition by
-//! the other, who has waited for it.
+//! Lock handover between two sessions: the time from one's release to the waiting session's
+//! acquisition.
 
 use std::time::{Duration, Instant};
 
@@ -10,9 +10,9 @@ use crate::bed::{Bed, Maker};
 use crate::limit;
 use crate::load::{Connection, request};
 
-/// How many times the lock changes hands; the result is the median.
+/// Number of handovers. The median is reported.
 const TURNS: usize = 21;
-/// Pause after the next holder has asked, so that it is blocked by then.
+/// Delay that lets the next holder's query block.
 const BLOCKED: Duration = Duration::from_millis(20);
 const KEY: &str = "/v1/kv/bench/lock";
 
@@ -45,7 +45,7 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     Ok(vec![("hand_over", median(&spans) / 1e3)])
 }
 
-/// Two bare writes, and between them a reader whom the first one wakes.
+/// Baseline: two bare writes, with a reader in between that the first one wakes.
 async fn limit(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     let server = bed.start(maker).await?;
     let port = server.ports.http;
@@ -68,6 +68,6 @@ async fn put(connection: &mut Connection, verb: &str, id: &str) -> Result<(), St
     reply.succeeded()?;
     match reply.body.starts_with(b"true") {
         true => Ok(()),
-        false => Err(format!("the lock could not be had: {verb}")),
+        false => Err(format!("lock operation failed: {verb}")),
     }
 }

@@ -1,5 +1,5 @@
-//! One client that writes one small value after the other, as a person or a script does: nobody
-//! shares the cost of a write.
+//! One client writes small values sequentially, like a script, so that no batching can amortize a
+//! write.
 
 use super::kv::{Put, VALUE};
 use super::{Numbers, measured};

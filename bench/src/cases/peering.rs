@@ -1,5 +1,5 @@
-//! Two clusters of the same binary: until the peering is ACTIVE on both sides, until all services
-//! have arrived, and until a reader who is blocked at the importing side sees one change.
+//! Two clusters of the same binary. Measures the time until the peering is ACTIVE on both sides,
+//! until all services are imported, and until a blocking query on the importer sees a change.
 
 use std::time::{Duration, Instant};
 
@@ -16,11 +16,10 @@ use crate::server::Server;
 const SERVICES: usize = 200;
 const FEW: usize = 5;
 const INSTANCES: usize = 20;
-/// How many changes are measured; the result is their median.
+/// Number of changes measured. The median is reported.
 const CHANGES: usize = 21;
-/// Pause between two looks at the state of a peering.
 const LOOK: Duration = Duration::from_millis(5);
-/// Pause after a reader has asked and before the change, so that the reader is blocked by then.
+/// Delay before each change, which lets the reader's query block.
 const BLOCKED: Duration = Duration::from_millis(20);
 
 pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
@@ -58,8 +57,8 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     ])
 }
 
-/// Only one change: a write to one server, and from there to another one, where a reader waits.
-/// Each is on disk before it goes on.
+/// Baseline for one change: a write is relayed from one server to another, where a reader waits.
+/// Each server syncs it to disk first.
 async fn limit(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     let exporting = bed.start(maker).await?;
     let importing = bed.start(maker).await?;
@@ -80,7 +79,7 @@ async fn limit(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     Ok(vec![("change", median(&changes))])
 }
 
-/// The median in milliseconds.
+/// Returns the median, in milliseconds.
 fn median(spans: &[Duration]) -> f64 {
     super::median(spans) / 1e3
 }
@@ -89,12 +88,12 @@ fn service(number: usize) -> String {
     format!("svc-{number:03}")
 }
 
-/// How long it took from the request to establish until both sides say ACTIVE.
+/// Peers the servers and returns the time from the establish request until both report ACTIVE.
 pub(super) async fn establish(exporting: &Server, importing: &Server) -> Result<Duration, String> {
     establish_as("importing", exporting, importing).await
 }
 
-/// The same; `name` is what the exporting side calls the other.
+/// Like `establish`, with `name` as the exporter's name for the importer.
 pub(super) async fn establish_as(
     name: &str,
     exporting: &Server,
@@ -102,7 +101,7 @@ pub(super) async fn establish_as(
 ) -> Result<Duration, String> {
     let body = json!({ "PeerName": name }).to_string();
     let token = exporting.ask_until_done("POST", "/v1/peering/token", &body).await?.json;
-    let token = token["PeeringToken"].as_str().ok_or("the answer holds no peering token")?;
+    let token = token["PeeringToken"].as_str().ok_or("the response contains no peering token")?;
     let body = json!({ "PeerName": "exporting", "PeeringToken": token }).to_string();
     let start = Instant::now();
     importing.ask("POST", "/v1/peering/establish", &body).await?;
@@ -132,9 +131,9 @@ pub(super) async fn export_everything_to(
     exporting.ask("PUT", "/v1/config", &entry.to_string()).await.map(drop)
 }
 
-/// How long it took from the request to export until the other side answers with all instances of
-/// all services. Reading is part of the work, and the same for every binary: each service is read
-/// in full once, and the next one that is missing every few milliseconds.
+/// Returns the time from the export until the importer serves all instances. This includes the same
+/// reads for every binary: each service once in full, and the next missing one every few
+/// milliseconds.
 async fn synchronise(
     exporting: &Server,
     importing: &Server,
@@ -150,8 +149,7 @@ async fn synchronise(
             let (_, found) = read(&mut reader, &question).await?;
             match rows(&found) {
                 INSTANCES => break,
-                // Before the first row arrives the answer is short; nothing is won by asking more
-                // often.
+                // Incomplete responses are cheap, and polling faster gains nothing.
                 _ => sleep(LOOK).await,
             }
         }
@@ -162,7 +160,7 @@ async fn synchronise(
     Ok(took)
 }
 
-/// How long it took from the write at one side until a blocked reader at the other one holds it.
+/// Returns the time from a write on the exporter until a blocking query on the importer returns it.
 async fn change(exporting: &Server, importing: &Server, number: usize) -> Result<Duration, String> {
     let wanted = format!("number {number}");
     let mut reader = Connection::open(importing.ports.http).await?;
@@ -183,7 +181,7 @@ fn blocked(index: u64) -> Vec<u8> {
     request("GET", &path, "")
 }
 
-/// When the change was seen. An answer without it is followed by the next question.
+/// Repeats the blocking query until it returns the change, and returns the time at which it did.
 async fn wait_for(
     reader: &mut Connection,
     mut index: u64,
@@ -194,12 +192,12 @@ async fn wait_for(
         reply.succeeded()?;
         let (now, later) = (Instant::now(), reply.index.unwrap_or(0));
         let json: Value = serde_json::from_slice(reply.body).map_err(|e| e.to_string())?;
-        expect_rows("the answer to a blocked reader", &json, INSTANCES)?;
+        expect_rows("the blocking query's response", &json, INSTANCES)?;
         let changed = |row: &Value| row["Service"]["Meta"]["change"].as_str() == Some(wanted);
         if json.as_array().is_some_and(|rows| rows.iter().any(changed)) {
             return match later > index {
                 true => Ok(now),
-                false => Err(format!("a change came at index {later}, which was {index} before")),
+                false => Err(format!("the change has index {later}, which is not above {index}")),
             };
         }
         index = later;

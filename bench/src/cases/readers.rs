@@ -1,5 +1,5 @@
-//! 2,000 blocked readers of one service with 20 instances; one more is registered, and all of them
-//! have to be answered with 21 rows at a later index.
+//! 2,000 blocking queries watch a service with 20 instances. After one more is registered, all must
+//! return 21 rows at a higher index.
 
 use std::time::Instant;
 
@@ -14,11 +14,11 @@ use crate::limit;
 use crate::load::{Connection, request};
 use crate::server::Server;
 
-/// How many readers block. A short run only tries the case out, with [`FEW`].
+/// Number of blocking queries. A smoke test uses [`FEW`].
 const READERS: usize = 2_000;
 const FEW: usize = 50;
 
-/// An answer: its index and its body.
+/// Index and body of a response.
 type Seen = (Option<u64>, Vec<u8>);
 
 pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
@@ -37,7 +37,9 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     server.rest().await?;
     if let Some(ended) = readers.try_join_next() {
         let why = ended.map_err(|e| e.to_string())?.err();
-        return Err(server.with_log(&format!("answered a reader before any change ({why:?})")));
+        return Err(
+            server.with_log(&format!("a blocking query returned before any change ({why:?})"))
+        );
     }
     let blocked = server.megabytes()?;
     let (before, start) = (server.cpu()?, Instant::now());
@@ -59,7 +61,7 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     ])
 }
 
-/// The question that blocks, the index that it waits behind, and the request that wakes.
+/// Returns the blocking request, the index it blocks on and the request that wakes it.
 async fn prepare(server: &Server) -> Result<(Vec<u8>, u64, Vec<u8>), String> {
     if server.is_limit() {
         return Ok((limit::waiting(limit::HEALTH_BYTES, 0), 0, limit::waking()));
@@ -79,15 +81,13 @@ async fn wait(mut connection: Connection) -> Result<Seen, String> {
     Ok((reply.index, reply.body.to_vec()))
 }
 
-/// One answer is read in full; the others have to be the same.
+/// Parses the first response and checks that the others have the same index and length.
 fn check(answers: &[Seen], index: u64) -> Result<(), String> {
-    let (first_index, first) = answers.first().ok_or("no reader was answered")?;
+    let (first_index, first) = answers.first().ok_or("no blocking query returned")?;
     let json: Value = serde_json::from_slice(first).map_err(|e| e.to_string())?;
-    expect_rows("a reader's answer", &json, INSTANCES + 1)?;
+    expect_rows("the blocking query's response", &json, INSTANCES + 1)?;
     if first_index.is_none_or(|first| first <= index) {
-        return Err(format!(
-            "a reader was answered at index {first_index:?} and waited at {index}"
-        ));
+        return Err(format!("a query blocking on index {index} returned index {first_index:?}"));
     }
     match answers.iter().find(|(index, body)| (index, body.len()) != (first_index, first.len())) {
         Some((index, body)) => Err(format!("a reader got {} bytes at {index:?}", body.len())),

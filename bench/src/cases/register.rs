@@ -1,5 +1,5 @@
-//! 64 clients that register one instance after the other, each under a service and a node of its
-//! own. Afterwards every service has to have as many instances as were acknowledged.
+//! 64 clients register instances sequentially, each with its own service and node. Afterwards every
+//! service must have as many instances as were acknowledged.
 
 use serde_json::json;
 

@@ -1,5 +1,5 @@
-//! 64 clients that begin a session and end it again, in turn. Afterwards there have to be as many
-//! as were begun and not ended.
+//! 64 clients alternately create and destroy a session. Afterwards exactly the undestroyed sessions
+//! must exist.
 
 use super::{Numbers, measured};
 use crate::bed::{Bed, Maker};
@@ -12,7 +12,7 @@ const WANTED: &str = r#"{"Name":"bench","TTL":"60s"}"#;
 pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     let server = bed.start(maker).await?;
     if !server.is_limit() {
-        // Sessions depend on the check of the server's own node.
+        // Sessions require the node's health check, so retry until it is registered.
         server.ask_until_done("PUT", "/v1/session/create", WANTED).await?;
     }
     let clients: Vec<Client> = (0..CLIENTS).map(|_| Client::new()).collect();
@@ -27,7 +27,7 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
 
 struct Client {
     request: Vec<u8>,
-    /// The session that is open.
+    /// ID of the currently open session.
     id: Option<String>,
 }
 
@@ -49,7 +49,7 @@ impl Job for Client {
             return Ok(());
         }
         let text = String::from_utf8_lossy(reply.body);
-        // The limit makes no sessions, but answers as often.
+        // The baseline returns no session ID but serves the same number of requests.
         let id = text.split('"').nth(3).unwrap_or("none").to_owned();
         self.request = request("PUT", &format!("/v1/session/destroy/{id}"), "");
         self.id = Some(id);

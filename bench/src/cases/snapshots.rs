@@ -1,6 +1,6 @@
-//! The longest that anybody waits for a write: while instances come, while keys come, and while
-//! eight clients write beside these keys until several snapshots are taken and the log before them
-//! is removed. Instances and keys bring snapshots about only at larger sizes.
+//! Maximum write latency in three phases: registering instances, loading keys, and eight clients
+//! writing through several snapshots and log compactions. The first two phases trigger snapshots
+//! only at larger sizes.
 
 use std::collections::BTreeSet;
 
@@ -11,18 +11,17 @@ use crate::catalog::{put_keys, register_all};
 use crate::server::Server;
 
 const CLIENTS: u64 = 8;
-/// Length of a value that the clients write, in bytes.
 const LONG: usize = 4096;
-/// How many keys there are for each step of the size, and the length of their values.
+/// Number of preloaded keys per unit of `--size`.
 const KEYS: usize = 20_000;
 const FEW: usize = 100;
 const VALUE: usize = 1024;
-/// How many services there are for each step of the size, and the instances of each.
+/// Number of services per unit of `--size`.
 const SERVICES: usize = 100;
 const INSTANCES: usize = 20;
-/// Official builds look whether a snapshot is due every half minute otherwise.
+/// Settings for frequent snapshots. By default, Consul checks only every 30 s.
 const OFTEN: &str = "raft_snapshot_interval = \"1s\"\nraft_snapshot_threshold = 4096";
-/// How many snapshots have to be taken. A log shrinks after the second one.
+/// Number of snapshots to wait for. The log is compacted from the second one on.
 const SNAPSHOTS: usize = 4;
 
 pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
@@ -45,7 +44,7 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     ])
 }
 
-/// The longest write, in milliseconds.
+/// Writes until enough snapshots were taken and returns the maximum latency, in milliseconds.
 async fn write_through_snapshots(bed: &Bed, server: &Server) -> Result<f64, String> {
     let before = server.snapshots();
     let mut taken = BTreeSet::new();
@@ -56,7 +55,7 @@ async fn write_through_snapshots(bed: &Bed, server: &Server) -> Result<f64, Stri
         puts = again;
         longest = longest.max(load.latency(100));
         taken.extend(server.snapshots().difference(&before).cloned());
-        // The limit takes none; it writes for about as long.
+        // The baseline takes no snapshots, so it writes for a comparable time.
         if bed.is_short() || taken.len() >= SNAPSHOTS || server.is_limit() && round == SNAPSHOTS {
             break;
         }

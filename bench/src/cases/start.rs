@@ -1,4 +1,4 @@
-//! From the start of the process to the first acknowledged write, on an empty data directory.
+//! Time from process start to the first acknowledged write, with an empty data directory.
 
 use super::{Numbers, milliseconds};
 use crate::bed::{Bed, Maker};
@@ -8,7 +8,7 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     if !server.is_limit() {
         let answer = server.ask("GET", "/v1/kv/first?raw", "").await?;
         if answer.length != "first".len() {
-            return Err(server.with_log("does not give back the first write"));
+            return Err(server.with_log("does not return the first write"));
         }
     }
     Ok(vec![("first_write", milliseconds(took))])

@@ -1,5 +1,5 @@
-//! 64 clients that read the health of one service with 10,000 tokens in turn, against the same
-//! without access control. Each token has three of 2,000 policies, and one that lets it read.
+//! 64 clients read one service's health, cycling through 10,000 tokens, compared with the same load
+//! without ACLs. Each token has three of 2,000 policies plus one that grants read access.
 
 use serde_json::json;
 
@@ -13,10 +13,11 @@ use crate::server::Server;
 const CLIENTS: usize = 64;
 const POLICIES: usize = 2_000;
 const TOKENS: usize = 10_000;
-/// As many of both when the load is short: then only the case itself is tried.
+/// Number of policies and of tokens in a smoke test.
 const FEW: usize = 100;
 const PATH: &str = "/v1/health/service/web?passing";
-/// Who says nothing has every right: so the bed can prepare the server.
+/// ACL settings. The default token is the management token, so that the harness can prepare the
+/// server.
 const SETTINGS: &str = r#"acl {
   enabled = true
   default_policy = "deny"
@@ -41,7 +42,7 @@ pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
     Ok(vec![("cpu", with), ("share", with / without)])
 }
 
-/// CPU time for each answer. Each question was asked once before.
+/// Returns the CPU time per response, after warming up with each request once.
 async fn read(bed: &Bed, server: &Server, questions: Vec<Vec<u8>>) -> Result<f64, String> {
     let mut connection = Connection::open(server.ports.http).await?;
     let mut length = 0;
@@ -97,7 +98,7 @@ async fn put_tokens(server: &Server, count: usize, policies: usize) -> Result<()
     .await
 }
 
-/// Sends as many bodies to an address, some at a time.
+/// Sends `count` PUT requests to `path` over several connections.
 async fn put(
     server: &Server,
     path: &str,

@@ -1,5 +1,4 @@
-//! 16 clients that write 64 keys in one transaction each time. Afterwards the keys of each client
-//! have to be there.
+//! 16 clients each write 64 keys per transaction. Afterwards all keys must exist.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -12,7 +11,7 @@ use crate::load::{Job, Reply, Template};
 
 const CLIENTS: usize = 16;
 const OPERATIONS: usize = 64;
-/// Stands for the counter among the flags of a key, so that each write changes it.
+/// Placeholder for the counter in each key's flags, so that every write is a change.
 const MARK: &str = "############";
 
 pub(super) async fn run(bed: &Bed, maker: &Maker) -> Result<Numbers, String> {
@@ -39,7 +38,7 @@ impl Writer {
             json!({"KV": {"Verb": "set", "Key": key, "Value": value, "Flags": 0}})
         };
         let body = Value::from((0..OPERATIONS).map(operation).collect::<Vec<_>>()).to_string();
-        // A number must not begin with a zero.
+        // A JSON number cannot have a leading zero.
         let body = body.replace("\"Flags\":0", &format!("\"Flags\":1{MARK}"));
         Self { template: Template::new("PUT", "/v1/txn", &body), written: 0 }
     }

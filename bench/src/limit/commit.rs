@@ -1,5 +1,5 @@
-//! A bare group commit: one thread appends what is queued to a file, syncs it once, and tells all
-//! who wait.
+//! A minimal group commit: one thread appends all queued writes to a file, syncs once and notifies
+//! the writers.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -9,7 +9,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-/// Capacity of the queue, in writes. There are never so many clients, so it is never full.
+/// Queue capacity, in writes. It exceeds the number of clients, so the queue never fills.
 const QUEUE: usize = 4096;
 
 struct Job {
@@ -17,11 +17,11 @@ struct Job {
     done: oneshot::Sender<bool>,
 }
 
-/// A handle on the log.
+/// Handle to the commit thread.
 pub(super) struct Log(SyncSender<Job>);
 
 impl Log {
-    /// Makes the file and starts its thread, which ends with the handle.
+    /// Creates the file and starts the commit thread, which exits when the handle is dropped.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let file = File::create(path)?;
         let (sender, receiver) = sync_channel(QUEUE);
@@ -31,7 +31,7 @@ impl Log {
         Ok(Self(sender))
     }
 
-    /// Whether the bytes are on disk now.
+    /// Appends `bytes` and returns `true` once they are on disk.
     pub(super) async fn append(&self, bytes: Bytes) -> bool {
         let (done, answer) = oneshot::channel();
         self.0.try_send(Job { bytes, done }).is_ok() && answer.await.unwrap_or(false)
@@ -48,7 +48,7 @@ fn write_all(mut file: File, queue: &Receiver<Job>) {
         let written = file.write_all(&bytes).and_then(|()| file.sync_data()).is_ok();
         bytes.clear();
         for done in waiting.drain(..) {
-            // Whoever hung up does not want to know.
+            // The client may have disconnected.
             let _ = done.send(written);
         }
     }

@@ -1,4 +1,4 @@
-//! Fixed answers over hyper.
+//! HTTP handler of the baseline server.
 
 use std::convert::Infallible;
 use std::io;
@@ -17,13 +17,12 @@ use tokio::sync::watch;
 use super::commit::Log;
 use super::relay::{LANDING, Relay};
 
-/// Length of the longest fixed answer, in bytes.
 const LARGEST: usize = 1 << 20;
 static FILL: [u8; LARGEST] = [b'x'; LARGEST];
 
-/// Answers every connection, until accepting fails.
+/// Serves connections until `accept` fails.
 pub(super) async fn accept(listener: TcpListener, log: Arc<Log>) -> io::Result<()> {
-    // Counts the wakings: a waiting request is answered when the count has risen.
+    // Wake-up counter. A blocked request completes when it increases.
     let wakings = Arc::new(watch::Sender::new(0_usize));
     let relay = Relay::default();
     loop {
@@ -34,7 +33,7 @@ pub(super) async fn accept(listener: TcpListener, log: Arc<Log>) -> io::Result<(
             let (log, wakings, relay) = (Arc::clone(&log), Arc::clone(&wakings), relay.clone());
             async move { Ok::<_, Infallible>(answer(request, &log, &wakings, &relay).await) }
         });
-        // The process ends with a signal; nobody waits for single connections.
+        // Connections are detached, since the process is ended by a signal.
         tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
     }
 }

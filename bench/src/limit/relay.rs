@@ -1,4 +1,4 @@
-//! Passing a write on to a second server, over one connection that is kept.
+//! Relays a write to a second baseline server over a persistent connection.
 
 use std::sync::Arc;
 
@@ -6,19 +6,19 @@ use tokio::sync::Mutex;
 
 use crate::load::{Connection, request};
 
-/// The path of writes that another server passes on.
+/// Path that receives relayed writes.
 pub(super) const LANDING: &str = "/landing";
 
-/// Length of a message of the peer stream with a service's 20 instances, roughly.
+/// Approximate size of a peer stream message with 20 instances, in bytes.
 const MESSAGE_BYTES: usize = 4_500;
 
-/// A handle on the connection.
+/// Shared handle to the relay connection.
 #[derive(Clone, Default)]
 pub(super) struct Relay(Arc<Mutex<Option<Connection>>>);
 
 impl Relay {
-    /// Sends a message to the limit's server at this port. Nobody waits for the outcome: if it
-    /// fails, the reader at that server is never answered, and the case fails.
+    /// Sends a message to the baseline server on `port` in the background. If that fails, its
+    /// reader never wakes and the case fails.
     pub(super) fn pass_on(&self, port: u16) {
         let relay = self.clone();
         tokio::spawn(async move {

@@ -1,4 +1,4 @@
-//! One keep-alive connection: bytes out, bytes in.
+//! A minimal keep-alive HTTP/1.1 client connection.
 
 use std::net::Ipv4Addr;
 
@@ -8,10 +8,10 @@ use tokio::net::TcpStream;
 
 use super::reply::{Head, Length, Reply, dechunk};
 
-/// The end of a chunked body.
+/// Terminator of a chunked body.
 const LAST_CHUNK: &[u8] = b"0\r\n\r\n";
 
-/// An open connection to a port of the loopback address.
+/// A connection to a loopback port.
 #[derive(Debug)]
 pub struct Connection {
     stream: TcpStream,
@@ -20,7 +20,6 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects.
     pub async fn open(port: u16) -> Result<Self, String> {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await;
         let stream = stream.map_err(|e| format!("cannot connect to port {port}: {e}"))?;
@@ -28,25 +27,24 @@ impl Connection {
         Ok(Self { stream, bytes: Vec::new(), joined: Vec::new() })
     }
 
-    /// Sends a request and reads its answer. An error means that no whole answer came.
+    /// Sends a request and reads the response. Fails if the response is incomplete.
     pub async fn exchange(&mut self, request: &[u8]) -> Result<Reply<'_>, String> {
         self.send(request).await?;
         self.receive().await
     }
 
-    /// Sends a request.
     pub async fn send(&mut self, request: &[u8]) -> Result<(), String> {
         self.stream.write_all(request).await.map_err(|e| format!("cannot send: {e}"))
     }
 
-    /// Reads the answer of the request that was sent.
+    /// Reads the response to the last request.
     pub async fn receive(&mut self) -> Result<Reply<'_>, String> {
         self.bytes.clear();
         let mut head = None;
         loop {
             let read = self.stream.read_buf(&mut self.bytes).await;
-            if read.map_err(|e| format!("cannot read the answer: {e}"))? == 0 {
-                return Err("the server hung up before its answer".to_owned());
+            if read.map_err(|e| format!("cannot read the response: {e}"))? == 0 {
+                return Err("the server closed the connection before responding".to_owned());
             }
             if head.is_none() {
                 head = Head::read(&self.bytes)?;
@@ -67,9 +65,9 @@ impl Connection {
         }
     }
 
-    /// Like [`Self::exchange`], for a single question that may hang.
+    /// Like [`Self::exchange`], with a timeout.
     pub async fn ask(&mut self, request: &[u8]) -> Result<Reply<'_>, String> {
         let answer = tokio::time::timeout(PATIENCE, self.exchange(request)).await;
-        answer.map_err(|_| format!("no answer within {PATIENCE:?}"))?
+        answer.map_err(|_| format!("no response within {PATIENCE:?}"))?
     }
 }

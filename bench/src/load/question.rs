@@ -1,11 +1,8 @@
-//! A DNS question as a packet, and whether a packet answers it.
+//! Builds DNS query packets and validates their responses.
 
-/// What is asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Addresses.
     A,
-    /// Addresses and ports.
     Srv,
 }
 
@@ -18,7 +15,7 @@ impl Kind {
     }
 }
 
-/// A question, with the number of answers that are right.
+/// An encoded query and its expected number of answer records.
 #[derive(Debug, Clone)]
 pub struct Question {
     packet: Vec<u8>,
@@ -27,10 +24,10 @@ pub struct Question {
 }
 
 impl Question {
-    /// Asks for `name`, with labels of up to 63 bytes; EDNS offers 4096 bytes, as many stub
-    /// resolvers do.
+    /// Creates a query for `name`, whose labels must be at most 63 bytes. It advertises a 4096-byte
+    /// EDNS buffer like many stub resolvers.
     pub fn new(name: &str, kind: Kind, answers: u16) -> Self {
-        // Recursion desired; one question, one additional record.
+        // Recursion desired, QDCOUNT 1, ARCOUNT 1.
         let mut packet = vec![0, 0, 1, 0, 0, 1, 0, 0, 0, 0, 0, 1];
         for label in name.split('.') {
             packet.push(label.len() as u8);
@@ -44,20 +41,20 @@ impl Question {
         Self { packet, kind, answers }
     }
 
-    /// The packet with this number.
+    /// Sets the message ID and returns the packet.
     pub fn with_id(&mut self, id: u16) -> &[u8] {
         self.packet[..2].copy_from_slice(&id.to_be_bytes());
         &self.packet
     }
 
-    /// Whether this is the whole answer: the number asked with, no error, not truncated, as many
-    /// records as there are instances. Cheap: it looks at the header only.
+    /// Checks the response header only: matching ID, no error, not truncated and the expected
+    /// record count.
     pub fn is_answered_by(&self, answer: &[u8]) -> Result<(), String> {
         let header: &[u8; 12] = answer.first_chunk().ok_or("a packet without a header")?;
         let [flags, status] = [header[2], header[3] & 0x0f];
         let answers = u16::from_be_bytes([header[6], header[7]]);
         if header[..2] != self.packet[..2] || flags & 0x80 == 0 {
-            return Err("a packet that answers another question".to_owned());
+            return Err("the response does not match the query".to_owned());
         }
         if status != 0 || flags & 0x02 != 0 || answers != self.answers {
             return Err(format!(
@@ -70,16 +67,16 @@ impl Question {
         Ok(())
     }
 
-    /// Whether each of these data occurs in a packet: four bytes of an address, two bytes of a
-    /// port.
+    /// Checks that the packet contains each item of `data`, a four-byte address or a two-byte port.
     pub fn holds(answer: &[u8], data: &[Vec<u8>]) -> Result<(), String> {
         let missing = data.iter().find(|data| {
             let with_length = [&(data.len() as u16).to_be_bytes()[..], data].concat();
-            // A port stands inside its record, an address is a record's whole data.
+            // An address is a record's whole RDATA, so match it with its length. A port is only
+            // part of it.
             let wanted = if data.len() == 4 { &with_length } else { *data };
             !answer.windows(wanted.len()).any(|window| window == wanted)
         });
-        missing.map_or(Ok(()), |data| Err(format!("the answer does not hold {data:?}")))
+        missing.map_or(Ok(()), |data| Err(format!("the response does not contain {data:?}")))
     }
 }
 
@@ -93,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_right_answer_counts() {
+    fn accepts_only_matching_complete_response() {
         let mut question = Question::new("web.service.consul", Kind::A, 3);
         assert_eq!(question.with_id(0x1234).len(), 12 + 20 + 4 + 11);
         assert_eq!(question.is_answered_by(&answer(0x1234, 0x85, 0, 3)), Ok(()));
@@ -110,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_looked_for_with_their_length() {
+    fn matches_addresses_with_length_prefix() {
         let packet = [9, 9, 0, 4, 10, 0, 0, 1, 9];
         assert!(Question::holds(&packet, &[vec![10, 0, 0, 1]]).is_ok());
         assert!(Question::holds(&packet, &[vec![10, 0, 0, 2]]).is_err());

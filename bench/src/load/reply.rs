@@ -1,55 +1,55 @@
-//! An answer's bytes, taken apart just as far as needed.
+//! Minimal HTTP response parsing.
 
-/// An answer.
+/// An HTTP response that borrows its body from the connection.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Reply<'a> {
-    /// The status code.
     pub status: u16,
-    /// `X-Consul-Index`.
+    /// Value of `X-Consul-Index`.
     pub index: Option<u64>,
-    /// The body, chunks joined.
+    /// The body, with chunked encoding removed.
     pub body: &'a [u8],
 }
 
 impl Reply<'_> {
-    /// An error unless the status is 200.
+    /// Fails unless the status is 200.
     pub fn succeeded(&self) -> Result<(), String> {
         if self.status == 200 {
             return Ok(());
         }
         let body = String::from_utf8_lossy(self.body);
-        Err(format!("answered {} {}", self.status, body.trim()))
+        Err(format!("returned {} {}", self.status, body.trim()))
     }
 }
 
-/// How long the body is.
+/// Framing of a response body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Length {
     Known(usize),
     Chunked,
 }
 
-/// The part before the body.
+/// A parsed status line and headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Head {
     pub(super) status: u16,
     pub(super) index: Option<u64>,
     pub(super) length: Length,
-    /// Where the body begins.
+    /// Offset of the body in the buffer.
     pub(super) end: usize,
 }
 
 impl Head {
-    /// `None` until the empty line has come; an error for what is no answer.
+    /// Parses a response head. Returns `None` if it is incomplete and an error if it is malformed.
     pub(super) fn read(bytes: &[u8]) -> Result<Option<Self>, String> {
         let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else {
             return Ok(None);
         };
-        let text = std::str::from_utf8(&bytes[..end]).map_err(|e| format!("a header: {e}"))?;
+        let text =
+            std::str::from_utf8(&bytes[..end]).map_err(|e| format!("invalid header: {e}"))?;
         let mut lines = text.split("\r\n");
         let status = lines.next().unwrap_or_default();
         let status = status.strip_prefix("HTTP/1.1 ").and_then(|rest| rest.get(..3)?.parse().ok());
-        let status = status.ok_or("the answer is no HTTP/1.1")?;
+        let status = status.ok_or("the response is not HTTP/1.1")?;
         let mut head = Self { status, index: None, length: Length::Known(0), end: end + 4 };
         for (name, value) in lines.filter_map(|line| line.split_once(':')) {
             let value = value.trim();
@@ -66,7 +66,7 @@ impl Head {
     }
 }
 
-/// Joins the chunks of a whole body; `None` when more has to come.
+/// Decodes a chunked body into `body`. Returns `None` if it is incomplete.
 pub(super) fn dechunk(mut rest: &[u8], body: &mut Vec<u8>) -> Option<()> {
     body.clear();
     loop {
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn heads_are_read_whatever_the_case() {
+    fn parses_headers_case_insensitively() {
         let bytes = b"HTTP/1.1 200 OK\r\ncontent-LENGTH: 12\r\nX-Consul-Index: 7\r\n\r\nabc";
         let head = Head { status: 200, index: Some(7), length: Length::Known(12), end: 58 };
         assert_eq!(Head::read(bytes), Ok(Some(head)));
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn chunks_are_joined_and_a_torn_body_is_none() {
+    fn dechunks_complete_bodies_only() {
         let mut body = Vec::new();
         let whole = b"3\r\nabc\r\nA\r\n0123456789\r\n0\r\n\r\n";
         assert_eq!(dechunk(whole, &mut body), Some(()));

@@ -1,16 +1,16 @@
-//! Requests as bytes, made once; a counter in them is overwritten in place.
+//! Pre-serialized requests with a counter that is overwritten in place.
 
-/// Stands for the counter in paths and bodies.
+/// Placeholder for the counter in paths and bodies.
 const MARK: &[u8] = b"############";
 
-/// A whole request. Keep-alive is HTTP/1.1's default.
+/// Serializes a request. HTTP/1.1 keeps the connection alive by default.
 pub fn request(method: &str, path: &str, body: &str) -> Vec<u8> {
     let length = body.len();
     format!("{method} {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: {length}\r\n\r\n{body}")
         .into_bytes()
 }
 
-/// A question as the official Go client sends it, which takes compressed answers.
+/// Serializes a GET request as Consul's Go client sends it, accepting gzip.
 pub fn request_of_go(path: &str) -> Vec<u8> {
     format!(
         "GET {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nUser-Agent: Go-http-client/1.1\r\nAccept-Encoding: gzip\r\n\r\n"
@@ -18,7 +18,7 @@ pub fn request_of_go(path: &str) -> Vec<u8> {
     .into_bytes()
 }
 
-/// A request with a counter.
+/// A serialized request with counter placeholders.
 #[derive(Debug, Clone)]
 pub struct Template {
     bytes: Vec<u8>,
@@ -26,8 +26,8 @@ pub struct Template {
 }
 
 impl Template {
-    /// Every `############` in the path or body will hold the counter, twelve digits with leading
-    /// zeros.
+    /// Creates a template. Each `############` in the path or body is replaced by a zero-padded
+    /// twelve-digit counter.
     pub fn new(method: &str, path: &str, body: &str) -> Self {
         let bytes = request(method, path, body);
         let marks = bytes.windows(MARK.len()).enumerate();
@@ -35,7 +35,7 @@ impl Template {
         Self { bytes, places }
     }
 
-    /// The request with this counter.
+    /// Writes `counter` into the placeholders and returns the request.
     pub fn fill(&mut self, counter: u64) -> &[u8] {
         for place in &self.places {
             let mut rest = counter;
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_counter_is_written_at_each_mark() {
+    fn writes_counter_at_each_placeholder() {
         let mut template = Template::new("PUT", "/k-############", "v-############-w");
         for (counter, digits) in [(7, "000000000007"), (12345, "000000012345")] {
             let text = String::from_utf8(template.fill(counter).to_vec()).unwrap();

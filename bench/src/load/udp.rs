@@ -1,4 +1,4 @@
-//! DNS questions over UDP: many sockets that each ask again as soon as they were answered.
+//! Closed-loop DNS load over many UDP sockets.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -12,8 +12,8 @@ use super::question::Question;
 
 const LARGEST: usize = 4096;
 
-/// Asks from `clients` sockets for so long. With `echo` the server sends back what it gets, and
-/// only that is checked.
+/// Sends queries from `clients` sockets for `window`. With `echo`, each response must equal its
+/// query.
 pub async fn ask_repeatedly(
     port: u16,
     question: &Question,
@@ -38,7 +38,7 @@ pub async fn ask_repeatedly(
     Ok(load)
 }
 
-/// Asks once.
+/// Sends one query and returns the response.
 pub async fn ask(port: u16, question: &mut Question) -> Result<Vec<u8>, String> {
     let socket = connect(port).await.map_err(|e| format!("UDP port {port}: {e}"))?;
     let mut buffer = vec![0; LARGEST];
@@ -67,7 +67,7 @@ async fn repeat(
         let answer = buffer.get(..length).unwrap_or_default();
         if echo {
             if answer != question.with_id(id) {
-                return Err("the echo is not what was sent".to_owned());
+                return Err("the echo differs from the query".to_owned());
             }
         } else {
             question.is_answered_by(answer)?;
@@ -83,8 +83,8 @@ async fn repeat(
 }
 
 async fn exchange(socket: &UdpSocket, packet: &[u8], buffer: &mut [u8]) -> Result<usize, String> {
-    socket.send(packet).await.map_err(|e| format!("cannot send a question: {e}"))?;
+    socket.send(packet).await.map_err(|e| format!("cannot send a query: {e}"))?;
     let received = tokio::time::timeout(PATIENCE, socket.recv(buffer)).await;
-    let received = received.map_err(|_| format!("a question had no answer within {PATIENCE:?}"))?;
-    received.map_err(|e| format!("cannot read an answer: {e}"))
+    let received = received.map_err(|_| format!("no DNS response within {PATIENCE:?}"))?;
+    received.map_err(|e| format!("cannot read a response: {e}"))
 }

@@ -1,14 +1,14 @@
-//! Sampled stacks: from perf's text to counts.
+//! Aggregates `perf script` output into stack counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Counted stacks, outermost function first, below the name of the thread.
+/// Sample counts by stack. Each stack is the thread name followed by its frames, outermost first.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Stacks(BTreeMap<Vec<String>, u64>);
 
 impl Stacks {
-    /// Reads `perf script -F comm,ip,sym`: a line with the thread, then one line a frame, innermost
-    /// first, then an empty line.
+    /// Parses `perf script -F comm,ip,sym` output: a thread line, one line per frame (innermost
+    /// first) and a blank line.
     pub fn read(text: &str) -> Self {
         let mut stacks = Self::default();
         let mut stack: Vec<String> = Vec::new();
@@ -25,31 +25,31 @@ impl Stacks {
     }
 
     fn count(&mut self, mut stack: Vec<String>) {
-        // A thread without frames is a sample that could not be unwound.
+        // A thread line without frames is a sample that could not be unwound.
         if let Some(frames) = stack.get_mut(1..) {
             frames.reverse();
             *self.0.entry(stack).or_default() += 1;
         }
     }
 
-    /// How many there are.
+    /// Returns the total number of samples.
     pub fn samples(&self) -> u64 {
         self.0.values().sum()
     }
 
-    /// One line for each different stack: frames joined by `;`, a blank, the count.
+    /// Renders the folded-stack format: frames joined by `;`, a space and the count.
     pub fn folded(&self) -> String {
         let line = |(stack, count): (&Vec<String>, &u64)| format!("{} {count}\n", stack.join(";"));
         self.0.iter().map(line).collect()
     }
 
-    /// Samples in which a function was the innermost one; the most frequent first.
+    /// Ranks functions by the samples in which they are the innermost frame.
     pub fn own(&self, most: usize) -> Vec<(String, u64)> {
         self.ranked(most, |stack| stack.last().into_iter().collect())
     }
 
-    /// Samples in which a function was anywhere. What threads and closures of the standard library
-    /// pass on is left out: it stands above everything.
+    /// Ranks functions by the samples in which they appear at all. Standard library frames are
+    /// omitted because they are in every stack.
     pub fn with_callees(&self, most: usize) -> Vec<(String, u64)> {
         self.ranked(most, |stack| stack.iter().skip(1).filter(|name| !is_passage(name)).collect())
     }
@@ -79,7 +79,7 @@ fn is_passage(name: &str) -> bool {
     ROOTS.iter().any(|root| name.starts_with(root))
 }
 
-/// The function of a frame, without its address and without the hash that compilers append.
+/// Returns a frame's function name without its address and symbol hash.
 fn function(line: &str) -> String {
     let name = line.trim().split_once(' ').map_or("[unknown]", |(_, name)| name.trim());
     let name = match name.rsplit_once("::h") {
@@ -124,7 +124,7 @@ worker-1
     }
 
     #[test]
-    fn a_recursive_function_counts_once_in_a_sample() {
+    fn recursive_function_counts_once_per_sample() {
         let stacks = Stacks::read("t\n\t1 f\n\t2 f\n\t3 f\n");
         assert_eq!(stacks.with_callees(9), [("f".to_owned(), 1)]);
         let passed =

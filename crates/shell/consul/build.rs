@@ -1,11 +1,11 @@
-//! Sets `BUILD_COMMIT` to the hash and date of the commit, or to nothing outside a git checkout.
+//! Sets `BUILD_COMMIT` to the commit's hash and date, or to an empty string outside a git checkout.
 
 use std::path::Path;
 use std::process::Command;
 
 fn main() {
     let format = ["log", "-1", "--abbrev=8", "--format=%h %cd", "--date=format-local:%FT%TZ"];
-    // Sources that were unpacked inside another repository must not take its commit.
+    // Sources unpacked inside an unrelated repository must not pick up its commit.
     let commit = git(&["ls-files", "--error-unmatch", "build.rs"]).and_then(|_| git(&format));
     println!("cargo::rustc-env=BUILD_COMMIT={}", commit.unwrap_or_default());
     println!("cargo::rerun-if-changed=build.rs");

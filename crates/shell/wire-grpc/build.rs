@@ -1,4 +1,4 @@
-//! Generates the gRPC service and client; the messages are those of `wire`.
+//! Generates the gRPC service and client, reusing the message types from `wire`.
 
 use std::error::Error;
 

@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `acl_rules`.
+//! libFuzzer entry point for the `acl_rules` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::acl_rules::run(data));

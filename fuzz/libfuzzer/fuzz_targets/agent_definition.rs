@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `agent_definition`.
+//! libFuzzer entry point for the `agent_definition` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::agent_definition::run(data));

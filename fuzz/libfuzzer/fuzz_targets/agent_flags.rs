@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `agent_flags`.
+//! libFuzzer entry point for the `agent_flags` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::agent_flags::run(data));

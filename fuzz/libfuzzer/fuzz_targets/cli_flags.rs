@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `cli_flags`.
+//! libFuzzer entry point for the `cli_flags` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::cli_flags::run(data));

@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `config_entry`.
+//! libFuzzer entry point for the `config_entry` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::config_entry::run(data));

@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `config_file`.
+//! libFuzzer entry point for the `config_file` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::config_file::run(data));

@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `dns_packet`.
+//! libFuzzer entry point for the `dns_packet` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::dns_packet::run(data));

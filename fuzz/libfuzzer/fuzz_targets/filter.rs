@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `filter`.
+//! libFuzzer entry point for the `filter` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::filter::run(data));

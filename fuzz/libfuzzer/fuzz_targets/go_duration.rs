@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `go_duration`.
+//! libFuzzer entry point for the `go_duration` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::go_duration::run(data));

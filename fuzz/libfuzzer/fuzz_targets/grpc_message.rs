@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `grpc_message`.
+//! libFuzzer entry point for the `grpc_message` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::grpc_message::run(data));

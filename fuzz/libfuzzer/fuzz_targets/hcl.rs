@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `hcl`.
+//! libFuzzer entry point for the `hcl` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::hcl::run(data));

@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `http_query`.
+//! libFuzzer entry point for the `http_query` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::http_query::run(data));

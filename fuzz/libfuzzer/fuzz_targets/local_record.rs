@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `local_record`.
+//! libFuzzer entry point for the `local_record` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::local_record::run(data));

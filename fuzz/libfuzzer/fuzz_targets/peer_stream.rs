@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `peer_stream`.
+//! libFuzzer entry point for the `peer_stream` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::peer_stream::run(data));

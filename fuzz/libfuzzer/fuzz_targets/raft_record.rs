@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `raft_record`.
+//! libFuzzer entry point for the `raft_record` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::raft_record::run(data));

@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `redirect`.
+//! libFuzzer entry point for the `redirect` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::redirect::run(data));

@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `service_name`.
+//! libFuzzer entry point for the `service_name` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::service_name::run(data));

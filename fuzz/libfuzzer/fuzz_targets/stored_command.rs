@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `stored_command`.
+//! libFuzzer entry point for the `stored_command` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::stored_command::run(data));

@@ -1,4 +1,4 @@
-//! libFuzzer's entry to the target `stored_snapshot`.
+//! libFuzzer entry point for the `stored_snapshot` target.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::targets::stored_snapshot::run(data));

@@ -7,7 +7,7 @@ use model::{
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "acl = \"write\"",
     "key_prefix \"\" { policy = \"list\" }",
@@ -18,11 +18,11 @@ pub const DICTIONARY: &[&str] = &[
     "}",
 ];
 
-/// A refusal is one line. What is taken stays the same when it is merged with itself, and whoever
-/// may write a key may read it.
+/// Checks that errors are one line, that merging a policy with itself changes nothing, and that key
+/// `write` implies `list` and `read`.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = law::text(data) else { return };
     let rules = match Rules::parse(text) {

@@ -1,11 +1,11 @@
-//! Services and checks as they are registered with an agent (`model::agent`).
+//! Fuzzes agent service and check definitions (`model::agent`).
 
 use model::agent::{AgentService, CheckDefinition, ServiceDefinition};
 use syntax::decoder::Problem;
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "\"Name\":\"web\"",
     "\"ID\":\"web-1\"",
@@ -36,11 +36,11 @@ pub const DICTIONARY: &[&str] = &[
     "null",
 ];
 
-/// A definition that is read can be judged, listed, stored and read back; what is wrong with it is
-/// said in a line.
+/// Checks that a decoded definition can be validated, listed and round-tripped through storage, and
+/// that each error is one line.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Ok(value) = serde_json::from_slice(data) else { return };
     match ServiceDefinition::decode(&value) {
@@ -73,7 +73,7 @@ fn judge_service(definition: &ServiceDefinition, data: &[u8]) {
         assert_eq!(check.row.service_id, row.id);
     }
     if let Some(sidecar) = definition.sidecar() {
-        assert!(sidecar.sidecar().is_none(), "a sidecar has none of its own");
+        assert!(sidecar.sidecar().is_none(), "a sidecar must not have a sidecar");
     }
 }
 
@@ -82,6 +82,6 @@ fn judge_check(definition: &CheckDefinition, data: &[u8]) {
         law::one_line(&error.to_string(), data);
     }
     let stored = definition.to_stored();
-    let read = CheckDefinition::from_stored(&stored).expect("what we write we read");
+    let read = CheckDefinition::from_stored(&stored).expect("stored definition decodes");
     assert_eq!(read.to_stored(), stored);
 }

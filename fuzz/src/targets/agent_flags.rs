@@ -1,8 +1,8 @@
-//! The command line of `consul agent` (`config::parse_args`), a word a line.
+//! Fuzzes the `consul agent` command line (`config::parse_args`), with one argument per input line.
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "-dev\n",
     "-server\n",
@@ -26,16 +26,16 @@ pub const DICTIONARY: &[&str] = &[
     "-ui\n",
 ];
 
-/// A line is read the same each time, and what is wrong with it is said.
+/// Checks that parsing is deterministic and that errors are bounded.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = law::text(data) else { return };
     let words: Vec<&str> = text.split('\n').collect();
     match config::parse_args(&words) {
         Ok(args) => {
-            let again = config::parse_args(&words).expect("it was read before");
+            let again = config::parse_args(&words).expect("the arguments parsed before");
             assert_eq!(
                 (args.dev, args.help, &args.sources),
                 (again.dev, again.help, &again.sources)
@@ -44,7 +44,7 @@ pub fn run(data: &[u8]) {
                 assert!(error.source_name.starts_with("flags-"), "{error}");
             }
         }
-        // Go repeats words as they were typed, line ends and all.
+        // Like Go, errors echo arguments verbatim, including line breaks.
         Err(error) => law::assert_bounded("an error", error.to_string().len(), data),
     }
 }

@@ -1,12 +1,11 @@
-//! Certificates of strangers: the CA of a token, the bundle of a peer, the operator's files
-//! (`pki`).
+//! Fuzzes certificate parsing (`pki`): token CAs, peer trust bundles and operator-provided files.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use pki::{ClientAuthority, OperatorChain, check_ca_pems, describe, peering_client_config};
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "-----BEGIN CERTIFICATE-----\n",
     "-----END CERTIFICATE-----\n",
@@ -19,11 +18,11 @@ pub const DICTIONARY: &[&str] = &[
     "\x04\x14",
 ];
 
-/// What is taken for a root can be dialed with; what is refused is refused in a line. Bytes are
-/// tried as a PEM text, and as what stands in one.
+/// Checks that an accepted root yields a client TLS configuration and that errors are one line. The
+/// input is tried both as PEM and as DER wrapped in PEM.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     if let Some(text) = law::text(data) {
         judge(text);
@@ -38,7 +37,10 @@ fn judge(pem: &str) {
     let entries = [pem.to_owned()];
     match check_ca_pems(&entries) {
         Ok(()) => {
-            assert!(peering_client_config(&entries).is_ok(), "a root that cannot be dialed with")
+            assert!(
+                peering_client_config(&entries).is_ok(),
+                "an accepted root is unusable for dialing"
+            )
         }
         Err(error) => law::one_line(&error.to_string(), pem.as_bytes()),
     }

@@ -1,4 +1,4 @@
-//! The flags of all other commands (`cli::goflag`), a word a line.
+//! Fuzzes the flag parser of all other commands (`cli::goflag`), with one argument per input line.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use syntax::flags::FlagError;
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "-name\n",
     "--name=",
@@ -31,7 +31,7 @@ pub const DICTIONARY: &[&str] = &[
     "\n",
 ];
 
-/// A flag of every kind.
+/// One flag of each supported type.
 #[derive(Debug, Default, PartialEq)]
 struct Values {
     name: String,
@@ -60,7 +60,7 @@ fn parse(words: Vec<String>) -> Result<(Values, Vec<String>), FlagError> {
     Ok((values, rest))
 }
 
-/// The words of a command line that means the same.
+/// Serializes parsed values into an equivalent command line.
 fn written(values: &Values, rest: &[String]) -> Vec<String> {
     let Values { name, token, cas, n, index, wait, meta, tag } = values;
     let mut words = vec![format!("-name={name}"), format!("-cas={cas}"), format!("--n={n}")];
@@ -73,20 +73,20 @@ fn written(values: &Values, rest: &[String]) -> Vec<String> {
     words
 }
 
-/// What is read is written and read again as the same; what is wrong is said.
+/// Checks that parsed flags round-trip and that errors are bounded.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = law::text(data) else { return };
     match parse(text.split('\n').map(str::to_owned).collect()) {
         Ok((values, rest)) => {
             assert_eq!(
-                parse(written(&values, &rest)).expect("what we write we read"),
+                parse(written(&values, &rest)).expect("serialized flags parse"),
                 (values, rest)
             );
         }
-        // Go repeats words as they were typed, line ends and all.
+        // Like Go, errors echo arguments verbatim, including line breaks.
         Err(error) => law::assert_bounded("an error", error.to_string().len(), data),
     }
 }

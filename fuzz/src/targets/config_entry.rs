@@ -1,11 +1,11 @@
-//! Configuration entries in JSON or HCL (`model::ConfigEntry`).
+//! Fuzzes config entries in JSON and HCL (`model::ConfigEntry`).
 
 use model::{ConfigEntry, Tenancy, config_entry::DecodeError};
 use state::{Command, Envelope, FORMAT, RequestId};
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "\"Kind\":\"service-intentions\"",
     "\"Kind\":\"exported-services\"",
@@ -34,14 +34,15 @@ pub const DICTIONARY: &[&str] = &[
     "null",
 ];
 
-/// An entry that is accepted is the same after the log has kept it, after it was printed and
-/// written back, and when it is accepted again.
+/// Checks that a valid entry round-trips through the Raft log and JSON, and that normalization is
+/// idempotent.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = law::text(data) else { return };
-    // `consul config write` reads both languages; HTTP reads JSON without HCL's shape.
+    // `consul config write` accepts both formats through the HCL parser, while the HTTP API parses
+    // plain JSON.
     let values = [syntax::hcl::parse(text).ok(), serde_json::from_str(text).ok()];
     for value in values.into_iter().flatten() {
         match ConfigEntry::decode(&value) {
@@ -58,7 +59,7 @@ fn judge(mut entry: ConfigEntry, data: &[u8]) {
     if let Err(error) = entry.normalise() {
         let error = error.to_string();
         assert!(!error.is_empty());
-        // Some kinds list what is wrong, a line each.
+        // Some kinds report several problems, one per line.
         return error
             .lines()
             .filter(|line| !line.trim().is_empty())
@@ -74,13 +75,13 @@ fn judge(mut entry: ConfigEntry, data: &[u8]) {
             cas: None,
         },
     };
-    let bytes = envelope.encode().expect("every entry can be stored");
-    assert_eq!(Envelope::decode(&bytes), Ok(envelope), "the log keeps it as it is");
-    let json = serde_json::to_value(&entry).expect("every entry can be printed");
+    let bytes = envelope.encode().expect("every entry encodes");
+    assert_eq!(Envelope::decode(&bytes), Ok(envelope), "the entry must round-trip through the log");
+    let json = serde_json::to_value(&entry).expect("every entry serializes to JSON");
     let mut again = ConfigEntry::decode(&json).unwrap_or_else(|error| panic!("{error}: {json}"));
     again.normalise().unwrap_or_else(|error| panic!("{error}: {json}"));
     assert_eq!((again.kind(), again.name()), (entry.kind(), entry.name()));
     let mut twice = entry.clone();
-    twice.normalise().expect("what was accepted is accepted again");
-    assert_eq!(twice, entry, "accepting it again changes nothing");
+    twice.normalise().expect("a valid entry stays valid");
+    assert_eq!(twice, entry, "normalization must be idempotent");
 }

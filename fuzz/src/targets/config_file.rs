@@ -1,4 +1,4 @@
-//! The agent's configuration files (`config`): from text to the typed configuration.
+//! Fuzzes agent configuration files (`config`), from text to typed configuration.
 
 use config::{
     AgentArgs, AgentConfig, Environment, Format, Source, SourceProblem, SourceText, assemble,
@@ -6,7 +6,7 @@ use config::{
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "data_dir = \"/d\"\n",
     "server = true\n",
@@ -44,11 +44,11 @@ pub const DICTIONARY: &[&str] = &[
     "encrypt = \"",
 ];
 
-/// A file that is refused says why, a line for each problem, with its place; one that is taken
-/// gives a configuration or one reason, the same each time.
+/// Checks that parse errors are one line each, with a position, and that building the configuration
+/// is deterministic.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = law::text(data) else { return };
     for (name, format) in [("f.hcl", Format::Hcl), ("f.json", Format::Json)] {
@@ -72,7 +72,7 @@ fn build(source: SourceText<'_>, data: &[u8]) {
     for dev in [true, false] {
         let args = AgentArgs { dev, ..AgentArgs::default() };
         let built = || {
-            let (settings, _) = assemble(&args, &[source]).expect("the file was read before");
+            let (settings, _) = assemble(&args, &[source]).expect("the file parsed before");
             AgentConfig::build(settings, &machine).map_err(|error| error.to_string())
         };
         match (built(), built()) {
@@ -84,10 +84,10 @@ fn build(source: SourceText<'_>, data: &[u8]) {
             }
             (Err(error), Err(again)) => {
                 assert_eq!(error, again);
-                // It repeats what the operator typed between quotes, line ends and all.
+                // The error may quote the input verbatim, including line breaks.
                 law::assert_bounded("an error", error.len(), data);
             }
-            _ => panic!("once it is taken and once refused"),
+            _ => panic!("the same file was both accepted and rejected"),
         }
     }
 }

@@ -1,10 +1,11 @@
-//! Names inside a DNS zone: `tag.web.service.dc1` (`dns::parse`, `dns::DomainName`).
+//! Fuzzes names within the DNS zone, such as `tag.web.service.dc1` (`dns::parse`,
+//! `dns::DomainName`).
 
 use dns::{Asked, DomainName};
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "service",
     "node",
@@ -27,10 +28,10 @@ pub const DICTIONARY: &[&str] = &[
     "20010db8000000000000000000000007",
 ];
 
-/// What is asked for has a name, and the case of the words that name a kind does not matter.
+/// Checks that names round-trip through their labels and that the lookup kind is case-insensitive.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = law::text(data) else { return };
     if let Some(name) = DomainName::parse(text) {

@@ -1,4 +1,4 @@
-//! DNS questions of strangers (`dns::Responder`).
+//! Fuzzes untrusted DNS queries (`dns::Responder`).
 
 use std::sync::{Arc, LazyLock};
 
@@ -11,7 +11,7 @@ use dns::{
 use super::store;
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "\x03web",
     "\x02db",
@@ -51,10 +51,10 @@ pub const DICTIONARY: &[&str] = &[
     "\x041.2.",
 ];
 
-/// The largest UDP message without EDNS, in bytes (RFC 1035 section 4.2.1).
+/// Maximum size of a UDP message without EDNS, in bytes (RFC 1035 section 4.2.1).
 const PLAIN_UDP: usize = 512;
 
-/// The settings of an agent that sets nothing, and of one that sets all that matters here.
+/// The default DNS settings, and a variant with every relevant option set.
 static SETTINGS: LazyLock<[Arc<DnsConfig>; 2]> = LazyLock::new(|| {
     let fragments = [
         "",
@@ -66,20 +66,20 @@ static SETTINGS: LazyLock<[Arc<DnsConfig>; 2]> = LazyLock::new(|| {
         let args = parse_args(&["-dev", "-hcl", hcl]).expect("flags");
         let (settings, _) = assemble(&args, &[]).expect("settings");
         let machine = Environment { hostname: "node".to_owned(), ..Environment::default() };
-        Arc::new(AgentConfig::build(settings, &machine).expect("a configuration").0.dns)
+        Arc::new(AgentConfig::build(settings, &machine).expect("valid configuration").0.dns)
     })
 });
 
-/// A reply belongs to its question, fits where it goes and can be read; a question for others is
-/// handed on as it came. The first byte chooses the transport and the settings.
+/// Checks that a reply matches its query, fits the transport and decodes, and that forwarded
+/// queries keep their length. The first byte selects the transport and settings.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some((first, packet)) = data.split_first() else { return };
     let transport = if first & 1 == 0 { Transport::Udp } else { Transport::Tcp };
     let settings = Arc::clone(&SETTINGS[usize::from(first >> 1 & 1)]);
-    let zone = Zone::new(settings, "dc1", "default", first & 4 != 0).expect("a zone");
+    let zone = Zone::new(settings, "dc1", "default", first & 4 != 0).expect("valid zone");
     let store = store::store();
 
     let moment = Moment { unix_seconds: 1_795_381_589, seed: u64::from(first >> 3) };
@@ -91,26 +91,34 @@ pub fn run(data: &[u8]) {
             let outgoing = Outgoing::forward(packet, &request, 7);
             assert_eq!(outgoing.packet().len(), packet.len());
             let _ = outgoing.judge(packet);
-            judge(&recurse::failed(&request).expect("a failure can be told"), packet, transport);
+            judge(&recurse::failed(&request).expect("a failure reply encodes"), packet, transport);
         }
         Step::Resolve(pending) => {
             let again = responder.respond(packet, transport);
-            assert_eq!(again, Step::Resolve(pending.clone()), "a seed gives the same answer");
+            assert_eq!(
+                again,
+                Step::Resolve(pending.clone()),
+                "the same seed must yield the same result"
+            );
             for name in &pending.names {
                 let outgoing = Outgoing::addresses(name, pending.kind, 9);
                 assert!(outgoing.packet().len() > codec::HEADER, "{name}");
             }
             let reply = responder.finish(&pending.request, &Resolved::new(), transport);
-            judge(&reply.expect("an answer without them"), packet, transport);
+            judge(&reply.expect("a reply without recursor results encodes"), packet, transport);
         }
     }
 }
 
 fn judge(reply: &[u8], packet: &[u8], transport: Transport) {
     assert!(reply.len() >= codec::HEADER, "{reply:?}");
-    assert_eq!(reply.get(..2), packet.get(..2), "the id is the question's");
-    assert!(reply[2] & 0x80 != 0, "it is marked as a reply");
-    assert_eq!(codec::decode(reply), Err(codec::Rejected::Silently), "no server answers it");
+    assert_eq!(reply.get(..2), packet.get(..2), "the reply ID must match the query");
+    assert!(reply[2] & 0x80 != 0, "the QR bit must be set");
+    assert_eq!(
+        codec::decode(reply),
+        Err(codec::Rejected::Silently),
+        "a reply must not be accepted as a query"
+    );
     let room = match (transport, codec::decode(packet)) {
         (Transport::Tcp, _) => usize::from(u16::MAX),
         (Transport::Udp, Ok(request)) => {
@@ -118,6 +126,6 @@ fn judge(reply: &[u8], packet: &[u8], transport: Transport) {
         }
         (Transport::Udp, Err(_)) => codec::HEADER,
     };
-    assert!(reply.len() <= room, "{} bytes where {room} fit", reply.len());
+    assert!(reply.len() <= room, "{} bytes exceed the limit of {room}", reply.len());
     law::assert_bounded("records", codec::decode_records(reply).len(), reply);
 }

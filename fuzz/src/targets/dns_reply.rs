@@ -1,4 +1,4 @@
-//! DNS replies of recursors, and of those who pretend to be one (`dns::recurse`).
+//! Fuzzes genuine and spoofed recursor replies (`dns::recurse`).
 
 use dns::{
     DomainName, RecordType, Transport, codec,
@@ -7,7 +7,7 @@ use dns::{
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "\x02db\x07example\x03com\0",
     "\0\x01\0\x01",
@@ -18,20 +18,20 @@ pub const DICTIONARY: &[&str] = &[
     "\x13",
 ];
 
-/// A reply is an answer only under our id and with our question; what is relayed has the client's
-/// id and fits.
+/// Checks that a reply is accepted only if its ID and question section match, and that a relayed
+/// reply has the client's ID and fits the transport.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let name = DomainName::parse("db.example.com").expect("a name");
+    let name = DomainName::parse("db.example.com").expect("valid name");
     let outgoing = Outgoing::addresses(&name, RecordType::A, 0x1234);
     if outgoing.judge(data) == Verdict::Answer {
-        assert_eq!(data.get(..2), outgoing.packet().get(..2), "another id is not believed");
+        assert_eq!(data.get(..2), outgoing.packet().get(..2), "accepted a reply with the wrong ID");
         let question = codec::HEADER..outgoing.packet().len();
         let (sent, echoed) = (outgoing.packet().get(question.clone()), data.get(question));
         let same = sent.zip(echoed).is_some_and(|(sent, echoed)| sent.eq_ignore_ascii_case(echoed));
-        assert!(same, "another question's answer is not believed");
+        assert!(same, "accepted a reply to a different query");
     }
     let records = recurse::records(data);
     assert!(records.len() <= data.len());
@@ -39,7 +39,7 @@ pub fn run(data: &[u8]) {
         assert!(record.name.wire_len() <= 255);
         law::assert_bounded("a name", record.name.to_string().len(), data);
     }
-    let request = codec::decode(outgoing.packet()).expect("our own question");
+    let request = codec::decode(outgoing.packet()).expect("the outgoing query decodes");
     for (transport, room) in [(Transport::Udp, 512), (Transport::Tcp, usize::from(u16::MAX))] {
         let relayed = recurse::relay(&request, data.to_vec(), transport).expect("something");
         assert!(relayed.len() <= room, "{}", relayed.len());

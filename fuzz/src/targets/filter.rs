@@ -1,4 +1,4 @@
-//! Filter expressions (`syntax::filter`).
+//! Fuzzes filter expressions (`syntax::filter`).
 
 use std::sync::LazyLock;
 
@@ -7,7 +7,7 @@ use syntax::filter::{Field, Filter, Kind};
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "Node",
     "Meta",
@@ -67,11 +67,11 @@ static ROWS: LazyLock<[Value; 3]> = LazyLock::new(|| {
     ]
 });
 
-/// `not (e)` is true where `e` is not, `(e)` where it is; an error is one line with the official
-/// beginning.
+/// Checks that `not (e)` inverts `e`, that `(e)` equals `e`, and that errors are one line with
+/// Consul's prefix.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = law::text(data) else { return };
     let filter = match Filter::new(text, &ROW) {
@@ -88,14 +88,17 @@ pub fn run(data: &[u8]) {
     let answers = |filter: &Filter| ROWS.iter().map(|row| filter.matches(row)).collect::<Vec<_>>();
     let found = answers(&filter);
     if text.is_empty() {
-        assert!(found.iter().all(|kept| *kept), "no expression keeps every row");
+        assert!(found.iter().all(|kept| *kept), "an empty filter must match every row");
         return;
     }
-    // Either may nest too deeply, or be too long.
+    // Wrapping the expression may exceed the depth or length limit.
     if let Ok(same) = Filter::new(&format!("({text})"), &ROW) {
-        assert_eq!(answers(&same), found, "parentheses change nothing");
+        assert_eq!(answers(&same), found, "parentheses must not change the result");
     }
     if let Ok(other) = Filter::new(&format!("not ({text})"), &ROW) {
-        assert!(answers(&other).iter().zip(&found).all(|(a, b)| a != b), "not is the opposite");
+        assert!(
+            answers(&other).iter().zip(&found).all(|(a, b)| a != b),
+            "`not` must invert the result"
+        );
     }
 }

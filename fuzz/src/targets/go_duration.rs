@@ -1,10 +1,10 @@
-//! Go durations: `1m30s` (`syntax::duration`).
+//! Fuzzes Go durations such as `1m30s` (`syntax::duration`).
 
 use syntax::duration::GoDuration;
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "ns",
     "us",
@@ -26,10 +26,10 @@ pub const DICTIONARY: &[&str] = &[
     "2562047",
 ];
 
-/// What is read is printed and read again as the same span.
+/// Checks that a parsed duration round-trips through its text form.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = law::text(data) else { return };
     match text.parse::<GoDuration>() {

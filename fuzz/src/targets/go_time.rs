@@ -1,10 +1,10 @@
-//! Instants in RFC 3339 (`syntax::gotime`).
+//! Fuzzes RFC 3339 timestamps (`syntax::gotime`).
 
 use syntax::gotime::{GoTime, format_rfc3339, parse_rfc3339};
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "2026-11-22T21:06:24Z",
     "0001-01-01T00:00:00Z",
@@ -19,10 +19,10 @@ pub const DICTIONARY: &[&str] = &[
     ":60",
 ];
 
-/// What is read is printed and read again as the same instant.
+/// Checks that a parsed timestamp round-trips through its text form.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = law::text(data) else { return };
     match text.parse::<GoTime>() {

@@ -1,4 +1,4 @@
-//! The messages of the peer stream and of the secret exchange (`wire`).
+//! Fuzzes the protobuf messages of the peer stream and secret exchange (`wire`).
 
 use wire::{
     Message,
@@ -12,7 +12,7 @@ use wire::{
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "type.googleapis.com/hashicorp.consul.internal.peerstream.ExportedService",
     "type.googleapis.com/hashicorp.consul.internal.peerstream.ExportedServiceList",
@@ -26,7 +26,7 @@ pub const DICTIONARY: &[&str] = &[
     "\x7f",
 ];
 
-/// A reader for each message.
+/// One round-trip check per message type.
 const READERS: &[fn(&[u8])] = &[
     read::<ReplicationMessage>,
     read::<ExportedService>,
@@ -39,10 +39,10 @@ const READERS: &[fn(&[u8])] = &[
     read::<Status>,
 ];
 
-/// What is read is written and read again as the same message. The first byte chooses which it is.
+/// Checks that a decoded message round-trips. The first byte selects the message type.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     if let Some((read, rest)) = law::choice(data, READERS) {
         read(rest);
@@ -53,11 +53,10 @@ fn read<M: Message + Default + PartialEq + std::fmt::Debug>(bytes: &[u8]) {
     match M::decode(bytes) {
         Ok(message) => {
             let written = message.encode_to_vec();
-            // Numbers may have been written with more bytes than they need; texts and lists cannot
-            // grow.
+            // Re-encoding may change the size of varints, but strings and lists cannot grow.
             law::assert_bounded("a message", written.len(), bytes);
-            let again = M::decode(written.as_slice()).expect("what we write we read");
-            // The bytes are compared and not the messages, because NaN does not equal itself.
+            let again = M::decode(written.as_slice()).expect("a re-encoded message decodes");
+            // Compare bytes rather than messages, because NaN does not equal itself.
             assert_eq!(again.encode_to_vec(), written);
         }
         Err(error) => law::one_line(&error.to_string(), bytes),

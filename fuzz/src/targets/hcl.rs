@@ -1,11 +1,11 @@
-//! HCL and JSON texts of any kind (`syntax::hcl`).
+//! Fuzzes arbitrary HCL and JSON text (`syntax::hcl`).
 
 use serde_json::Value;
 use syntax::hcl::{HclError, as_list, as_object, parse};
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "<<EOF\n",
     "<<-EOF\n",
@@ -31,10 +31,11 @@ pub const DICTIONARY: &[&str] = &[
     "\r\n",
 ];
 
-/// A value printed as JSON is read back in the same shape; an error has a place that exists.
+/// Checks that a parsed value keeps its shape when reparsed from JSON, and that error positions lie
+/// within the input.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = law::text(data) else { return };
     match parse(text) {
@@ -44,13 +45,14 @@ pub fn run(data: &[u8]) {
 }
 
 fn judge(value: &Value, data: &[u8]) {
-    assert!(value.is_object(), "the top is an object");
+    assert!(value.is_object(), "the root must be an object");
     let json = value.to_string();
     law::assert_bounded("JSON", json.len(), data);
-    // JSON itself may nest less deeply than blocks may.
+    // The JSON nesting limit may be lower than HCL's.
     if let (Ok(again), Ok(plain)) = (parse(&json), serde_json::from_str::<Value>(&json)) {
-        // Not as it was: the JSON reader may round the last digit of a fraction otherwise.
-        assert_eq!(again, plain, "a value has its shape already");
+        // Compare with the reparsed JSON rather than the original, since floats may round
+        // differently.
+        assert_eq!(again, plain, "reparsing must not change the shape");
     }
     walk(value);
 }

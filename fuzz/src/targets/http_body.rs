@@ -1,11 +1,11 @@
-//! Bodies of HTTP requests that write to the catalog and beside it (`http_api`).
+//! Fuzzes the bodies of catalog and other HTTP write requests (`http_api`).
 
 use http_api::parsers::{self, BodyKind};
 use serde_json::Value;
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "\"Node\":\"n\"",
     "\"Address\":\"a\"",
@@ -38,18 +38,18 @@ pub const DICTIONARY: &[&str] = &[
     "\"1s\"",
 ];
 
-/// What is wrong with a body is said in a line that repeats none of its texts: one of them may be a
-/// token. The first byte chooses the endpoint.
+/// Checks that errors are one line and never echo a string value, which could be a token. The first
+/// byte selects the endpoint.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some((kind, body)) = law::choice(data, &BodyKind::ALL) else { return };
     match parsers::body(kind, body) {
         Ok(text) => law::assert_bounded("a body", text.len(), body),
         Err(error) => {
             law::one_line(&error, body);
-            // Names of partitions and the like are repeated where two places differ.
+            // Errors about conflicting tenancy fields intentionally echo the names.
             if !error.starts_with("Invalid body") {
                 judge_error(kind, body, &error);
             }
@@ -57,8 +57,8 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// The same body with other texts has an error that repeats none of these: what both errors say are
-/// our own words.
+/// Asserts that `error` echoes no string from the body. Text that also appears in the error for a
+/// masked body is part of the fixed message.
 fn judge_error(kind: BodyKind, body: &[u8], error: &str) {
     let Ok(value) = serde_json::from_slice::<Value>(body) else { return };
     let other = parsers::body(kind, masked(&value).to_string().as_bytes());
@@ -67,7 +67,7 @@ fn judge_error(kind: BodyKind, body: &[u8], error: &str) {
     assert_eq!(repeated, None, "{error}");
 }
 
-/// The value with other texts of the same lengths; keys are as they were.
+/// Replaces long strings with filler of the same length, leaving keys unchanged.
 fn masked(value: &Value) -> Value {
     match value {
         Value::String(text) if is_long(text) => Value::from("~".repeat(text.len())),
@@ -77,7 +77,7 @@ fn masked(value: &Value) -> Value {
     }
 }
 
-/// The texts of a value that are long enough to be a secret.
+/// Returns the string values that are long enough to be secrets.
 fn texts(value: &Value) -> Vec<&str> {
     let (mut texts, mut left) = (Vec::new(), vec![value]);
     while let Some(value) = left.pop() {

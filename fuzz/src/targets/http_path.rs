@@ -1,10 +1,10 @@
-//! Paths of HTTP requests (`http_api`).
+//! Fuzzes HTTP request paths (`http_api`).
 
 use http_api::parsers;
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "/v1/kv/",
     "/v1/catalog/",
@@ -21,15 +21,17 @@ pub const DICTIONARY: &[&str] = &[
     "/..",
 ];
 
-/// A redirect leads to a clean path of this server; what is decoded can be encoded and decoded
-/// again.
+/// Checks that redirects lead to a clean same-origin path and that percent-decoding round-trips.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = law::text(data) else { return };
     if let Some(clean) = parsers::redirected(text) {
-        assert!(clean.starts_with('/') && !clean.starts_with("//"), "{clean} is another server's");
+        assert!(
+            clean.starts_with('/') && !clean.starts_with("//"),
+            "{clean} redirects to another origin"
+        );
         assert!(parsers::redirected(&clean).is_none(), "{clean}");
         assert!(clean.len() <= text.len() + 1);
     }

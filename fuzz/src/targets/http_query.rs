@@ -1,4 +1,5 @@
-//! Query strings and headers of HTTP requests (`http_api`), a header a line after the query string.
+//! Fuzzes HTTP query strings and headers (`http_api`). The input is a query string followed by one
+//! header per line.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use http_api::parsers::{self, Waits};
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "index=1",
     "wait=10s",
@@ -38,11 +39,10 @@ pub const DICTIONARY: &[&str] = &[
 
 const WAITS: Waits = Waits { default: Duration::from_secs(300), longest: Duration::from_secs(600) };
 
-/// Pairs are written and read again as the same; no wait is longer than the longest and its
-/// sixteenth.
+/// Checks that query pairs round-trip and that the wait never exceeds the maximum plus 1/16 jitter.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = law::text(data) else { return };
     let mut lines = text.split('\n');

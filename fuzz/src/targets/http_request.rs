@@ -1,7 +1,7 @@
-//! Whole HTTP requests to an agent in memory (`http_api::HttpApi`): every endpoint that makes the
-//! agent do nothing outside.
+//! Fuzzes complete HTTP requests against an in-memory agent (`http_api::HttpApi`), covering every
+//! endpoint without external side effects.
 //!
-//! The input reads like HTTP: a line with method and path, headers, an empty line, a body.
+//! The input resembles HTTP: a line with method and path, headers, a blank line and a body.
 
 use std::{
     sync::{Mutex, PoisonError},
@@ -20,7 +20,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "GET /v1/",
     "PUT /v1/",
@@ -64,8 +64,8 @@ pub const DICTIONARY: &[&str] = &[
     "Node==a",
 ];
 
-/// Paths that are left out, because the agent would end, or dial, run or read what the request
-/// says.
+/// Paths that are skipped because they would stop the agent, or make it dial, run or read something
+/// named in the request.
 const KEPT_OUT: &[&str] = &[
     "/v1/agent/leave",
     "/v1/agent/join/",
@@ -76,17 +76,17 @@ const KEPT_OUT: &[&str] = &[
     "/v1/peering/establish",
 ];
 
-/// How many requests one agent answers before a fresh one takes over, without what they wrote.
+/// Number of requests after which the agent is replaced, to discard accumulated state.
 const REQUESTS: u32 = 3_000;
 
-/// The deadline of a request. None takes so long that does not wait for a change.
+/// Request timeout. Only a blocking query could take this long.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Every request is answered, soon: JSON is JSON, a redirect stays on this server, and an error is
-/// a line.
+/// Checks that every request completes in time, JSON bodies are valid, redirects are same-origin
+/// and error lines are bounded.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     if let Some(request) = request(data) {
         let mut cluster = CLUSTER.lock().unwrap_or_else(PoisonError::into_inner);
@@ -102,7 +102,7 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// The request of an input, if the HTTP library would hand it on.
+/// Parses the input into a request, or returns `None` if it is malformed or excluded.
 fn request(data: &[u8]) -> Option<Request<Full<Bytes>>> {
     let end = data.windows(2).position(|pair| pair == b"\n\n");
     let (head, body) = data.split_at(end.unwrap_or(data.len()));
@@ -114,7 +114,7 @@ fn request(data: &[u8]) -> Option<Request<Full<Bytes>>> {
     if KEPT_OUT.iter().any(|kept_out| path.starts_with(kept_out.trim_end_matches('/'))) {
         return None;
     }
-    // The first of several `wait` counts, so that no request blocks for long.
+    // The first `wait` parameter wins, so no request blocks for long.
     let mut request = Request::builder().method(method).uri(format!("{path}?wait=1ms&{query}"));
     for (name, value) in lines.filter_map(|line| line.split_once(':')) {
         request = request.header(name, value.trim());
@@ -124,7 +124,7 @@ fn request(data: &[u8]) -> Option<Request<Full<Bytes>>> {
 
 static CLUSTER: Mutex<Option<Cluster>> = Mutex::new(None);
 
-/// One agent, a leader of its own.
+/// A single dev-mode agent.
 struct Cluster {
     runtime: Runtime,
     agent: Agent,
@@ -134,20 +134,24 @@ struct Cluster {
 
 impl Cluster {
     fn start() -> Self {
-        let runtime =
-            Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .expect("the runtime starts");
         let hcl = format!(
             "bind_addr = \"127.0.0.1\" node_name = \"fuzz\" ports {{ http = -1 https = -1 dns = -1 grpc = {} grpc_tls = {} }}",
             ports::one(),
             ports::one(),
         );
         let args = config::parse_args(&["-dev", "-hcl", &hcl]).expect("flags");
-        let (config, _) = agent::load(&args).expect("a configuration");
-        let (agent, _) = runtime.block_on(Agent::start(args, config)).expect("an agent");
+        let (config, _) = agent::load(&args).expect("valid configuration");
+        let (agent, _) = runtime.block_on(Agent::start(args, config)).expect("the agent starts");
         let api = HttpApi::new(agent.clone());
         let mut cluster = Self { runtime, agent, api, answered: 0 };
         let ready = |cluster: &mut Self| {
-            let request = Request::put("/v1/kv/ready").body(Full::default()).expect("a request");
+            let request =
+                Request::put("/v1/kv/ready").body(Full::default()).expect("valid request");
             cluster.answer(request).0 == StatusCode::OK
         };
         assert!((0..1_000_000).any(|_| ready(&mut cluster)), "the agent was never elected");
@@ -158,7 +162,8 @@ impl Cluster {
         self.runtime.block_on(self.agent.shutdown());
     }
 
-    /// Status, type of the body, where it redirects to, and the body unless it goes on for ever.
+    /// Returns the status, content type, redirect location and body. The body is empty for
+    /// streaming or compressed responses.
     fn answer(&mut self, request: Request<Full<Bytes>>) -> (StatusCode, String, String, Bytes) {
         self.answered += 1;
         let answered = self.runtime.block_on(async {
@@ -171,7 +176,7 @@ impl Cluster {
                 let compressed = parts.headers.contains_key("content-encoding");
                 let is_whole = body.size_hint().exact().is_some() && !compressed;
                 let bytes = match is_whole {
-                    true => body.collect().await.expect("a body").to_bytes(),
+                    true => body.collect().await.expect("the body is readable").to_bytes(),
                     false => Bytes::new(),
                 };
                 let kind = if is_whole { text("content-type") } else { String::new() };
@@ -179,22 +184,25 @@ impl Cluster {
             })
             .await
         });
-        answered.expect("every request is answered soon")
+        answered.expect("the request timed out")
     }
 
     fn judge(&mut self, request: Request<Full<Bytes>>, data: &[u8]) {
         let target = request.uri().to_string();
         let (status, kind, location, body) = self.answer(request);
         if kind == "application/json" && !body.is_empty() {
-            assert!(serde_json::from_slice::<Value>(&body).is_ok(), "{target}: no JSON: {body:?}");
+            assert!(
+                serde_json::from_slice::<Value>(&body).is_ok(),
+                "{target}: invalid JSON: {body:?}"
+            );
         }
         if status.is_redirection() {
             let here = location.starts_with('/') && !location.starts_with("//");
-            assert!(here, "{target} leads to {location}");
+            assert!(here, "{target} redirects to {location}");
         }
         if status.is_client_error() || status.is_server_error() {
             let text = String::from_utf8_lossy(&body);
-            // Problems of config entries are listed, a line each.
+            // Config entry errors list one problem per line.
             for line in text.lines().filter(|line| !line.trim().is_empty()) {
                 law::one_line(line, data);
             }

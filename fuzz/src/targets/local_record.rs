@@ -1,11 +1,11 @@
-//! The agent's files of services, checks and reports (`agent::local`), those of official builds
-//! among them.
+//! Fuzzes the agent's persisted service, check and check state files (`agent::local`), including
+//! Consul's formats.
 
 use agent::local::records::{RecordKind, rewritten};
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "\"Token\":\"\"",
     "\"Source\":\"remote\"",
@@ -28,10 +28,10 @@ pub const DICTIONARY: &[&str] = &[
     "\"Weights\":{\"Passing\":1,\"Warning\":1}",
 ];
 
-/// A file that is read is written and read again as the same, under a name that is no path.
+/// Checks that a parsed file round-trips and that its file name cannot escape the directory.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     for kind in RecordKind::ALL {
         match rewritten(kind, data) {

@@ -1,9 +1,7 @@
-//! A stream with a peer that sends anything (`peering::Link`), and a store that imports what comes
-//! (`state`).
+//! Fuzzes a peer stream (`peering::Link`) together with the store that imports from it (`state`).
 //!
-//! The input is a list of events. The first byte of each says which it is: a frame with two bytes
-//! of length before it, a commit of what waits, room to send, time that passes, or something that
-//! happens at our end.
+//! The input is a sequence of events, each selected by its first byte: a frame with a two-byte
+//! length prefix, a commit of pending imports, send capacity, elapsed time or a local event.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -18,21 +16,21 @@ use wire::{Message, peerstream::ReplicationMessage};
 use super::store;
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = super::grpc_message::DICTIONARY;
 
-/// How many bytes a link may hold for a peer.
+/// Maximum number of bytes that a link may buffer for its peer.
 const BACKLOG: usize = 256 << 20;
 
-/// An event whose first byte is below this is a frame.
+/// Event bytes below this value introduce a frame.
 pub const FRAMES: u8 = 200;
 
-/// The acceptor's events, then, for inputs whose first byte is odd, the dialer's: no frame follows
-/// the end, what waits is bounded, what is imported leaves our own rows alone, and what we send can
-/// be read.
+/// Checks that no frame is sent after the stream ends, buffering is bounded, imports leave local
+/// rows unchanged and sent frames decode. An odd first byte selects the dialer role and an even one
+/// the acceptor.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some((first, events)) = data.split_first() else { return };
     let role = match first % 2 {
@@ -51,12 +49,12 @@ pub fn run(data: &[u8]) {
     }
     walk.commit();
     walk.send(200);
-    assert_eq!(store::local_rows(&walk.store), walk.ours, "imports changed rows of ours");
+    assert_eq!(store::local_rows(&walk.store), walk.ours, "imports modified local rows");
     let text = format!("{:?}", walk.link.status().last_refusal);
-    law::assert_bounded("a refusal", text.len(), data);
+    law::assert_bounded("a rejection", text.len(), data);
 }
 
-/// One end of a stream, and its cluster.
+/// One end of a stream and its state store.
 struct Walk {
     link: Link,
     store: Store,
@@ -122,10 +120,13 @@ impl Walk {
         }
         assert!(self.link.backlog_bytes() <= BACKLOG);
         assert!(self.link.status().unacknowledged <= 32);
-        assert!(!self.over || self.link.next_timeout().is_none(), "nothing is due after the end");
+        assert!(
+            !self.over || self.link.next_timeout().is_none(),
+            "no timer may be pending after the stream ends"
+        );
     }
 
-    /// Writes what waits, and says so.
+    /// Applies pending imports and reports the results to the link.
     fn commit(&mut self) {
         while let Some(step) = self.writer.next_step(&self.store) {
             match step {
@@ -137,12 +138,14 @@ impl Walk {
                     self.writer.written(result, &self.store);
                 }
                 ImportStep::Tell(event) => self.hand(event),
-                ImportStep::End { message, .. } => panic!("a sound store was given up: {message}"),
+                ImportStep::End { message, .. } => {
+                    panic!("the import writer failed on a healthy store: {message}")
+                }
             }
         }
     }
 
-    /// Sends up to so many frames.
+    /// Sends up to `count` frames.
     fn send(&mut self, count: usize) {
         let exports = StoreExports {
             store: Arc::new(self.store.clone()),
@@ -155,7 +158,7 @@ impl Walk {
         };
         for _ in 0..count {
             let Some(frame) = self.link.poll_transmit(self.now, &exports) else { return };
-            assert!(!self.over, "a frame after the end");
+            assert!(!self.over, "a frame was sent after the stream ended");
             let bytes = frame.encode_to_vec();
             assert_eq!(ReplicationMessage::decode(bytes.as_slice()), Ok(frame));
         }
@@ -168,7 +171,7 @@ fn byte(input: &mut &[u8]) -> u8 {
     *byte
 }
 
-/// What an operator may have changed, a bit each.
+/// Builds an export change notification with one flag per bit.
 fn change(bits: u8) -> ExportsChanged {
     let bit = |number: u8| bits & 1 << number != 0;
     let names = [("web", 0), ("db", 1), ("nobody", 2)];

@@ -1,11 +1,11 @@
-//! Peering tokens (`model::peering::PeeringToken`).
+//! Fuzzes peering tokens (`model::peering::PeeringToken`).
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use model::PeeringToken;
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "eyJ",
     "\"CA\":",
@@ -23,11 +23,11 @@ pub const DICTIONARY: &[&str] = &[
     ".",
 ];
 
-/// A token that is read is written and read again as the same; an error and Debug show nothing of
-/// its secret. Bytes that are no base64 are read as the JSON inside of a token, too.
+/// Checks that a decoded token round-trips and that neither errors nor `Debug` reveal its secret.
+/// The input is tried both as a token and as the JSON inside one.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     if let Some(text) = law::text(data) {
         judge(text, data);
@@ -40,8 +40,8 @@ fn judge(text: &str, data: &[u8]) {
         Ok(token) => token,
         Err(error) => return law::one_line(&error.to_string(), data),
     };
-    let mut again = PeeringToken::decode(&token.encode()).expect("what we write we read");
-    // Tokens of 1.13 have none; ours always do.
+    let mut again = PeeringToken::decode(&token.encode()).expect("a re-encoded token decodes");
+    // Consul 1.13 tokens have no `Remote` field, but we always encode one.
     if token.remote.is_none() {
         assert_eq!(again.remote.take(), Some(Default::default()));
     }
@@ -55,11 +55,11 @@ fn judge(text: &str, data: &[u8]) {
     };
     if let Err(error) = token.validate() {
         law::one_line(&error.to_string(), data);
-        assert!(!told(&error.to_string()), "an error repeats the secret");
+        assert!(!told(&error.to_string()), "an error leaks the secret");
     }
     let ca_shows_it = token.ca.iter().any(|pem| pem.contains(secret.as_str()));
     assert!(
         ca_shows_it || !told(&format!("{:?}", token.establishment_secret)),
-        "Debug shows the secret"
+        "Debug leaks the secret"
     );
 }

@@ -4,7 +4,7 @@ use raft::records;
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "\x01",
     "id",
@@ -23,15 +23,15 @@ pub const DICTIONARY: &[&str] = &[
     "PCNSNAP\n",
 ];
 
-/// The layout of a snapshot's file: how many bytes are before the checksum, and how many it has.
+/// Offset of the checksum in a snapshot file, in bytes.
 const SUMMED: usize = 24;
 const CHECKSUM: usize = 4;
 
-/// What is read is written, and those bytes are read and written as they are. A snapshot's file is
-/// tried a second time with its length and its checksum put right, since no damage gets past them.
+/// Checks that decoded records round-trip. A snapshot file is also tried with its length and
+/// checksum fixed up, since mutations would not get past them.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let readers = [records::entry, records::vote, records::snapshot_meta, records::snapshot];
     readers.iter().for_each(|read| judge(*read, data));
@@ -42,7 +42,9 @@ pub fn run(data: &[u8]) {
 
 fn judge(read: fn(&[u8]) -> Result<Vec<u8>, String>, data: &[u8]) {
     match read(data) {
-        Ok(written) => assert_eq!(read(&written).as_ref(), Ok(&written), "what we write we read"),
+        Ok(written) => {
+            assert_eq!(read(&written).as_ref(), Ok(&written), "a re-encoded record must round-trip")
+        }
         Err(error) => law::one_line(&error, data),
     }
 }

@@ -1,11 +1,11 @@
-//! Where a checked service sends the health check (`agent::checks`).
+//! Fuzzes redirect locations returned to HTTP health checks (`agent::checks`).
 
 use agent::checks::redirect_target;
 use http::Uri;
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "http://",
     "https://",
@@ -22,10 +22,10 @@ pub const DICTIONARY: &[&str] = &[
     "@",
 ];
 
-/// A target has a scheme and a host.
+/// Checks that a resolved redirect has a scheme and a host.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = law::text(data) else { return };
     let base = Uri::from_static("http://a.example:81/one/two?q=1");

@@ -1,16 +1,16 @@
-//! Names of services as peers send them (`peering::identity`).
+//! Fuzzes service names received from peers (`peering::identity`).
 
 use peering::{ServiceName, identity::bare_name};
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &["/", "default", "default/default/web", "web", "-sidecar-proxy"];
 
-/// What is read is printed and read again as the same name.
+/// Checks that a parsed name round-trips through its text form.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = law::text(data) else { return };
     for partition in ["", "default", "team"] {

@@ -1,11 +1,11 @@
-//! Archives of official clusters (`state::Archive`): the file itself, and the rows inside, which no
-//! mutation of a file would reach behind its sums.
+//! Fuzzes Consul snapshot archives (`state::Archive`). The input is tried both as an archive and as
+//! its records, which checksums would otherwise shield from mutation.
 
 use state::{Archive, Restored, Store};
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "LastIndex",
     "Node",
@@ -29,22 +29,23 @@ pub const DICTIONARY: &[&str] = &[
     "ClusterID",
 ];
 
-/// What can be read can be stored and shown, and each remark is a line.
+/// Checks that a restored archive can be written and read as a snapshot, and that each warning is
+/// one line.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     if let Err(error) = Archive::read(data) {
         law::one_line(&error.to_string(), data);
     }
     let meta = format!("{{\"Version\":1,\"Size\":{}}}", data.len());
-    let archive = Archive::of(meta.as_bytes(), data.to_vec()).expect("its size is right");
+    let archive = Archive::of(meta.as_bytes(), data.to_vec()).expect("the declared size matches");
     let _ = archive.each_record(drop);
     match archive.restored() {
         Ok(Restored { store, remarks }) => {
             remarks.iter().for_each(|remark| law::one_line(remark, data));
-            let bytes = store.write_snapshot().expect("every store can be stored");
-            Store::read_snapshot(&bytes).expect("what we write we read");
+            let bytes = store.write_snapshot().expect("every store encodes");
+            Store::read_snapshot(&bytes).expect("a written snapshot decodes");
         }
         Err(error) => law::one_line(&error.to_string(), data),
     }

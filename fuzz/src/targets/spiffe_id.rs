@@ -1,10 +1,10 @@
-//! SPIFFE ids of strangers' certificates (`model::connect::spiffe_id`).
+//! Fuzzes SPIFFE IDs from untrusted certificates (`model::connect::spiffe_id`).
 
 use model::connect::SpiffeId;
 
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "spiffe://",
     "/ns/default",
@@ -22,10 +22,10 @@ pub const DICTIONARY: &[&str] = &[
     "1.consul",
 ];
 
-/// A service's id has no empty part, and its URI, written anew, means the same.
+/// Checks that a service ID has no empty component and round-trips through its URI.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = law::text(data) else { return };
     let Some(SpiffeId::Service(id)) = SpiffeId::parse(text) else { return };

@@ -1,5 +1,5 @@
-//! The cluster that targets run against: a recorded store with rows in every table, and a few
-//! services more.
+//! State store fixture for the targets: a recorded store with rows in every table, plus some extra
+//! services.
 
 use std::sync::LazyLock;
 
@@ -10,16 +10,16 @@ use state::{
     query::{self, CatalogRows},
 };
 
-/// A store that the first release wrote, with two peerings.
+/// Snapshot written by the first release, with two peerings.
 const RECORDED: &[u8] =
     include_bytes!("../../../crates/pure/state/tests/data/release-0.1/snapshot.msgpack");
 
-/// The peering of the recorded store whose token was made there.
+/// ID of the recorded peering for which this store is the acceptor.
 pub(super) const ACCEPTOR: &str = "1b7d6ac2-94b3-4a35-9b34-2a2b2ff9f0c1";
-/// The name of that peering.
+/// Name of the acceptor peering.
 pub(super) const PEER: &str = "beta";
 
-/// Applies a command as the next of the log.
+/// Applies a command at the next log index.
 pub(super) fn apply(store: &mut Store, command: Command) -> Reply {
     let index = store.index() + 1;
     let request_id = RequestId(index, 1);
@@ -36,7 +36,7 @@ fn register(node: &str, address: &str, service: Value) -> Value {
 }
 
 static STORE: LazyLock<Store> = LazyLock::new(|| {
-    let mut store = Store::read_snapshot(RECORDED).expect("the recorded store is read");
+    let mut store = Store::read_snapshot(RECORDED).expect("the recorded snapshot decodes");
     let proxy = json!({
         "ID": "db-proxy", "Service": "db-sidecar-proxy", "Port": 21000, "Kind": "connect-proxy",
         "Proxy": {"DestinationServiceName": "db"},
@@ -59,18 +59,18 @@ static STORE: LazyLock<Store> = LazyLock::new(|| {
         register("node-2", "10.0.0.9", proxy),
     ];
     for command in commands.into_iter().chain(many) {
-        let command = serde_json::from_value(command).expect("a command");
+        let command = serde_json::from_value(command).expect("valid command");
         assert!(!matches!(apply(&mut store, command), Reply::Refused(_)));
     }
     store
 });
 
-/// A copy of the store.
+/// Returns a copy of the fixture.
 pub(super) fn store() -> Store {
     STORE.clone()
 }
 
-/// Every row of the catalog that is ours.
+/// Returns all local nodes, service instances and checks.
 pub(super) fn local_rows(store: &Store) -> CatalogRows {
     let scope = || Scope::local("default");
     CatalogRows {

@@ -1,11 +1,11 @@
-//! Commands as the log keeps them (`state::Envelope`), and what they do to a store.
+//! Fuzzes Raft log commands (`state::Envelope`) and their effect on a store.
 
 use state::{Envelope, Store};
 
 use super::store;
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "format",
     "now",
@@ -44,26 +44,29 @@ pub const DICTIONARY: &[&str] = &[
     "\x01",
 ];
 
-/// A command that is read is written and read again as the same; applied twice to one store it
-/// makes the same bytes, which are read back.
+/// Checks that a command round-trips, that applying it is deterministic, and that the resulting
+/// snapshot round-trips.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let envelope = match Envelope::decode(data) {
         Ok(envelope) => envelope,
         Err(error) => return law::one_line(&error.to_string(), data),
     };
-    let bytes = envelope.encode().expect("every command can be stored");
-    let again = Envelope::decode(&bytes).expect("what we write we read");
+    let bytes = envelope.encode().expect("every command encodes");
+    let again = Envelope::decode(&bytes).expect("a re-encoded command decodes");
     assert_eq!(again.encode().as_ref(), Ok(&bytes));
     let applied = |envelope: &Envelope| {
         let mut store = store::store();
         let reply = store.apply(store.index() + 1, envelope).reply;
-        (reply, store.write_snapshot().expect("every store can be stored"))
+        (reply, store.write_snapshot().expect("every store encodes"))
     };
     let (reply, snapshot) = applied(&envelope);
-    assert!(applied(&again) == (reply, snapshot.clone()), "the same command made two versions");
-    let read = Store::read_snapshot(&snapshot).expect("what we write we read");
-    assert!(read.write_snapshot() == Ok(snapshot), "a snapshot is another one when read");
+    assert!(
+        applied(&again) == (reply, snapshot.clone()),
+        "applying the command is not deterministic"
+    );
+    let read = Store::read_snapshot(&snapshot).expect("a written snapshot decodes");
+    assert!(read.write_snapshot() == Ok(snapshot), "the snapshot does not round-trip");
 }

@@ -1,11 +1,11 @@
-//! Stores as snapshots keep them (`state::Store`).
+//! Fuzzes state store snapshots (`state::Store`).
 
 use state::{Store, query};
 
 use super::store;
 use crate::law;
 
-/// Words that the parser knows.
+/// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = &[
     "format",
     "index",
@@ -29,18 +29,18 @@ pub const DICTIONARY: &[&str] = &[
     "floor",
 ];
 
-/// A store that is read answers questions; it is written and read again as the same.
+/// Checks that a decoded store round-trips and can serve queries.
 ///
 /// # Panics
-/// When a law is broken.
+/// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let store = match Store::read_snapshot(data) {
         Ok(store) => store,
         Err(error) => return law::one_line(&error.to_string(), data),
     };
-    let bytes = store.write_snapshot().expect("every store can be stored");
-    let again = Store::read_snapshot(&bytes).expect("what we write we read");
-    assert!(again.write_snapshot() == Ok(bytes), "a snapshot is another one when read");
+    let bytes = store.write_snapshot().expect("every store encodes");
+    let again = Store::read_snapshot(&bytes).expect("a written snapshot decodes");
+    assert!(again.write_snapshot() == Ok(bytes), "the snapshot does not round-trip");
     let _ = store::local_rows(&store);
     let _ = (store.usage(), store.ca_state(), store.all_peerings());
     store.query_tracked(&query::PartitionList);

@@ -1,4 +1,4 @@
-//! `serve-http PORT`: the small HTTP service as a process of its own, for the product tests.
+//! `serve-http PORT`: runs the test HTTP service as a standalone process.
 
 fn main() -> std::io::Result<()> {
     let port = std::env::args().nth(1).and_then(|port| port.parse().ok());

@@ -1,5 +1,5 @@
-//! The workers: each does one thing again and again, on names of its own, drawn from its own
-//! chance.
+//! Soak workloads. Each repeats one kind of operation on its own set of names, driven by its own
+//! random generator.
 
 mod catalog;
 mod entries;
@@ -24,7 +24,7 @@ use std::time::Duration;
 use super::stop::Stop;
 use super::tally::{Count, Tally};
 
-/// What a worker is given with each step.
+/// Shared state passed to each workload step.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Turn<'a> {
     pub(super) stop: &'a Stop,
@@ -32,29 +32,29 @@ pub(super) struct Turn<'a> {
 }
 
 impl Turn<'_> {
-    /// Counts what came to its end.
+    /// Increments the counter for a completed operation.
     pub(super) fn count(&self, what: Count) {
         self.tally.add(what);
     }
 
-    /// Counts an acknowledged write, or hands on why it was not.
+    /// Counts `outcome` as a write if it succeeded, and returns it.
     pub(super) fn written(&self, outcome: Result<(), String>) -> Result<(), String> {
         outcome.inspect(|()| self.count(Count::Write))
     }
 }
 
-/// One kind of load.
+/// A kind of load that a worker generates.
 pub(super) trait Work: Send {
-    /// What errors are listed under.
+    /// Returns the name under which errors are reported.
     fn name(&self) -> &'static str;
 
-    /// How long to rest after a step.
+    /// Returns the pause between steps.
     fn rest(&self) -> Duration;
 
-    /// Does one thing. An error is counted; the work goes on.
+    /// Performs one operation. Errors are counted and do not stop the worker.
     fn step(&mut self, turn: Turn<'_>) -> Result<(), String>;
 
-    /// Removes all that this worker may have left.
+    /// Removes everything this workload may have created.
     fn clear(&mut self) -> Result<(), String> {
         Ok(())
     }

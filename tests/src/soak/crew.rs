@@ -1,4 +1,4 @@
-//! All workers, each in a thread of its own while the churn goes on.
+//! Runs each workload on its own thread for the duration of the churn.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -11,22 +11,22 @@ use super::stop::Stop;
 use super::tally::Tally;
 use crate::random::Random;
 
-/// How many readers and how many strangers each side has.
+/// Number of blocking readers per cluster.
 const READERS: u64 = 10;
 const STRANGERS: u64 = 3;
 
 type Worker = Box<dyn Work>;
 
-/// Workers at work.
+/// The running worker threads.
 pub(super) struct Crew {
     stop: Stop,
     threads: Vec<JoinHandle<Worker>>,
-    /// The ledgers of the keys, one for each side.
+    /// KV workloads, one per cluster, retained for their ledgers.
     pub(super) keys: Vec<Keys>,
 }
 
 impl Crew {
-    /// Sets everybody to work.
+    /// Spawns all workers.
     pub(super) fn start(sides: &[Side; 2], seed: u64, tally: &Arc<Tally>) -> Self {
         let mut random = Random::seeded(seed);
         let mut workers: Vec<Worker> = vec![Box::new(Peerings::new(sides, random.bits()))];
@@ -46,8 +46,8 @@ impl Crew {
                 workers.push(Box::new(Stranger::new(side, random.bits())));
             }
         }
-        // The workers have a stop of their own, because the run goes on after them and looks at
-        // what they left.
+        // The workers get their own stop signal because the run continues after them to inspect the
+        // result.
         let stop = Stop::default();
         let start = |worker: Worker| {
             let (stop, tally) = (stop.clone(), Arc::clone(tally));
@@ -57,11 +57,11 @@ impl Crew {
         Self { stop, threads, keys }
     }
 
-    /// Ends the churn. Everything that the workers left is still in place.
+    /// Stops and joins the workers without cleaning up their data.
     pub(super) fn finish(self) -> Result<Vec<Worker>, String> {
         self.stop.set();
         let join = |thread: JoinHandle<Worker>| {
-            thread.join().map_err(|_| "a worker of the soak panicked".to_owned())
+            thread.join().map_err(|_| "a soak worker panicked".to_owned())
         };
         self.threads.into_iter().map(join).collect()
     }

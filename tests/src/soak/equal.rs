@@ -1,4 +1,4 @@
-//! Whether each side has imported exactly what the other one exports.
+//! Checks that each cluster has imported exactly what the other exports.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -8,8 +8,8 @@ use crate::agent::Agent;
 use crate::mirror;
 use crate::poll::{self, PATIENCE};
 
-/// Waits until both sides are equal, and until each says so itself. An error names the first
-/// difference.
+/// Waits until imports match exports on both sides and both report being synced. The error shows
+/// the first difference.
 pub(super) fn see_equal(clusters: [(&Agent, &Side); 2]) -> Result<Duration, String> {
     let started = Instant::now();
     let [left, right] = clusters;
@@ -35,7 +35,8 @@ fn compare(exporter: (&Agent, &Side), importer: (&Agent, &Side)) -> Result<(), S
     Ok(())
 }
 
-/// Names of what is exported to the peer that stays, whether or not there are instances.
+/// Returns the names of the services exported to the permanent peer, including those without
+/// instances.
 fn exported(side: &Side) -> Result<BTreeSet<String>, String> {
     let rows = side.ask("GET", "/v1/exported-services", "")?;
     let rows = rows.as_array().map(Vec::as_slice).unwrap_or_default();
@@ -46,7 +47,7 @@ fn exported(side: &Side) -> Result<BTreeSet<String>, String> {
     Ok(to_peer.filter_map(|row| Some(row["Service"].as_str()?.to_owned())).collect())
 }
 
-/// `consul peering read -wait=synced`
+/// Runs `consul peering read -wait=synced`.
 fn synced(agent: &Agent, side: &Side) -> Result<(), String> {
     let timeout = format!("-timeout={}s", PATIENCE.as_secs());
     let output = agent.cli(&["peering", "read", "-name", side.peer, "-wait=synced", &timeout])?;

@@ -1,4 +1,4 @@
-//! One line of the report's table.
+//! One row of the report table.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,18 +6,17 @@ use std::time::Duration;
 use super::sample::Sample;
 use super::tally::Counts;
 
-/// What was seen and done in one minute, or in what was left of the run.
+/// Measurements for one minute of churn, or for the final partial minute.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Minute {
-    /// Time since the beginning of the churn.
+    /// Time since the churn started.
     pub end: Duration,
-    /// What each server used.
+    /// Resource usage of each server.
     pub sides: [Sample; 2],
-    /// What the load counted since the last line.
+    /// Operations since the previous row.
     pub counts: Counts,
 }
 
-/// The table's head.
 pub(super) const HEAD: &str = concat!(
     "         left                                      right                                     both\n",
     "   time    RSS  anon  fds tasks thr   log  data    RSS  anon  fds tasks thr   log  data",
@@ -43,7 +42,7 @@ impl fmt::Display for Minute {
     }
 }
 
-/// Bytes as MiB.
+/// Converts bytes to MiB.
 pub(super) fn mib(bytes: u64) -> f64 {
     bytes as f64 / f64::from(1 << 20)
 }
@@ -53,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_has_all_the_numbers() {
+    fn row_shows_all_measurements() {
         let side = Sample {
             resident: 3 << 20,
             files: 7,

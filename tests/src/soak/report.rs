@@ -1,4 +1,4 @@
-//! What a run came to: the table, and a verdict that each thing that must not happen can change.
+//! Results of a soak run: the per-minute table and the pass/fail criteria.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,58 +6,57 @@ use std::time::Duration;
 
 use super::minute::{HEAD, Minute, mib};
 
-/// After so much churn the memory is taken that the end is compared with.
+/// Churn time after which the baseline memory usage is taken.
 const STEADY: Duration = Duration::from_secs(5 * 60);
-/// The shortest run that is judged by its memory.
+/// Minimum run length for enforcing the memory growth limit.
 const JUDGED: Duration = Duration::from_secs(10 * 60);
-/// The largest ratio of the memory in the end to that at [`STEADY`].
+/// Maximum ratio of final memory usage to that at [`STEADY`].
 const GROWTH: f64 = 1.1;
 
 const SIDES: [&str; 2] = ["left", "right"];
 
-/// What a server holds when nobody asks it anything.
+/// Resource usage of an idle server.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Rest {
     /// Open file descriptors.
     pub files: u64,
-    /// Tasks of the runtime.
+    /// Live runtime tasks.
     pub tasks: u64,
 }
 
-/// What was found after the churn.
+/// Results of the checks after the churn.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct After {
-    /// What each server still held when everything that the churn made was removed.
+    /// Usage of each server after all churn data was removed.
     pub rest: [Rest; 2],
-    /// The open files of each server that has more open than before.
+    /// Summary of the open files of each server that leaked descriptors.
     pub open: Vec<String>,
-    /// What differs between what one side exports and the other imported.
+    /// Differences between one side's exports and the other's imports.
     pub unequal: Vec<String>,
-    /// Acknowledged keys that are not there, and keys that are there although they were deleted.
+    /// Acknowledged KV writes and deletions that were lost.
     pub lost: Vec<String>,
 }
 
-/// Counts of one run.
+/// Results of one soak run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
-    /// What the run was drawn from.
     pub seed: u64,
-    /// A line for each minute of the churn.
+    /// One row per minute of churn.
     pub minutes: Vec<Minute>,
-    /// What each server held before the churn.
+    /// Idle usage of each server before the churn.
     pub before: [Rest; 2],
-    /// Nothing when the run was interrupted.
+    /// `None` if the run was interrupted.
     pub after: Option<After>,
-    /// Answers that should not have come, and how often each came.
+    /// Occurrence counts of unexpected responses, by message.
     pub errors: BTreeMap<String, u64>,
-    /// Panics of the servers.
+    /// Panic messages from the server logs.
     pub panics: Vec<String>,
 }
 
-/// One line of the verdict.
+/// Outcome of one pass/fail criterion.
 struct Line {
     text: String,
-    /// Whether it holds; `None` for a line that is reported and not judged.
+    /// `None` for an informational finding.
     holds: Option<bool>,
 }
 
@@ -68,8 +67,7 @@ impl Line {
 }
 
 impl Report {
-    /// Whether nothing grew, stayed behind, differed or was lost. The error names what did, one a
-    /// line.
+    /// Checks all criteria. The error lists the failed ones, one per line.
     pub fn verdict(&self) -> Result<(), String> {
         let lines = self.lines();
         let failed: Vec<&str> = lines
@@ -87,7 +85,7 @@ impl Report {
         let mut lines: Vec<Line> = (0..2).map(|side| self.growth(side)).collect();
         let inactive: u64 =
             self.minutes.iter().flat_map(|minute| &minute.sides).map(|side| side.inactive).sum();
-        let text = format!("looks that found the peering that stays not ACTIVE: {inactive}");
+        let text = format!("samples with the permanent peering not ACTIVE: {inactive}");
         lines.push(Line::new(text, inactive == 0));
         lines.push(Line::new(format!("panics: {}", list(&self.panics)), self.panics.is_empty()));
         let Some(after) = &self.after else {
@@ -110,8 +108,8 @@ impl Report {
         lines
     }
 
-    /// The memory of a side in the end, compared with what it was after five minutes, or in the
-    /// middle of a run that is shorter than ten.
+    /// Compares a server's final memory usage with that after five minutes, or at the midpoint of a
+    /// run shorter than ten.
     fn growth(&self, side: usize) -> Line {
         let name = SIDES[side];
         let Some(last) = self.minutes.last() else {
@@ -135,7 +133,7 @@ fn clock(at: Duration) -> String {
     format!("{}:{:02}", at.as_secs() / 60, at.as_secs() % 60)
 }
 
-/// How many there are, and the first of them.
+/// Formats the number of items followed by the first ten.
 fn list(things: &[String]) -> String {
     let shown: String = things.iter().take(10).map(|thing| format!("\n  {thing}")).collect();
     format!("{}{shown}", things.len())
@@ -188,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_left_over_or_lost_fails_the_run() {
+    fn any_leak_or_loss_fails_the_run() {
         assert_eq!(sound(60).verdict(), Ok(()));
         type Harm = fn(&mut Report);
         let bad: [(&str, Harm); 8] = [
@@ -213,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn fewer_than_before_is_well_and_so_is_what_grew_before_the_fifth_minute() {
+    fn allows_lower_usage_and_growth_during_warm_up() {
         let mut report = sound(60);
         after(&mut report).rest[0] = Rest { files: 19, tasks: 29 };
         report.minutes[3].sides[0].resident = 10 << 20;
@@ -222,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_of_a_short_run_is_told_and_not_judged() {
+    fn memory_growth_is_only_reported_for_short_runs() {
         for (minutes, judged) in [(9, false), (10, true)] {
             let mut report = sound(minutes);
             report.minutes.last_mut().unwrap().sides[0].resident *= 2;

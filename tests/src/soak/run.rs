@@ -1,4 +1,4 @@
-//! The run: two servers at rest, the churn, both at rest again.
+//! Drives a soak run: measures the idle servers, runs the churn, then measures them idle again.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -18,19 +18,18 @@ use crate::agent::Agent;
 use crate::log;
 use crate::scratch::Scratch;
 
-/// Pause between two samples.
 const PACE: Duration = Duration::from_secs(2);
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Both servers, peered.
+/// The two peered servers.
 struct Pair {
     agents: [Agent; 2],
     sides: [Side; 2],
     scratch: Scratch,
 }
 
-/// Runs. The table is written to `out` as it grows. An error means that the run did not come to its
-/// end; what it came to is in the report.
+/// Runs the soak, streaming table rows to `out`. An error means the run could not complete; pass or
+/// fail is in the report.
 pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
     let pair = Pair::start(settings)?;
     let mut report = Report { seed: settings.seed, ..Report::default() };
@@ -45,13 +44,17 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
     let workers = crew.finish()?;
     let before = watched?;
     if let Some(last) = report.minutes.last_mut() {
-        // Counted after the workers have ended, with what they finished after the time was over: on
-        // a slow machine that may be all.
+        // Recount after the workers stop to include operations that finished late. On a slow
+        // machine that may be all of them.
         last.counts = tally.counts().since(before);
     }
     report.errors = tally.errors();
     if !settings.stop.is_set() {
-        say(out, "the churn has ended; comparing, removing what it made, and waiting for rest")?;
+        say(
+            out,
+            "churn finished; comparing clusters, cleaning up and waiting for the servers to go \
+             idle",
+        )?;
         let mut after = After::default();
         after.unequal.extend(see_equal(pair.both()).err());
         for keys in &keys {
@@ -63,7 +66,7 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
     }
     report.panics = pair.panics();
     if report.verdict().is_err() && !settings.stop.is_set() {
-        pair.scratch.leave_folder().map_err(|e| format!("cannot leave the folder: {e}"))?;
+        pair.scratch.leave_folder().map_err(|e| format!("cannot preserve the directory: {e}"))?;
         say(out, &format!("data and logs are in {}", pair.scratch.folder().display()))?;
     }
     Ok(report)
@@ -71,7 +74,8 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
 
 impl Pair {
     fn start(settings: &Settings) -> Result<Self, String> {
-        let scratch = Scratch::new("soak").map_err(|e| format!("cannot make a folder: {e}"))?;
+        let scratch = Scratch::new("soak")
+            .map_err(|e| format!("cannot create a temporary directory: {e}"))?;
         let [left, right] = side::start(&scratch, settings)?;
         let (agents, sides) = ([left.0, right.0], [left.1, right.1]);
         sides.iter().try_for_each(Side::write_base)?;
@@ -87,8 +91,8 @@ impl Pair {
         self.scratch.path(&format!("{}-data", self.sides[side].node))
     }
 
-    /// Takes samples until the time is over or the run is stopped; gives the counts at the
-    /// beginning of the last line.
+    /// Samples until the time is up or the run is stopped. Returns the counts as of the start of
+    /// the last row.
     fn watch(
         &self,
         settings: &Settings,
@@ -126,10 +130,10 @@ impl Pair {
         }
     }
 
-    /// Removes what the churn made; after that both sides have to be equal again.
+    /// Removes the churn's data and checks that both sides converge again.
     fn clear(&self, workers: Vec<Box<dyn Work>>, after: &mut After) -> Result<(), String> {
         for mut worker in workers {
-            worker.clear().map_err(|why| format!("{} cannot be cleared: {why}", worker.name()))?;
+            worker.clear().map_err(|why| format!("cannot clean up {}: {why}", worker.name()))?;
         }
         after.unequal.extend(see_equal(self.both()).err());
         Ok(())
@@ -140,7 +144,7 @@ impl Pair {
             let id = self.agents[side].process.id();
             after.rest[side] = back_to(before, &self.sides[side], id)?;
             if after.rest[side].files > before.files {
-                after.open.push(format!("{}: open are {}", self.sides[side].node, kinds(id)));
+                after.open.push(format!("{}: open files: {}", self.sides[side].node, kinds(id)));
             }
         }
         Ok(())

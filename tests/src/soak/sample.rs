@@ -1,4 +1,4 @@
-//! What a server uses at one moment, as `/proc`, its data directory and its own metrics tell it.
+//! Samples a server's resource usage from `/proc`, its data directory and its metrics.
 
 use std::io;
 use std::path::Path;
@@ -7,35 +7,33 @@ use super::side::Side;
 use crate::http;
 use crate::scratch::bytes_below;
 
-/// One server at one moment.
+/// Resource usage of one server at one point in time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Sample {
-    /// Resident memory, bytes.
+    /// Resident memory, in bytes.
     pub resident: u64,
-    /// The part of it that no file stands behind, bytes.
+    /// Anonymous resident memory, in bytes.
     pub anonymous: u64,
     /// Open file descriptors.
     pub files: u64,
-    /// Threads.
     pub threads: u64,
-    /// Tasks of the runtime that have not ended.
+    /// Live runtime tasks.
     pub tasks: u64,
-    /// The log of Raft, bytes.
+    /// Size of the Raft log, in bytes.
     pub log: u64,
-    /// The data directory, bytes.
+    /// Size of the data directory, in bytes.
     pub data: u64,
-    /// Milliseconds since the peer that stays last proved that everything had arrived here.
+    /// Age of the permanent peering's latest freshness proof, in milliseconds.
     pub age: u64,
-    /// How often the peering that stays was not `ACTIVE`.
+    /// Number of samples in which the permanent peering was not `ACTIVE`.
     pub inactive: u64,
 }
 
 impl Sample {
-    /// Now.
     pub(super) fn take(side: &Side, pid: u32, data: &Path) -> Result<Self, String> {
         let path = format!("/proc/{pid}/status");
         let status = std::fs::read_to_string(&path).map_err(|e| format!("{path}: {e}"))?;
-        let of = |name| field(&status, name).ok_or_else(|| format!("{path} names no {name}"));
+        let of = |name| field(&status, name).ok_or_else(|| format!("{path} has no field {name}"));
         let failed = |e: io::Error| format!("{}: {e}", data.display());
         let path = format!("/v1/peering/{}", side.peer);
         let peering = http::request(side.http, "GET", &path, "")?;
@@ -48,13 +46,13 @@ impl Sample {
             tasks: tasks(side)?,
             log: log_bytes(&data.join("raft")).map_err(failed)?,
             data: bytes_below(data).map_err(failed)?,
-            age: age.ok_or("the peering that stays has no proof of freshness")?,
+            age: age.ok_or("the permanent peering has no freshness proof")?,
             inactive: (peering.json()["State"] != "ACTIVE").into(),
         })
     }
 
-    /// Many in one: the median of the memory, the largest of what is counted, the last of what is
-    /// on disk.
+    /// Aggregates samples: the median for memory, the maximum for counts and the latest value for
+    /// disk usage.
     pub(super) fn of_many(samples: &[Self]) -> Self {
         let last = samples.last().copied().unwrap_or_default();
         let most = |of: fn(&Self) -> u64| samples.iter().map(of).max().unwrap_or_default();
@@ -71,13 +69,13 @@ impl Sample {
     }
 }
 
-/// The size of the files of the log: `raft.db`, and the ones before it.
+/// Returns the total size of `raft.db` and the older log segments.
 fn log_bytes(raft: &Path) -> io::Result<u64> {
     let mut bytes = 0;
     for file in std::fs::read_dir(raft)? {
         let file = file?;
         if file.file_name().to_string_lossy().starts_with("raft.db") {
-            // The oldest may go at any moment.
+            // The oldest segment may be deleted concurrently.
             bytes += file.metadata().map_or(0, |file| file.len());
         }
     }
@@ -90,14 +88,14 @@ fn median(values: impl Iterator<Item = u64>) -> u64 {
     values.get(values.len() / 2).copied().unwrap_or_default()
 }
 
-/// Open file descriptors of a process.
+/// Counts the open file descriptors of a process.
 pub(super) fn files(pid: u32) -> Result<u64, String> {
     let path = format!("/proc/{pid}/fd");
     let files = std::fs::read_dir(&path).map_err(|e| format!("{path}: {e}"))?;
     Ok(files.count() as u64)
 }
 
-/// Tasks that the server's runtime has not ended, the one that answers this question included.
+/// Returns the server's live task count, including the task that serves this request.
 pub(super) fn tasks(side: &Side) -> Result<u64, String> {
     let metrics = side.ask("GET", "/v1/agent/metrics", "")?;
     let gauges = metrics["Gauges"].as_array().map(Vec::as_slice).unwrap_or_default();
@@ -106,10 +104,10 @@ pub(super) fn tasks(side: &Side) -> Result<u64, String> {
     });
     gauge
         .and_then(|gauge| gauge["Value"].as_u64())
-        .ok_or_else(|| "the metrics do not count tasks".to_owned())
+        .ok_or_else(|| "the task count is missing from the metrics".to_owned())
 }
 
-/// A field of `/proc/PID/status`: a number, for memory in KiB.
+/// Parses a numeric field of `/proc/PID/status`. Memory fields are in KiB.
 fn field(status: &str, name: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_whitespace().next()?.parse().ok()
@@ -120,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_minute_is_the_median_of_the_memory_and_the_most_of_what_is_counted() {
+    fn aggregates_median_memory_and_maximum_counts() {
         let sample = |resident, files, log| Sample { resident, files, log, ..Sample::default() };
         let many = [sample(5, 9, 1), sample(90, 3, 2), sample(7, 4, 3)];
         assert_eq!(Sample::of_many(&many), sample(7, 9, 3));
@@ -128,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_of_a_process_are_read() {
+    fn parses_proc_status_fields() {
         let status = "VmRSS:\t  12 kB\nRssAnon:\t 8 kB\nThreads:\t7\n";
         assert_eq!((field(status, "VmRSS:"), field(status, "Threads:")), (Some(12), Some(7)));
         assert_eq!(field(status, "Vm:"), None);

@@ -1,4 +1,4 @@
-//! Coming to rest: what a server holds when nobody asks it anything.
+//! Measures a server's resource usage once it is idle.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use super::sample::{files, tasks};
 use super::side::Side;
 use crate::poll::{self, PATIENCE};
 
-/// How many looks in a row have to see the same numbers.
+/// Number of consecutive identical samples after which a server counts as idle.
 const LOOKS: u32 = 20;
 
-/// Waits until the numbers stay the same.
+/// Waits until the descriptor and task counts are stable.
 pub(super) fn at_rest(side: &Side, pid: u32) -> Result<Rest, String> {
     let mut last = look(side, pid)?;
     let mut same = 0;
@@ -18,12 +18,11 @@ pub(super) fn at_rest(side: &Side, pid: u32) -> Result<Rest, String> {
         let now = look(side, pid)?;
         same = if now == last { same + 1 } else { 0 };
         last = now;
-        if same >= LOOKS { Ok(now) } else { Err(format!("{} does not come to rest", side.node)) }
+        if same >= LOOKS { Ok(now) } else { Err(format!("{} did not become idle", side.node)) }
     })
 }
 
-/// Waits until nothing is left over compared with `before`. What is left when the time is over is
-/// in the answer.
+/// Waits until usage is no higher than `before`. On timeout, returns the last usage observed.
 pub(super) fn back_to(before: Rest, side: &Side, pid: u32) -> Result<Rest, String> {
     let outcome = poll::until(PATIENCE, || {
         let now = look(side, pid).map_err(Err)?;
@@ -32,7 +31,7 @@ pub(super) fn back_to(before: Rest, side: &Side, pid: u32) -> Result<Rest, Strin
     outcome.or_else(|left| left)
 }
 
-/// What the file descriptors of a process are, by kind; for a message.
+/// Summarizes a process's open file descriptors by kind.
 pub(super) fn kinds(pid: u32) -> String {
     let mut kinds: BTreeMap<String, u64> = BTreeMap::new();
     let entries = std::fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();

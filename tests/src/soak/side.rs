@@ -1,5 +1,5 @@
-//! One of the two clusters: a server with DNS, what it calls the other one, and the data that stay
-//! from the first to the last moment.
+//! One of the soak's two clusters: a server with DNS, its peering names and its permanent base
+//! data.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,41 +12,38 @@ use crate::poll::{self, PATIENCE};
 use crate::scratch::Scratch;
 use crate::{http, ports};
 
-/// How many services stay all the time, and how many instances each has.
+/// Number of permanent services, and of instances per service.
 pub(super) const BASE: (u64, u64) = (20, 3);
 
-/// What to run.
+/// Parameters of a soak run.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// The binary.
     pub binary: PathBuf,
-    /// How long the churn goes on.
+    /// Duration of the churn.
     pub span: Duration,
-    /// What the work is drawn from. The same seed draws the same work, but how the workers' steps
-    /// interleave is up to the machine.
+    /// Seed for the workloads. It fixes each worker's operations but not their interleaving.
     pub seed: u64,
     /// Ends the run early.
     pub stop: Stop,
 }
 
-/// How a worker reaches one cluster.
+/// Ports and peering names through which workers access one cluster.
 #[derive(Debug, Clone)]
 pub(super) struct Side {
-    /// The node's name.
     pub(super) node: &'static str,
-    /// What this cluster calls the other one.
+    /// Local name of the permanent peering.
     pub(super) peer: &'static str,
-    /// What it calls the other one in the peering that comes and goes.
+    /// Local name of the peering that is repeatedly created and deleted.
     pub(super) second: &'static str,
     pub(super) http: u16,
     pub(super) dns: u16,
     pub(super) grpc_tls: u16,
 }
 
-/// Names of both sides: the node, the peer, the second peer.
+/// Node name, peer name and second peer name of each side.
 const NAMES: [[&str; 3]; 2] = [["left", "right", "right-again"], ["right", "left", "left-again"]];
 
-/// Starts both servers and waits until they lead and have a certificate authority.
+/// Starts both servers and waits for leadership and CA initialization.
 pub(super) fn start(scratch: &Scratch, settings: &Settings) -> Result<[(Agent, Side); 2], String> {
     let mut started = Vec::new();
     for [node, peer, second] in NAMES {
@@ -59,11 +56,11 @@ pub(super) fn start(scratch: &Scratch, settings: &Settings) -> Result<[(Agent, S
         })?;
         started.push((agent, Side { node, peer, second, http, dns, grpc_tls }));
     }
-    <[(Agent, Side); 2]>::try_from(started).map_err(|_| "two clusters".to_owned())
+    <[(Agent, Side); 2]>::try_from(started).map_err(|_| "expected two clusters".to_owned())
 }
 
 impl Side {
-    /// A request that has to succeed with 200; the body as JSON.
+    /// Sends a request and returns its JSON body. Any status other than 200 is an error.
     pub(super) fn ask(&self, method: &str, path: &str, body: &str) -> Result<Value, String> {
         let answer = http::request(self.http, method, path, body)?;
         match answer.status {
@@ -72,12 +69,12 @@ impl Side {
         }
     }
 
-    /// Writes JSON; it has to be acknowledged with 200.
+    /// Sends a JSON `PUT` that must return 200.
     pub(super) fn put(&self, path: &str, body: &Value) -> Result<(), String> {
         self.ask("PUT", path, &body.to_string()).map(drop)
     }
 
-    /// The data that stay.
+    /// Registers and exports the permanent services.
     pub(super) fn write_base(&self) -> Result<(), String> {
         let (services, instances) = BASE;
         for number in 0..services * instances {
@@ -94,7 +91,8 @@ impl Side {
         self.export(&[("*".to_owned(), false)])
     }
 
-    /// Exports exactly these services, to the peer that stays and, where told, to the second one.
+    /// Exports exactly these services to the permanent peer, and those flagged `true` to the second
+    /// peer as well.
     pub(super) fn export(&self, services: &[(String, bool)]) -> Result<(), String> {
         let services: Vec<Value> = services
             .iter()
@@ -108,17 +106,17 @@ impl Side {
         self.put("/v1/config", &entry)
     }
 
-    /// A token for the other cluster under this name.
+    /// Generates a peering token for `peer`.
     pub(super) fn token(&self, peer: &str) -> Result<String, String> {
         let answer =
             self.ask("POST", "/v1/peering/token", &json!({ "PeerName": peer }).to_string())?;
         answer["PeeringToken"]
             .as_str()
             .map(str::to_owned)
-            .ok_or_else(|| "the answer to a request for a token holds none".to_owned())
+            .ok_or_else(|| "the token response contains no PeeringToken".to_owned())
     }
 
-    /// Uses a token of the other cluster.
+    /// Establishes a peering with a token from the other cluster.
     pub(super) fn establish(&self, peer: &str, token: &str) -> Result<(), String> {
         let body = json!({ "PeerName": peer, "PeeringToken": token });
         self.ask("POST", "/v1/peering/establish", &body.to_string()).map(drop)
@@ -142,16 +140,16 @@ impl Side {
             let answer = http::request(self.http, "GET", &format!("/v1/peering/{peer}"), "")?;
             match answer.status {
                 404 => Ok(()),
-                _ => Err(format!("peering {peer} is not gone: {}", answer.json()["State"])),
+                _ => Err(format!("peering {peer} still exists: {}", answer.json()["State"])),
             }
         })
     }
 }
 
-/// Makes the two peers: the first generates the token, the second dials.
+/// Peers the two clusters: the first generates the token and the second dials.
 pub(super) fn connect(sides: &[Side; 2]) -> Result<(), String> {
     let [generator, dialer] = sides;
-    // The peering service may not be ready for its first caller; each attempt takes a fresh token.
+    // The peering service may not be ready yet, so retry with a new token each time.
     poll::until(PATIENCE, || dialer.establish(dialer.peer, &generator.token(generator.peer)?))?;
     sides.iter().try_for_each(|side| side.see_active(side.peer))
 }

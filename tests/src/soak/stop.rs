@@ -1,14 +1,13 @@
-//! The end of a run, told to all threads at once; and the pace of the load, which ends when the run
-//! does.
+//! A stop signal shared by all threads of a run, with an interruptible sleep.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Pause between two looks at the flag that a signal sets, because a signal wakes nobody here.
+/// Polling interval for the flag, since a signal handler cannot notify the condition variable.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// A cheap handle; whoever has one may end the run.
+/// Cloneable handle through which any thread can stop the run.
 #[derive(Debug, Clone, Default)]
 pub struct Stop {
     told: Arc<(Mutex<bool>, Condvar)>,
@@ -16,24 +15,24 @@ pub struct Stop {
 }
 
 impl Stop {
-    /// Ends the run too when the flag is set, as the handlers of signals do.
+    /// Creates a signal that also fires when `flag` is set, such as by an OS signal handler.
     pub fn at(flag: Arc<AtomicBool>) -> Self {
         Self { flag, ..Self::default() }
     }
 
-    /// Ends the run.
+    /// Stops the run.
     pub fn set(&self) {
         let (told, news) = &*self.told;
         *told.lock().unwrap_or_else(PoisonError::into_inner) = true;
         news.notify_all();
     }
 
-    /// Whether the run has ended.
+    /// Returns `true` if the run was stopped.
     pub fn is_set(&self) -> bool {
         *self.told.0.lock().unwrap_or_else(PoisonError::into_inner) || self.is_flagged()
     }
 
-    /// Lets `span` pass, or what is left of the run; true while it goes on.
+    /// Sleeps for the given duration. Returns `false` as soon as the run is stopped.
     pub(super) fn pause(&self, span: Duration) -> bool {
         let deadline = Instant::now() + span;
         let (told, news) = &*self.told;
@@ -61,7 +60,7 @@ mod tests {
     const LONG: Duration = Duration::from_secs(3600);
 
     #[test]
-    fn a_pause_ends_with_the_run() {
+    fn stop_interrupts_pause() {
         let stop = Stop::default();
         assert!(stop.pause(Duration::from_millis(1)) && !stop.is_set());
         let other = stop.clone();
@@ -71,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signal_ends_the_run() {
+    fn signal_flag_stops_the_run() {
         let flag = Arc::new(AtomicBool::new(false));
         let stop = Stop::at(Arc::clone(&flag));
         let other = stop.clone();

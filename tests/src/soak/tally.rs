@@ -1,26 +1,25 @@
-//! What the load counted: writes, reads, and answers that should not have come.
+//! Counters for the workloads' operations and errors.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// How many different errors are kept; further ones are only counted.
+/// Maximum number of distinct error messages retained. Others only add to the total.
 const KEPT: usize = 20;
 
-/// What is counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Count {
     /// Acknowledged writes.
     Write,
-    /// Answered reads.
+    /// Completed reads.
     Read,
-    /// Connections that were cut or left half open.
+    /// Connections aborted or left half-open.
     Cut,
-    /// Peerings that were made and deleted again.
+    /// Peerings created and deleted.
     Peering,
 }
 
-/// Shared by all threads.
+/// Counters shared by all workers.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     counts: [AtomicU64; 4],
@@ -28,23 +27,23 @@ pub(super) struct Tally {
     kept: Mutex<BTreeMap<String, u64>>,
 }
 
-/// The numbers of one moment.
+/// A snapshot of the counters.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Acknowledged writes.
     pub writes: u64,
-    /// Answered reads.
+    /// Completed reads.
     pub reads: u64,
-    /// Connections that were cut or left half open.
+    /// Connections aborted or left half-open.
     pub cuts: u64,
-    /// Peerings that were made and deleted again.
+    /// Peerings created and deleted.
     pub peerings: u64,
-    /// Answers that should not have come, or did not come at all.
+    /// Unexpected or missing responses.
     pub errors: u64,
 }
 
 impl Counts {
-    /// What came after `earlier`.
+    /// Returns the increase since `earlier`.
     pub(super) fn since(self, earlier: Self) -> Self {
         Self {
             writes: self.writes - earlier.writes,
@@ -61,10 +60,10 @@ impl Tally {
         self.counts[what as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts an error of a worker.
+    /// Records a worker's error.
     pub(super) fn error(&self, worker: &str, why: &str) {
         self.errors.fetch_add(1, Ordering::Relaxed);
-        // Names that are drawn differ by their numbers, errors by their words.
+        // Mask digits so that errors differing only in generated names are grouped.
         let words = why.split(|c: char| c.is_ascii_digit()).collect::<Vec<_>>().join("#");
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         let text = format!("{worker}: {}", words.replace("##", "#"));
@@ -73,7 +72,7 @@ impl Tally {
         }
     }
 
-    /// The numbers so far.
+    /// Returns a snapshot of the counters.
     pub(super) fn counts(&self) -> Counts {
         let of = |what: Count| self.counts[what as usize].load(Ordering::Relaxed);
         Counts {
@@ -85,7 +84,7 @@ impl Tally {
         }
     }
 
-    /// The errors, each with how often it came.
+    /// Returns each distinct error with its occurrence count.
     pub(super) fn errors(&self) -> BTreeMap<String, u64> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -96,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_that_differ_in_numbers_are_one() {
+    fn groups_errors_that_differ_only_in_numbers() {
         let tally = Tally::default();
         tally.add(Count::Peering);
         for number in 0..12 {

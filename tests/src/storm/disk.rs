@@ -1,19 +1,19 @@
-//! What a killed agent left on disk.
+//! Inspects the data directory of a killed agent.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// The snapshots of a data directory.
+/// The Raft snapshots in a data directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Snapshots {
-    /// Names of whole ones.
+    /// File names of the complete snapshots.
     pub(super) whole: BTreeSet<String>,
-    /// Whether one was being written.
+    /// `true` if a snapshot was still being written.
     pub(super) unfinished: bool,
 }
 
 impl Snapshots {
-    /// Those below `data`; none when there is no such directory.
+    /// Lists the snapshots under `data`. A missing directory has none.
     pub(super) fn of(data: &Path) -> Self {
         let mut snapshots = Self::default();
         let files = std::fs::read_dir(data.join("raft")).into_iter().flatten().flatten();
@@ -37,7 +37,7 @@ mod tests {
     use crate::scratch::Scratch;
 
     #[test]
-    fn whole_and_unfinished_snapshots_are_seen() {
+    fn lists_complete_and_unfinished_snapshots() {
         let scratch = Scratch::new("storm-disk").unwrap();
         assert_eq!(Snapshots::of(scratch.folder()), Snapshots::default());
         std::fs::create_dir(scratch.path("raft")).unwrap();

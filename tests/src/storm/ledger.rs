@@ -1,34 +1,32 @@
-//! What a writer knows about its own names: what was acknowledged last, and what was sent since
-//! without an answer.
+//! Tracks, for each name a writer owns, the last acknowledged write and any unacknowledged writes
+//! since.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use super::view::View;
 
-/// Where a name lives. A writer's names are its own, so nobody else changes them.
+/// Kind of object that a name identifies. Each name is modified by only one writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Table {
-    /// The key-value store; the name is the key.
+    /// KV entries, by key.
     Keys,
-    /// Services of the agent under test; the name is the service's id.
+    /// Services of the agent under test, by service ID.
     Services,
-    /// Nodes that only the catalog knows, each with one service; the name is the node's.
+    /// Catalog-only nodes with one service each, by node name.
     Nodes,
-    /// Instances of many services, on nodes that only the catalog knows; the name is the instance's
-    /// id.
+    /// Instances of many services on catalog-only nodes, by instance ID.
     Shared,
 }
 
-/// What a name holds.
+/// The value stored under a name.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Content {
-    /// Nothing.
     #[default]
     Absent,
-    /// What the writer's write of this number put there.
+    /// The value of the write with this sequence number.
     Write(u64),
-    /// Something that no writer ever wrote.
+    /// A value that no writer produced.
     Damaged,
 }
 
@@ -45,7 +43,7 @@ impl fmt::Display for Content {
 #[derive(Debug, Clone, Default)]
 struct Record {
     acknowledged: Content,
-    /// Sent since then, without an answer: each may have been carried out or not.
+    /// Later writes that got no response and may or may not have been applied.
     open: Vec<Content>,
 }
 
@@ -55,23 +53,23 @@ impl Record {
     }
 }
 
-/// The names of one writer.
+/// Write history of one writer's names.
 #[derive(Debug, Clone, Default)]
 pub struct Ledger(BTreeMap<(Table, String), Record>);
 
 impl Ledger {
-    /// A write is about to be sent. Until its answer comes, nobody knows whether it is carried out.
+    /// Records a write that is about to be sent. Its outcome is unknown until acknowledged.
     pub fn send(&mut self, table: Table, name: &str, content: Content) {
         self.0.entry((table, name.to_owned())).or_default().open.push(content);
     }
 
-    /// A write was acknowledged. It came after all that were sent before.
+    /// Records an acknowledged write, which supersedes all earlier ones.
     pub fn acknowledge(&mut self, table: Table, name: &str, content: Content) {
         let record = Record { acknowledged: content, open: Vec::new() };
         self.0.insert((table, name.to_owned()), record);
     }
 
-    /// Whether the name certainly holds something.
+    /// Returns `true` if the name is known to hold a value.
     pub(super) fn is_present(&self, table: Table, name: &str) -> bool {
         let record = self.0.get(&(table, name.to_owned()));
         record.is_some_and(|record| {
@@ -79,15 +77,15 @@ impl Ledger {
         })
     }
 
-    /// A name of the table about which a write was sent whose answer never came.
+    /// Returns a name in `table` that has an unacknowledged write.
     pub(super) fn uncertain(&self, table: Table) -> Option<&str> {
         let mut records = self.0.iter().filter(|((of, _), _)| *of == table);
         records.find(|(_, record)| !record.open.is_empty()).map(|((_, name), _)| name.as_str())
     }
 
-    /// Takes what an answer held for certain: a write without an answer is either in the log or
-    /// never will be. Not for services, which the agent and the catalog hold each for itself and
-    /// level out later.
+    /// Accepts `view` as definitive, since an unacknowledged write is either in the log by now or
+    /// never will be. Not valid for services, which anti-entropy reconciles between agent and
+    /// catalog later.
     pub(super) fn settle(&mut self, view: &View) {
         for ((_, name), record) in self.0.iter_mut().filter(|((table, _), _)| *table == view.table)
         {
@@ -95,7 +93,7 @@ impl Ledger {
         }
     }
 
-    /// A loss that was reported is not to be reported again.
+    /// Tolerates the observed value from now on, so that the loss is reported only once.
     pub(super) fn excuse(&mut self, loss: &Loss) {
         if let Some(record) = self.0.get_mut(&(loss.table, loss.name.clone())) {
             record.open.push(loss.found);
@@ -103,29 +101,27 @@ impl Ledger {
     }
 }
 
-/// An acknowledged write that an answer does not hold, or something in it that was never written.
+/// An acknowledged write missing from a response, or a value that was never written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Loss {
-    /// The request whose answer it was.
+    /// Path of the request that revealed the loss.
     pub source: &'static str,
-    /// Where the name lives.
     pub table: Table,
-    /// The name.
     pub name: String,
-    /// What was acknowledged last.
+    /// Last acknowledged value.
     pub acknowledged: Content,
-    /// What the answer held instead.
+    /// Value in the response.
     pub found: Content,
 }
 
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { source, name, acknowledged, found, .. } = self;
-        write!(f, "GET {source}: \"{name}\" holds {found}, acknowledged was: {acknowledged}")
+        write!(f, "GET {source}: \"{name}\" holds {found}, last acknowledged: {acknowledged}")
     }
 }
 
-/// Compares an answer with what all writers know.
+/// Checks a response against the ledgers of all writers.
 pub fn check(ledgers: &[&Ledger], view: &View) -> Vec<Loss> {
     let nothing = Record::default();
     let mut records: BTreeMap<&str, &Record> =
@@ -161,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledged_write_that_is_absent_older_or_damaged_is_lost() {
+    fn reports_absent_stale_or_damaged_acknowledged_write() {
         let mut ledger = Ledger::default();
         for number in [1, 2] {
             ledger.send(Table::Keys, "a", Write(number));
@@ -175,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_without_an_answer_may_be_there_or_not() {
+    fn unacknowledged_write_may_be_present_or_absent() {
         let mut ledger = Ledger::default();
         ledger.acknowledge(Table::Keys, "a", Write(1));
         ledger.send(Table::Keys, "a", Absent);
@@ -186,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_name_that_is_back_and_one_that_nobody_wrote_are_found() {
+    fn reports_resurrected_and_never_written_names() {
         let mut ledger = Ledger::default();
         ledger.acknowledge(Table::Keys, "a", Absent);
         assert_eq!(found(&ledger, &[]), [""; 0]);
@@ -194,25 +190,25 @@ mod tests {
     }
 
     #[test]
-    fn what_the_first_answer_held_must_stay() {
+    fn value_seen_in_first_response_must_persist() {
         let mut ledger = Ledger::default();
         ledger.send(Table::Keys, "a", Write(1));
         ledger.send(Table::Services, "s", Write(2));
         ledger.settle(&keys(&[("a", Write(1))]));
         assert_eq!(found(&ledger, &[]), ["a"]);
-        assert_eq!(ledger.uncertain(Table::Services), Some("s"), "another table is left alone");
+        assert_eq!(ledger.uncertain(Table::Services), Some("s"), "other tables are unaffected");
         assert_eq!(ledger.uncertain(Table::Keys), None);
         assert!(ledger.is_present(Table::Keys, "a"));
     }
 
     #[test]
-    fn a_loss_is_reported_once() {
+    fn reports_each_loss_once() {
         let mut ledger = Ledger::default();
         ledger.acknowledge(Table::Keys, "a", Write(1));
         let losses = check(&[&ledger], &keys(&[]));
         assert_eq!(
             losses[0].to_string(),
-            "GET /v1/kv/?recurse: \"a\" holds nothing, acknowledged was: write 1"
+            "GET /v1/kv/?recurse: \"a\" holds nothing, last acknowledged: write 1"
         );
         ledger.excuse(&losses[0]);
         assert_eq!(found(&ledger, &[]), [""; 0]);

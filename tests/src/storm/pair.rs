@@ -1,4 +1,4 @@
-//! Two running servers that are to be peers: what one asks of them through the API.
+//! API operations on the two servers of the peered crash test.
 
 use serde_json::{Value, json};
 
@@ -7,8 +7,7 @@ use crate::mirror;
 use crate::peers::exports;
 use crate::poll::{self, PATIENCE};
 
-/// What the servers are called, by themselves and by each other: the one with the many services,
-/// and the other.
+/// Node and peer names of the servers. The first is the main exporter.
 pub(super) const NAMES: [&str; 2] = ["alpha", "beta"];
 
 /// Both servers, in the order of [`NAMES`].
@@ -16,8 +15,8 @@ pub(super) const NAMES: [&str; 2] = ["alpha", "beta"];
 pub(super) struct Pair<'a>(pub(super) [&'a Agent; 2]);
 
 impl Pair<'_> {
-    /// Ends the peering on both sides, where there is one, and makes it again. The side of that
-    /// number generates the token, and ends first.
+    /// Deletes any existing peering on both sides and re-establishes it. The given side deletes
+    /// first and generates the token.
     pub(super) fn connect(&self, generator: usize) -> Result<(), String> {
         let dialer = 1 - generator;
         self.delete(generator)?;
@@ -27,8 +26,7 @@ impl Pair<'_> {
                 rows.as_array().is_none_or(Vec::is_empty)
             })?;
         }
-        // A server that has just started may not be ready to sign; each attempt takes a fresh
-        // token.
+        // A newly started server may not be ready to sign, so retry with a new token each time.
         poll::until(PATIENCE, || {
             let body = json!({ "PeerName": NAMES[dialer] }).to_string();
             let token = self.0[generator].ask("POST", "/v1/peering/token", &body)?;
@@ -49,12 +47,12 @@ impl Pair<'_> {
         self.0[side].ask("PUT", "/v1/config", &entry).map(drop)
     }
 
-    /// How many services of the other side have instances here.
+    /// Counts the services with instances that `side` has imported.
     pub(super) fn imported(&self, side: usize) -> Result<u64, String> {
         mirror::imported_names(self.0[side], NAMES[1 - side]).map(|names| names.len() as u64)
     }
 
-    /// Waits until the second side holds nothing of the first.
+    /// Waits until the second server has no imports from the first.
     pub(super) fn see_nothing_imported(&self) -> Result<(), String> {
         poll::until(PATIENCE, || match self.imported(1)? {
             0 => Ok(()),
@@ -62,21 +60,21 @@ impl Pair<'_> {
         })
     }
 
-    /// Waits until the stream of a side has brought something since its start.
+    /// Waits until `side` has received a resource on its stream since starting.
     pub(super) fn see_received(&self, side: usize) -> Result<(), String> {
         let has_come = |row: &Value| !row["StreamStatus"]["LastReceive"].is_null();
         let path = peering(side);
         self.0[side].await_json(&path, PATIENCE, "a resource of the peer", has_come).map(drop)
     }
 
-    /// Whether the peer has proved since this side's start that all it exports is here.
+    /// Returns `true` if `side` has received a proof since starting that its imports are complete.
     pub(super) fn is_proved(&self, side: usize) -> Result<bool, String> {
         let answer = self.0[side].request("GET", &peering(side), "")?;
         Ok(answer.header("X-Consul-Peer-Freshness") == Some("verified"))
     }
 
-    /// Waits until each side holds exactly what the other has. An error shows the first difference,
-    /// and how the peering stands.
+    /// Waits until each side's imports match the other's services. The error shows the first
+    /// difference and the peering status.
     pub(super) fn see_the_same(&self) -> Result<(), String> {
         poll::until(PATIENCE, || self.all_the_same()).map_err(|why| {
             let of = |side: usize| match self.0[side].request("GET", &peering(side), "") {
@@ -87,7 +85,7 @@ impl Pair<'_> {
         })
     }
 
-    /// The same without waiting.
+    /// Compares both sides once, without waiting.
     pub(super) fn all_the_same(&self) -> Result<(), String> {
         let [alpha, beta] = self.0;
         mirror::all_the_same(alpha, beta, NAMES[0])?;
@@ -95,7 +93,7 @@ impl Pair<'_> {
     }
 }
 
-/// The peering as the side calls it.
+/// Returns the API path of the peering on `side`.
 fn peering(side: usize) -> String {
     format!("/v1/peering/{}", NAMES[1 - side])
 }

@@ -1,5 +1,6 @@
-//! The rounds of two servers that are peers: start what was killed, look at its first answers, wait
-//! until both hold the same, begin a full sync, write to both, and kill one or both.
+//! Peered crash test. Each round restarts the killed servers, verifies their first responses,
+//! optionally waits for convergence, triggers a full sync, writes to both servers and kills one or
+//! both.
 
 use std::io::Write;
 use std::sync::mpsc::sync_channel;
@@ -16,19 +17,19 @@ use crate::log;
 use crate::random::Random;
 use crate::scratch::{Scratch, bytes_below};
 
-/// How many services the exporter exports, with five instances each, unless the caller says
-/// otherwise.
+/// Default number of exported services, with five instances each.
 pub const SERVICES: u64 = 200;
-/// How many writers the exporter has, and how many the importer.
+/// Number of writers on the exporter and on the importer.
 const WRITERS: [u64; 2] = [8, 2];
-/// The importer exports as well: one service for so many of the exporter's.
+/// The importer exports one service for every this many of the exporter's.
 const FEWER: u64 = 10;
-/// Rounds between two lines of progress.
+/// Number of rounds between progress lines.
 const PROGRESS: u32 = 10;
-/// Acknowledged writes after which a round no longer waits for its moment in the import, and kills.
+/// Number of acknowledged writes after which a round kills even if the import has not reached its
+/// target.
 const MISSED: u64 = 2_000;
 
-/// Two servers between two rounds. Those that were killed are not running.
+/// State of the two servers between rounds. Killed servers are not running.
 #[derive(Debug)]
 pub struct Peered {
     scratch: Scratch,
@@ -37,36 +38,36 @@ pub struct Peered {
     random: Random,
     report: Report,
     syncs: Syncs,
-    /// What each side exports.
+    /// Names of the services each side exports.
     exports: [Vec<String>; 2],
-    /// Neither side has deleted the peering.
+    /// `true` while neither side has deleted the peering.
     connected: bool,
 }
 
-/// How a full sync begins.
+/// Event that starts a round's full sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Begin {
-    /// By itself, with the first stream after the start of a side.
+    /// The first stream after a server restarts.
     Restart,
-    /// The exports are emptied, and written again when nothing is imported any more, or at once.
+    /// The exports are cleared and restored, either immediately or once the imports are gone.
     Rewrite { at_once: bool },
-    /// The peering is deleted on both sides and made again.
+    /// The peering is deleted on both sides and re-established.
     Again,
-    /// Not at all: one side deletes the peering, and what was imported is being removed.
+    /// No sync: one side deletes the peering, which starts removing its imports.
     Delete,
 }
 
-/// What one round does.
+/// Randomly chosen parameters of one round.
 #[derive(Debug, Clone, Copy)]
 struct Course {
     begin: Begin,
-    /// Both sides come to hold the same first, so that the sync begins from there.
+    /// Waits for convergence before triggering the sync.
     equal_before: bool,
-    /// Whom the kill hits: the exporter, the importer, both.
+    /// Server to kill: 0 for the exporter, 1 for the importer, 2 for both.
     victims: usize,
-    /// Kill after so many acknowledgements.
+    /// Number of acknowledged writes after which to kill.
     acknowledged: u64,
-    /// Or as soon as the importer holds so many services.
+    /// Number of imported services at which to kill earlier.
     imported: Option<u64>,
 }
 
@@ -89,8 +90,8 @@ impl Course {
     }
 }
 
-/// All rounds, and a last wait for equality, as in [`super::run()`]. Ends early when both sides do
-/// not come to hold the same.
+/// Runs all rounds like [`super::run()`], then waits for convergence. Stops early if the servers
+/// fail to converge.
 pub fn run_peered(
     settings: &Settings,
     services: u64,
@@ -108,7 +109,7 @@ pub fn run_peered(
             say(
                 out,
                 &format!(
-                    "{round} rounds, {inside} kills inside of a sync, {writes} writes, {lost} lost, equal {equal} times, after {longest:?} at the latest"
+                    "{round} rounds, {inside} kills during a sync, {writes} writes, {lost} lost, converged {equal} times, within {longest:?}"
                 ),
             )?;
         }
@@ -119,10 +120,11 @@ pub fn run_peered(
 }
 
 impl Peered {
-    /// Two servers, the first with so many services to be exported, the second with some; each
-    /// imports the other's.
+    /// Starts two peered servers. The first exports `services` services and the second a fraction
+    /// of that.
     pub fn new(settings: &Settings, services: u64, out: &mut dyn Write) -> Result<Self, String> {
-        let scratch = Scratch::new("peered").map_err(|e| format!("cannot make a folder: {e}"))?;
+        let scratch = Scratch::new("peered")
+            .map_err(|e| format!("cannot create a temporary directory: {e}"))?;
         let mut random = Random::seeded(settings.seed);
         let shared = [services, services / FEWER];
         let sides = [0, 1].map(|side| {
@@ -137,11 +139,15 @@ impl Peered {
             Self { scratch, sides, agents, random, report, syncs, exports, connected: false };
         storm.start_and_look(out)?;
         storm.fill().map_err(|why| storm.report.ended(&why))?;
-        if storm.become_equal(out)? { Ok(storm) } else { Err("no sync at all".to_owned()) }
+        if storm.become_equal(out)? {
+            Ok(storm)
+        } else {
+            Err("the initial sync did not converge".to_owned())
+        }
     }
 
-    /// Starts what was killed in the round before, looks at its first answers, begins a sync,
-    /// writes, and kills. Says whether both sides came to hold the same, if that was waited for.
+    /// Runs one round: restart, verify, trigger a sync, write and kill. Returns `false` if the
+    /// servers failed to converge.
     pub fn round(&mut self, out: &mut dyn Write) -> Result<bool, String> {
         let before = self.sides.each_ref().map(Side::snapshots);
         let started = self.start_and_look(out)?;
@@ -161,7 +167,7 @@ impl Peered {
         Ok(true)
     }
 
-    /// Waits until both sides hold the same; says whether they did.
+    /// Waits for the servers to converge. Returns `false` on timeout.
     pub fn become_equal(&mut self, out: &mut dyn Write) -> Result<bool, String> {
         let started = Instant::now();
         if !self.connected {
@@ -181,22 +187,22 @@ impl Peered {
         }
     }
 
-    /// What differs now, if anything does.
+    /// Fails with the first current difference between the servers, if any.
     pub fn compare(&self) -> Result<(), String> {
         self.pair()?.all_the_same()
     }
 
-    /// The first side, if it is running.
+    /// Returns the first server, if it is running.
     pub fn exporter(&self) -> Option<&Agent> {
         self.agents[0].as_ref()
     }
 
-    /// What happened so far.
+    /// Returns the sync statistics so far.
     pub fn syncs(&self) -> &Syncs {
         &self.syncs
     }
 
-    /// The report. After a failure the data directories and the logs are left in place.
+    /// Returns the report. After a failure, the data directories and logs are preserved.
     pub fn finish(mut self, out: &mut dyn Write) -> Result<Report, String> {
         for data in self.sides.each_ref().map(Side::data) {
             let bytes = bytes_below(&data).map_err(|e| format!("{}: {e}", data.display()))?;
@@ -207,7 +213,7 @@ impl Peered {
         Ok(self.report)
     }
 
-    /// Starts those that are not running; says which these were.
+    /// Starts and verifies the servers that are not running, and returns which ones it started.
     fn start_and_look(&mut self, out: &mut dyn Write) -> Result<[bool; 2], String> {
         let started = self.agents.each_ref().map(Option::is_none);
         for (side, agent) in self.sides.iter_mut().zip(&mut self.agents) {
@@ -276,13 +282,13 @@ impl Peered {
     fn write_and_kill(&mut self, course: Course, started: [bool; 2]) -> Result<(), String> {
         let (tell, told) = sync_channel(WRITERS.iter().sum::<u64>() as usize);
         let threads = self.sides.each_mut().map(|side| side.unleash(&tell));
-        // Only the writers hold the sender now, so that the channel ends with them.
+        // Leave only the writers' senders, so that the channel closes when they exit.
         drop(tell);
         let waited = wait_for(course.acknowledged, &told, || match course.imported {
             Some(imported) => Ok(self.pair()?.imported(1)? >= imported),
             None => Ok(false),
         });
-        // The deletion is as late as it can be: the kill comes right after it.
+        // Classify the kill immediately before it happens.
         let counted = waited.and_then(|()| self.count_kill(course, started));
         let mut killed = Ok(());
         let mut tails = String::new();
@@ -293,8 +299,8 @@ impl Peered {
                 tails.push_str(&log::tail(&agent.process.log(), 20));
             }
         }
-        // What was answered until now counts all the same; those who are still answered end with
-        // this.
+        // Writes acknowledged so far still count. Dropping the receiver stops the writers of a
+        // surviving server.
         drop(told);
         for (side, threads) in self.sides.iter_mut().zip(threads) {
             side.gather(threads)?;
@@ -314,8 +320,7 @@ impl Peered {
                 proved?.contains(&false)
             }
             Begin::Rewrite { .. } | Begin::Again => {
-                // Some services may have lost all their instances, so that "all" is not known to
-                // the last one.
+                // Some services may have lost all their instances, so the exact total is unknown.
                 (1..self.services() * 9 / 10).contains(&pair.imported(1)?)
             }
         };
@@ -335,7 +340,7 @@ impl Peered {
         }
     }
 
-    /// How many services the exporter exports.
+    /// Returns the number of services the exporter exports.
     fn services(&self) -> u64 {
         self.exports[0].len() as u64
     }

@@ -1,4 +1,4 @@
-//! What a run came to.
+//! Results of a crash-recovery run.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,73 +11,72 @@ use super::write::Kind;
 use super::writer::Writer;
 use crate::scratch::Scratch;
 
-/// The shortest run, in rounds, that has to see a snapshot, and with peers a kill inside of a full
-/// sync. Without these a run has not tried what it is for.
+/// Number of rounds from which a run must have covered a snapshot and, with peers, a kill during a
+/// full sync.
 const LONG: u32 = 50;
-/// How many losses of one round are printed.
+/// Maximum number of losses printed per round.
 const SHOWN: usize = 50;
 
-/// Counts of one run.
+/// Statistics of one run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
-    /// What the run was drawn from.
     pub seed: u64,
     /// Rounds that ended with a kill.
     pub rounds: u32,
     pub(super) acknowledged: BTreeMap<Kind, u64>,
-    /// Writes that were answered with a refusal.
+    /// Writes that the server rejected.
     pub refused: u64,
-    /// The first refusal.
+    /// Description of the first rejected write.
     pub refusal: Option<String>,
-    /// Names whose acknowledged write was not in the first answers, or that held what nobody wrote.
+    /// Names with a lost acknowledged write or a value that was never written.
     pub lost: u64,
-    /// Starts whose first answers missed any.
+    /// Restarts whose first responses showed a loss.
     pub incomplete: u32,
-    /// Rounds after which there was another snapshot on disk than before.
+    /// Rounds in which the set of snapshots on disk changed.
     pub snapshots: u32,
     /// Kills that left a half-written snapshot.
     pub unfinished: u32,
-    /// Bytes of the data directories in the end.
+    /// Final size of the data directories, in bytes.
     pub bytes: u64,
-    /// What a run of two peers counts besides.
+    /// Additional statistics of a peered run.
     pub syncs: Option<Syncs>,
 }
 
 impl Report {
-    /// Acknowledged writes of all kinds.
+    /// Returns the total number of acknowledged writes.
     pub fn acknowledged(&self) -> u64 {
         self.acknowledged.values().sum()
     }
 
-    /// Whether everything acknowledged was there, and whether the run was worth its name.
+    /// Fails if a write was lost, the peers diverged, or a long run lacked the required coverage.
     pub fn verdict(&self) -> Result<(), String> {
         let Self { seed, rounds, lost, .. } = self;
         if *lost > 0 {
-            Err(format!("{lost} acknowledged writes are lost (seed {seed})"))
+            Err(format!("{lost} acknowledged writes were lost (seed {seed})"))
         } else if self.syncs.as_ref().is_some_and(|syncs| syncs.unequal > 0) {
-            Err(format!("the peers did not come to hold the same (seed {seed})"))
+            Err(format!("the peers did not converge (seed {seed})"))
         } else if *rounds >= LONG && self.snapshots == 0 {
             Err(format!("no snapshot was written in {rounds} rounds (seed {seed})"))
         } else if *rounds >= LONG && self.syncs.as_ref().is_some_and(|syncs| syncs.inside() == 0) {
-            Err(format!("no kill fell inside of a full sync in {rounds} rounds (seed {seed})"))
+            Err(format!("no kill occurred during a full sync in {rounds} rounds (seed {seed})"))
         } else {
             Ok(())
         }
     }
 
-    /// Counts and prints what the first answers after a start missed.
+    /// Counts and prints the losses found after a restart.
     pub(super) fn note(&mut self, losses: &[Loss], out: &mut dyn Write) -> Result<(), String> {
         if losses.is_empty() {
             return Ok(());
         }
-        // One name may be missing in several answers.
+        // The same name may be missing from several responses.
         let mut names: Vec<_> = losses.iter().map(|loss| (loss.table, &loss.name)).collect();
         names.sort();
         names.dedup();
         self.lost += names.len() as u64;
         self.incomplete += 1;
         let Self { seed, rounds, .. } = self;
-        say(out, &format!("seed {seed}, first answers after {rounds} kills:"))?;
+        say(out, &format!("seed {seed}, first responses after {rounds} kills:"))?;
         for loss in losses.iter().take(SHOWN) {
             say(out, &format!("  {loss}"))?;
         }
@@ -87,7 +86,7 @@ impl Report {
         }
     }
 
-    /// Takes what the writers have counted since the beginning.
+    /// Recomputes the totals from the writers' cumulative counters.
     pub(super) fn count<'w>(&mut self, writers: impl IntoIterator<Item = &'w Writer>) {
         self.acknowledged.clear();
         self.refused = 0;
@@ -102,14 +101,14 @@ impl Report {
         }
     }
 
-    /// Counts a round by what was on disk before and after it.
+    /// Updates the snapshot counters from each side's state before and after a round.
     pub(super) fn count_snapshots<const N: usize>(&mut self, sides: [(Snapshots, Snapshots); N]) {
         let changed = sides.iter().any(|(before, after)| before.whole != after.whole);
         self.snapshots += u32::from(changed);
         self.unfinished += u32::from(sides.iter().any(|(_, after)| after.unfinished));
     }
 
-    /// Leaves data and logs in place after a failure.
+    /// Preserves the data and logs if the run failed.
     pub(super) fn leave_evidence(
         &self,
         scratch: &Scratch,
@@ -118,18 +117,17 @@ impl Report {
         if self.lost == 0 && self.syncs.as_ref().is_none_or(|syncs| syncs.unequal == 0) {
             return Ok(());
         }
-        scratch.leave_folder().map_err(|e| format!("cannot leave the folder: {e}"))?;
+        scratch.leave_folder().map_err(|e| format!("cannot preserve the directory: {e}"))?;
         say(out, &format!("data and log are in {}", scratch.folder().display()))
     }
 
-    /// Why a run has ended early.
+    /// Prefixes an error with the seed and round.
     pub(super) fn ended(&self, why: &str) -> String {
         let Self { seed, rounds, .. } = self;
         format!("seed {seed}, after {rounds} kills: {why}")
     }
 }
 
-/// A line for the user.
 pub(super) fn say(out: &mut dyn Write, line: &str) -> Result<(), String> {
     writeln!(out, "{line}").map_err(|e| format!("cannot print: {e}"))
 }
@@ -144,9 +142,9 @@ impl fmt::Display for Report {
             let count = self.acknowledged.get(&kind).copied().unwrap_or_default();
             line(&format!("  {}", kind.noun()), count)?;
         }
-        line("refused writes", self.refused)?;
+        line("rejected writes", self.refused)?;
         line("lost", self.lost)?;
-        line("rounds whose first answers missed any", self.incomplete.into())?;
+        line("rounds with incomplete first responses", self.incomplete.into())?;
         line("rounds in which the snapshot on disk changed", self.snapshots.into())?;
         line("kills that left a half-written snapshot", self.unfinished.into())?;
         line("bytes on disk at the end", self.bytes)?;
@@ -156,7 +154,7 @@ impl fmt::Display for Report {
             }
         }
         match &self.refusal {
-            Some(refusal) => writeln!(f, "first refusal: {refusal}"),
+            Some(refusal) => writeln!(f, "first rejection: {refusal}"),
             None => Ok(()),
         }
     }
@@ -167,18 +165,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_loss_and_a_long_run_without_a_snapshot_are_failures() {
+    fn fails_on_loss_or_long_run_without_snapshot() {
         let short = Report { seed: 7, rounds: 49, ..Report::default() };
         assert_eq!(short.verdict(), Ok(()));
         let long = Report { rounds: 50, ..short.clone() };
         assert_eq!(long.verdict(), Err("no snapshot was written in 50 rounds (seed 7)".to_owned()));
         assert_eq!(Report { snapshots: 1, ..long }.verdict(), Ok(()));
         let lossy = Report { lost: 2, ..short };
-        assert_eq!(lossy.verdict(), Err("2 acknowledged writes are lost (seed 7)".to_owned()));
+        assert_eq!(lossy.verdict(), Err("2 acknowledged writes were lost (seed 7)".to_owned()));
     }
 
     #[test]
-    fn peers_that_differ_and_a_long_run_without_a_kill_inside_of_a_sync_are_failures() {
+    fn fails_on_divergence_or_long_run_without_mid_sync_kill() {
         let of = |syncs| Report {
             seed: 7,
             rounds: 50,
@@ -188,14 +186,14 @@ mod tests {
         };
         let inside = Syncs { between: 1, ..Syncs::default() };
         assert_eq!(of(inside.clone()).verdict(), Ok(()));
-        let never = "no kill fell inside of a full sync in 50 rounds (seed 7)".to_owned();
+        let never = "no kill occurred during a full sync in 50 rounds (seed 7)".to_owned();
         assert_eq!(of(Syncs::default()).verdict(), Err(never));
-        let differ = "the peers did not come to hold the same (seed 7)".to_owned();
+        let differ = "the peers did not converge (seed 7)".to_owned();
         assert_eq!(of(Syncs { unequal: 1, ..inside }).verdict(), Err(differ));
     }
 
     #[test]
-    fn the_report_names_every_count() {
+    fn report_displays_all_counts() {
         let acknowledged = BTreeMap::from([(Kind::Put, 5), (Kind::Node, 6)]);
         let refusal = Some("PUT /x: 500 no".to_owned());
         let text = Report { acknowledged, lost: 3, refusal, ..Report::default() }.to_string();
@@ -205,6 +203,6 @@ mod tests {
             let line: Vec<&str> = line.split(' ').collect();
             assert!(words.contains(&line), "{line:?} in {text}");
         }
-        assert!(text.ends_with("first refusal: PUT /x: 500 no\n"));
+        assert!(text.ends_with("first rejection: PUT /x: 500 no\n"));
     }
 }

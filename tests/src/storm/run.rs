@@ -1,4 +1,5 @@
-//! The rounds of one server: start, look at the first answers, write, kill.
+//! Single-server crash test. Each round starts the agent, verifies its first responses, writes and
+//! kills it.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -12,24 +13,22 @@ use crate::random::Random;
 use crate::scratch::{Scratch, bytes_below};
 
 const WRITERS: u64 = 8;
-/// The node's name; also the name of its files.
+/// Node name, also used to name the agent's files.
 const NODE: &str = "storm";
-/// Rounds between two lines of progress.
+/// Number of rounds between progress lines.
 const PROGRESS: u32 = 20;
 
-/// What to run.
+/// Parameters of a crash test.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// The binary.
     pub binary: PathBuf,
-    /// How often to start and kill it.
+    /// Number of start-and-kill cycles.
     pub rounds: u32,
-    /// What writes and kill moments are drawn from. The same seed draws the same ones, but how they
-    /// interleave is up to the machine.
+    /// Seed for the writes and kill points. It does not fix their interleaving.
     pub seed: u64,
 }
 
-/// A run between two rounds: nothing is running, all is on disk.
+/// State of a crash test between rounds, when no agent is running.
 #[derive(Debug)]
 pub struct Storm {
     scratch: Scratch,
@@ -38,25 +37,25 @@ pub struct Storm {
     report: Report,
 }
 
-/// When to kill.
+/// Condition that triggers a round's kill.
 #[derive(Debug, Clone, Copy)]
 struct Moment {
-    /// After so many acknowledgements.
+    /// Number of acknowledged writes after which to kill.
     acknowledged: u64,
-    /// Or as soon as a snapshot is being written.
+    /// Kills earlier if a snapshot is being written.
     at_snapshot: bool,
 }
 
 impl Moment {
     fn draw(random: &mut Random) -> Self {
-        // Some kills come when the start is hardly over.
+        // Some kills come right after startup.
         let most = if random.below(8) == 0 { 8 } else { 400 };
         Self { acknowledged: 1 + random.below(most), at_snapshot: random.below(2) == 0 }
     }
 }
 
-/// All rounds, and a last look. Progress and losses are written to `out`. An error means that the
-/// run did not come to its end; whether anything was lost is in the report.
+/// Runs all rounds and a final verification, writing progress and losses to `out`. An error means
+/// the run could not complete; losses are in the report.
 pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
     let mut storm = Storm::new(settings)?;
     for round in 1..=settings.rounds {
@@ -77,9 +76,10 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
 }
 
 impl Storm {
-    /// An empty data directory.
+    /// Creates a run with an empty data directory.
     pub fn new(settings: &Settings) -> Result<Self, String> {
-        let scratch = Scratch::new(NODE).map_err(|e| format!("cannot make a folder: {e}"))?;
+        let scratch =
+            Scratch::new(NODE).map_err(|e| format!("cannot create a temporary directory: {e}"))?;
         let mut random = Random::seeded(settings.seed);
         let plan = Plan::new(&settings.binary, NODE, "dc1");
         let side = Side::new(&scratch, plan, WRITERS, 0, &mut random);
@@ -87,14 +87,13 @@ impl Storm {
         Ok(Self { scratch, side, random, report })
     }
 
-    /// The data directory.
     pub fn data(&self) -> PathBuf {
         self.side.data()
     }
 
-    /// Starts, looks at the first answers, writes, and kills.
+    /// Starts the agent, verifies its first responses, writes and kills it.
     pub fn round(&mut self, out: &mut dyn Write) -> Result<(), String> {
-        // A log that has grown enough makes the start write one, too.
+        // List snapshots before starting, since startup writes one if the log is large enough.
         let before = self.side.snapshots();
         let agent = self.start_and_look(out)?;
         self.write_and_kill(agent).map_err(|why| self.report.ended(&why))?;
@@ -104,17 +103,17 @@ impl Storm {
         Ok(())
     }
 
-    /// Starts, looks at the first answers, and kills.
+    /// Starts the agent, verifies its first responses and kills it.
     pub fn look(&mut self, out: &mut dyn Write) -> Result<(), String> {
         self.start_and_look(out).map(drop)
     }
 
-    /// What happened so far.
+    /// Returns the results so far.
     pub fn report(&self) -> &Report {
         &self.report
     }
 
-    /// The report. After a loss the data directory and the log are left in place.
+    /// Returns the report. After a loss, the data directory and log are preserved.
     pub fn finish(mut self, out: &mut dyn Write) -> Result<Report, String> {
         let data = self.data();
         self.report.bytes = bytes_below(&data).map_err(|e| format!("{}: {e}", data.display()))?;
@@ -131,13 +130,13 @@ impl Storm {
         let moment = Moment::draw(&mut self.random);
         let (tell, told) = sync_channel(WRITERS as usize);
         let threads = self.side.unleash(&tell);
-        // Only the writers hold the sender now, so that the channel ends with them.
+        // Leave only the writers' senders, so that the channel closes when they exit.
         drop(tell);
         let waited = wait_for(moment.acknowledged, &told, || {
             Ok(moment.at_snapshot && self.side.snapshots().unfinished)
         });
         let killed = agent.process.kill();
-        // What was answered until now counts all the same.
+        // Writes acknowledged so far still count.
         drop(told);
         self.side.gather(threads)?;
         killed.map_err(|e| format!("cannot kill the agent: {e}"))?;

@@ -1,4 +1,4 @@
-//! One server under the storm: its data directory, its writers, and what they know.
+//! One server under crash testing, with its data directory, writers and their ledgers.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ use crate::poll::PATIENCE;
 use crate::random::Random;
 use crate::scratch::Scratch;
 
-/// A server between two lives, or in one of them.
+/// Per-server state that persists across restarts.
 #[derive(Debug)]
 pub(super) struct Side {
     scratch: Scratch,
@@ -26,7 +26,8 @@ pub(super) struct Side {
 }
 
 impl Side {
-    /// An empty data directory. Each writer keeps so many services that are there to be exported.
+    /// Creates a side with an empty data directory. Each writer maintains `shared` exportable
+    /// services.
     pub(super) fn new(
         scratch: &Scratch,
         plan: Plan,
@@ -38,23 +39,22 @@ impl Side {
         Self { scratch: scratch.clone(), plan, writers: (0..writers).map(writer).collect() }
     }
 
-    /// The data directory.
     pub(super) fn data(&self) -> PathBuf {
         self.scratch.path(&format!("{}-data", self.plan.node))
     }
 
-    /// The services that are there to be exported, and those that all writers register.
+    /// Returns the writers' exportable services plus the two that all writers register.
     pub(super) fn exports(&self) -> Vec<String> {
         let shared = self.writers.iter().flat_map(Writer::shared_services);
         shared.chain([LOCAL.to_owned(), FOREIGN.to_owned()]).collect()
     }
 
-    /// What is on disk.
+    /// Lists the snapshots on disk.
     pub(super) fn snapshots(&self) -> Snapshots {
         Snapshots::of(&self.data())
     }
 
-    /// Starts the server and holds its first answers against what was acknowledged.
+    /// Starts the server and checks its first responses against the acknowledged writes.
     pub(super) fn start_and_look(
         &mut self,
         report: &mut Report,
@@ -75,7 +75,7 @@ impl Side {
         }
     }
 
-    /// Sets the writers to work, each in a thread of its own.
+    /// Starts each writer on its own thread.
     pub(super) fn unleash(&mut self, tell: &SyncSender<bool>) -> Vec<JoinHandle<Writer>> {
         let port = self.plan.http;
         let start = |writer: Writer| {
@@ -85,7 +85,7 @@ impl Side {
         std::mem::take(&mut self.writers).into_iter().map(start).collect()
     }
 
-    /// Waits for the writers, whom nobody listens to any more.
+    /// Joins the writer threads. The receiver must have been dropped.
     pub(super) fn gather(&mut self, threads: Vec<JoinHandle<Writer>>) -> Result<(), String> {
         for thread in threads {
             self.writers.push(thread.join().map_err(|_| "a writer panicked".to_owned())?);
@@ -94,8 +94,8 @@ impl Side {
     }
 }
 
-/// Returns after so many acknowledgements, or as soon as one of them finds that the moment has
-/// come; an error when neither happens.
+/// Waits until `acknowledged` writes have succeeded or the predicate, checked after each write,
+/// returns `true`. Fails on timeout.
 pub(super) fn wait_for(
     acknowledged: u64,
     told: &Receiver<bool>,

@@ -1,48 +1,45 @@
-//! What a run of two peers counts besides: where in a sync the kills fell, and whether both sides
-//! came to hold the same.
+//! Statistics of a peered run: the sync phase of each kill, and convergence results.
 
 use std::time::Duration;
 
-/// Counts of one run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Syncs {
     /// Kills of the exporter, the importer, and both at once.
     pub kills: [u32; 3],
-    /// Kills while the importer held some of the services, and far from all.
+    /// Kills while the importer had only part of the services.
     pub between: u32,
-    /// Kills while a stream that began after a restart had brought something, and not yet the proof
-    /// that all is there.
+    /// Kills after the first stream following a restart had delivered data but no freshness proof.
     pub resync: u32,
     /// Kills after one side had deleted the peering.
     pub deletions: u32,
-    /// Waits that ended with both sides equal.
+    /// Convergence waits that succeeded.
     pub equal: u32,
-    /// Waits that ended with a difference.
+    /// Convergence waits that timed out.
     pub unequal: u32,
-    /// The longest wait that ended with both sides equal.
+    /// Duration of the slowest successful convergence wait.
     pub longest: Duration,
 }
 
 impl Syncs {
-    /// Kills inside of a full sync.
+    /// Returns the number of kills during a full sync.
     pub fn inside(&self) -> u32 {
         self.between + self.resync
     }
 
-    /// Name and number of each count.
+    /// Returns each counter with its label.
     pub(super) fn lines(&self) -> [(&'static str, u64); 10] {
         let [exporter, importer, both] = self.kills.map(u64::from);
         [
             ("kills of the exporter", exporter),
             ("kills of the importer", importer),
             ("kills of both at once", both),
-            ("kills inside of a full sync", self.inside().into()),
-            ("  with a part of the services imported", self.between.into()),
+            ("kills during a full sync", self.inside().into()),
+            ("  with services partially imported", self.between.into()),
             ("  on the first stream after a restart", self.resync.into()),
-            ("kills after a deletion of the peering", self.deletions.into()),
-            ("equal ends", self.equal.into()),
-            ("unequal ends", self.unequal.into()),
-            ("longest time to equality in ms", self.longest.as_millis() as u64),
+            ("kills after deleting the peering", self.deletions.into()),
+            ("converged", self.equal.into()),
+            ("failed to converge", self.unequal.into()),
+            ("maximum convergence time (ms)", self.longest.as_millis() as u64),
         ]
     }
 }

@@ -1,28 +1,27 @@
-//! The bytes of a key's value: they follow from the number of the write, so that every byte of an
-//! answer can be checked.
+//! Derives KV values from the write's sequence number, so that every byte of a response can be
+//! verified.
 
 use super::ledger::Content;
 use crate::random::Random;
 
-/// Length of the longest value, in bytes.
+/// Maximum length of a value, in bytes.
 pub(super) const LONGEST: u64 = 60_000;
-/// Length of the number at the beginning, in bytes; the shortest value has nothing else.
+/// Length of the sequence number prefix, in bytes. It is also the minimum value length.
 const STAMP: usize = 10;
 
-/// The value that write `number` puts, `STAMP` to `LONGEST` bytes of text.
+/// Returns the value for write `number`: `STAMP` to `LONGEST` bytes of text.
 pub(super) fn of(number: u64) -> String {
     let mut random = Random::seeded(number);
     let limit = [STAMP as u64, 1_000, LONGEST, LONGEST][random.below(4) as usize];
     render(number, STAMP + random.below(limit - STAMP as u64 + 1) as usize)
 }
 
-/// The value of a key that is written once and then left alone: short, as these keys only become
-/// more.
+/// Returns the value for a write-once key. It is short because these keys accumulate.
 pub(super) fn of_once(number: u64) -> String {
     render(number, STAMP + Random::seeded(number).below(90) as usize)
 }
 
-/// The number of the write that put these bytes.
+/// Identifies the write that produced `bytes`.
 pub(super) fn read(bytes: &[u8]) -> Content {
     let stamp = bytes.get(..STAMP).and_then(|stamp| std::str::from_utf8(stamp).ok());
     let Some(number) = stamp.and_then(|stamp| stamp.parse().ok()) else { return Content::Damaged };
@@ -33,7 +32,7 @@ pub(super) fn read(bytes: &[u8]) -> Content {
     }
 }
 
-/// The number, then letters that differ from write to write.
+/// Renders the number followed by filler letters that vary with it.
 fn render(number: u64, length: usize) -> String {
     const LETTERS: &str = "abcdefghijklmnopqrstuvwxyz";
     let (front, back) = LETTERS.split_at((number % LETTERS.len() as u64) as usize);
@@ -48,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_known_by_its_bytes_and_any_change_is_seen() {
+    fn parses_generated_values_and_detects_changes() {
         for number in 1..200 {
             let value = of(number);
             assert!((10..=60_000).contains(&value.len()));

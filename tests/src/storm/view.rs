@@ -1,4 +1,4 @@
-//! The very first answers after a start, each as names and what they hold.
+//! Captures the first responses after a restart as maps from names to contents.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, TcpStream};
@@ -14,13 +14,13 @@ use crate::agent::Agent;
 use crate::poll::PATIENCE;
 use crate::{http, log};
 
-/// The name of the service that the agent under test has all its instances of.
+/// Service name of all instances registered with the agent under test.
 pub(super) const LOCAL: &str = "storm-local";
-/// The name of the service on all other nodes.
+/// Service name of the instances on catalog-only nodes.
 pub(super) const FOREIGN: &str = "storm-foreign";
-/// The prefix of the names of the many services that are exported.
+/// Name prefix of the exported services.
 pub(super) const SHARED: &str = "storm-shared-";
-/// The field of a service's metadata that holds the number of its write.
+/// Service metadata key that holds the write's sequence number.
 pub(super) const WRITE: &str = "write";
 
 const KEYS: &str = "/v1/kv/?recurse";
@@ -29,31 +29,29 @@ const LOCAL_HEALTH: &str = "/v1/health/service/storm-local";
 const FOREIGN_HEALTH: &str = "/v1/health/service/storm-foreign";
 const CATALOG: &str = "/v1/catalog/services";
 
-/// One answer, as far as it is about one table.
+/// The part of one response that concerns one table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct View {
-    /// The request.
+    /// Request path.
     pub source: &'static str,
-    /// Which names it tells about.
     pub table: Table,
-    /// What they hold; names that are not here hold nothing.
+    /// Contents by name. Names not listed are absent.
     pub held: BTreeMap<String, Content>,
 }
 
 impl View {
-    /// What a name holds.
     pub fn content(&self, name: &str) -> Content {
         self.held.get(name).copied().unwrap_or_default()
     }
 
-    /// Whether an answer of this kind settles writes that had no answer.
+    /// Returns `true` if this response determines the outcome of unacknowledged writes.
     pub(super) fn settles(&self) -> bool {
         matches!((self.source, self.table), (KEYS | FOREIGN_HEALTH, _) | (CATALOG, Table::Shared))
     }
 }
 
-/// Asks every question at once, as soon as the agent listens, and again until it is answered. An
-/// error means that the agent did not come to answer.
+/// Sends all queries concurrently as soon as the agent listens, retrying each until it succeeds.
+/// Fails if the agent never responds.
 pub fn first_answers(agent: &mut Agent) -> Result<Vec<View>, String> {
     let deadline = Instant::now() + PATIENCE;
     let said = |why: String, agent: &Agent| {
@@ -66,7 +64,7 @@ pub fn first_answers(agent: &mut Agent) -> Result<Vec<View>, String> {
             |source| scope.spawn(move || views(source, &first_answer(port, source, deadline)?));
         let asked = [KEYS, OWN, LOCAL_HEALTH, FOREIGN_HEALTH, CATALOG].map(ask);
         let joined = asked.into_iter().map(|thread| {
-            thread.join().unwrap_or_else(|_| Err("a thread that asks has panicked".to_owned()))
+            thread.join().unwrap_or_else(|_| Err("a query thread panicked".to_owned()))
         });
         joined.collect()
     });
@@ -74,30 +72,30 @@ pub fn first_answers(agent: &mut Agent) -> Result<Vec<View>, String> {
     views.map(|views| views.into_iter().flatten().collect()).map_err(|why| said(why, agent))
 }
 
-/// Returns once the port accepts. Without a rest between attempts, so that the first request meets
-/// the agent as early as can be.
+/// Waits until the port accepts connections. Spins without sleeping so that the first request
+/// arrives as early as possible.
 fn listening(agent: &mut Agent, deadline: Instant) -> Result<(), String> {
     let port = agent.plan.http;
     while TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err() {
         if let Some(status) = agent.process.ended() {
-            return Err(format!("{} has ended ({status})", agent.plan.node));
+            return Err(format!("{} exited ({status})", agent.plan.node));
         }
         if Instant::now() >= deadline {
-            return Err(format!("{} does not listen after {PATIENCE:?}", agent.plan.node));
+            return Err(format!("{} is not listening after {PATIENCE:?}", agent.plan.node));
         }
         std::thread::yield_now();
     }
     Ok(())
 }
 
-/// The first answer that is one: until then the agent may say that it does not lead yet. Its port
-/// is open, so that a request that gets no reply at all is a failure.
+/// Returns the first successful response, retrying errors such as "no leader". The port is already
+/// open, so a transport error is a failure.
 fn first_answer(port: u16, path: &str, deadline: Instant) -> Result<Value, String> {
     loop {
         let answer = http::request(port, "GET", path, "")?;
         match answer.status {
             200 => return Ok(answer.json()),
-            // The store's way to say that there is no such key.
+            // The KV API reports an empty prefix as a 404 without a body.
             404 if path == KEYS && answer.body.is_empty() => return Ok(Value::Array(Vec::new())),
             status if Instant::now() >= deadline => {
                 return Err(format!("GET {path}: {status} {}", answer.body.trim()));
@@ -107,9 +105,9 @@ fn first_answer(port: u16, path: &str, deadline: Instant) -> Result<Value, Strin
     }
 }
 
-/// Reads an answer.
+/// Parses a response into one view per table.
 fn views(source: &'static str, answer: &Value) -> Result<Vec<View>, String> {
-    let odd = || format!("GET {source}: the answer has another shape: {answer:.200}");
+    let odd = || format!("GET {source}: unexpected response shape: {answer:.200}");
     let view = |table, held| View { source, table, held };
     Ok(match source {
         KEYS => vec![view(Table::Keys, keys(answer).ok_or_else(odd)?)],
@@ -144,7 +142,8 @@ fn instances(answer: &Value) -> Option<BTreeMap<String, Content>> {
     answer.as_array()?.iter().map(row).collect()
 }
 
-/// The catalog's overview shows names and tags only; each instance's tag says what it holds.
+/// Extracts contents from the catalog's service list. It has only names and tags, so each instance
+/// has a `name=number` tag.
 fn tags(answer: &Value, wanted: impl Fn(&str) -> bool) -> Option<BTreeMap<String, Content>> {
     let row = |tag: &Value| {
         let (name, number) = tag.as_str()?.split_once('=')?;
@@ -171,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_answer_is_read_into_names_and_writes() {
+    fn parses_each_response_into_views() {
         let held = |source, answer| {
             let read = views(source, &answer).unwrap();
             read.into_iter().map(|view| (view.table, view.held)).collect::<Vec<_>>()

@@ -1,11 +1,10 @@
-//! One write, ready to be sent. Its number is what the written row says of itself.
+//! The write requests of the crash test. Each stores its sequence number in the data it writes.
 
 use serde_json::json;
 
 use super::ledger::{Content, Table};
 use super::view::{FOREIGN, LOCAL, WRITE};
 
-/// What kind of write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Put,
@@ -28,7 +27,7 @@ impl Kind {
         Self::Unshare,
     ];
 
-    /// What the report calls it.
+    /// Returns the label used in the report.
     pub(super) fn noun(self) -> &'static str {
         match self {
             Self::Put => "key puts",
@@ -42,7 +41,7 @@ impl Kind {
     }
 }
 
-/// One write, ready to be sent.
+/// An HTTP write request and the content it stores.
 #[derive(Debug)]
 pub(super) struct Write {
     pub(super) kind: Kind,
@@ -55,21 +54,19 @@ pub(super) struct Write {
 }
 
 impl Write {
-    /// Puts a key.
     pub(super) fn put(name: String, number: u64, body: String) -> Self {
         let path = format!("/v1/kv/{name}");
         let content = Content::Write(number);
         Self { kind: Kind::Put, table: Table::Keys, name, content, method: "PUT", path, body }
     }
 
-    /// Deletes a key.
     pub(super) fn delete(name: String) -> Self {
         let path = format!("/v1/kv/{name}");
         let (kind, content, body) = (Kind::Delete, Content::Absent, String::new());
         Self { kind, table: Table::Keys, name, content, method: "DELETE", path, body }
     }
 
-    /// Registers a service of the agent.
+    /// Registers an agent service.
     pub(super) fn register(name: String, number: u64) -> Self {
         let body = json!({
             "ID": name, "Name": LOCAL, "Port": 1000,
@@ -81,7 +78,7 @@ impl Write {
         Self { kind, table: Table::Services, name, content, method: "PUT", path, body }
     }
 
-    /// Deregisters one.
+    /// Deregisters an agent service.
     pub(super) fn deregister(name: String) -> Self {
         let path = format!("/v1/agent/service/deregister/{name}");
         let (kind, content, body) = (Kind::Deregister, Content::Absent, String::new());
@@ -103,8 +100,7 @@ impl Write {
         Self { kind, table: Table::Nodes, name, content, method: "PUT", path, body }
     }
 
-    /// Registers an instance of a service that is there to be exported; its port and health follow
-    /// from the number.
+    /// Registers an instance of an exported service. Its port and health are derived from `number`.
     pub(super) fn share(service: &str, instance: u64, number: u64) -> Self {
         let name = format!("{service}-{instance}");
         let status = ["passing", "warning", "critical"][(number % 3) as usize];
@@ -123,7 +119,7 @@ impl Write {
         Self { kind, table: Table::Shared, name, content, method: "PUT", path, body }
     }
 
-    /// Deregisters one.
+    /// Deregisters an instance of an exported service.
     pub(super) fn unshare(service: &str, instance: u64) -> Self {
         let name = format!("{service}-{instance}");
         let body = json!({ "Node": rack(instance), "ServiceID": name }).to_string();
@@ -133,7 +129,7 @@ impl Write {
     }
 }
 
-/// The node of all instances of this number.
+/// Returns the node that hosts instance number `instance` of every service.
 fn rack(instance: u64) -> String {
     format!("storm-rack-{instance}")
 }

@@ -1,4 +1,4 @@
-//! One writer: draws writes of all kinds on names of its own, and notes which were acknowledged.
+//! A writer that issues random writes to its own set of names and records which were acknowledged.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::SyncSender;
@@ -10,32 +10,32 @@ use super::write::{Kind, Write};
 use crate::http;
 use crate::random::Random;
 
-/// How many names a writer changes again and again.
+/// Number of keys that each writer overwrites repeatedly.
 const KEYS: u64 = 12;
 const SERVICES: u64 = 6;
 const NODES: u64 = 6;
-/// Instances of each service that is there to be exported, each on a node of its own.
+/// Number of instances of each exported service, each on a separate node.
 const INSTANCES: u64 = 5;
 
-/// A writer. It lives through all rounds, in a thread of its own while it writes.
+/// A writer whose state persists across rounds. It runs on its own thread while writing.
 #[derive(Debug)]
 pub(super) struct Writer {
     number: u64,
     random: Random,
-    /// How many services it keeps that are there to be exported.
+    /// Number of exported services it maintains.
     shared: u64,
-    /// Writes so far, which numbers them.
+    /// Sequence number of the latest write.
     last: u64,
     pub(super) ledger: Ledger,
-    /// How many were acknowledged.
+    /// Acknowledged writes by kind.
     pub(super) acknowledged: BTreeMap<Kind, u64>,
-    /// How many were answered with a refusal, and the first of these.
+    /// Number of rejected writes.
     pub(super) refused: u64,
     pub(super) refusal: Option<String>,
 }
 
 impl Writer {
-    /// The same seed draws the same kinds and names.
+    /// Creates a writer. The seed determines its sequence of writes.
     pub(super) fn new(number: u64, seed: u64, shared: u64) -> Self {
         Self {
             number,
@@ -49,8 +49,8 @@ impl Writer {
         }
     }
 
-    /// Writes until an answer does not come or nobody listens any more, and tells of each answer
-    /// whether it is an acknowledgement.
+    /// Writes until a request gets no response or the receiver is dropped. Reports on the channel
+    /// whether each write was acknowledged.
     pub(super) fn write(mut self, port: u16, tell: &SyncSender<bool>) -> Self {
         loop {
             let write = self.draw();
@@ -61,7 +61,7 @@ impl Writer {
         }
     }
 
-    /// Registers every instance of its services.
+    /// Registers every instance of its exported services.
     pub(super) fn share_all(&mut self, port: u16) -> Result<(), String> {
         for number in 0..self.shared * INSTANCES {
             self.last += 1;
@@ -74,12 +74,12 @@ impl Writer {
         Ok(())
     }
 
-    /// The services that are there to be exported.
+    /// Returns the names of its exported services.
     pub(super) fn shared_services(&self) -> impl Iterator<Item = String> {
         (0..self.shared).map(|service| self.service(service))
     }
 
-    /// Whether the write was acknowledged; an error when no answer came.
+    /// Sends a write and returns `true` if it was acknowledged. Fails if there is no response.
     fn send(&mut self, port: u16, write: &Write) -> Result<bool, String> {
         let Write { kind, table, name, content, method, path, body } = write;
         self.ledger.send(*table, name, *content);
@@ -102,7 +102,7 @@ impl Writer {
     fn draw(&mut self) -> Write {
         self.last += 1;
         let last = self.last;
-        // First of all, so that no name stays uncertain for longer than a round.
+        // Rewrite these first, so that no name stays uncertain for more than a round.
         if let Some(name) = self.ledger.uncertain(Table::Services).map(str::to_owned) {
             return Write::register(name, last);
         }
@@ -138,12 +138,12 @@ impl Writer {
         }
     }
 
-    /// A name that is written again and again.
+    /// Picks one of `count` names that are overwritten repeatedly.
     fn again(&mut self, noun: &str, count: u64) -> String {
         format!("storm-{noun}-{}-{}", self.number, self.random.below(count))
     }
 
-    /// A name that is written once: it has to outlive every later round.
+    /// Returns a name that is written only once and must survive all later rounds.
     fn once(&self, noun: &str) -> String {
         format!("storm-{noun}-{}-once-{}", self.number, self.last)
     }
@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_writer_draws_every_kind_again_from_its_seed() {
+    fn same_seed_yields_same_writes_of_every_kind() {
         let draw = |seed| {
             let mut writer = Writer::new(3, seed, 2);
             let drawn = (0..300).map(|_| {
@@ -175,11 +175,14 @@ mod tests {
         for kind in Kind::ALL {
             assert!(drawn.iter().any(|(drawn, _)| *drawn == kind), "{kind:?}");
         }
-        assert!(drawn.iter().all(|(_, name)| name.contains("-3-")), "names of its own");
+        assert!(
+            drawn.iter().all(|(_, name)| name.contains("-3-")),
+            "a writer must only use its own names"
+        );
     }
 
     #[test]
-    fn a_service_without_an_answer_is_written_first() {
+    fn unacknowledged_service_is_rewritten_first() {
         let mut writer = Writer::new(0, 1, 0);
         writer.ledger.send(Table::Services, "s", Content::Absent);
         let write = writer.draw();

@@ -1,19 +1,19 @@
-//! What the page promises about a command: what it prints, its exit code, and further conditions.
+//! Expectations for a walkthrough command: its output, exit code and further conditions.
 //!
-//! Each line of a comment is one of
+//! Each line of an `expect` comment is one of:
 //!
 //! ```text
-//! within 20s             the command is repeated until everything holds
-//! exit CODE              the exit code; 0 when not said
-//! contains TEXT          standard output holds TEXT
-//! lacks TEXT             standard output does not hold TEXT
-//! is TEXT                standard output, trimmed, is TEXT
-//! empty                  standard output is blank
-//! row WORD WORD *        a line has these columns; * is any; more may follow
-//! stderr TEXT            standard error holds TEXT
+//! within 20s             retry the command until all conditions hold
+//! exit CODE              the exit code (default 0)
+//! contains TEXT          stdout contains TEXT
+//! lacks TEXT             stdout does not contain TEXT
+//! is TEXT                trimmed stdout equals TEXT
+//! empty                  stdout is blank
+//! row WORD WORD *        a line starts with these columns; * matches any
+//! stderr TEXT            stderr contains TEXT
 //! json PATH is JSON      a value at PATH equals JSON
 //! json PATH count N      the array or map at PATH has N entries
-//! json PATH absent       nothing is at PATH
+//! json PATH absent       there is no value at PATH
 //! ```
 
 use std::time::Duration;
@@ -24,11 +24,10 @@ use super::json_path::select;
 use super::shell::Output;
 use super::shown;
 
-/// All that is promised about one command.
+/// All expectations for one command.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Expectation {
-    /// How long it may take to come true; `None` means at once, and that the command is run only
-    /// once.
+    /// Retry timeout. With `None`, the command runs only once.
     pub(super) within: Option<Duration>,
     exit: i32,
     conditions: Vec<Condition>,
@@ -36,7 +35,7 @@ pub(super) struct Expectation {
 
 #[derive(Debug, Clone, PartialEq)]
 enum Condition {
-    /// The output that the page shows. Errors count where there is nothing else.
+    /// Output shown on the page. It is matched against stderr if stdout is blank.
     Shown(String),
     Contains(String),
     Lacks(String),
@@ -50,16 +49,16 @@ enum Condition {
 }
 
 impl Expectation {
-    /// Adds the output that the page shows.
+    /// Sets the output shown on the page.
     pub(super) fn show(&mut self, text: &str) -> Result<(), String> {
         if self.conditions.iter().any(|condition| matches!(condition, Condition::Shown(_))) {
-            return Err("the command above has its output already".to_owned());
+            return Err("the preceding command already has an output block".to_owned());
         }
         self.conditions.push(Condition::Shown(text.to_owned()));
         Ok(())
     }
 
-    /// Adds the lines of a comment.
+    /// Parses and adds the lines of an `expect` comment.
     pub(super) fn add(&mut self, body: &str) -> Result<(), String> {
         for line in body.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
@@ -67,18 +66,19 @@ impl Expectation {
             match verb {
                 "within" => self.within = Some(seconds(rest)?),
                 "exit" => {
-                    self.exit = rest.parse().map_err(|_| format!("`{line}`: no exit code"))?
+                    self.exit = rest.parse().map_err(|_| format!("`{line}`: invalid exit code"))?
                 }
                 _ => self.conditions.push(
-                    condition(verb, rest).ok_or_else(|| format!("`{line}` is no condition"))?,
+                    condition(verb, rest)
+                        .ok_or_else(|| format!("`{line}` is not a valid condition"))?,
                 ),
             }
         }
         Ok(())
     }
 
-    /// The first thing that is not as promised; `replace` puts this run's names into the page's
-    /// words.
+    /// Fails with the first unmet expectation. `replace` substitutes this run's names into the
+    /// expected text.
     pub(super) fn judge(
         &self,
         output: &Output,
@@ -129,15 +129,15 @@ impl Condition {
             Self::Shown(text) => {
                 let text = replace(text);
                 let printed = if stdout.trim().is_empty() { &output.stderr } else { stdout };
-                (shown::fits(&text, printed), format!("the page shows another output:\n{text}"))
+                (shown::fits(&text, printed), format!("the page shows different output:\n{text}"))
             }
             Self::Contains(text) => {
                 let text = replace(text);
-                (stdout.contains(&text), format!("expected the output to hold: {text}"))
+                (stdout.contains(&text), format!("expected the output to contain: {text}"))
             }
             Self::Lacks(text) => {
                 let text = replace(text);
-                (!stdout.contains(&text), format!("expected the output not to hold: {text}"))
+                (!stdout.contains(&text), format!("expected the output not to contain: {text}"))
             }
             Self::Is(text) => {
                 let text = replace(text);
@@ -146,7 +146,10 @@ impl Condition {
             Self::Empty => (stdout.trim().is_empty(), "expected no output".to_owned()),
             Self::Stderr(text) => {
                 let text = replace(text);
-                (output.stderr.contains(&text), format!("expected standard error to hold: {text}"))
+                (
+                    output.stderr.contains(&text),
+                    format!("expected standard error to contain: {text}"),
+                )
             }
             Self::Row(columns) => {
                 let columns: Vec<String> = columns.iter().map(|column| replace(column)).collect();
@@ -155,7 +158,7 @@ impl Condition {
             }
             Self::JsonIs(..) | Self::JsonCount(..) | Self::JsonAbsent(..) => {
                 let value = serde_json::from_str(stdout)
-                    .map_err(|e| format!("expected JSON, and the output is none: {e}"))?;
+                    .map_err(|e| format!("the output is not valid JSON: {e}"))?;
                 self.judge_json(&value, replace)?
             }
         };
@@ -171,7 +174,7 @@ impl Condition {
             Self::JsonIs(path, expected) => {
                 let (path, expected) = (replace(path), replace(expected));
                 let wanted: Value = serde_json::from_str(&expected)
-                    .map_err(|e| format!("the page's own JSON {expected}: {e}"))?;
+                    .map_err(|e| format!("invalid JSON {expected} in the page: {e}"))?;
                 (
                     select(value, &path).contains(&&wanted),
                     format!("expected {path} to be {expected}"),
@@ -185,7 +188,7 @@ impl Condition {
                     _ => None,
                 };
                 let holds = select(value, &path).iter().any(|value| length(value) == Some(*count));
-                let place = if path == "." { "the answer" } else { &path };
+                let place = if path == "." { "the response" } else { &path };
                 (holds, format!("expected {place} to have {count} entries"))
             }
             Self::JsonAbsent(path) => {
@@ -219,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn each_condition_holds_and_fails() {
+    fn each_condition_passes_and_fails() {
         let json = r#"[{"Name": "amber", "N": 1}]"#;
         for (body, good, bad) in [
             ("contains $A", "an amber lamp", "a lamp"),
@@ -241,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shown_output_is_that_of_standard_output_or_of_an_error() {
+    fn shown_output_matches_stdout_or_else_stderr() {
         let mut expectation = Expectation::default();
         expectation.show("x is …\n").unwrap();
         assert!(expectation.show("y").is_err());
@@ -256,14 +259,14 @@ mod tests {
     }
 
     #[test]
-    fn the_exit_code_is_part_of_the_promise() {
+    fn checks_exit_code() {
         assert!(judge("empty", 1, "", "").is_err());
         assert_eq!(judge("exit 1\nempty", 1, "", ""), Ok(()));
         assert!(judge("exit 1", 0, "", "").is_err());
     }
 
     #[test]
-    fn the_deadline_is_read_and_nonsense_is_refused() {
+    fn parses_timeout_and_rejects_invalid_lines() {
         assert_eq!(read(" within 20s\nempty").unwrap().within, Some(Duration::from_secs(20)));
         for body in ["within soon", "exit well", "contains", "json x", "json x like y", "frobs"] {
             assert!(read(body).is_err(), "{body}");

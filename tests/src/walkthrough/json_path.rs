@@ -1,8 +1,8 @@
-//! Paths into JSON: `0.Service.Port`, `Meta.env`, `*.Name` for any element, `.` for the whole.
+//! Minimal JSON paths such as `0.Service.Port`. `*` matches any element and `.` is the root.
 
 use serde_json::Value;
 
-/// Every value that the path leads to.
+/// Returns all values that match `path`.
 pub(super) fn select<'a>(value: &'a Value, path: &str) -> Vec<&'a Value> {
     let mut found = vec![value];
     for segment in path.split('.').filter(|segment| !segment.is_empty()) {
@@ -29,7 +29,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn paths_lead_to_values() {
+    fn selects_values_by_path() {
         let value = json!([{"A": {"B": 1}}, {"A": {"B": 2}}]);
         assert_eq!(select(&value, "1.A.B"), [&json!(2)]);
         assert_eq!(select(&value, "*.A.B"), [&json!(1), &json!(2)]);

@@ -1,5 +1,5 @@
-//! The names of one run: what the page calls `cluster-01` or `8500` is drawn anew, so that nothing
-//! holds for the page's own words only.
+//! Randomizes the page's names and ports, such as `cluster-01` or `8500`, so that a run cannot
+//! depend on the literal values.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +7,13 @@ use super::page::Page;
 use crate::ports;
 use crate::random::Random;
 
-/// What the page says, and what is said instead.
+/// Map from the names on the page to their replacements.
 #[derive(Debug, Clone)]
 pub(super) struct Names(BTreeMap<String, String>);
 
 impl Names {
-    /// Draws a free port where the page shows a number. A word gets an ending, so that lists stay
-    /// in the order that the page shows.
+    /// Replaces each number with a free port. Words get a random suffix, which preserves the sort
+    /// order shown on the page.
     pub(super) fn draw(page: &Page, seed: u64) -> Self {
         let mut random = Random::seeded(seed);
         let draw = |shown: &String| {
@@ -27,20 +27,20 @@ impl Names {
         Self(page.names.iter().map(draw).collect())
     }
 
-    /// One line with every name and what it became.
+    /// Formats all replacements on one line.
     pub(super) fn listing(&self) -> String {
         let pairs: Vec<String> =
             self.0.iter().map(|(shown, drawn)| format!("{shown}={drawn}")).collect();
         pairs.join(" ")
     }
 
-    /// The variables of a terminal.
+    /// Returns the environment variables of `terminal`.
     pub(super) fn environment(&self, page: &Page, terminal: &str) -> Vec<(String, String)> {
         let own = page.env.iter().filter(|(of, _, _)| of == terminal);
         own.map(|(_, name, value)| (name.clone(), self.replace(value))).collect()
     }
 
-    /// The page's text in the words of this run. A name inside a longer word is none.
+    /// Substitutes this run's names in `text`, matching whole words only.
     pub(super) fn replace(&self, text: &str) -> String {
         let mut replaced = String::with_capacity(text.len());
         let mut rest = text;
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_and_ports_are_drawn_and_put_in_place() {
+    fn replaces_whole_words_and_ports() {
         let page = Page {
             names: ["backend", "9001"].map(str::to_owned).to_vec(),
             env: vec![("Terminal 1".to_owned(), "ADDR".to_owned(), "127.0.0.1:9001".to_owned())],

@@ -1,36 +1,35 @@
-//! Taking the page apart: which block does what. All that a reader needs stands in visible text,
-//! and is read from there.
+//! Parses the walkthrough into steps. Everything a reader needs is taken from the visible text.
 //!
-//! | on the page | meaning |
+//! | Markup | Meaning |
 //! | --- | --- |
-//! | `**Terminal 1**` above a block `sh` | commands that are typed there, run by one `sh -c` |
-//! | such a block that ends with ` &` | a process that stays |
-//! | such a block of `export NAME=value` | the environment of what follows in that terminal |
-//! | **`NAME`** above a block `hcl` or `json` | a file |
-//! | a block `text` below a command | what the command prints; see `shown` |
-//! | `<!-- expect … -->` below a command | more that has to hold, for the demo alone |
-//! | `<!-- drawn anew: … -->` | names and ports that are others in each run |
-//! | `<!-- not run -->` above a block | nothing that the demo does |
+//! | `**Terminal 1**` above an `sh` block | commands for that terminal, run by one `sh -c` |
+//! | such a block ending in ` &` | a background process |
+//! | such a block of `export NAME=value` | environment for that terminal |
+//! | **`NAME`** above an `hcl` or `json` block | a file |
+//! | a `text` block below a command | its expected output; see `shown` |
+//! | `<!-- expect … -->` below a command | additional checks, for the demo only |
+//! | `<!-- drawn anew: … -->` | names and ports randomized in each run |
+//! | `<!-- not run -->` above a block | skipped by the demo |
 
 use super::expectation::Expectation;
 
-/// What the page tells us to do, in its order.
+/// The parsed walkthrough.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Page {
-    /// Names and ports that the page shows, and that are drawn anew.
+    /// Names and ports to randomize.
     pub(super) names: Vec<String>,
-    /// Environment by terminal: terminal, name, value.
+    /// Environment variables as (terminal, name, value).
     pub(super) env: Vec<(String, String, String)>,
-    /// Files and commands.
+    /// Files and commands, in page order.
     pub(super) steps: Vec<Step>,
 }
 
-/// One block that does something.
+/// One executable block of the page.
 #[derive(Debug, PartialEq)]
 pub(super) struct Step {
-    /// The heading above it.
+    /// Heading of the enclosing section.
     pub(super) section: String,
-    /// Line of the page on which the block opens.
+    /// Line number of the opening fence.
     pub(super) line: usize,
     pub(super) action: Action,
 }
@@ -46,7 +45,7 @@ pub(super) enum Action {
         text: String,
         expectation: Expectation,
     },
-    /// A command that stays, and the file that its output goes to, without `.log`.
+    /// A background process. `name` is its log file name without `.log`.
     Process {
         terminal: String,
         text: String,
@@ -54,15 +53,15 @@ pub(super) enum Action {
     },
 }
 
-/// What stands between two blocks.
+/// Context collected from the text before a block.
 #[derive(Debug, Default)]
 struct Above {
-    /// The last line of text.
+    /// The last non-blank line of text.
     label: String,
     not_run: bool,
 }
 
-/// Reads the page; the error names a line.
+/// Parses the page. Errors include the line number.
 pub(super) fn read(text: &str) -> Result<Page, String> {
     let mut page = Page::default();
     let (mut section, mut above) = (String::new(), Above::default());
@@ -116,7 +115,7 @@ impl Page {
             "sh" => {
                 let terminal = label
                     .filter(|label| label.starts_with("Terminal "))
-                    .ok_or("say in which terminal, in a line above: **Terminal 1**")?
+                    .ok_or("missing terminal label; add a line above such as **Terminal 1**")?
                     .to_owned();
                 if text.lines().all(|line| line.starts_with("export ")) {
                     let exports = exports(&text)?.into_iter();
@@ -128,17 +127,17 @@ impl Page {
             "hcl" | "json" => {
                 let name = label
                     .and_then(|label| label.strip_prefix('`')?.strip_suffix('`'))
-                    .ok_or("say what the file is called, in a line above: **`NAME`**")?;
+                    .ok_or("missing file name; add a line above such as **`NAME`**")?;
                 Action::File { name: name.to_owned(), text }
             }
             "text" => return self.expectation()?.show(&text),
-            other => return Err(format!("nobody knows what to do with a block `{other}`")),
+            other => return Err(format!("unsupported block type `{other}`")),
         };
         self.steps.push(Step { section: section.to_owned(), line, action });
         Ok(())
     }
 
-    /// A comment, which readers do not see.
+    /// Applies the directive in an HTML comment, if any.
     fn remark(&mut self, comment: &str) -> Result<(), String> {
         if let Some(names) = comment.strip_prefix("drawn anew:") {
             self.names.extend(names.split_whitespace().map(str::to_owned));
@@ -148,11 +147,11 @@ impl Page {
         Ok(())
     }
 
-    /// What is expected of the last command.
+    /// Returns the expectation of the most recent command.
     fn expectation(&mut self) -> Result<&mut Expectation, String> {
         match self.steps.last_mut().map(|step| &mut step.action) {
             Some(Action::Command { expectation, .. }) => Ok(expectation),
-            _ => Err("an output has to follow a command".to_owned()),
+            _ => Err("expected output must follow a command".to_owned()),
         }
     }
 }
@@ -162,7 +161,7 @@ fn command(terminal: String, text: String) -> Result<Action, String> {
         return Ok(Action::Command { terminal, text, expectation: Expectation::default() });
     };
     let parts = stays.trim_end().strip_suffix(".log 2>&1").and_then(|rest| rest.rsplit_once(" > "));
-    let (text, name) = parts.ok_or("write what stays as `COMMAND > NAME.log 2>&1 &`")?;
+    let (text, name) = parts.ok_or("write a background process as `COMMAND > NAME.log 2>&1 &`")?;
     Ok(Action::Process { terminal, text: text.to_owned(), name: name.to_owned() })
 }
 
@@ -172,7 +171,7 @@ fn exports(block: &str) -> Result<Vec<(String, String)>, String> {
     pairs
         .map(|pair| {
             let (name, value) =
-                pair.split_once('=').ok_or_else(|| format!("`{pair}` sets nothing"))?;
+                pair.split_once('=').ok_or_else(|| format!("`{pair}` is not NAME=value"))?;
             Ok((name.to_owned(), value.to_owned()))
         })
         .collect()
@@ -187,7 +186,7 @@ mod tests {
         <!-- expect within 3s\ncontains x\n-->\n**Terminal 1**\n```sh\nsleep 9 > nap.log 2>&1 &\n```\n<!-- not run -->\n```sh\nrm x\n```\n";
 
     #[test]
-    fn blocks_become_names_files_commands_and_processes() {
+    fn parses_names_files_commands_and_processes() {
         let page = read(PAGE).unwrap();
         assert_eq!(page.names, ["x", "81"]);
         assert_eq!(page.env, [("Terminal 1".into(), "ADDR".into(), "127.0.0.1:81".into())]);
@@ -205,13 +204,13 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_makes_no_sense_is_refused_with_its_line() {
+    fn rejects_malformed_page_with_line_number() {
         for (text, line, why) in [
             ("**Terminal 1**\n```sh\n", "line 2", "never closed"),
-            ("x\n```sh\ntrue\n```\n", "line 2", "in which terminal"),
-            ("**Terminal 1**\n\nThen:\n```sh\ntrue\n```\n", "line 4", "in which terminal"),
-            ("**Terminal 1**\n## New\n```sh\ntrue\n```\n", "line 3", "in which terminal"),
-            ("**Terminal 1**\n```hcl\n```\n", "line 2", "what the file is called"),
+            ("x\n```sh\ntrue\n```\n", "line 2", "missing terminal label"),
+            ("**Terminal 1**\n\nThen:\n```sh\ntrue\n```\n", "line 4", "missing terminal label"),
+            ("**Terminal 1**\n## New\n```sh\ntrue\n```\n", "line 3", "missing terminal label"),
+            ("**Terminal 1**\n```hcl\n```\n", "line 2", "missing file name"),
             ("**Terminal 1**\n```sh\nsleep 9 &\n```\n", "line 2", "COMMAND > NAME.log"),
             ("<!-- expect contains x -->\n", "line 1", "follow a command"),
             ("```text\nx\n```\n", "line 1", "follow a command"),

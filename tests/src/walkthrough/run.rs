@@ -1,4 +1,4 @@
-//! Running the page, step by step, with real processes.
+//! Executes the walkthrough's steps with real processes.
 
 use std::fmt;
 use std::io::Write;
@@ -13,38 +13,37 @@ use crate::process::Process;
 use crate::scratch::Scratch;
 use crate::{log, poll};
 
-/// What to run, and with what.
+/// Parameters of a walkthrough run.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// The page's text.
+    /// Markdown source of the page.
     pub page: String,
-    /// The binary that the page calls `consul`.
+    /// Binary to run as `consul`.
     pub consul: PathBuf,
-    /// The shell words that the page calls `serve-http`.
+    /// Shell command to run as `serve-http`.
     pub serve_http: String,
-    /// Draws the names.
+    /// Seed for the randomized names.
     pub seed: u64,
-    /// More environment for every command.
+    /// Additional environment variables for every command.
     pub env: Vec<(String, String)>,
-    /// Leave everything running in the end.
+    /// Leaves all processes running after the last step.
     pub keep: bool,
 }
 
-/// A walk that came to its end.
+/// Result of a successful run.
 #[derive(Debug)]
 pub struct Outcome {
-    /// How many commands were run.
+    /// Number of commands executed.
     pub commands: usize,
 }
 
-/// A walk that was stopped.
+/// A failed run.
 #[derive(Debug)]
 pub struct Stop {
-    /// The heading of the page under which it stopped; empty before the first.
+    /// Heading of the section that failed, or empty before the first one.
     pub section: String,
-    /// What was not as it should be.
     pub reason: String,
-    /// The folder with all logs, which is left to whoever reads this.
+    /// Preserved log directory. The caller is responsible for removing it.
     pub logs: Option<PathBuf>,
 }
 
@@ -61,8 +60,8 @@ impl fmt::Display for Stop {
 
 impl std::error::Error for Stop {}
 
-/// Runs the page and tells about it on `out`. Whatever was started ends with this function, unless
-/// it is to be kept.
+/// Runs the page, writing a transcript to `out`. All processes are killed on return unless `keep`
+/// is set.
 pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Outcome, Stop> {
     let early = |reason: String| Stop { section: String::new(), reason, logs: None };
     let page = page::read(&settings.page).map_err(early)?;
@@ -104,8 +103,8 @@ impl<'a> Walk<'a> {
         page: &'a Page,
         out: &'a mut dyn Write,
     ) -> Result<Self, String> {
-        let scratch =
-            Scratch::new("walkthrough").map_err(|e| format!("cannot make a folder: {e}"))?;
+        let scratch = Scratch::new("walkthrough")
+            .map_err(|e| format!("cannot create a temporary directory: {e}"))?;
         let programs = scratch.path("bin");
         programs_folder(&programs, settings).map_err(|e| format!("{}: {e}", programs.display()))?;
         let shell = Shell::new(scratch.folder(), &programs)?;
@@ -113,7 +112,7 @@ impl<'a> Walk<'a> {
         Ok(Self { settings, page, names, shell, processes: Vec::new(), scratch, commands: 0, out })
     }
 
-    /// A reader who has gone away is no reason to stop.
+    /// Writes a transcript line, ignoring errors such as a closed pipe.
     fn say(&mut self, text: &str) {
         drop(writeln!(self.out, "{text}"));
     }
@@ -142,8 +141,10 @@ impl<'a> Walk<'a> {
         let text = self.names.replace(text);
         self.say(&format!("\n{terminal}$ {text} &"));
         let command = self.shell.command(&format!("exec {text}"), &self.environment(terminal));
-        let process =
-            self.scratch.spawn(name, command).map_err(|e| format!("cannot start it: {e}"))?;
+        let process = self
+            .scratch
+            .spawn(name, command)
+            .map_err(|e| format!("cannot start the process: {e}"))?;
         self.processes.push(process);
         self.commands += 1;
         Ok(())
@@ -162,7 +163,7 @@ impl<'a> Walk<'a> {
         let within = expectation.within.unwrap_or_default();
         let verdict = poll::until(within, || {
             if let Some(reason) = self.somebody_ended() {
-                // No repetition can mend that.
+                // Retrying cannot fix this.
                 return Ok(Err(reason));
             }
             last = self.shell.run(&text, &env)?;
@@ -185,10 +186,10 @@ impl<'a> Walk<'a> {
             .processes
             .iter_mut()
             .find_map(|process| Some((process.ended()?, process.name().to_owned())));
-        ended.map(|(status, name)| format!("{name} has ended ({status})"))
+        ended.map(|(status, name)| format!("{name} exited ({status})"))
     }
 
-    /// What is left to know after a failure; the folder stays for those who want more.
+    /// Returns the log tails for a failure message and preserves the directory.
     fn last_words(&mut self) -> String {
         let mut words = String::new();
         for process in &self.processes {
@@ -232,7 +233,7 @@ impl<'a> Walk<'a> {
     }
 }
 
-/// A folder with the two programs that the page calls by name.
+/// Creates a directory containing `consul` and `serve-http`.
 fn programs_folder(folder: &Path, settings: &Settings) -> std::io::Result<()> {
     std::fs::create_dir(folder)?;
     symlink(&settings.consul, folder.join("consul"))?;
@@ -246,7 +247,7 @@ fn indent(text: &str) -> String {
     lines.join("\n")
 }
 
-/// Output as it came, but no line longer than a screen can take.
+/// Truncates overlong lines.
 fn clip(text: &str) -> String {
     const WIDTH: usize = 400;
     let clip_line = |line: &str| match line.char_indices().nth(WIDTH) {
@@ -281,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_run_with_this_runs_names_and_their_output_is_shown() {
+    fn runs_commands_with_randomized_names_and_prints_output() {
         let page = "<!-- drawn anew: x -->\n## One\n**Terminal 1**\n```sh\nconsul hello x\n```\n```text\nhello x\n```\n\
             **`f`**\n```hcl\nname = \"x\"\n```\n**Terminal 2**\n```sh\ncat f; serve-http 1\n```\n```text\nname = \"x\"\n```\n";
         let (outcome, said) = walk(page);
@@ -295,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_that_does_not_come_true_stops_the_walk_and_names_the_section() {
+    fn unmet_expectation_fails_and_names_section() {
         let step = |section: &str, command: &str, output: &str| {
             format!("## {section}\n**Terminal 1**\n```sh\n{command}\n```\n```text\n{output}\n```\n")
         };
@@ -306,20 +307,23 @@ mod tests {
         assert!(stop.to_string().contains("line 11: expected exit code 0, got 3"), "{stop}");
         assert!(said.contains('y') && !said.contains("Never"), "{said}");
         let stop = walk(&(good + &step("Bad", "echo y", "z"))).0.unwrap_err();
-        assert!(stop.to_string().contains("line 11: the page shows another output:\nz"), "{stop}");
+        assert!(
+            stop.to_string().contains("line 11: the page shows different output:\nz"),
+            "{stop}"
+        );
     }
 
     #[test]
-    fn a_background_process_that_ends_stops_the_walk() {
+    fn exited_background_process_fails_the_run() {
         let page = "**Terminal 1**\n```sh\nsh -c 'echo last words' > a.log 2>&1 &\n```\n\
             **Terminal 1**\n```sh\nfalse\n```\n<!-- expect within 30s\nexit 0\n-->\n";
         let stop = walk(page).0.unwrap_err();
-        assert!(stop.reason.contains("a has ended"), "{stop}");
+        assert!(stop.reason.contains("a exited"), "{stop}");
         assert!(stop.reason.contains("last words"), "{stop}");
     }
 
     #[test]
-    fn nothing_outlives_the_walk() {
+    fn kills_background_processes_on_return() {
         let page = "**Terminal 1**\n```sh\nsh -c 'echo $$; cat /dev/zero > /dev/null' > a.log 2>&1 &\n```\n\
             **Terminal 1**\n```sh\ncat a.log\n```\n<!-- expect within 30s\nlacks x\nrow *\n-->\n";
         let (outcome, said) = walk(page);

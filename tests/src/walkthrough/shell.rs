@@ -1,4 +1,4 @@
-//! One command of the page, run by `sh` as a reader's shell would run it.
+//! Runs walkthrough commands with `sh`.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -7,16 +7,16 @@ use std::process::{Command, Stdio};
 
 use crate::poll::{self, PATIENCE};
 
-/// What a command left behind.
+/// Exit code and output of a command.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Output {
-    /// `None` after a signal.
+    /// `None` if killed by a signal.
     pub(super) code: Option<i32>,
     pub(super) stdout: String,
     pub(super) stderr: String,
 }
 
-/// A shell in a folder, with our programs before all others in its PATH.
+/// A working directory and a `PATH` that has the test programs first.
 #[derive(Debug)]
 pub(super) struct Shell {
     folder: PathBuf,
@@ -24,18 +24,18 @@ pub(super) struct Shell {
 }
 
 impl Shell {
-    /// `programs` holds `consul` and `serve-http`.
+    /// Creates a shell. `programs` is the directory containing `consul` and `serve-http`.
     pub(super) fn new(folder: &Path, programs: &Path) -> Result<Self, String> {
         let inherited = std::env::var_os("PATH").unwrap_or_default();
         let all = std::iter::once(programs.to_path_buf()).chain(std::env::split_paths(&inherited));
         let path = std::env::join_paths(all).map_err(|e| format!("PATH: {e}"))?;
-        // curl's progress meter is for people.
+        // Disable curl's progress meter.
         std::fs::write(folder.join(".curlrc"), "silent\nshow-error\n")
             .map_err(|e| format!(".curlrc: {e}"))?;
         Ok(Self { folder: folder.to_path_buf(), path })
     }
 
-    /// The command, ready to start, with none of the caller's own `CONSUL_…` and proxy settings.
+    /// Builds the command, removing inherited `CONSUL_*` and proxy variables.
     pub(super) fn command(&self, text: &str, env: &[(String, String)]) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", text]).current_dir(&self.folder);
@@ -50,9 +50,9 @@ impl Shell {
         command
     }
 
-    /// Runs a command to its end.
+    /// Runs a command to completion.
     pub(super) fn run(&self, text: &str, env: &[(String, String)]) -> Result<Output, String> {
-        // Files instead of pipes: nothing has to be read while the command runs.
+        // Use files rather than pipes, which would have to be drained while the command runs.
         let (stdout, stderr) = (self.folder.join(".stdout"), self.folder.join(".stderr"));
         let create =
             |path: &Path| File::create(path).map_err(|e| format!("{}: {e}", path.display()));
@@ -61,7 +61,7 @@ impl Shell {
         let mut child = command.spawn().map_err(|e| format!("cannot start sh: {e}"))?;
         let ended = poll::until(PATIENCE, || match child.try_wait() {
             Ok(Some(status)) => Ok(status),
-            Ok(None) => Err(format!("the command still runs after {PATIENCE:?}")),
+            Ok(None) => Err(format!("the command is still running after {PATIENCE:?}")),
             Err(e) => Err(format!("cannot wait for the command: {e}")),
         });
         let status = ended.inspect_err(|_| {

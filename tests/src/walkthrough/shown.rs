@@ -1,8 +1,9 @@
-//! Whether a command prints what the page shows: the same lines with the same words. How many
-//! spaces stand between them is not compared, because columns are as wide as the names of a run.
-//! `…` stands for anything, and for any number of lines where it stands alone.
+//! Matches a command's output against the output shown on the page, line by line and word by word.
+//!
+//! Spacing is ignored because column widths depend on the randomized names. `…` matches any text,
+//! or any number of lines when it is alone on a line.
 
-/// `shown` is what the page says, `printed` what came.
+/// Returns `true` if the actual output `printed` matches the pattern `shown`.
 pub(super) fn fits(shown: &str, printed: &str) -> bool {
     let (shown, printed) = (lines(shown), lines(printed));
     matches(
@@ -17,14 +18,14 @@ pub(super) fn fits(shown: &str, printed: &str) -> bool {
     )
 }
 
-/// Lines with single spaces; blank ones do not count.
+/// Splits `text` into non-blank lines with whitespace collapsed.
 fn lines(text: &str) -> Vec<String> {
     let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
     text.lines().map(words).filter(|line| !line.is_empty()).collect()
 }
 
-/// A pattern with parts that stand for any number of items. Where one of them took too little, the
-/// last one takes more: going back further would find nothing new.
+/// Matches `items` against a pattern with wildcards. On a mismatch only the most recent wildcard is
+/// extended, since backtracking further cannot find a new match.
 fn matches<P, I>(
     pattern: &[P],
     items: &[I],
@@ -58,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_shown_has_to_be_all_that_is_printed() {
+    fn pattern_must_match_entire_output() {
         for (shown, printed, holds) in [
             ("Name  State\nx  ACTIVE", "Name     State \n\nx        ACTIVE\n", true),
             ("x  ACTIVE", "x  PENDING", false),

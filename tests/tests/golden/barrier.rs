@@ -1,5 +1,4 @@
-//! The states that the recorder waited for: where the story goes on only when the other cluster has
-//! caught up.
+//! Synchronization points at which the recorder waited for the other cluster to catch up.
 
 use product_tests::poll::{self, PATIENCE};
 
@@ -7,7 +6,7 @@ use crate::names::Names;
 use crate::pair::Pair;
 use crate::step::Cluster;
 
-/// A state to wait for before a step: words that the JSON of a path holds or lacks.
+/// A condition on an endpoint's JSON that must hold before a step runs.
 pub(crate) struct Barrier {
     before: &'static str,
     cluster: Cluster,
@@ -17,14 +16,13 @@ pub(crate) struct Barrier {
 
 enum State {
     Holds(&'static str),
-    /// A state whose JSON lacks the first word and holds the second.
+    /// The JSON lacks the first string and contains the second.
     Lacks(&'static str, &'static str),
 }
 
 const ACTIVE: State = State::Holds(r#""State":"ACTIVE""#);
 const IMPORTED: &str = "/v1/health/service/backend-service?peer=cluster-01";
 
-/// What the recorder waited for.
 const BARRIERS: [Barrier; 9] = [
     barrier(
         "01 alpha GET /v1/status/leader",
@@ -86,18 +84,22 @@ impl State {
     }
 }
 
-/// The barriers before a step.
+/// Returns the barriers to wait for before `step`.
 pub(crate) fn before(step: &str) -> impl Iterator<Item = &'static Barrier> {
     BARRIERS.iter().filter(move |barrier| barrier.before == step)
 }
 
 impl Barrier {
-    /// Waits for the state. The error is what there was instead.
+    /// Waits for the condition. On timeout, the error shows the last response.
     pub(crate) fn wait(&self, pair: &Pair, names: Names) -> Result<(), String> {
         let path = names.say(self.path);
         poll::until(PATIENCE, || {
             let json = pair.get(self.cluster, &path)?.to_string();
-            if self.state.is_in(&json) { Ok(()) } else { Err(format!("{path} says {json:.200}")) }
+            if self.state.is_in(&json) {
+                Ok(())
+            } else {
+                Err(format!("{path} returned {json:.200}"))
+            }
         })
     }
 }
@@ -107,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_barrier_stands_before_a_step() {
+    fn every_barrier_refers_to_a_step() {
         let steps = crate::data::steps(Names::A).unwrap();
         for barrier in &BARRIERS {
             assert!(steps.iter().any(|step| step.id == barrier.before), "{}", barrier.before);

@@ -1,18 +1,18 @@
-//! `/v1/agent/self` and `consul info` tell much about the inside of a build; only what clients read
-//! is compared, because a client cannot depend on the rest.
+//! Restricts `/v1/agent/self` and `consul info` to the fields that clients read. The rest describes
+//! implementation internals and is not compared.
 
 use serde_json::{Map, Value};
 
 use crate::step::Request;
 
-/// Sections of `/v1/agent/self` that are compared whole, and keys of `DebugConfig`.
+/// Sections of `/v1/agent/self` that are compared in full.
 const SECTIONS: [&str; 5] = ["Config", "Coord", "Member", "Meta", "xDS"];
 const DEBUG_CONFIG: [&str; 2] = ["SerfAdvertiseAddrLAN", "GRPCPort"];
 
-/// Sections of the statistics, which `consul info` prints.
+/// Compared sections of the statistics that `consul info` prints.
 const STATISTICS: [&str; 2] = ["agent", "consul"];
 
-/// Drops everything else from both answers to `/v1/agent/self`.
+/// Removes all other fields from both `/v1/agent/self` responses.
 pub(crate) fn keep(request: &Request, golden: &mut Value, ours: &mut Value) {
     if matches!(request, Request::Http { path, .. } if path == "/v1/agent/self") {
         for value in [golden, ours] {
@@ -32,12 +32,12 @@ fn retain(section: Option<&mut Value>, keys: &[&str]) {
     }
 }
 
-/// Whether the step is `consul info`.
+/// Returns `true` if the request is `consul info`.
 pub(crate) fn is_info(request: &Request) -> bool {
     matches!(request, Request::Command(argv) if argv == &["info"])
 }
 
-/// The compared sections of the output of `consul info`: `name:`, then `\tkey = value` lines.
+/// Parses the compared sections of `consul info` output: `name:` followed by `\tkey = value` lines.
 pub(crate) fn of_info(text: &str) -> Value {
     let mut sections = Map::new();
     let mut name = "";
@@ -61,7 +61,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn only_what_clients_read_is_kept() {
+    fn keeps_only_fields_that_clients_read() {
         let path = "/v1/agent/self".to_owned();
         let request = Request::Http { method: "GET".into(), path, body: String::new() };
         let mut golden = json!({"Config": {"a": 1}, "DebugConfig": {"GRPCPort": 1, "x": 2}, "Stats": {"raft": {}, "agent": {}}});
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn the_output_of_info_is_read() {
+    fn parses_info_output() {
         let text =
             "agent:\n\tchecks = 0\nconsul:\n\tleader_addr = 127.0.0.1:1\nraft:\n\tterm = 2\n";
         let expected = json!({"agent": {"checks": "0"}, "consul": {"leader_addr": "127.0.0.1:1"}});

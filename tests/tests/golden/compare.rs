@@ -1,5 +1,5 @@
-//! Compares a golden answer with ours: byte for byte, except for what tells of the run or of the
-//! transport, and for the layout of JSON.
+//! Compares a recorded response with ours, byte for byte apart from run-specific values, transport
+//! details and JSON formatting.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -13,8 +13,7 @@ use crate::step::{Answer, Request};
 use crate::{client_keys, json, unordered};
 use product_tests::dig::Reply;
 
-/// Headers of the transport, which say nothing about the answer; the recorder left some of them out
-/// itself.
+/// Transport-level headers, which are ignored. The recorder also omitted some of them.
 const FRAMING: [&str; 6] = [
     "connection",
     "content-length",
@@ -24,18 +23,18 @@ const FRAMING: [&str; 6] = [
     "x-consul-translate-addresses",
 ];
 
-/// Headers whose value is a number or hash of the run.
+/// Headers whose values vary between runs.
 const VOLATILE_HEADERS: [&str; 4] =
     ["age", "x-consul-contenthash", "x-consul-index", "x-consul-lastcontact"];
 
 static BLANKS: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"([^ \t])[ \t]+").expect("a constant"));
+    LazyLock::new(|| Regex::new(r"([^ \t])[ \t]+").expect("valid regex"));
 
-/// The commit index at the end of a row of `operator raft list-peers`.
+/// Matches the commit index at the end of an `operator raft list-peers` row.
 static COMMIT_INDEX: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"(?m) \d+ -$").expect("a constant"));
+    LazyLock::new(|| Regex::new(r"(?m) \d+ -$").expect("valid regex"));
 
-/// All differences of an answer to `request`; `view` is how our side is read.
+/// Returns all differences between the two responses to `request`. `view` normalizes our side.
 pub(crate) fn compare(
     request: &Request,
     golden: &Answer,
@@ -85,7 +84,7 @@ fn compare_headers(
         match ours.get(name) {
             None => found.push(Difference::missing(&place, value)),
             Some(own) if VOLATILE_HEADERS.contains(&name.as_str()) => {
-                // An index is never 0: clients would not block on it.
+                // The index must never be 0, or clients could not block on it.
                 if own.is_empty() || (name == "x-consul-index" && own == "0") {
                     found.push(Difference::new(&place, value, own));
                 }
@@ -133,7 +132,7 @@ fn compare_bodies(
     }
 }
 
-/// Reports the lines that differ; of JSON that does not only differ in its layout, the values.
+/// Reports the differing values if both texts are JSON, and otherwise the differing lines.
 fn compare_texts(place: &str, golden: &str, ours: &str, view: &View, found: &mut Vec<Difference>) {
     let masked_golden = unordered::sort_meta(&plain(&View::default().mask(golden)));
     let masked_ours = unordered::sort_meta(&plain(&view.mask(ours)));
@@ -150,7 +149,7 @@ fn compare_texts(place: &str, golden: &str, ours: &str, view: &View, found: &mut
     compare_lines(place, &masked_golden, &masked_ours, found);
 }
 
-/// Line by line between the lines that both texts begin and end with.
+/// Compares line by line after skipping the common prefix and suffix.
 fn compare_lines(place: &str, golden: &str, ours: &str, found: &mut Vec<Difference>) {
     let (golden, ours): (Vec<&str>, Vec<&str>) =
         (golden.split('\n').collect(), ours.split('\n').collect());
@@ -173,8 +172,7 @@ fn compare_lines(place: &str, golden: &str, ours: &str, found: &mut Vec<Differen
     }
 }
 
-/// Columns are as wide as their widest cell, and some cells are masked: a run of blanks within a
-/// line is one blank.
+/// Collapses whitespace within each line, since column widths depend on masked cells.
 fn plain(text: &str) -> String {
     let lines: Vec<String> = text
         .split('\n')
@@ -226,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_are_compared_and_framing_is_not() {
+    fn compares_headers_except_framing() {
         let golden = http(
             200,
             &[("x-consul-index", "5"), ("x-cache", "HIT"), ("transfer-encoding", "chunked")],
@@ -250,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_compared_by_line_without_the_width_of_columns() {
+    fn compares_text_by_line_ignoring_column_widths() {
         let command = |stdout: &str, stderr: &str| Answer::Command {
             exit: 0,
             stdout: stdout.into(),
@@ -271,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_that_is_no_json_any_more_is_found() {
+    fn reports_body_that_is_not_json() {
         let ours = http(200, &[], "oops");
         assert_eq!(found(&http(200, &[], "[]"), &ours), ["body: JSON became \"oops\""]);
     }

@@ -1,5 +1,5 @@
-//! The recordings in `tests/data/golden`: chapters by set of names, and the files that the story's
-//! commands read.
+//! Loads the recordings in `tests/data/golden`: the chapters of each name set and the input files
+//! of the scenario's commands.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,7 @@ fn folder(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("data/golden").join(name)
 }
 
-/// Every file of a folder with its text, sorted by name.
+/// Returns the name and contents of each file in a directory, sorted by name.
 fn texts(name: &str) -> Result<Vec<(String, String)>, String> {
     let folder = folder(name);
     let failed = |e: std::io::Error| format!("{}: {e}", folder.display());
@@ -25,13 +25,13 @@ fn texts(name: &str) -> Result<Vec<(String, String)>, String> {
     Ok(texts)
 }
 
-/// The files of the story, told with the names of set a.
+/// Returns the scenario's input files, which use the names of set A.
 pub(crate) fn files() -> Result<Vec<(String, String)>, String> {
     texts("files")
 }
 
-/// All steps of a set in order. Their ids are those of set a, so that one table of differences
-/// serves both.
+/// Returns a set's steps in order. They take the IDs of set A so that one table of differences
+/// serves both sets.
 pub(crate) fn steps(names: Names) -> Result<Vec<Step>, String> {
     let mut steps = read(names)?;
     if names != Names::A {
@@ -41,7 +41,7 @@ pub(crate) fn steps(names: Names) -> Result<Vec<Step>, String> {
         }
         for (step, first) in steps.iter_mut().zip(first) {
             if step.cluster != first.cluster {
-                return Err(format!("{} and {} are put to different clusters", first.id, step.id));
+                return Err(format!("{} and {} target different clusters", first.id, step.id));
             }
             step.id = first.id;
         }
@@ -57,7 +57,7 @@ fn read(names: Names) -> Result<Vec<Step>, String> {
     Ok(steps.collect::<Result<Vec<_>, _>>()?.concat())
 }
 
-/// The document that lists the known differences; without it there are none.
+/// Reads the list of known differences. A missing file counts as empty.
 pub(crate) fn differences() -> Result<String, String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/golden/differences.md");
     match std::fs::read_to_string(&path) {

@@ -1,10 +1,10 @@
-//! One difference between a golden answer and ours.
+//! A single difference between a recorded response and ours.
 
 use std::fmt;
 
 use crate::names::Names;
 
-/// Where two answers differ, and how.
+/// Location and nature of a difference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Difference {
     /// `status`, `header x-cache`, `body.Nodes[0].ID`, `exit`, `stdout`, `stderr`, `dns answer`, …
@@ -20,24 +20,23 @@ enum Change {
 }
 
 impl Difference {
-    /// The same difference with its place in the words of set a, in which the table of known
-    /// differences is written.
+    /// Translates the location to the names of set A, which the table of known differences uses.
     pub(crate) fn in_words_of_a(mut self, names: Names) -> Self {
         self.place = names.unsay(&self.place);
         self
     }
 
-    /// Another value.
+    /// Creates a difference for a changed value.
     pub(crate) fn new(place: &str, golden: &str, ours: &str) -> Self {
         Self { place: place.to_owned(), change: Change::Became(golden.to_owned(), ours.to_owned()) }
     }
 
-    /// Something golden that we do not have.
+    /// Creates a difference for a value that only the recording has.
     pub(crate) fn missing(place: &str, golden: &str) -> Self {
         Self { place: place.to_owned(), change: Change::Missing(golden.to_owned()) }
     }
 
-    /// Something of ours that the golden answer does not have.
+    /// Creates a difference for a value that only our response has.
     pub(crate) fn extra(place: &str, ours: &str) -> Self {
         Self { place: place.to_owned(), change: Change::Extra(ours.to_owned()) }
     }

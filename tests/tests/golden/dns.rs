@@ -1,13 +1,11 @@
-//! Asks for names on the wire and reads the answers as `dig` shows them, which is how the
-//! recordings have them.
+//! A DNS client that renders responses in `dig`'s format, as in the recordings.
 
 mod wire;
 
 use product_tests::dig::Reply;
 use product_tests::dns::{over_tcp, over_udp};
 
-/// Asks the server on a loopback port as `dig` does: over TCP for ANY and after a truncated answer,
-/// else over UDP.
+/// Queries a loopback server like `dig`: over UDP, or over TCP for ANY and after truncation.
 pub(crate) fn ask(port: u16, name: &str, kind: &str) -> Result<Reply, String> {
     let failed = |e: std::io::Error| format!("dig {name} {kind}: {e}");
     let query = wire::query(name, kind)?;

@@ -1,12 +1,12 @@
-//! Two JSON values side by side: objects by key whatever their order, lists row by row.
+//! Compares JSON values: objects by key regardless of order, arrays by position.
 
 use serde_json::Value;
 
 use crate::difference::Difference;
 use crate::mask::View;
 
-/// Numbers and texts that only have to be of the same kind: indexes, terms, hashes, serials,
-/// network coordinates.
+/// Keys whose values only need the same type: indexes, terms, hashes, serial numbers and network
+/// coordinates.
 const VOLATILE: [&str; 15] = [
     "CreateIndex",
     "ModifyIndex",
@@ -25,7 +25,7 @@ const VOLATILE: [&str; 15] = [
     "envoy",
 ];
 
-/// Appends each difference below `place` to `found`; `view` is how our side is read.
+/// Appends each difference under `place` to `found`. `view` normalizes our side.
 pub(crate) fn compare(
     place: &str,
     golden: &Value,
@@ -39,8 +39,8 @@ pub(crate) fn compare(
                 let place = format!("{place}.{key}");
                 match own.get(key) {
                     None => found.push(Difference::missing(&place, &short(value))),
-                    // Whether the first heartbeat (after 15 s) has come depends on how fast the
-                    // story is told.
+                    // The first heartbeat comes after 15 s, so its presence depends on replay
+                    // speed.
                     Some(Value::Null | Value::String(_)) if key == "LastHeartbeat" => {}
                     Some(other) if VOLATILE.contains(&key.as_str()) => {
                         kind(&place, value, other, found)
@@ -80,13 +80,13 @@ pub(crate) fn compare(
     }
 }
 
-/// The output of a sidecar's first TCP check, which may or may not have run before the answer.
+/// Blanks the output of a sidecar's first TCP check, which may not have run yet.
 fn output(text: &str) -> &str {
     let refused = text.starts_with("dial tcp ") && text.ends_with("connect: connection refused");
     if refused { "" } else { text }
 }
 
-/// Only the kinds have to agree, and whether a number is 0.
+/// Requires only that the JSON types match and that numbers are both zero or both nonzero.
 fn kind(place: &str, golden: &Value, ours: &Value, found: &mut Vec<Difference>) {
     let same = match (golden, ours) {
         (Value::Number(theirs), Value::Number(own)) => {
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn order_of_keys_and_masked_values_do_not_count() {
+    fn ignores_key_order_and_masked_values() {
         let golden = json!({"A": 1, "ID": "6453a2b1-8aa5-51b1-7d99-d17922300309", "ModifyIndex": 7, "Output": ""});
         let refused = "dial tcp 127.0.0.1:21000: connect: connection refused";
         let ours = json!({"ModifyIndex": 90, "Output": refused, "ID": "00000000-8aa5-51b1-7d99-d17922300309", "A": 1});
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_difference_is_found() {
+    fn reports_every_kind_of_difference() {
         let golden =
             json!({"A": 1, "B": "x", "C": [1, 2], "D": null, "E": {"F": true}, "ModifyIndex": 3});
         let ours = json!({"A": 2, "B": "y", "C": [2], "D": [], "E": {"G": true}, "ModifyIndex": 0});

@@ -36,20 +36,20 @@ use table::Table;
 
 /// peering/I-2, peering/I-29
 #[test]
-fn the_story_is_answered_as_recorded() {
+fn replay_matches_recording() {
     tell(Names::A);
 }
 
 #[test]
-fn the_story_told_with_other_names_is_answered_as_recorded() {
+fn replay_with_alternate_names_matches_recording() {
     tell(Names::B);
 }
 
 fn tell(names: Names) {
     let report = run(names).unwrap_or_else(|why| panic!("{why}"));
-    // The counts are worth reading after a success too.
+    // Print the counts even on success.
     product_tests::tell(format!("golden/{}:\n{report}", names.folder()).trim_end());
-    assert!(report.is_clean(), "golden/{}: answers differ from the recorded ones", names.folder());
+    assert!(report.is_clean(), "golden/{}: responses differ from the recording", names.folder());
 }
 
 fn run(names: Names) -> Result<Report, String> {
@@ -61,7 +61,8 @@ fn run(names: Names) -> Result<Report, String> {
     Ok(Report::new(&outcomes, table))
 }
 
-/// The listed differences are ours; another binary under test is expected to have none.
+/// Returns `true` if the binary under test is Proconsul. The known differences do not apply to any
+/// other binary.
 fn is_ours(pair: &Pair) -> Result<bool, String> {
     let version = Request::Command(vec!["version".to_owned()]);
     let answer = pair.ask(Cluster::Alpha, &version)?;

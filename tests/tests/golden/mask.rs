@@ -1,5 +1,5 @@
-//! Masks what differs from run to run without meaning: identifiers, times, certificates, tokens,
-//! versions, and the ports and the folder of this run.
+//! Masks values that vary between runs: IDs, timestamps, certificates, tokens, versions, ports and
+//! the working directory.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -8,7 +8,8 @@ use regex::{Captures, Regex};
 
 use crate::token;
 
-/// Patterns and what stands in their place. The order matters: a certificate holds other patterns.
+/// Patterns and their replacements. Order matters, because a certificate can contain other
+/// patterns.
 static MASKS: LazyLock<Vec<(Regex, &'static str)>> = LazyLock::new(|| {
     let masks = [
         // The recorded build had no revision.
@@ -29,29 +30,28 @@ static MASKS: LazyLock<Vec<(Regex, &'static str)>> = LazyLock::new(|| {
         (r"(?m)^(Last Heartbeat: +)(?:<nil>|TIME)$", "${1}SOONER-OR-LATER"),
         (r#"(?m)^(\s*"(?:Prerelease|Revision)": )"\w*""#, "${1}TEXT"),
     ];
-    let compile = |(pattern, mask)| (Regex::new(pattern).expect("a constant"), mask);
+    let compile = |(pattern, mask)| (Regex::new(pattern).expect("valid regex"), mask);
     masks.into_iter().map(compile).collect()
 });
 
-/// Words of digits that could be a port of an agent.
-static PORT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\b\d{5}\b").expect("a constant"));
+/// Matches numbers that could be an agent's port.
+static PORT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\b\d{5}\b").expect("valid regex"));
 
-/// The node ids that the agents are given: these are no chance, and stay readable.
+/// Node IDs that are configured explicitly and therefore stay distinguishable.
 const GIVEN_IDS: [&str; 2] =
     ["11111111-1111-1111-1111-111111111111", "22222222-2222-2222-2222-222222222222"];
 
-/// How one side of a comparison is read: which of its own ports and folder stand for those of the
-/// other side.
+/// Maps one side's ports and directory to those of the recording.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct View {
-    /// A port of this side and what it is called in the recording.
+    /// Recorded port for each actual port.
     pub(crate) ports: BTreeMap<u16, u16>,
-    /// The folder that recordings call `DIR`.
+    /// Directory that appears as `DIR` in the recordings.
     pub(crate) folder: Option<String>,
 }
 
 impl View {
-    /// The text with everything masked that differs from run to run.
+    /// Returns `text` with all run-specific values masked.
     pub(crate) fn mask(&self, text: &str) -> String {
         let mut masked = token::open(text);
         if let Some(folder) = &self.folder {
@@ -63,14 +63,14 @@ impl View {
         for (number, id) in GIVEN_IDS.iter().enumerate() {
             masked = masked.replace(id, &format!("NODE-{}", number + 1));
         }
-        // Inside JSON text a line end is written with a backslash.
+        // Newlines inside JSON strings appear as backslash escapes.
         for (pattern, mask) in MASKS.iter() {
             masked = pattern.replace_all(&masked, *mask).into_owned();
         }
         masked
     }
 
-    /// A number that may be one of this side's ports.
+    /// Maps an actual port to the recorded one, and leaves other numbers unchanged.
     pub(crate) fn number(&self, number: u64) -> u64 {
         let known = u16::try_from(number).ok().and_then(|port| self.ports.get(&port));
         known.map_or(number, |port| u64::from(*port))
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn chance_is_masked() {
+    fn masks_run_specific_values() {
         assert_eq!(masked("ID: 6453a2b1-8aa5-51b1-7d99-d17922300309."), "ID: UUID.");
         assert_eq!(masked("2026-11-22T21:06:14Z 2026-11-22T21:06:14.7+01:00"), "TIME TIME");
         assert_eq!(masked("Last Send: 2026-11-22 21:06:14.123 +0000 UTC"), "Last Send: TIME");
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_chance_stays() {
+    fn preserves_deterministic_values() {
         let stays =
             "127.0.0.1:18503 0001-01-01T00:00:00Z 7f000001.addr.dc1.consul 10m 512MB CreateIndex";
         assert_eq!(masked(stays), stays);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn this_runs_ports_and_folder_are_read_as_the_recordings() {
+    fn maps_ports_and_dir_to_recorded_ones() {
         let view = View { ports: [(12_345, 18_500)].into(), folder: Some("/tmp/x-7".into()) };
         assert_eq!(
             view.mask("/tmp/x-7/alpha 127.0.0.1:12345 123456"),

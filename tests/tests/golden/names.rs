@@ -1,7 +1,7 @@
-//! The two sets of names that the same story is told with. Set b replaces the words of set a,
-//! longest first.
+//! The two name sets with which the scenario was recorded. Set B is derived from set A by word
+//! substitution, longest match first.
 
-/// Words of set a and what set b says instead.
+/// Words of set A and their replacements in set B.
 const WORDS: [(&str, &str); 14] = [
     ("frontend-service", "web-shop"),
     ("backend-service", "orders"),
@@ -19,14 +19,14 @@ const WORDS: [(&str, &str); 14] = [
     ("10m", "17m"),
 ];
 
-/// Tags, which are whole JSON strings: `v1` alone is also the first word of every path.
+/// Tags, matched with their quotes because `v1` also starts every API path.
 const QUOTED: [(&str, &str); 2] = [("\"v1\"", "\"blue\""), ("\"v2\"", "\"green\"")];
 
 /// Ports of the registered services.
 const PORTS: [(&str, &str); 5] =
     [("9001", "7311"), ("9002", "7312"), ("5432", "7401"), ("9100", "7500"), ("9191", "7591")];
 
-/// A set of names, with the recording that uses it.
+/// A name set and its recording.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Names {
     /// `golden/1.22`.
@@ -36,7 +36,7 @@ pub(crate) enum Names {
 }
 
 impl Names {
-    /// The recording's folder.
+    /// Returns the name of the recording's directory.
     pub(crate) fn folder(self) -> &'static str {
         match self {
             Self::A => "1.22",
@@ -44,7 +44,7 @@ impl Names {
         }
     }
 
-    /// The thousand that a cluster's own ports begin with in the recording.
+    /// Returns the base of a cluster's ports in the recording.
     pub(crate) fn base(self, cluster: crate::step::Cluster) -> u16 {
         use crate::step::Cluster;
         match (self, cluster) {
@@ -55,7 +55,7 @@ impl Names {
         }
     }
 
-    /// A text of set a in the words of this set.
+    /// Translates `text` from set A to this set.
     pub(crate) fn say(self, text: &str) -> String {
         match self {
             Self::A => text.to_owned(),
@@ -63,7 +63,7 @@ impl Names {
         }
     }
 
-    /// A text of this set in the words of set a.
+    /// Translates `text` from this set to set A.
     pub(crate) fn unsay(self, text: &str) -> String {
         match self {
             Self::A => text.to_owned(),
@@ -75,7 +75,7 @@ impl Names {
     }
 }
 
-/// Replaces whole words, the longest that fits first; what was put in is not looked at again.
+/// Replaces whole words, longest match first, without rescanning replacements.
 fn swap<'a>(text: &str, pairs: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     let mut pairs: Vec<_> = pairs.collect();
     pairs.sort_by_key(|(from, _)| std::cmp::Reverse(from.len()));
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longest_word_is_replaced_and_parts_of_words_are_not() {
+    fn replaces_longest_whole_word() {
         let a = r#"/v1/health/service/backend-service-sidecar-proxy?peer=cluster-01 "v1" db-1 dbx backend-1:9001"#;
         let b = r#"/v1/health/service/orders-sidecar-proxy?peer=east "blue" ledger-1 dbx orders-x:7311"#;
         assert_eq!(Names::B.say(a), b);

@@ -1,5 +1,4 @@
-//! The two clusters that the story is told on: one server each, on loopback, with ports and a
-//! folder of this run.
+//! The two single-server loopback clusters on which the scenario is replayed.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,8 +16,7 @@ use crate::names::Names;
 use crate::step::{Answer, Cluster, Request};
 use crate::{data, dns};
 
-/// The ports of an agent: name in the configuration and offset from the thousand that they all
-/// begin with in a recording.
+/// Agent ports: configuration key and offset from the cluster's base port in the recording.
 const PORTS: [(&str, u16); 7] = [
     ("http", 500),
     ("grpc", 502),
@@ -29,32 +27,32 @@ const PORTS: [(&str, u16); 7] = [
     ("server", 300),
 ];
 
-/// Ports that agents give to sidecars themselves.
+/// Ports that agents assign to sidecars automatically.
 const TAKEN: [std::ops::RangeInclusive<u16>; 1] = [21_000..=21_255];
 
-/// One agent.
+/// One agent and its ports.
 #[derive(Debug)]
 struct Member {
     ports: BTreeMap<&'static str, u16>,
     process: Process,
 }
 
-/// Both agents, running until this is dropped.
+/// Both agents. They are killed on drop.
 #[derive(Debug)]
 pub(crate) struct Pair {
     binary: PathBuf,
     alpha: Member,
     beta: Member,
-    /// How our answers are read against the recording.
+    /// Maps this run's ports and directory to the recorded ones.
     pub(crate) view: View,
     scratch: Scratch,
 }
 
 impl Pair {
-    /// Starts both agents with the names of a set, writes the story's files, and waits until each
-    /// leads and has a root certificate.
+    /// Writes the scenario's files, starts both agents and waits for leadership and CA
+    /// initialization.
     pub(crate) fn start(binary: PathBuf, names: Names) -> Result<Self, String> {
-        let failed = |e: std::io::Error| format!("cannot write the story's files: {e}");
+        let failed = |e: std::io::Error| format!("cannot write the scenario's files: {e}");
         let scratch = Scratch::new("golden").map_err(failed)?;
         for (name, text) in data::files()? {
             scratch.write(&name, &names.say(&text)).map_err(failed)?;
@@ -88,7 +86,7 @@ impl Pair {
         }
     }
 
-    /// Puts a request to one cluster. An error means that there was no whole answer.
+    /// Executes a request on one cluster. Fails if there is no complete response.
     pub(crate) fn ask(&self, cluster: Cluster, request: &Request) -> Result<Answer, String> {
         let ports = &self.member(cluster).ports;
         match request {
@@ -108,7 +106,7 @@ impl Pair {
         }
     }
 
-    /// Reads a path of one cluster; `Null` when there is no JSON.
+    /// Returns the JSON body of `GET path`, or `Null` if the body is not JSON.
     pub(crate) fn get(&self, cluster: Cluster, path: &str) -> Result<Value, String> {
         self.member(cluster).get(path)
     }
@@ -126,7 +124,7 @@ impl Pair {
             .stderr(File::create(&stderr).map_err(failed)?);
         let mut child = command.spawn().map_err(failed)?;
         let ended = poll::until(PATIENCE, || {
-            child.try_wait().map_err(failed)?.ok_or_else(|| "still runs".to_owned())
+            child.try_wait().map_err(failed)?.ok_or_else(|| "still running".to_owned())
         });
         if ended.is_err() {
             child.kill().and_then(|()| child.wait()).map_err(failed)?;
@@ -148,7 +146,7 @@ impl Member {
     fn ready(&mut self) -> Result<(), String> {
         let outcome = poll::until(PATIENCE, || {
             if let Some(status) = self.process.ended() {
-                return Ok(Err(format!("the agent has ended ({status})")));
+                return Ok(Err(format!("the agent exited ({status})")));
             }
             let leader = self.get("/v1/status/leader")?;
             let roots = self.get("/v1/connect/ca/roots")?;
@@ -163,7 +161,7 @@ impl Member {
     }
 }
 
-/// Fresh ports by name.
+/// Allocates a free port for each entry of `PORTS`.
 fn draw() -> BTreeMap<&'static str, u16> {
     let mut free = ports::free(4 * PORTS.len())
         .into_iter()
@@ -171,7 +169,7 @@ fn draw() -> BTreeMap<&'static str, u16> {
     PORTS.iter().map(|(name, _)| *name).zip(&mut free).collect()
 }
 
-/// The configuration that the recordings were made with.
+/// Returns the agent configuration used for the recordings.
 fn configuration(
     cluster: Cluster,
     names: Names,

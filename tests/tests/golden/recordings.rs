@@ -1,6 +1,5 @@
-//! The two recordings against each other: the same build told the same story with other words, so
-//! that after exchanging the words only the order of sorted names and what chance decided may
-//! differ.
+//! Cross-checks the two recordings. They come from the same build and scenario, so after
+//! translating names they may differ only in sort order and random values.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +11,14 @@ use crate::mask::View;
 use crate::names::Names;
 use crate::step::{Answer, Cluster, Request, Step};
 
-/// Steps of the two recordings that truly differ: sorted tags in one cell; set b asks for the tag
-/// `v1`, which is `blue` there.
+/// Steps that legitimately differ: one has sorted tags in a cell, and one queries the tag `v1`,
+/// which is `blue` in set B.
 const DIFFERENT: [&str; 2] = [
     "02 alpha $ consul catalog services -tags",
     "05 beta $ dig v1.backend-service.service.cluster-01.peer.consul SRV",
 ];
 
-/// The answer of set b in the words of set a, with everything sorted that was sorted by name.
+/// Translates a set B response to set A and re-sorts everything that was ordered by name.
 fn in_words_of_a(answer: &Answer) -> Answer {
     let say = |text: &str| Names::B.unsay(text);
     match answer {
@@ -58,7 +57,7 @@ fn sorted_answer(answer: &Answer) -> Answer {
     }
 }
 
-/// JSON with every list sorted, or the sorted lines of another text.
+/// Sorts every array if `text` is JSON, and its lines otherwise.
 fn sorted(text: &str) -> String {
     if let Ok(mut value) = serde_json::from_str::<Value>(text) {
         sort(&mut value);
@@ -80,7 +79,7 @@ fn sort(value: &mut Value) {
     }
 }
 
-/// What a row of a list is known by.
+/// Returns the sort key of an array element.
 fn name(row: &Value) -> String {
     let known =
         ["ID", "CheckID", "Name", "Service", "Node"].iter().find_map(|key| row.get(key)?.as_str());
@@ -90,7 +89,7 @@ fn name(row: &Value) -> String {
     service.or(known).map_or_else(|| row.to_string(), str::to_owned)
 }
 
-/// Set b's ports are set a's, a thousand higher.
+/// Maps set B's ports to set A's, which are 1000 lower.
 fn view() -> View {
     let mut ports = BTreeMap::new();
     for cluster in [Cluster::Alpha, Cluster::Beta] {
@@ -123,7 +122,7 @@ fn both_recordings_have_the_same_steps() {
 }
 
 #[test]
-fn both_recordings_are_the_same_in_other_words() {
+fn recordings_match_after_translation() {
     let mut differing = Vec::new();
     for (a, b) in pairs() {
         let found =
@@ -137,7 +136,7 @@ fn both_recordings_are_the_same_in_other_words() {
 }
 
 #[test]
-fn every_answer_is_the_same_as_itself_and_different_from_another() {
+fn response_equals_itself_and_differs_when_altered() {
     for (a, b) in pairs() {
         assert_eq!(compare(&a.request, &a.answer, &a.answer, &View::default()), [], "{}", a.id);
         let spoilt = match &a.answer {

@@ -1,4 +1,4 @@
-//! Tells the story again to two agents of the binary under test, step by step in order.
+//! Replays the recorded steps in order against two agents of the binary under test.
 
 use std::time::{Duration, Instant};
 
@@ -12,31 +12,29 @@ use crate::step::{Answer, Request, Step};
 use crate::table::Table;
 use crate::{barrier, token};
 
-/// How long a read is repeated until it shows what was last changed.
+/// Time for which a read is retried until it reflects the latest change.
 const SETTLING: Duration = Duration::from_secs(60);
 
-/// How long the whole story may take: a wedged agent costs this much, not a deadline at every step.
-/// The checks that the story registers live for ten minutes.
+/// Timeout for the whole replay, so that a hung agent does not time out at every step. It is below
+/// the ten-minute TTL of the scenario's checks.
 const STORY: Duration = Duration::from_secs(500);
 
-/// How one step went.
+/// Result of one step.
 #[derive(Debug)]
 pub(crate) struct Outcome {
-    /// The step's id.
     pub(crate) id: String,
-    /// The step's chapter.
     pub(crate) chapter: String,
-    /// All differences, listed or not.
+    /// All differences, including known ones.
     pub(crate) found: Vec<Difference>,
 }
 
-/// Puts every step to the pair. Differences that `table` lists do not make a read wait.
+/// Runs every step. Differences listed in `table` do not cause retries.
 pub(crate) fn replay(pair: &Pair, names: Names, steps: &[Step], table: &Table) -> Vec<Outcome> {
     let begun = Instant::now();
     let mut story = Story { pair, names, table, tokens: Vec::new() };
     let tell = |step: &Step| {
         let found = if begun.elapsed() > STORY {
-            let why = format!("not asked: the story took {STORY:?}");
+            let why = format!("skipped: the replay exceeded {STORY:?}");
             vec![Difference::new("answer", "one", &why)]
         } else {
             story.tell(step)
@@ -46,17 +44,17 @@ pub(crate) fn replay(pair: &Pair, names: Names, steps: &[Step], table: &Table) -
     steps.iter().map(tell).collect()
 }
 
-/// A story that is being told.
+/// State of a replay in progress.
 struct Story<'a> {
     pair: &'a Pair,
     names: Names,
     table: &'a Table,
-    /// Golden tokens and ours.
+    /// Recorded peering tokens paired with ours.
     tokens: Vec<(String, String)>,
 }
 
 impl Story<'_> {
-    /// Puts one step; a read is repeated until it is answered as expected.
+    /// Runs one step, retrying a read until it has no unlisted differences.
     fn tell(&mut self, step: &Step) -> Vec<Difference> {
         let mut found = Vec::new();
         for barrier in barrier::before(&step.id) {
@@ -67,7 +65,7 @@ impl Story<'_> {
         let request = with_tokens(&step.request, &self.tokens);
         let window = if step.is_repeatable() { SETTLING } else { Duration::ZERO };
         let mut last = (None, Vec::new());
-        // The last attempt counts, whether it was content or out of time.
+        // Use the last attempt, whether it matched or timed out.
         let _ = poll::until(window, || {
             last = self.attempt(step, &request);
             if self.table.unlisted(&step.id, &last.1).is_empty() { Ok(()) } else { Err(()) }
@@ -90,7 +88,7 @@ impl Story<'_> {
     }
 }
 
-/// Tokens in a golden answer, each with ours of the same place.
+/// Pairs the tokens in a recorded response with ours, by position.
 fn captured(golden: &Answer, ours: &Answer) -> Vec<(String, String)> {
     let text = |answer: &Answer| match answer {
         Answer::Http { body, .. } => body.clone(),
@@ -102,7 +100,7 @@ fn captured(golden: &Answer, ours: &Answer) -> Vec<(String, String)> {
     pairs.map(|(theirs, own)| (theirs.to_owned(), own.to_owned())).collect()
 }
 
-/// The request with our tokens in place of the golden ones.
+/// Returns `request` with the recorded tokens replaced by ours.
 fn with_tokens(request: &Request, tokens: &[(String, String)]) -> Request {
     let say = |text: &String| {
         tokens.iter().fold(text.clone(), |text, (theirs, own)| text.replace(theirs, own))
@@ -121,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_carried_to_later_steps() {
+    fn substitutes_captured_token_in_later_steps() {
         let [theirs, ours] = ["a", "b"].map(|letter| format!("eyJ{}", letter.repeat(50)));
         let answer = |token: &str| Answer::Command {
             exit: 0,

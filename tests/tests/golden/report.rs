@@ -1,4 +1,4 @@
-//! What a run found: `same S of N` for each chapter, then the steps that differ.
+//! Summarizes a replay: `same S of N` for each chapter, followed by the steps that differ.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,24 +6,24 @@ use std::fmt;
 use crate::replay::Outcome;
 use crate::table::Table;
 
-/// How many differences of one step are shown.
+/// Maximum number of differences shown per step.
 const SHOWN: usize = 12;
 
-/// The outcome of a whole story.
+/// Result of a complete replay.
 #[derive(Debug)]
 pub(crate) struct Report {
-    /// Steps without any difference, and steps, by chapter.
+    /// Number of identical steps and total steps, by chapter.
     chapters: BTreeMap<String, (usize, usize)>,
-    /// Steps that differ only as listed.
+    /// Number of steps with only known differences.
     listed: usize,
-    /// Steps with differences that nobody listed.
+    /// Steps with unlisted differences.
     differing: Vec<(String, Vec<String>)>,
     /// Listed differences that did not occur.
     gone: Vec<String>,
 }
 
 impl Report {
-    /// Judges the outcomes by the table.
+    /// Classifies the outcomes using the table of known differences.
     pub(crate) fn new(outcomes: &[Outcome], mut table: Table) -> Self {
         let mut report =
             Self { chapters: BTreeMap::new(), listed: 0, differing: Vec::new(), gone: Vec::new() };
@@ -45,7 +45,7 @@ impl Report {
         report
     }
 
-    /// Whether nothing differs but what is listed, and all of that does.
+    /// Returns `true` if exactly the listed differences occurred.
     pub(crate) fn is_clean(&self) -> bool {
         self.differing.is_empty() && self.gone.is_empty()
     }
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn differences_are_counted_by_chapter_and_unlisted_ones_shown() {
+    fn counts_by_chapter_and_shows_unlisted_differences() {
         let table = "| step | what | class | test |\n|---|---|---|---|\n| `01 b` | `status` | better | `t` |\n| `02 d` | `body` | better | `t` |\n";
         let outcomes =
             [outcome("01 a", &[]), outcome("01 b", &["status"]), outcome("02 c", &["exit"])];

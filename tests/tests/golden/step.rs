@@ -1,11 +1,10 @@
-//! The nouns of a recording: a step is a request or command put to one of two clusters, and the
-//! full answer.
+//! Data model of a recording. A step is a request to one of two clusters and its full response.
 
 use std::collections::BTreeMap;
 
 use product_tests::dig::Reply;
 
-/// Which of the two clusters a step is put to.
+/// Target cluster of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cluster {
     /// The cluster that generates the token and exports.
@@ -15,7 +14,7 @@ pub(crate) enum Cluster {
 }
 
 impl Cluster {
-    /// The word in the recordings.
+    /// Returns the cluster's name in the recordings.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Alpha => "alpha",
@@ -24,23 +23,23 @@ impl Cluster {
     }
 }
 
-/// What is asked.
+/// An HTTP request, CLI command or DNS query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Request {
-    /// One HTTP request; an absent body differs from an empty one only in the recording.
+    /// An HTTP request. Absent and empty bodies are not distinguished.
     Http { method: String, path: String, body: String },
     /// `consul ARGS`.
     Command(Vec<String>),
-    /// A DNS question by name and record type.
+    /// A DNS query by name and record type.
     Dig { name: String, kind: String },
 }
 
-/// What was answered.
+/// The response to a [`Request`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// Header names are in lower case.
+    /// An HTTP response, with lowercase header names.
     Http { status: u16, headers: BTreeMap<String, String>, body: String },
-    /// Exit code and both streams, byte for byte.
+    /// Exit code and verbatim output of a command.
     Command { exit: i32, stdout: String, stderr: String },
     /// A DNS message.
     Dig(Reply),
@@ -49,24 +48,22 @@ pub(crate) enum Answer {
 /// One step of a chapter.
 #[derive(Debug, Clone)]
 pub(crate) struct Step {
-    /// The chapter's number and the request, such as `05 beta GET /v1/peerings`; a repeated one
-    /// ends in ` (2)`.
+    /// Chapter number and request, such as `05 beta GET /v1/peerings`. Repeats get a suffix such as
+    /// ` (2)`.
     pub(crate) id: String,
-    /// Whom to ask.
     pub(crate) cluster: Cluster,
-    /// What to ask.
     pub(crate) request: Request,
-    /// What an official build answered.
+    /// Response recorded from Consul.
     pub(crate) answer: Answer,
 }
 
 impl Step {
-    /// The first two digits of the id.
+    /// Returns the two-digit chapter number.
     pub(crate) fn chapter(&self) -> &str {
         self.id.split(' ').next().unwrap_or_default()
     }
 
-    /// Whether asking again changes nothing, not even the answer's cache headers.
+    /// Returns `true` if repeating the step has no effect, even on the response's cache headers.
     pub(crate) fn is_repeatable(&self) -> bool {
         const CHANGING: [&str; 6] =
             ["write", "delete", "establish", "generate-token", "export", "register"];

@@ -3,14 +3,14 @@
 
 use crate::difference::Difference;
 
-/// One row.
+/// A step pattern and the locations at which it is known to differ.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Row {
     step: String,
     places: Vec<String>,
 }
 
-/// All rows, and which places of them occurred in this run.
+/// The known differences, and which of them occurred in this run.
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     rows: Vec<Row>,
@@ -18,7 +18,7 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// Reads the document. An error names the line.
+    /// Parses the document. Errors include the line number.
     pub(crate) fn read(document: &str) -> Result<Self, String> {
         let mut rows = Vec::new();
         let mut within = false;
@@ -40,19 +40,19 @@ impl Table {
         Ok(Self { rows, occurred: Vec::new() })
     }
 
-    /// The differences that no row lists.
+    /// Returns the differences that no row covers.
     pub(crate) fn unlisted<'a>(&self, step: &str, found: &'a [Difference]) -> Vec<&'a Difference> {
         found.iter().filter(|difference| self.find(step, difference).next().is_none()).collect()
     }
 
-    /// Takes note of the rows that these differences are listed in.
+    /// Marks the entries that cover these differences as having occurred.
     pub(crate) fn tick(&mut self, step: &str, found: &[Difference]) {
         let hits: Vec<_> =
             found.iter().flat_map(|difference| self.find(step, difference)).collect();
         self.occurred.extend(hits);
     }
 
-    /// The listed differences that did not occur, one line each.
+    /// Describes each listed difference that did not occur.
     pub(crate) fn gone(&self) -> Vec<String> {
         let mut gone = Vec::new();
         for (number, row) in self.rows.iter().enumerate() {
@@ -90,13 +90,13 @@ fn row(cells: &[&str]) -> Option<Row> {
     (!places.is_empty()).then_some(Row { step, places })
 }
 
-/// A place covers itself and everything below it.
+/// Returns `true` if `found` is the given location or nested under it.
 fn covers(place: &str, found: &str) -> bool {
     fits(place, found)
         || [".", "[", " "].iter().any(|joint| fits(&format!("{place}{joint}*"), found))
 }
 
-/// Whether `text` is `pattern`, in which `*` stands for any text.
+/// Returns `true` if `text` matches `pattern`, where `*` matches any text.
 fn fits(pattern: &str, text: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == text,
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn listed_differences_are_known_and_others_are_not() {
+    fn filters_out_listed_differences() {
         let table = Table::read(DOCUMENT).unwrap();
         let found = at(&["status", "body.A[0]", "header x"]);
         assert_eq!(table.unlisted("05 beta GET /v1/a", &found), [&found[2]]);
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listed_difference_that_is_gone_is_told() {
+    fn reports_listed_difference_that_did_not_occur() {
         let mut table = Table::read(DOCUMENT).unwrap();
         table.tick("05 beta GET /v1/a", &at(&["status"]));
         let places: Vec<String> = table
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_without_a_place_is_refused() {
+    fn rejects_row_without_location() {
         let error = Table::read(
             "| step | what | class | test |\n| --- | --- | --- | --- |\n| `a` | words | better | `t` |\n",
         );

@@ -1,4 +1,4 @@
-//! Peering tokens inside other texts: found, hidden in names of steps, decoded for comparing.
+//! Finds peering tokens in text, redacts them in step IDs and decodes them for comparison.
 
 use std::sync::LazyLock;
 
@@ -7,21 +7,21 @@ use base64::engine::general_purpose::STANDARD;
 use regex::{Captures, Regex};
 use serde_json::Value;
 
-/// Base64 of a JSON object that begins with a string key, long enough to be no accident.
+/// Matches a base64-encoded JSON object that is long enough to rule out false positives.
 static TOKEN: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new("eyJ[A-Za-z0-9+/]{40,}={0,2}").expect("a constant"));
+    LazyLock::new(|| Regex::new("eyJ[A-Za-z0-9+/]{40,}={0,2}").expect("valid regex"));
 
-/// All tokens of a text in their order.
+/// Returns all tokens in `text`, in order.
 pub(crate) fn all(text: &str) -> Vec<&str> {
     TOKEN.find_iter(text).map(|found| found.as_str()).collect()
 }
 
-/// The text with every token written `TOKEN`.
+/// Replaces every token with `TOKEN`.
 pub(crate) fn hide(text: &str) -> String {
     TOKEN.replace_all(text, "TOKEN").into_owned()
 }
 
-/// The text with every token opened: `TOKEN{…}` with the keys sorted.
+/// Replaces every token with `TOKEN{…}`, its decoded JSON with sorted keys.
 pub(crate) fn open(text: &str) -> String {
     TOKEN
         .replace_all(text, |found: &Captures<'_>| format!("TOKEN{}", content(&found[0])))
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_are_found_hidden_and_opened() {
+    fn finds_redacts_and_expands_tokens() {
         let token =
             STANDARD.encode(r#"{"PeerID":"some-identifier","CA":["one","two"],"Name":"x"}"#);
         let text = format!("-peering-token {token} -name eyJ");

@@ -1,14 +1,16 @@
-//! Reads a recording: `# note`, `>>> alpha METHOD path` with body, `<<< status` with headers and
-//! body, `>>> alpha $ consul ARGS` with `<<< exit N` and both streams, `>>> beta $ dig NAME TYPE`
-//! with dig's own output.
+//! Parses a recording, which consists of these elements:
+//!
+//! - `# note`
+//! - `>>> alpha METHOD path` with a body, then `<<< status` with headers and a body
+//! - `>>> alpha $ consul ARGS`, then `<<< exit N` with stdout and stderr
+//! - `>>> beta $ dig NAME TYPE`, then dig's output
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::step::{Answer, Cluster, Request, Step};
 use product_tests::dig::Reply;
 
-/// The steps of one chapter; `chapter` is its number, `text` the whole file. An error names the
-/// line.
+/// Parses the file `text` of chapter number `chapter`. Errors include the line number.
 pub(crate) fn read(chapter: &str, text: &str) -> Result<Vec<Step>, String> {
     let mut steps = Vec::new();
     let mut seen = BTreeSet::new();
@@ -27,8 +29,7 @@ pub(crate) fn read(chapter: &str, text: &str) -> Result<Vec<Step>, String> {
     Ok(steps)
 }
 
-/// The text of each step with the number of its first line. Notes stand between steps and are
-/// dropped.
+/// Splits the file into steps with their starting line numbers, dropping the notes between them.
 fn chunks(text: &str) -> Vec<(usize, String)> {
     let mut chunks: Vec<(usize, String)> = Vec::new();
     let mut within = false;
@@ -51,7 +52,7 @@ fn read_step(chunk: &str) -> Result<Step, String> {
     let head = head.strip_prefix(">>> ").ok_or("no `>>>`")?;
     let (word, asked) = head.split_once(' ').ok_or("no cluster")?;
     let cluster = [Cluster::Alpha, Cluster::Beta].into_iter().find(|c| c.word() == word);
-    let cluster = cluster.ok_or_else(|| format!("no cluster is called {word}"))?;
+    let cluster = cluster.ok_or_else(|| format!("unknown cluster {word}"))?;
     let id = crate::token::hide(head);
     if let Some(question) = asked.strip_prefix("$ dig ") {
         let (name, kind) = question.split_once(' ').ok_or("dig needs a name and a type")?;
@@ -79,23 +80,24 @@ fn read_step(chunk: &str) -> Result<Step, String> {
 
 fn read_streams(outcome: &str, rest: &str) -> Result<Answer, String> {
     let exit = outcome.strip_prefix("exit ").and_then(|code| code.parse().ok());
-    let exit = exit.ok_or_else(|| format!("`{outcome}` is no exit code"))?;
+    let exit = exit.ok_or_else(|| format!("`{outcome}` is not an exit code"))?;
     let rest = rest.strip_prefix("--- stdout\n").ok_or("no standard output")?;
     let (stdout, stderr) = rest.rsplit_once("--- stderr\n").ok_or("no standard error")?;
-    // The recorder ends each step with one empty line of its own.
+    // The recorder appends a blank line to each step.
     let stderr = stderr.strip_suffix('\n').unwrap_or(stderr);
     Ok(Answer::Command { exit, stdout: stdout.to_owned(), stderr: stderr.to_owned() })
 }
 
 fn read_response(outcome: &str, rest: &str) -> Result<Answer, String> {
-    let status = outcome.parse().map_err(|_| format!("`{outcome}` is no status"))?;
+    let status = outcome.parse().map_err(|_| format!("`{outcome}` is not a status"))?;
     let (head, body) = match rest.strip_prefix('\n') {
         Some(body) => ("", body),
         None => rest.split_once("\n\n").ok_or("no empty line after the headers")?,
     };
     let mut headers = BTreeMap::new();
     for line in head.lines() {
-        let (name, value) = line.split_once(':').ok_or_else(|| format!("`{line}` is no header"))?;
+        let (name, value) =
+            line.split_once(':').ok_or_else(|| format!("`{line}` is not a header"))?;
         headers.insert(name.to_ascii_lowercase(), value.trim().to_owned());
     }
     Ok(Answer::Http { status, headers, body: body.trim_end_matches('\n').to_owned() })
@@ -110,7 +112,7 @@ mod tests {
         >>> alpha PUT /v1/x?y=1\n\n<<< 404\n\n\n\n";
 
     #[test]
-    fn requests_commands_and_repeated_steps_are_read() {
+    fn parses_requests_commands_and_repeated_steps() {
         let steps = read("07", TEXT).unwrap();
         let ids: Vec<&str> = steps.iter().map(|step| step.id.as_str()).collect();
         assert_eq!(
@@ -134,16 +136,16 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_recording_is_refused_with_its_line() {
+    fn rejects_malformed_recording_with_line_number() {
         let error = |text| read("01", text).map(drop).unwrap_err();
         assert_eq!(
             error("\n>>> gamma GET /\n<<< 200\n\n\n"),
-            "chapter 01, line 2: no cluster is called gamma"
+            "chapter 01, line 2: unknown cluster gamma"
         );
         assert_eq!(error(">>> alpha GET /\n"), "chapter 01, line 1: no answer");
         assert_eq!(
             error(">>> alpha GET /\n<<< fine\n\n"),
-            "chapter 01, line 1: `fine` is no status"
+            "chapter 01, line 1: `fine` is not a status"
         );
         let streams = ">>> alpha $ consul x\n<<< exit 0\n--- stdout\n";
         assert_eq!(error(streams), "chapter 01, line 1: no standard error");

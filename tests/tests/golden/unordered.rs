@@ -1,14 +1,13 @@
-//! Lists that official builds print in the random order of a Go map. Only these are sorted before
-//! they are compared.
+//! Sorts the lists that Consul emits in random Go map order. All other lists are compared in order.
 
 use serde_json::Value;
 
 use crate::step::Request;
 
-/// Paths of reads whose lists of tags are gathered in a map.
+/// Endpoints whose tag lists Consul collects in a map.
 const TAG_READS: [&str; 2] = ["/v1/catalog/services", "/v1/internal/ui/services"];
 
-/// Sorts the tags in the answers to such a read.
+/// Sorts the tags in a response from one of `TAG_READS`.
 pub(crate) fn sort(request: &Request, answer: &mut Value) {
     let Request::Http { path, .. } = request else { return };
     if TAG_READS.contains(&path.split('?').next().unwrap_or_default()) {
@@ -43,7 +42,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn tags_are_sorted_in_two_reads_only() {
+    fn sorts_tags_only_for_unordered_endpoints() {
         let sorted = |path: &str| {
             let mut value = json!([{"Tags": ["b", "a"]}]);
             sort(

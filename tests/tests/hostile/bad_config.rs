@@ -1,4 +1,5 @@
-//! An agent that cannot start says why in one clear line, with the place in the file, and ends.
+//! An agent with invalid configuration exits with a one-line error that gives the position in the
+//! file.
 
 use std::fs;
 
@@ -9,7 +10,7 @@ use crate::consul;
 use crate::starts::{refused, refused_file, refused_start};
 
 #[test]
-fn files_that_do_not_parse_are_refused_with_line_and_column() {
+fn rejects_unparsable_files_with_line_and_column() {
     let scratch = Scratch::new("bad-file").unwrap();
     let deep = "[".repeat(100_000);
     for (name, text, words) in [
@@ -36,7 +37,7 @@ fn files_that_do_not_parse_are_refused_with_line_and_column() {
 }
 
 #[test]
-fn unknown_keys_and_bad_values_are_named() {
+fn names_unknown_keys_and_invalid_values() {
     let scratch = Scratch::new("bad-key").unwrap();
     let plan = Plan::new(&consul(), "keys", "dc1");
     let good = plan.config(&scratch.path("keys-data"));
@@ -82,11 +83,14 @@ fn unknown_keys_and_bad_values_are_named() {
     }
     let said = refused(&scratch, "missing.hcl", "server = true\nbootstrap = true\n");
     assert!(said.contains("data_dir cannot be empty"), "{said}");
-    assert!(!scratch.path("keys-data").exists(), "nothing was left behind");
+    assert!(
+        !scratch.path("keys-data").exists(),
+        "a failed start must not create the data directory"
+    );
 }
 
 #[test]
-fn flags_that_make_no_sense_are_refused() {
+fn rejects_invalid_flags() {
     let scratch = Scratch::new("bad-flag").unwrap();
     for (flags, words) in [
         (&["-nosuch"][..], "flag provided but not defined: -nosuch"),

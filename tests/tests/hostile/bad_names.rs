@@ -1,5 +1,5 @@
-//! Names that no program should have: those that mean something are refused, those that mean
-//! nothing are kept as they are, and none leads out of its place.
+//! Hostile names are rejected where the name has structure, stored verbatim where it is opaque, and
+//! never allow path traversal.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::sockets::exchange;
 use crate::subject::Subject;
 
-/// Names that people and attackers try.
+/// Returns names with path traversal, control characters, metacharacters or excessive length.
 fn odd_names() -> Vec<String> {
     let fixed = [
         "../../../../tmp/odd",
@@ -37,7 +37,7 @@ fn odd_names() -> Vec<String> {
 }
 
 #[test]
-fn peers_partitions_and_namespaces_are_labels() {
+fn peer_partition_and_namespace_names_must_be_dns_labels() {
     let subject = Subject::start("labels");
     for name in odd_names() {
         let body = |key: &str| json!({ key: name }).to_string();
@@ -58,10 +58,10 @@ fn peers_partitions_and_namespaces_are_labels() {
     subject.assert_untouched();
 }
 
-/// As official builds: an instance, a node, a key may be called as they like. What DNS cannot say,
-/// it does not say.
+/// As in Consul, services, nodes and keys may have any name. DNS omits the names it cannot
+/// represent.
 #[test]
-fn services_nodes_and_keys_are_kept_as_they_are_called() {
+fn service_and_node_names_are_stored_verbatim() {
     let mut subject = Subject::start("kept");
     let names = odd_names();
     for name in &names {
@@ -116,7 +116,7 @@ fn services_nodes_and_keys_are_kept_as_they_are_called() {
 }
 
 #[test]
-fn keys_are_what_the_path_says_and_nothing_more() {
+fn kv_keys_are_percent_decoded_without_normalization() {
     let subject = Subject::start("keys");
     let long = "k".repeat(60_000);
     for (path, key) in [
@@ -137,7 +137,7 @@ fn keys_are_what_the_path_says_and_nothing_more() {
 }
 
 #[test]
-fn paths_that_cannot_be_read_are_refused() {
+fn rejects_undecodable_paths() {
     let subject = Subject::start("paths");
     for path in [
         "/v1/kv/",
@@ -187,8 +187,8 @@ fn paths_that_cannot_be_read_are_refused() {
     subject.assert_untouched();
 }
 
-/// Names of the files in a folder, without those of one folder in it, which must all be in their
-/// places.
+/// Lists the entries of a directory other than `data`, after checking that all service and check
+/// files are inside `data`.
 fn files_below(folder: &Path, data: &Path) -> Vec<String> {
     let outside = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name());
     let mut outside: Vec<String> =
@@ -197,8 +197,12 @@ fn files_below(folder: &Path, data: &Path) -> Vec<String> {
     outside.sort();
     let stored = |sub: &str| fs::read_dir(data.join(sub)).unwrap().count();
     let count = odd_names().len();
-    // One of each is the subject's own; `checks` has a folder for states.
-    assert_eq!((stored("services"), stored("checks")), (count + 1, count + 2), "files of rows");
+    // The fixture adds one of each, and `checks` also has a state subdirectory.
+    assert_eq!(
+        (stored("services"), stored("checks")),
+        (count + 1, count + 2),
+        "service and check file counts"
+    );
     outside
 }
 
@@ -210,9 +214,9 @@ fn escape(name: &str) -> String {
     name.bytes().map(|byte| format!("%{byte:02x}")).collect()
 }
 
-/// A resolver that hears nonsense goes on.
+/// The DNS server survives invalid names and malformed packets.
 #[test]
-fn dns_does_not_say_what_it_cannot() {
+fn dns_survives_hostile_names_and_malformed_packets() {
     let port = product_tests::ports::one();
     let subject = Subject::with("dns", &format!("ports {{ dns = {port} }}"));
     for name in odd_names() {
@@ -232,13 +236,16 @@ fn dns_does_not_say_what_it_cannot() {
         socket.send_to(packet, ("127.0.0.1", port)).unwrap();
         let mut reply = [0; 2_048];
         let length = socket.recv(&mut reply).map_err(|error| error.to_string())?;
-        reply[..length].get(3).map(|flags| flags & 15).ok_or_else(|| "a short reply".to_owned())
+        reply[..length]
+            .get(3)
+            .map(|flags| flags & 15)
+            .ok_or_else(|| "truncated response".to_owned())
     };
     for name in [&b"a\0b"[..], b"a\nb", b"..", b"a/b", b"\xff\xfe", b"\x1b[2J", b"*"] {
         let code = ask(&question(name)).unwrap();
         assert!(code == 0 || code == 3, "{name:?}: {code}");
     }
-    // Packets that are none get an error or no answer; whoever asks well is answered.
+    // Malformed packets get an error or no response, and valid queries are still answered.
     let whole = question(b"web");
     for length in 0..whole.len() {
         socket.send_to(&whole[..length], ("127.0.0.1", port)).unwrap();

@@ -1,4 +1,4 @@
-//! Requests and commands that make no sense get one clear line, and leave nothing behind.
+//! Invalid requests and commands get a one-line error and change no state.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use product_tests::http;
 use crate::sockets::exchange;
 use crate::subject::Subject;
 
-/// Each endpoint that reads a body as JSON, and how its refusals begin.
+/// Method, path and error prefix of each endpoint that takes a JSON body.
 const BODIES: [(&str, &str, &str); 13] = [
     ("PUT", "/v1/agent/service/register", "Request decode failed: "),
     ("PUT", "/v1/agent/check/register", "Request decode failed: "),
@@ -25,7 +25,7 @@ const BODIES: [(&str, &str, &str); 13] = [
 ];
 
 #[test]
-fn malformed_json_is_refused_with_line_and_column() {
+fn rejects_malformed_json_with_line_and_column() {
     let subject = Subject::start("json");
     let deep = "[".repeat(100_000);
     let long = format!("{{\n\n\"Name\": \"{}\n", "x".repeat(100_000));
@@ -47,7 +47,7 @@ fn malformed_json_is_refused_with_line_and_column() {
 }
 
 #[test]
-fn unknown_fields_are_refused_by_name() {
+fn rejects_unknown_fields_by_name() {
     let subject = Subject::start("unknown");
     for (method, path, prefix) in BODIES.into_iter().filter(|(_, path, _)| *path != "/v1/config") {
         let said = subject.refused(400, method, path, "{\"Prot\": 1}");
@@ -84,7 +84,7 @@ fn unknown_fields_are_refused_by_name() {
 }
 
 #[test]
-fn wrong_methods_are_refused_with_the_right_ones() {
+fn rejects_wrong_method_with_allow_header() {
     let subject = Subject::start("methods");
     let port = subject.agent.plan.http;
     for (path, allowed) in [
@@ -126,7 +126,7 @@ fn wrong_methods_are_refused_with_the_right_ones() {
 }
 
 #[test]
-fn questions_that_make_no_sense_are_refused() {
+fn rejects_invalid_query_parameters() {
     let subject = Subject::start("questions");
     let web = "/v1/health/service/web";
     let deep = "%28".repeat(20_000);
@@ -171,7 +171,7 @@ fn questions_that_make_no_sense_are_refused() {
 }
 
 #[test]
-fn files_that_do_not_parse_are_refused_by_config_write_with_their_position() {
+fn config_write_rejects_unparsable_files_with_position() {
     let subject = Subject::start("entry");
     let head = "Kind = \"exported-services\"\nName = \"default\"\n";
     let deep = format!("{head}Services = {}", "[".repeat(100_000));
@@ -201,7 +201,7 @@ fn files_that_do_not_parse_are_refused_by_config_write_with_their_position() {
 }
 
 #[test]
-fn commands_that_make_no_sense_are_refused() {
+fn rejects_invalid_commands() {
     let subject = Subject::start("commands");
     for (args, words) in [
         (&["peering", "generate-token"][..], "Missing the required -name flag"),

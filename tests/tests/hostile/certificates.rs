@@ -1,4 +1,4 @@
-//! Acceptors with a certificate that their token does not vouch for.
+//! Acceptors whose certificate does not match their peering token.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -23,7 +23,7 @@ fn root() -> NewRoot {
     pki::new_root(CLUSTER_ID, &CaSettings::default(), now() - 10 * DAY).unwrap()
 }
 
-/// A leaf of this root that was issued so many days ago, for three days.
+/// Issues a three-day leaf certificate, backdated by `days_ago`.
 fn leaf(root: &NewRoot, days_ago: i64) -> ServerLeaf {
     let (key, pem) = (&root.private_key, &root.root);
     let (domain, at) =
@@ -32,7 +32,7 @@ fn leaf(root: &NewRoot, days_ago: i64) -> ServerLeaf {
     pki::issue_server(pem, key, "dc9", &domain, at, ttl).unwrap()
 }
 
-/// An acceptor that presents a certificate, which can be replaced.
+/// Starts a TLS acceptor and returns a handle for replacing its certificate.
 async fn acceptor(leaf: &ServerLeaf) -> (Acceptor, Arc<PeeringCertificate>) {
     let certificate = Arc::new(PeeringCertificate::new());
     certificate.replace(leaf).unwrap();
@@ -45,7 +45,7 @@ async fn acceptor(leaf: &ServerLeaf) -> (Acceptor, Arc<PeeringCertificate>) {
 /// peering/I-25
 /// peering/T-3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_acceptor_that_the_token_does_not_vouch_for_gets_no_secret() {
+async fn secret_is_not_sent_to_untrusted_acceptor() {
     let guarded = Guarded::start("no-voucher");
     let (ours, other) = (root(), root());
     let good = leaf(&ours, 0);
@@ -58,11 +58,11 @@ async fn an_acceptor_that_the_token_does_not_vouch_for_gets_no_secret() {
         (current.token(ca(&other), &name), "invalid peer certificate: "),
         (current.token(ca(&ours), "server.dc8.peering.example.consul"), "not valid for name"),
         (expired.token(ca(&ours), &name), "expired"),
-        // Plaintext to a TLS port, and TLS to one that knows only plaintext.
+        // Plaintext to a TLS port, and TLS to a plaintext port.
         (current.token(Vec::new(), &name), "failed to exchange peering secret"),
         (plain.token(ca(&ours), &name), "failed to exchange peering secret"),
     ] {
-        // On a busy machine a handshake may take longer than an exchange has.
+        // On a busy machine the handshake may exceed the exchange timeout, so retry.
         let error = poll::until(PATIENCE, || {
             let error = guarded.establish("gamma", &token).expect_err(words);
             if error.contains(words) { Ok(error) } else { Err(error) }
@@ -76,7 +76,7 @@ async fn an_acceptor_that_the_token_does_not_vouch_for_gets_no_secret() {
 
 /// peering/I-25
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_certificate_that_expires_later_is_seen_and_a_new_one_is_taken() {
+async fn reports_expired_certificate_and_recovers_after_renewal() {
     let guarded = Guarded::start("expired");
     let root = root();
     let good = leaf(&root, 0);
@@ -95,7 +95,7 @@ async fn a_certificate_that_expires_later_is_seen_and_a_new_one_is_taken() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_doctor_names_the_clock_of_a_peer_that_is_days_ahead() {
+async fn doctor_reports_clock_skew_of_peer() {
     let guarded = Guarded::start("clock");
     let root = root();
     let good = leaf(&root, 0);
@@ -114,10 +114,10 @@ async fn the_doctor_names_the_clock_of_a_peer_that_is_days_ahead() {
     assert!(said.contains("BROKEN") && said.contains("timedatectl"), "{said}");
 }
 
-/// The roots of the peer have changed, and the next dial trusts the new ones only.
-/// peering/T-14, peering/I-19
+/// After the peer rotates its roots, the next dial trusts only the new ones. peering/T-14,
+/// peering/I-19
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn roots_that_the_peer_sends_are_trusted_from_the_next_dial_on() {
+async fn next_dial_trusts_roots_received_from_peer() {
     let guarded = Guarded::start("new-roots");
     let (before, after) = (root(), root());
     let good = leaf(&before, 0);
@@ -132,7 +132,7 @@ async fn roots_that_the_peer_sends_are_trusted_from_the_next_dial_on() {
     };
     session.upsert(TRUST_BUNDLE, "1", "roots", &bundle).await;
     assert_eq!(session.answer("1").await, None);
-    // The old root is not trusted any more.
+    // The old root is no longer trusted.
     drop(session);
     guarded.see_trouble("gamma", "FAILING", "invalid peer certificate");
     certificate.replace(&leaf(&after, 0)).unwrap();

@@ -1,4 +1,4 @@
-//! A peer that claims what is not its own, or more than anybody has.
+//! A peer that exports names belonging to others, or excessive amounts of data.
 
 use wire::peerstream::ExportedServiceList;
 use wire::service::HealthCheck;
@@ -12,10 +12,11 @@ const MANY: usize = 100_000;
 /// peering/T-38
 /// peering/T-42
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn names_of_others_are_its_own_only() {
+async fn imported_names_are_scoped_to_their_peer() {
     let guarded = Guarded::start("names");
     let mut mallory = guarded.mallory().await;
-    // Our node, our instances, our servers, another peer's, and the same in other spellings.
+    // Names of our node, instances and servers and of another peer's, including alternate
+    // spellings.
     for (nonce, service, id) in [
         ("1", "web", "web-1"),
         ("2", "consul", "consul"),
@@ -31,10 +32,10 @@ async fn names_of_others_are_its_own_only() {
     let consul = guarded.imported("mallory", "consul");
     assert_eq!(consul.len(), 3, "{consul:?}");
     assert!(consul.iter().all(|row| row.contains(FOREIGN)), "{consul:?}");
-    // Tokens and addresses of servers are read from local rows only.
+    // Server addresses in tokens come from local catalog entries only.
     let named = guarded.token("delta");
     assert!(named.server_addresses.iter().all(|at| !at.contains(FOREIGN)), "{named:?}");
-    // And what it takes away is its own, too.
+    // Its deletions also affect only its own imports.
     let nothing = ExportedServiceList::default();
     mallory.upsert(EXPORTED_SERVICE_LIST, "6", "exported-service-list", &nothing).await;
     assert_eq!(mallory.answer("6").await, None);
@@ -44,7 +45,7 @@ async fn names_of_others_are_its_own_only() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_list_of_a_hundred_thousand_names_is_a_list() {
+async fn accepts_export_list_with_100k_names() {
     let guarded = Guarded::start("long-list");
     let mut mallory = guarded.mallory().await;
     let services = ["service-7", "service-7-sidecar-proxy", "gone", "gone-sidecar-proxy"];
@@ -61,9 +62,9 @@ async fn a_list_of_a_hundred_thousand_names_is_a_list() {
     guarded.assert_untouched(192);
 }
 
-/// They are taken, while everything else goes on, and go again with their peering.
+/// The import does not disrupt other work and is removed with the peering.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hundred_thousand_services_are_held_and_go_with_their_peering() {
+async fn imports_100k_services_and_removes_them_with_peering() {
     let guarded = Guarded::start("many");
     let mut mallory = guarded.mallory().await;
     let make = |number: usize| {
@@ -79,10 +80,10 @@ async fn a_hundred_thousand_services_are_held_and_go_with_their_peering() {
     guarded.assert_untouched(384);
 }
 
-/// An entry of the log holds 576 KiB: an instance that does not fit is refused with its size,
-/// wherever its bytes are.
+/// A Raft entry holds at most 576 KiB. A larger instance is rejected with the size limit, whichever
+/// field is oversized.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_instance_above_the_largest_entry_is_refused_alone() {
+async fn rejects_only_the_resource_with_oversized_instance() {
     let guarded = Guarded::start("heavy");
     let mut mallory = guarded.mallory().await;
     let text = || "x".repeat(700 * 1024);
@@ -94,11 +95,11 @@ async fn an_instance_above_the_largest_entry_is_refused_alone() {
     heavy[1].0.node.as_mut().unwrap().address = text();
     heavy[2].0.service.as_mut().unwrap().socket_path = text();
     heavy[3].0.checks = vec![HealthCheck { status: text(), ..check("c".into()) }];
-    // Small on the wire, but each check has its node's name.
+    // Small on the wire, but each stored check repeats the node name.
     heavy[4].0.node.as_mut().unwrap().node = "n".repeat(1_000);
     heavy[4].0.checks = (0..5_000).map(|number| check(format!("{number}"))).collect();
     heavy[4].1 = "Nodes[1] is larger than 1048576 bytes";
-    // A name is part of many keys.
+    // Names have a lower limit because they appear in many index keys.
     heavy[5].0.node.as_mut().unwrap().node = "n".repeat(1_025);
     heavy[5].1 = "Nodes[1].Node.Node is longer than 1024 bytes";
     for (number, (heavy, words)) in heavy.into_iter().enumerate() {
@@ -111,10 +112,10 @@ async fn an_instance_above_the_largest_entry_is_refused_alone() {
         assert!(refusal.contains(words), "{nonce}: {refusal}");
         guarded.see_trouble("mallory", "ACTIVE", words);
         assert_eq!(guarded.imported("mallory", &beside).len(), 1);
-        // All of a resource or nothing.
+        // A resource is applied atomically.
         assert_eq!(guarded.imported("mallory", "web"), Vec::<String>::new());
     }
-    // Just below it: one entry for itself.
+    // Just under the limit, the instance gets a Raft entry of its own.
     let mut large = instance("n", "web", "web-1");
     large.node.as_mut().unwrap().address = "x".repeat(500 * 1024);
     mallory.upsert(EXPORTED_SERVICE, "1", "web", &payload(vec![large])).await;
@@ -123,10 +124,10 @@ async fn an_instance_above_the_largest_entry_is_refused_alone() {
     guarded.assert_untouched(96);
 }
 
-/// A peering holds 512 MiB of rows at most, whatever field their bytes are in.
+/// A peering may import at most 512 MiB, whichever fields hold the bytes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_without_measure_is_refused_at_its_share() {
-    /// Half a MiB each: together 600 MiB.
+async fn rejects_imports_beyond_per_peer_quota() {
+    /// Number of services. At 0.5 MiB each, they total 600 MiB.
     const SERVICES: usize = 1_200;
     let guarded = Guarded::start("share");
     let mut mallory = guarded.mallory().await;
@@ -139,11 +140,10 @@ async fn a_peer_without_measure_is_refused_at_its_share() {
         })
         .await;
     let words = "one peer may take 536870912";
-    assert!((150..250).contains(&refusals.len()), "{} of {SERVICES} refused", refusals.len());
+    assert!((150..250).contains(&refusals.len()), "{} of {SERVICES} rejected", refusals.len());
     assert!(refusals.iter().all(|refusal| refusal.message.contains(words)), "{:?}", refusals[0]);
     guarded.see_trouble("mallory", "ACTIVE", words);
     guarded.delete("mallory");
-    // The rows, and once more when a snapshot of them is written; the rest is the log's and the
-    // allocator's.
+    // Allow for the rows, a copy during a snapshot, and Raft log and allocator overhead.
     guarded.assert_untouched(2_048);
 }

@@ -1,4 +1,4 @@
-//! Data directories that an agent cannot have, or should not touch.
+//! Data directories that are unusable, damaged or owned by another process.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -15,7 +15,7 @@ use crate::starts::{refused, refused_start};
 use crate::subject::{Subject, dump};
 use crate::{consul, skipped};
 
-/// Every file below a directory, with its bytes.
+/// Returns the contents of every file under `directory`, by path.
 pub(crate) fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(directory).unwrap() {
@@ -35,17 +35,17 @@ fn plan(node: &str) -> Plan {
 }
 
 #[test]
-fn a_second_agent_on_one_data_directory_is_refused_and_the_first_goes_on() {
+fn rejects_second_agent_on_same_data_dir() {
     let subject = Subject::start("second");
     let data = subject.scratch.path("subject-data");
     let small = |data: &Path| {
         let mut files = contents(data);
-        // The log itself may be written at any time.
+        // The running agent may write to the Raft log at any time.
         files.retain(|path, _| !path.ends_with("raft.db") && !path.ends_with("raft.db.watermark"));
         files
     };
     let files = small(&data);
-    // Another identity: even that must not be written over the first one's.
+    // Use a different node ID, which must not overwrite the first agent's.
     let mut second = plan("second");
     second.more =
         "node_id = \"11111111-2222-3333-4444-555555555555\" partition = \"team\"".to_owned();
@@ -58,15 +58,15 @@ fn a_second_agent_on_one_data_directory_is_refused_and_the_first_goes_on() {
             "Error starting agent: data directory \"{path}\" is in use by another agent (process {process}); stop that agent or give this one another data directory"
         )
     );
-    assert_eq!(small(&data), files, "the second one has written");
+    assert_eq!(small(&data), files, "the second agent modified the data directory");
     subject.assert_untouched();
-    // It is free as soon as the first one is gone, even by force.
+    // The lock is released as soon as the first agent exits, even after SIGKILL.
     let subject = subject.kill_and_restart();
     subject.assert_untouched();
 }
 
 #[test]
-fn a_data_directory_that_is_none_is_refused() {
+fn rejects_data_dir_that_is_not_a_directory() {
     let scratch = Scratch::new("hostile-no-dir").unwrap();
     let file = scratch.write("file", "mine").unwrap();
     let said = refused(&scratch, "a.hcl", &plan("x").config(&file));
@@ -94,7 +94,8 @@ fn a_data_directory_that_is_none_is_refused() {
     }
 }
 
-/// What makes a program heed permissions that a superuser need not.
+/// Returns a shell prelude under which file permissions are enforced even for root, if there is
+/// one.
 fn heeding(folder: &Path) -> Option<&'static str> {
     let probe = folder.join("probe");
     fs::create_dir(&probe).unwrap();
@@ -116,10 +117,12 @@ fn heeding(folder: &Path) -> Option<&'static str> {
 }
 
 #[test]
-fn a_data_directory_that_may_not_be_written_is_refused() {
+fn rejects_unwritable_data_dir() {
     let scratch = Scratch::new("hostile-read-only").unwrap();
     let Some(way) = heeding(scratch.folder()) else {
-        skipped("this user may write everywhere, and the machine has no way to be another one");
+        skipped(
+            "this user bypasses file permissions and cannot drop that privilege on this machine",
+        );
         return;
     };
     let data = scratch.path("data");
@@ -146,9 +149,9 @@ fn a_data_directory_that_may_not_be_written_is_refused() {
 }
 
 #[test]
-fn a_directory_of_another_program_is_left_as_it_was() {
+fn leaves_foreign_data_dir_unmodified() {
     let scratch = Scratch::new("hostile-foreign").unwrap();
-    // The log of an official agent is a file of this name, or a folder.
+    // Consul stores its Raft log in `raft.db` or in a `wal` directory.
     for (number, (name, words)) in [
         ("raft/raft.db", "it is damaged or no raft log"),
         ("raft/wal/wal-meta.db", "it holds \"wal\", which another program left there"),
@@ -168,14 +171,14 @@ fn a_directory_of_another_program_is_left_as_it_was() {
         let before = contents(&data);
         let said = refused(&scratch, "a.hcl", &plan("x").config(&data));
         assert!(said.contains(words) && said.contains(&data.display().to_string()), "{said}");
-        assert!(said.contains("data directory"), "how to mend it: {said}");
+        assert!(said.contains("data directory"), "the error must suggest a fix: {said}");
         let after = contents(&data);
         assert!(
             before.iter().all(|(path, bytes)| after.get(path) == Some(bytes)),
             "{name} has changed"
         );
     }
-    // Files of others that are in nobody's way stay where they are.
+    // Unrelated files that do not conflict are left in place.
     let data = scratch.path("shared");
     fs::create_dir(&data).unwrap();
     fs::write(data.join("notes"), "mine").unwrap();
@@ -186,14 +189,14 @@ fn a_directory_of_another_program_is_left_as_it_was() {
     assert_eq!(fs::read_to_string(data.join("notes")).unwrap(), "mine");
 }
 
-/// Each damage is named with its file, and the agent neither starts without the data nor changes
-/// them.
+/// Each error names the damaged file. The agent neither starts without the data nor modifies it.
 #[test]
-fn a_damaged_log_is_refused_and_left_as_it_is() {
+fn rejects_damaged_raft_log_without_modifying_it() {
     let subject = Subject::start("damaged");
     let before = dump(&subject.agent);
     let Subject { mut agent, scratch, .. } = subject;
-    // After a good end nothing is mended at the start: what is damaged has to be looked for.
+    // After a clean shutdown no recovery runs at startup, so corruption must be detected
+    // explicitly.
     agent.process.signal("INT").unwrap();
     agent.process.wait(PATIENCE).unwrap();
     let (plan, data) = (agent.plan.clone(), scratch.path("subject-data"));
@@ -208,7 +211,7 @@ fn a_damaged_log_is_refused_and_left_as_it_is() {
     let rows = good.windows(6).enumerate().filter(|(_, window)| window == b"ours/5");
     let rows: Vec<u64> = rows.map(|(at, _)| at as u64).collect();
     let damages: [(&str, &dyn Fn()); 6] = [
-        // Wherever it stands: pages that are not used any more keep their bytes.
+        // Corrupt every occurrence, since freed pages retain stale copies.
         ("one letter", &|| rows.iter().for_each(|at| overwrite(*at, b"0"))),
         ("empty", &|| fs::write(&log, b"").unwrap()),
         ("no magic", &|| overwrite(0, &[0; 64])),
@@ -231,9 +234,9 @@ fn a_damaged_log_is_refused_and_left_as_it_is() {
     assert_eq!(dump(&agent)["/v1/kv/?recurse"], before["/v1/kv/?recurse"]);
 }
 
-/// What one file says of one service is worth a warning; the others come back.
+/// A damaged service file causes a warning, and the other services are restored.
 #[test]
-fn damaged_files_of_services_are_named_and_passed_over() {
+fn warns_about_and_skips_damaged_service_files() {
     let subject = Subject::start("services");
     let body = r#"{"Name": "second", "Port": 2}"#;
     subject.agent.ask("PUT", "/v1/agent/service/register", body).unwrap();

@@ -1,4 +1,5 @@
-//! What the acceptor's door says to those who knock, and what it costs whom.
+//! Admission of incoming peering calls by the acceptor, and the resources that unauthenticated
+//! callers may consume.
 
 use std::time::{Duration, Instant};
 
@@ -17,14 +18,13 @@ use crate::fake_dialer::{client, dial, open};
 use crate::guarded::Guarded;
 use crate::session::assert_status;
 
-/// An id that no peering has.
 const NOBODY: &str = "7a8f9d6e-0000-4000-8000-000000000000";
 
-/// Official dialers act on the code of a refusal, so each mistake has the official one. The refusal
-/// comes late, because official dialers may knock again without a pause. peering/T-19,
-/// peering/T-40, peering/I-22
+/// Consul dialers act on the gRPC status code, so each rejection uses Consul's. Rejections are
+/// delayed because Consul dialers may retry without backoff. peering/T-19, peering/T-40,
+/// peering/I-22
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_refusal_at_the_door_has_its_code_and_its_time() {
+async fn rejections_use_consul_status_codes_and_are_delayed() {
     let guarded = Guarded::start("door");
     let token = guarded.token("mallory");
     let _acceptor = guarded.gamma().await;
@@ -46,7 +46,11 @@ async fn each_refusal_at_the_door_has_its_code_and_its_time() {
     ];
     let knocks = cases.len();
     for (id, secret, code, words) in cases {
-        assert_status(&open(&token, id, secret).await.expect_err("let in"), code, words);
+        assert_status(
+            &open(&token, id, secret).await.expect_err("the call should be rejected"),
+            code,
+            words,
+        );
     }
     let pace = started.elapsed() / u32::try_from(knocks).unwrap();
     assert!(pace >= Duration::from_millis(200), "{pace:?}");
@@ -57,20 +61,19 @@ async fn each_refusal_at_the_door_has_its_code_and_its_time() {
     let words = "first message when initiating a peering must be: Open";
     assert_status(&status, Code::InvalidArgument, words);
 
-    // Deleted while nobody was connected: whoever names the peering hears that it is over, and
+    // For a peering deleted while disconnected, any caller with its ID gets `Terminated` and
     // nothing else.
     guarded.delete("mallory");
-    let mut session = open(&token, id, "x").await.expect("a farewell");
+    let mut session = open(&token, id, "x").await.expect("the tombstone should admit the stream");
     assert!(matches!(session.next().await, Ok(Payload::Terminated(_))));
     assert!(session.next().await.is_err());
     guarded.assert_untouched(64);
 }
 
-/// What is presented may be of any size; the answer is short, late, and repeats nothing. (That
-/// nothing of it reaches the log is seen inside:
-/// `agent::peering::what_strangers_present_never_reaches_the_log`.)
+/// Credentials of any size get a short, delayed error that does not echo them.
+/// `agent::peering::what_strangers_present_never_reaches_the_log` checks that they are not logged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stranger_at_the_exchange_waits_for_a_short_answer() {
+async fn invalid_secret_exchange_gets_short_delayed_error() {
     let guarded = Guarded::start("strangers");
     let token = guarded.token("mallory");
     let mut client = client(&token).await;
@@ -86,20 +89,21 @@ async fn a_stranger_at_the_exchange_waits_for_a_short_answer() {
         assert!(refused.message().contains("peering establishment secret") || id == huge);
         assert!(refused.message().len() < 1_000, "{} bytes", refused.message().len());
     }
-    // The token is as good as before.
+    // The token is still valid.
     drop(dial(&token).await);
     guarded.assert_untouched(64);
 }
 
-/// Calls announce 40 MB each before they have shown a secret. Nothing of it is held.
+/// Unauthenticated calls that announce 40 MB messages are rejected without buffering them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_first_message_without_measure_is_refused_unread() {
+async fn rejects_oversized_first_message_without_reading_it() {
     let guarded = Guarded::start("announced");
     let token = guarded.token("mallory");
     let huge = "x".repeat(40_000_000);
     let words = "the first message has 400000";
     for _ in 0..3 {
-        let status = open(&token, &token.peer_id, &huge).await.expect_err("let in");
+        let status =
+            open(&token, &token.peer_id, &huge).await.expect_err("the call should be rejected");
         assert_status(&status, Code::OutOfRange, words);
         let request = ExchangeSecretRequest {
             peer_id: token.peer_id.clone(),
@@ -108,15 +112,15 @@ async fn a_first_message_without_measure_is_refused_unread() {
         let status = client(&token).await.exchange_secret(request).await.unwrap_err();
         assert_status(&status, Code::OutOfRange, words);
     }
-    // The token is as good as before.
+    // The token is still valid.
     drop(dial(&token).await);
     guarded.assert_untouched(32);
 }
 
-/// A read's index is that of the row: a stream that comes and goes wakes nobody.
-/// peering/I-38
+/// The query index is that of the stored peering, so stream status changes do not wake blocking
+/// queries. peering/I-38
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_blocked_reader_of_a_peering_wakes_for_its_row_and_not_for_its_stream() {
+async fn blocking_peering_read_ignores_stream_status_changes() {
     let guarded = Guarded::start("blocked");
     let read = |query: &str| {
         let path = format!("/v1/peering/mallory{query}");
@@ -141,7 +145,7 @@ async fn a_blocked_reader_of_a_peering_wakes_for_its_row_and_not_for_its_stream(
 
 /// peering/I-33
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fifty_peers_hear_of_a_change() {
+async fn replicates_change_to_fifty_peers() {
     let guarded = Guarded::start("fifty");
     let names: Vec<String> = (0..50).map(|number| format!("peer-{number}")).collect();
     guarded.export(&names, &["late"]);
@@ -150,7 +154,8 @@ async fn fifty_peers_hear_of_a_change() {
         let session = dial(&guarded.token(name)).await;
         session.subscribe(EXPORTED_SERVICE).await;
         sessions.push(session);
-        // On a slow machine the first may have to wait for minutes until the last is there.
+        // On a slow machine, connecting all peers can take minutes, so keep the earlier streams
+        // alive.
         for session in &sessions {
             session.heartbeat().await;
         }
@@ -171,10 +176,9 @@ async fn fifty_peers_hear_of_a_change() {
     guarded.assert_untouched(128);
 }
 
-/// A call that is open when the agent ends is told so, and holds nothing up; a client that never
-/// began one neither.
+/// Neither an idle call nor an idle connection delays shutdown, and the call gets an error status.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_says_nothing_holds_up_no_end() {
+async fn idle_clients_do_not_block_shutdown() {
     let scratch = Scratch::new("hostile-silent").unwrap();
     let mut alpha = Cluster::start(&scratch, &consul(), "alpha", "mallory");
     let token = PeeringToken::decode(&alpha.token()).unwrap();
@@ -187,8 +191,8 @@ async fn who_says_nothing_holds_up_no_end() {
     });
     let mut holder = client.clone();
     let held = tokio::spawn(async move { holder.stream_resources(nothing).await.map(drop) });
-    // The body is asked for when the call is on its way; an answer on the same connection comes
-    // after its arrival.
+    // The body is polled once the call is sent. A later response on the same connection proves that
+    // it arrived.
     is_polled.await.unwrap();
     let mut asker = client;
     asker.exchange_secret(ExchangeSecretRequest::default()).await.unwrap_err();

@@ -1,4 +1,4 @@
-//! An acceptor that says yes to every secret; a test decides about each stream.
+//! A mock acceptor that accepts any secret and lets the test accept or reject each stream.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,10 +22,10 @@ use wire_grpc::{PeerStreamService, PeerStreamServiceServer};
 
 use crate::session::{Frame, Session};
 
-/// What every exchange brings.
+/// Stream secret returned by every exchange.
 pub(crate) const STREAM_SECRET: &str = "5f0c2a4e-stream-secret";
 
-/// A listener with the peer stream service behind it.
+/// A listener that serves the peer stream gRPC service.
 #[derive(Debug)]
 pub(crate) struct Acceptor {
     pub(crate) address: SocketAddr,
@@ -33,7 +33,7 @@ pub(crate) struct Acceptor {
     _serving: JoinSet<()>,
 }
 
-/// A stream whose Open has come, and whose headers have not gone out.
+/// A stream whose `Open` was received but whose response headers have not been sent.
 #[derive(Debug)]
 pub(crate) struct Opening {
     inbound: Streaming<ReplicationMessage>,
@@ -43,7 +43,7 @@ pub(crate) struct Opening {
 impl Opening {
     pub(crate) fn accept(self) -> Session {
         let (outbound, frames) = mpsc::channel(64);
-        assert!(self.decide.send(Ok(frames)).is_ok(), "the dialer has gone");
+        assert!(self.decide.send(Ok(frames)).is_ok(), "the dialer disconnected");
         Session { outbound, inbound: self.inbound }
     }
 
@@ -53,12 +53,12 @@ impl Opening {
 }
 
 impl Acceptor {
-    /// Over TLS with a certificate, or in clear.
+    /// Starts an acceptor on an ephemeral port, in plaintext if `tls` is `None`.
     pub(crate) async fn start(tls: Option<Arc<ServerConfig>>) -> Self {
         Self::start_at("127.0.0.1:0", tls).await
     }
 
-    /// At another address.
+    /// Starts an acceptor on `address`.
     pub(crate) async fn start_at(address: &str, tls: Option<Arc<ServerConfig>>) -> Self {
         let listener = TcpListener::bind(address).await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -70,18 +70,21 @@ impl Acceptor {
         Self { address, openings, _serving: serving }
     }
 
-    /// A token that leads here.
+    /// Returns a peering token that points to this acceptor.
     pub(crate) fn token(&self, ca: Vec<String>, server_name: &str) -> String {
         token_for(&[self.address.to_string()], ca, server_name)
     }
 
-    /// The next stream that is opened.
+    /// Waits for the next incoming stream.
     pub(crate) async fn opening(&mut self) -> Opening {
-        timeout(PATIENCE, self.openings.recv()).await.expect("nobody dialed").unwrap()
+        timeout(PATIENCE, self.openings.recv())
+            .await
+            .expect("timed out waiting for a dialer")
+            .unwrap()
     }
 }
 
-/// A token that leads to these addresses.
+/// Returns a peering token that points to `addresses`.
 pub(crate) fn token_for(addresses: &[String], ca: Vec<String>, server_name: &str) -> String {
     let token = PeeringToken {
         ca,
@@ -129,7 +132,7 @@ async fn serve(listener: TcpListener, routes: Routes, tls: Option<TlsAcceptor>) 
         let tls = tls.clone();
         connections.spawn(async move {
             let builder = http2::Builder::new(TokioExecutor::new());
-            // How a connection ends is its client's to judge.
+            // Connection errors are for the client side of the test to check.
             match tls {
                 None => drop(builder.serve_connection(TokioIo::new(tcp), service).await),
                 Some(tls) => {

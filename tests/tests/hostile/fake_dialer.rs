@@ -1,4 +1,4 @@
-//! A dialer that a test speaks for: over TLS, to the address and under the name that a token gives.
+//! A test-driven dialer that connects over TLS to the address and server name in a peering token.
 
 use std::time::Instant;
 
@@ -18,7 +18,7 @@ use wire_grpc::PeerStreamServiceClient;
 
 use crate::session::Session;
 
-/// Connects as the token says.
+/// Connects to the token's first server address.
 pub(crate) async fn client(token: &PeeringToken) -> PeerStreamServiceClient<Channel> {
     connect(token).await.unwrap()
 }
@@ -43,7 +43,7 @@ async fn connect(token: &PeeringToken) -> Result<PeerStreamServiceClient<Channel
     Ok(PeerStreamServiceClient::new(channel).max_decoding_message_size(usize::MAX))
 }
 
-/// Trades a token's secret for a stream secret.
+/// Exchanges the token's establishment secret for a stream secret.
 pub(crate) async fn exchange(token: &PeeringToken) -> Result<String, Status> {
     let request = ExchangeSecretRequest {
         peer_id: token.peer_id.clone(),
@@ -53,15 +53,15 @@ pub(crate) async fn exchange(token: &PeeringToken) -> Result<String, Status> {
     Ok(reply.into_inner().stream_secret)
 }
 
-/// Trades a token's secret and opens its stream.
+/// Exchanges the token's secret and opens a stream.
 pub(crate) async fn dial(token: &PeeringToken) -> Session {
     let secret = exchange(token).await.unwrap();
     open(token, &token.peer_id, &secret).await.unwrap()
 }
 
-/// Opens a stream at the address of a token, with another id and secret.
+/// Opens a stream to the token's server with the given peer ID and secret.
 pub(crate) async fn open(token: &PeeringToken, id: &str, secret: &str) -> Result<Session, Status> {
-    // After a start the peering port may be open before it has its certificate.
+    // After startup, the peering port may be open before its certificate is issued.
     let deadline = Instant::now() + PATIENCE;
     let mut client = loop {
         match connect(token).await {

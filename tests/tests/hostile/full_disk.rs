@@ -1,4 +1,4 @@
-//! A disk that is full, played by a limit for the sizes of files that is raised later.
+//! Full-disk behavior, simulated with a file size limit that is later lifted.
 
 use std::process::Command;
 
@@ -13,13 +13,13 @@ use crate::starts::refused_start;
 use crate::subject::{Subject, dump};
 use crate::{consul, skipped};
 
-/// The signal that such a limit sends would end a process that does not expect it; a full disk
-/// sends none.
+/// Returns a shell prelude that limits file sizes. It ignores SIGXFSZ, which a real full disk would
+/// not send.
 fn limited(blocks: u32) -> String {
     format!("trap '' XFSZ; ulimit -S -f {blocks}")
 }
 
-/// Lets the files of a process grow again. An error says what the machine lacks.
+/// Raises a process's file size limit to the maximum. Fails if the machine does not allow it.
 fn lift(process: u32) -> Result<(), String> {
     let limit = getrlimit(Resource::Fsize).maximum;
     let process = i32::try_from(process).ok().and_then(Pid::from_raw).ok_or("no such process")?;
@@ -29,14 +29,14 @@ fn lift(process: u32) -> Result<(), String> {
         .map_err(|e| format!("the limit cannot be raised: {e}"))
 }
 
-/// A server whose files may have so many blocks of 512 bytes.
+/// Starts a server whose files are limited to `blocks` 512-byte blocks.
 fn start(scratch: &Scratch, plan: Plan, blocks: u32) -> Agent {
     let mut agent = Agent::launch_after(scratch, plan, &limited(blocks)).unwrap();
     agent.wait_for_leader().unwrap_or_else(|why| panic!("{why}"));
     agent
 }
 
-/// Writes keys until one is refused; those that were acknowledged, and the refusal.
+/// Writes keys until one fails. Returns the acknowledged keys and the failure's status and body.
 fn fill(agent: &Agent, prefix: &str) -> (Vec<String>, (u16, String)) {
     let value = "x".repeat(400_000);
     let mut kept = Vec::new();
@@ -48,7 +48,7 @@ fn fill(agent: &Agent, prefix: &str) -> (Vec<String>, (u16, String)) {
         }
         kept.push(key);
     }
-    panic!("the disk is never full");
+    panic!("the size limit was never reached");
 }
 
 fn keys(agent: &Agent, prefix: &str) -> Vec<String> {
@@ -57,13 +57,13 @@ fn keys(agent: &Agent, prefix: &str) -> Vec<String> {
     names.map(str::to_owned).collect()
 }
 
-/// All that was acknowledged is there, and at most the one write more that was not confirmed.
+/// Asserts that all acknowledged keys exist, plus at most one unacknowledged key.
 fn assert_kept(found: &[String], kept: &[String]) {
     assert!(found.starts_with(kept) && found.len() <= kept.len() + 1, "{kept:?} became {found:?}");
 }
 
 #[test]
-fn a_full_disk_refuses_writes_serves_reads_and_loses_nothing() {
+fn full_disk_rejects_writes_serves_reads_and_loses_nothing() {
     let scratch = Scratch::new("hostile-full").unwrap();
     let plan = Plan::new(&consul(), "subject", "dc1");
     let agent = start(&scratch, plan, 12_000);
@@ -75,7 +75,10 @@ fn a_full_disk_refuses_writes_serves_reads_and_loses_nothing() {
     let (kept, (status, said)) = fill(&subject.agent, "full");
     assert_eq!(status, 500, "{said}");
     assert!(kept.len() > 2, "{kept:?}");
-    assert!(said.lines().count() == 1 && said.contains("raft.db"), "what and where: {said}");
+    assert!(
+        said.lines().count() == 1 && said.contains("raft.db"),
+        "expected one line naming the file: {said}"
+    );
     assert!(said.contains("writes are refused") || said.contains("not confirmed"), "{said}");
 
     for path in ["/v1/kv/more", "/v1/catalog/register", "/v1/config"] {
@@ -83,7 +86,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_loses_nothing() {
             "/v1/catalog/register" => "{\"Node\": \"more\", \"Address\": \"192.0.2.9\"}",
             _ => "{\"Kind\": \"service-defaults\", \"Name\": \"more\"}",
         };
-        // A small write may find room; whichever it is, it is said.
+        // A small write may still fit. Either way, it must get a response.
         let answer = subject.agent.request("PUT", path, body).unwrap();
         assert!(matches!(answer.status, 200 | 500), "{path}: {} {}", answer.status, answer.body);
         if answer.status == 200 {
@@ -96,7 +99,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_loses_nothing() {
 
     lift(subject.agent.process.id()).unwrap();
     let again = poll::until(PATIENCE, || subject.agent.ask("PUT", "/v1/kv/after", "room"));
-    assert_eq!(again, Ok(Value::Bool(true)), "writes go on without a restart");
+    assert_eq!(again, Ok(Value::Bool(true)), "writes must resume without a restart");
     let subject = subject.kill_and_restart();
     assert_kept(&keys(&subject.agent, "full"), &kept);
 
@@ -105,15 +108,15 @@ fn a_full_disk_refuses_writes_serves_reads_and_loses_nothing() {
 }
 
 #[test]
-fn an_agent_that_is_killed_on_a_full_disk_comes_back_with_all_that_was_acknowledged() {
+fn kill_on_full_disk_preserves_acknowledged_writes() {
     let scratch = Scratch::new("hostile-full-kill").unwrap();
     let plan = Plan::new(&consul(), "subject", "dc1");
     let mut agent = start(&scratch, plan.clone(), 12_000);
     let (kept, _) = fill(&agent, "full");
     agent.process.kill().unwrap();
     drop(agent);
-    // Still full: it starts and serves reads, or says in one line why it cannot; the data stay as
-    // they are.
+    // With the disk still full, the agent either serves reads or exits with a one-line error. The
+    // data is unchanged.
     let mut again = Agent::launch_after(&scratch, plan.clone(), &limited(12_000)).unwrap();
     if again.wait_for_leader().is_ok() {
         assert_kept(&keys(&again, "full"), &kept);
@@ -135,12 +138,12 @@ fn an_agent_that_is_killed_on_a_full_disk_comes_back_with_all_that_was_acknowled
 }
 
 #[test]
-fn an_agent_that_finds_no_room_at_its_first_start_says_so_and_starts_when_there_is_some() {
+fn first_start_on_full_disk_fails_cleanly_and_can_be_retried() {
     let scratch = Scratch::new("hostile-full-start").unwrap();
     let plan = Plan::new(&consul(), "subject", "dc1");
     let file = scratch.write("a.hcl", &plan.config(&scratch.path("subject-data"))).unwrap();
     for blocks in [0, 8, 40] {
-        // What is said goes through a pipe: it is no file, and needs no room.
+        // Send output through a pipe, which the size limit does not affect.
         let mut command = piped(blocks);
         command.args(["agent", "-config-file"]).arg(&file);
         let said = refused_start(&scratch, command);
@@ -158,7 +161,8 @@ fn an_agent_that_finds_no_room_at_its_first_start_says_so_and_starts_when_there_
     assert_eq!(agent.ask("PUT", "/v1/kv/x", "y"), Ok(Value::Bool(true)));
 }
 
-/// The agent under a limit, `cat` without one; the exit code is the agent's.
+/// Returns a command that runs the size-limited agent piped through an unlimited `cat`, preserving
+/// the agent's exit code.
 fn piped(blocks: u32) -> Command {
     let mut command = agent::consul(std::path::Path::new("sh"));
     let script = format!(

@@ -1,5 +1,5 @@
-//! A cluster with data of its own and a peer that behaves, and what must not change of them
-//! whatever another peer does.
+//! Fixture for hostile-peer tests: a cluster with local data and a well-behaved peer, neither of
+//! which another peer may affect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,8 @@ use crate::pulse::{self, Pulse};
 use crate::session::Session;
 use crate::{consul, memory};
 
-/// Local rows, keys, and what `beta` exports; what the pulse changes is not among it.
+/// Endpoints whose responses must not change: local catalog data, keys and `beta`'s exports. They
+/// exclude what the background traffic modifies.
 const GUARDED: [&str; 11] = [
     "/v1/kv/guarded?recurse",
     "/v1/catalog/nodes",
@@ -31,7 +32,7 @@ const GUARDED: [&str; 11] = [
     "/v1/catalog/services?peer=beta",
 ];
 
-/// The server that is attacked, `alpha`, and the server of its good peer, `beta`.
+/// The server under test, `alpha`, and its well-behaved peer, `beta`.
 #[derive(Debug)]
 pub(crate) struct Guarded {
     pub(crate) alpha: Cluster,
@@ -47,13 +48,14 @@ impl Guarded {
         Self::start_with(purpose, |_| {})
     }
 
-    /// Starts both servers; `prepare` writes what is there from the beginning.
+    /// Starts and peers both servers. `prepare` writes initial data before the baseline is
+    /// recorded.
     pub(crate) fn start_with(purpose: &str, prepare: impl FnOnce(&Cluster)) -> Self {
         let scratch = Scratch::new(&format!("hostile-{purpose}")).unwrap();
         let alpha = Cluster::start(&scratch, &consul(), "alpha", "beta");
         let beta = Cluster::start(&scratch, &consul(), "beta", "alpha");
         connect(&alpha, &beta);
-        // Without a TTL check, because a restart would change its status.
+        // No TTL check, because a restart would change its status.
         alpha.ask("PUT", "/v1/agent/service/register", r#"{"Name": "web", "Port": 9001}"#);
         for number in 0..10 {
             alpha.ask("PUT", &format!("/v1/kv/guarded/{number}"), "ours");
@@ -63,7 +65,7 @@ impl Guarded {
         beta.export(&["web", pulse::SERVICE]);
         alpha.see_imported("web", "passing");
         alpha.see_imported(pulse::SERVICE, "passing");
-        alpha.see("/v1/health/service/web", "our own web is there", |rows| {
+        alpha.see("/v1/health/service/web", "the local web service is registered", |rows| {
             rows[0]["Checks"][0]["CheckID"] == "serfHealth"
         });
         prepare(&alpha);
@@ -73,26 +75,26 @@ impl Guarded {
         Self { alpha, beta, scratch, before, pulse, mark }
     }
 
-    /// A token of a new peering, or another one of the same.
+    /// Generates a token for the peering `name`, creating it if necessary.
     pub(crate) fn token(&self, name: &str) -> PeeringToken {
         let body = json!({ "PeerName": name }).to_string();
         let answer = self.alpha.ask("POST", "/v1/peering/token", &body);
         PeeringToken::decode(answer["PeeringToken"].as_str().unwrap()).unwrap()
     }
 
-    /// A dialer of the peering `mallory`, and the stream that it has opened.
+    /// Dials `alpha` as the peer `mallory` and returns the open stream.
     pub(crate) async fn mallory(&self) -> Session {
         dial(&self.token("mallory")).await
     }
 
-    /// A plaintext acceptor that the peering `gamma` dials.
+    /// Starts a plaintext acceptor and has `alpha` dial it as the peer `gamma`.
     pub(crate) async fn gamma(&self) -> Acceptor {
         let acceptor = Acceptor::start(None).await;
         self.establish("gamma", &acceptor.token(Vec::new(), "")).unwrap();
         acceptor
     }
 
-    /// Uses a token. An error is the answer's body.
+    /// Establishes a peering on `alpha`. The error is the response body.
     pub(crate) fn establish(&self, name: &str, token: &str) -> Result<(), String> {
         establish(&self.alpha, name, token)
     }
@@ -112,14 +114,15 @@ impl Guarded {
         poll::until(PATIENCE, gone).unwrap_or_else(|why| panic!("{name} is still there: {why}"));
     }
 
-    /// Names of the peerings.
+    /// Returns the names of `alpha`'s peerings.
     pub(crate) fn peerings(&self) -> Vec<String> {
         let rows = self.alpha.ask("GET", "/v1/peerings", "");
         let names = rows.as_array().into_iter().flatten().map(|row| row["Name"].as_str());
         names.map(|name| name.unwrap_or_default().to_owned()).collect()
     }
 
-    /// Waits until `consul peering read` shows this state and these words of trouble.
+    /// Waits until `consul peering read` shows `state` and a `Trouble` field containing the given
+    /// text.
     pub(crate) fn see_trouble(&self, name: &str, state: &str, words: &str) {
         let read = || {
             let output = self.alpha.agent.cli(&["peering", "read", "-name", name])?;
@@ -130,7 +133,7 @@ impl Guarded {
             };
             let trouble = field("Trouble:");
             let is_so = field("State:") == state && trouble.contains(words);
-            // Nothing is expected where no words are.
+            // Empty expected text means that there must be no trouble.
             if is_so && (trouble.is_empty() == words.is_empty()) { Ok(()) } else { Err(said) }
         };
         poll::until(PATIENCE, read)
@@ -144,26 +147,26 @@ impl Guarded {
         seen.unwrap_or_else(|why| panic!("{why}"));
     }
 
-    /// Node, address and instance of each imported row of a service.
+    /// Returns the node, address and ID of each imported instance of a service.
     pub(crate) fn imported(&self, peer: &str, service: &str) -> Vec<String> {
         let rows = self.alpha.ask("GET", &format!("/v1/health/service/{service}?peer={peer}"), "");
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let line = |row: &Value| {
-            let Value::Object(row) = row else { panic!("no row: {row}") };
+            let Value::Object(row) = row else { panic!("not an object: {row}") };
             let (node, instance) = (&row["Node"], &row["Service"]);
             [&node["Node"], &node["Address"], &instance["ID"]].map(text).join(" ")
         };
         rows.as_array().into_iter().flatten().map(line).collect()
     }
 
-    /// How many services were imported from a peer.
+    /// Counts the services imported from `peer`.
     pub(crate) fn imported_services(&self, peer: &str) -> usize {
         let services = self.alpha.ask("GET", &format!("/v1/catalog/services?peer={peer}"), "");
         services.as_object().map_or(0, serde_json::Map::len)
     }
 
-    /// Kills `alpha` with SIGKILL in the middle of the pulse's writes and starts it again. Its
-    /// memory is counted anew.
+    /// Kills `alpha` with SIGKILL during background writes, restarts it and resets the memory
+    /// baseline.
     pub(crate) fn kill_and_restart(self) -> Self {
         let Self { alpha, beta, scratch, before, pulse, .. } = self;
         let Cluster { agent, peer } = alpha;
@@ -176,14 +179,13 @@ impl Guarded {
         Self { alpha, beta, scratch, before, pulse, mark }
     }
 
-    /// Memory taken since the start, in MiB.
+    /// Returns the memory growth since the baseline, in MiB.
     pub(crate) fn grown(&self) -> u64 {
         memory::grown(self.alpha.agent.process.id(), self.mark)
     }
 
-    /// Local rows and the good peering are as they were, the latter goes on, nothing acknowledged
-    /// is lost, never was more memory taken than so many MiB, and the server ends when it is told
-    /// to.
+    /// Asserts that local data and the good peering are intact, no acknowledged write was lost,
+    /// peak memory grew by at most `mebibytes`, and the server shuts down cleanly.
     pub(crate) fn assert_untouched(self, mebibytes: u64) {
         let Self { mut alpha, beta, pulse, before, mark, .. } = self;
         let keys = pulse.finish();
@@ -195,7 +197,7 @@ impl Guarded {
         let stored: BTreeSet<&str> =
             stored.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         let lost = keys.iter().find(|key| !stored.contains(key.as_str()));
-        assert_eq!(lost, None, "a key that was acknowledged is lost");
+        assert_eq!(lost, None, "an acknowledged key was lost");
         alpha.see_state("ACTIVE");
         beta.see_state("ACTIVE");
         memory::assert_bounded(alpha.agent.process.id(), mark, mebibytes);
@@ -207,7 +209,7 @@ impl Guarded {
     }
 }
 
-/// Uses a token at a cluster. An error is the answer's body.
+/// Establishes a peering on `cluster`. The error is the response body.
 pub(crate) fn establish(cluster: &Cluster, name: &str, token: &str) -> Result<(), String> {
     let body = json!({ "PeerName": name, "PeeringToken": token }).to_string();
     let answer = cluster.agent.request("POST", "/v1/peering/establish", &body).unwrap();

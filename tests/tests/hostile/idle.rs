@@ -1,4 +1,4 @@
-//! Clients that come and say nothing, or half of it, by the thousand.
+//! Thousands of clients that connect and send nothing, or only part of a request.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -13,14 +13,13 @@ use crate::sockets::{allow_many_open_files, connect, connect_from, exchange, res
 use crate::subject::{Subject, is_answered};
 use crate::{consul, skipped};
 
-/// How many connections one address may have at a time: the default of
-/// `limits.http_max_conns_per_client`, as in official builds.
+/// Default of `limits.http_max_conns_per_client`, as in Consul.
 const PER_CLIENT: usize = 200;
 const HALF_A_HEAD: &[u8] = b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\nX-Odd";
 const HALF_A_BODY: &[u8] =
     b"PUT /v1/kv/ours/1 HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\nhalf";
 
-/// The address of an attacker: the loopback network has room for many.
+/// Returns a distinct loopback source address for each `number`.
 fn attacker(number: usize) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, 1, u8::try_from(number + 1).unwrap())
 }
@@ -35,7 +34,7 @@ fn open_files(subject: &Subject) -> usize {
     fs::read_dir(format!("/proc/{}/fd", subject.agent.process.id())).unwrap().count()
 }
 
-/// An agent under the limit of open files that the shell's `ulimit` sets.
+/// Starts an agent under the given `ulimit` command.
 fn limited(purpose: &str, ulimit: &str) -> Subject {
     let scratch = Scratch::new(&format!("hostile-{purpose}")).unwrap();
     let plan = Plan::new(&consul(), "subject", "dc1");
@@ -45,7 +44,7 @@ fn limited(purpose: &str, ulimit: &str) -> Subject {
 }
 
 #[test]
-fn half_requests_hold_up_nobody() {
+fn partial_requests_do_not_block_other_clients() {
     let subject = Subject::start("half");
     let port = subject.agent.plan.http;
     let halves: Vec<TcpStream> = (0..190)
@@ -63,7 +62,7 @@ fn half_requests_hold_up_nobody() {
 }
 
 #[test]
-fn one_address_has_two_hundred_connections_and_others_have_theirs() {
+fn connection_limit_is_per_client_address() {
     let subject = Subject::start("seats");
     let port = subject.agent.plan.http;
     let mut seated: Vec<TcpStream> =
@@ -71,7 +70,7 @@ fn one_address_has_two_hundred_connections_and_others_have_theirs() {
     let refused = || {
         let mut stream = connect_from(attacker(0), port).unwrap();
         let answer = rest(&mut stream);
-        if answer.is_empty() { Err("no answer".to_owned()) } else { Ok(answer) }
+        if answer.is_empty() { Err("no response".to_owned()) } else { Ok(answer) }
     };
     let answer = refused().unwrap();
     assert!(answer.starts_with("HTTP/1.1 429 Too Many Requests\r\n"), "{answer}");
@@ -82,7 +81,7 @@ fn one_address_has_two_hundred_connections_and_others_have_theirs() {
     is_answered(port).unwrap();
     subject.assert_answers_others();
     seated.pop();
-    // The place is free as soon as the agent has seen the end.
+    // The slot is released once the agent notices the close.
     let served = poll::until(PATIENCE, || {
         let mut stream = connect_from(attacker(0), port).map_err(|e| e.to_string())?;
         stream
@@ -95,9 +94,9 @@ fn one_address_has_two_hundred_connections_and_others_have_theirs() {
     subject.assert_untouched();
 }
 
-/// The operator must be able to find out who it is.
+/// The log must identify the client so that the operator can find it.
 #[test]
-fn who_holds_all_connections_is_named_and_commands_here_are_answered() {
+fn logs_client_at_connection_limit_and_serves_local_cli() {
     const ASKED: &[u8] =
         b"GET /v1/catalog/services HTTP/1.1\r\nHost: x\r\nUser-Agent: billing-cron/1.0\r\n\r\n";
     let subject = Subject::start("crowd");
@@ -107,7 +106,7 @@ fn who_holds_all_connections_is_named_and_commands_here_are_answered() {
         let mut first = [0];
         stream.read_exact(&mut first).map(|()| stream)
     };
-    // The last connection of the start may take a moment to end.
+    // The last connection from the setup may take a moment to close.
     let mut crowd = Vec::new();
     poll::until(PATIENCE, || {
         while crowd.len() < PER_CLIENT {
@@ -120,7 +119,7 @@ fn who_holds_all_connections_is_named_and_commands_here_are_answered() {
     .unwrap();
     let members = agent.cli(&["members"]).unwrap();
     assert!(members.status.success(), "{members:?}");
-    // One that would stay gets no place, and says why.
+    // A long-lived command is still rejected, and reports why.
     let monitor = agent.cli(&["monitor"]).unwrap();
     let said = String::from_utf8_lossy(&monitor.stderr).into_owned();
     assert!(said.contains("429 (too many open connections from this address"), "{monitor:?}");
@@ -132,10 +131,10 @@ fn who_holds_all_connections_is_named_and_commands_here_are_answered() {
     subject.assert_untouched();
 }
 
-/// From fifty addresses, so that the limit of one does not help. The agent begins with as few open
-/// files as systems give.
+/// Uses fifty source addresses so that the per-client limit does not apply. The agent starts with
+/// the usual soft limit of 1024 files.
 #[test]
-fn ten_thousand_half_heads_take_bounded_memory() {
+fn ten_thousand_partial_heads_use_bounded_memory() {
     let mine = allow_many_open_files();
     let attackers = usize::try_from(mine.saturating_sub(500)).unwrap_or(usize::MAX) / PER_CLIENT;
     let attackers = attackers.min(50);
@@ -150,12 +149,12 @@ fn ten_thousand_half_heads_take_bounded_memory() {
         halves.extend((0..PER_CLIENT).map(|_| half(attacker, port, HALF_A_HEAD)));
         is_answered(port).unwrap();
     }
-    // All have a place: none was refused, and none waits.
+    // Every connection is accepted; none is rejected or left in the backlog.
     let seated = poll::until(PATIENCE, || match open_files(&subject) {
         files if files > halves.len() => Ok(()),
         files => Err(files),
     });
-    assert_eq!(seated, Ok(()), "of {} connections", halves.len());
+    assert_eq!(seated, Ok(()), "expected {} open connections", halves.len());
     subject.assert_answers_others();
     subject.assert_memory(300);
     drop(halves);
@@ -163,14 +162,14 @@ fn ten_thousand_half_heads_take_bounded_memory() {
         files if files <= before + 2 => Ok(()),
         files => Err(files),
     });
-    assert_eq!(closed, Ok(()), "{before} before");
+    assert_eq!(closed, Ok(()), "{before} files were open before");
     subject.assert_untouched();
 }
 
-/// When no file can be opened any more, those who are connected are served, what is acknowledged is
-/// kept, and it passes.
+/// With no free descriptors, existing connections are served, acknowledged writes persist, and the
+/// agent recovers.
 #[test]
-fn without_free_file_descriptors_the_connected_are_served() {
+fn serves_existing_connections_when_out_of_descriptors() {
     allow_many_open_files();
     let subject = limited("descriptors", "ulimit -n 128");
     let port = subject.agent.plan.http;
@@ -206,9 +205,9 @@ fn without_free_file_descriptors_the_connected_are_served() {
     subject.assert_answers_others();
 }
 
-/// They are answered, and what waits for them is bounded.
+/// Other clients are still served, and buffered responses are bounded.
 #[test]
-fn clients_that_never_read_hold_up_nobody() {
+fn non_reading_clients_do_not_block_others() {
     let subject = Subject::start("unread");
     let port = subject.agent.plan.http;
     for n in 0..8 {
@@ -228,7 +227,7 @@ fn clients_that_never_read_hold_up_nobody() {
 }
 
 #[test]
-fn silent_clients_of_grpc_are_let_go() {
+fn closes_idle_grpc_connections() {
     allow_many_open_files();
     let plain = ports::one();
     let subject = Subject::with("grpc", &format!("ports {{ grpc = {plain} }}"));
@@ -246,7 +245,7 @@ fn silent_clients_of_grpc_are_let_go() {
         .collect();
     is_answered(subject.agent.plan.http).unwrap();
     subject.assert_answers_others();
-    // Ten seconds are given for a handshake.
+    // The handshake timeout is ten seconds.
     let closed = poll::until(PATIENCE, || match open_files(&subject) {
         files if files <= before + 2 => Ok(()),
         files => Err(files),
@@ -258,11 +257,11 @@ fn silent_clients_of_grpc_are_let_go() {
 }
 
 #[test]
-fn silent_clients_of_dns_are_let_go() {
+fn closes_idle_dns_connections() {
     allow_many_open_files();
     let port = ports::one();
     let subject = Subject::with("dns-idle", &format!("ports {{ dns = {port} }}"));
-    // Nothing, or the beginning of a message of 64 KiB.
+    // Send either nothing or the start of a 64 KiB message.
     let silent: Vec<TcpStream> = (0..1_500)
         .map(|n| half(attacker(0), port, if n % 2 == 0 { b"" } else { b"\xff\xff\x07" }))
         .collect();
@@ -272,14 +271,13 @@ fn silent_clients_of_dns_are_let_go() {
     ]
     .concat();
     let framed = [&[0, u8::try_from(question.len()).unwrap()][..], &question].concat();
-    // Datagrams are answered at once.
+    // UDP is unaffected.
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.set_read_timeout(Some(PATIENCE)).unwrap();
     socket.send_to(&question, ("127.0.0.1", port)).unwrap();
     let mut reply = [0; 512];
     assert!(socket.recv(&mut reply).unwrap() > question.len());
-    // Connections are, once the silent ones have lost their places: after eight seconds without a
-    // question.
+    // TCP works again once the idle connections time out, after eight seconds.
     let mut stream = connect(port);
     stream.write_all(&framed).unwrap();
     let mut length = [0; 2];
@@ -290,9 +288,9 @@ fn silent_clients_of_dns_are_let_go() {
     subject.assert_memory(64);
 }
 
-/// The answer of a port that is not for HTTP is no hint for a stranger, and no harm.
+/// An HTTP request to a non-HTTP port is dropped without side effects.
 #[test]
-fn http_at_other_ports_is_let_go() {
+fn closes_http_requests_to_non_http_ports() {
     let dns = ports::one();
     let subject = Subject::with("other-ports", &format!("ports {{ dns = {dns} }}"));
     for port in [subject.agent.plan.grpc_tls, dns] {

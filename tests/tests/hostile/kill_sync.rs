@@ -1,5 +1,5 @@
-//! kill -9 of either side in the middle of a sync: what was acknowledged is there, the rest
-//! follows, nobody else notices.
+//! SIGKILL of either side during a sync: acknowledged imports persist, the sync completes, and
+//! other peerings are unaffected.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,14 +17,14 @@ use crate::fake_dialer::{exchange, open};
 use crate::guarded::{Guarded, establish};
 use crate::payload::single;
 
-/// How many services each side has: enough that a sync is many entries of the log.
+/// Number of services per side, enough for a sync to span many Raft entries.
 const SERVICES: usize = 300;
 
 fn names(prefix: &str) -> Vec<String> {
     (0..SERVICES).map(|number| format!("{prefix}-{number:03}")).collect()
 }
 
-/// Registers services of some 20 KiB each, no two alike.
+/// Registers services with distinct payloads of about 20 KiB each.
 fn register(cluster: &Cluster, names: &[String]) {
     for name in names {
         let service = json!({ "Service": name, "Tags": [name.repeat(20_000 / name.len())] });
@@ -33,12 +33,13 @@ fn register(cluster: &Cluster, names: &[String]) {
     }
 }
 
-/// A real server of the peering `gamma`, which both sides call by each other's node name.
+/// Starts a real server for the peering `gamma`. Each side names the peering after the other's
+/// node.
 fn gamma(guarded: &Guarded, binary: &Path) -> Cluster {
     Cluster::start(&guarded.scratch, binary, "gamma", "alpha")
 }
 
-/// Waits until the importer holds of each of these services what the exporter has.
+/// Waits until the importer matches the exporter for all of `names`.
 fn see_the_same(exporter: &Cluster, importer: &Cluster, peer: &str, names: &[String]) {
     let services = |cluster: &Cluster, query: &str| {
         let services = cluster.agent.ask("GET", &format!("/v1/catalog/services{query}"), "")?;
@@ -54,14 +55,14 @@ fn see_the_same(exporter: &Cluster, importer: &Cluster, peer: &str, names: &[Str
     poll::until(PATIENCE, same).unwrap_or_else(|why| panic!("{peer}: {why}"));
 }
 
-/// The names of what was imported.
+/// Returns the names of the services imported from `peer`.
 fn imported(cluster: &Cluster, peer: &str) -> BTreeSet<String> {
     let services = cluster.ask("GET", &format!("/v1/catalog/services?peer={peer}"), "");
     services.as_object().into_iter().flatten().map(|(name, _)| name.clone()).collect()
 }
 
-/// What was imported of these services by a moment in the middle of a sync. One that is over before
-/// anybody has looked is begun again.
+/// Returns the imported names at a point in the middle of a sync. Restarts the sync if it finishes
+/// before being observed.
 fn under_way(
     exporter: &Cluster,
     importer: &Cluster,
@@ -74,7 +75,11 @@ fn under_way(
         if (1..SERVICES).contains(&found.len()) {
             return found;
         }
-        assert!(Instant::now() < deadline, "{} are imported: no sync was seen", found.len());
+        assert!(
+            Instant::now() < deadline,
+            "{} services imported: never observed a sync in progress",
+            found.len()
+        );
         if !found.is_empty() {
             exporter.export(&[""; 0]);
             let path = format!("/v1/catalog/services?peer={peer}");
@@ -84,9 +89,9 @@ fn under_way(
     }
 }
 
-/// An answer says that the import is on disk.
+/// An ACK means that the import is durable.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_importer_acknowledged_is_there_after_kill_nine() {
+async fn acknowledged_imports_survive_sigkill() {
     let mut guarded = Guarded::start("kill-importer");
     let token = guarded.token("mallory");
     let secret = exchange(&token).await.unwrap();
@@ -94,7 +99,7 @@ async fn what_the_importer_acknowledged_is_there_after_kill_nine() {
         let mut mallory = open(&token, &token.peer_id, &secret).await.unwrap();
         let name = |number: usize| format!("round-{round}-{number:03}");
         let mut acknowledged = Vec::new();
-        // The window of the connection takes all of these; half of the answers are waited for.
+        // All of these fit in the flow-control window. Wait for half of the ACKs.
         for number in 0..60 {
             let name = name(number);
             mallory.upsert(EXPORTED_SERVICE, &name, &name, &single(&name)).await;
@@ -110,9 +115,9 @@ async fn what_the_importer_acknowledged_is_there_after_kill_nine() {
         guarded = guarded.kill_and_restart();
         let stored = imported(&guarded.alpha, "mallory");
         let lost = acknowledged.iter().filter(|name| !stored.contains(*name)).count();
-        assert_eq!(lost, 0, "of {} imports that were acknowledged are lost", acknowledged.len());
+        assert_eq!(lost, 0, "some of {} acknowledged imports were lost", acknowledged.len());
     }
-    // The stream opens again with the same secret, and the list puts all right.
+    // The same secret reopens the stream, and the service list removes stale imports.
     let mut mallory = open(&token, &token.peer_id, &secret).await.unwrap();
     mallory.upsert(EXPORTED_SERVICE, "1", "last", &single("last")).await;
     let list = ExportedServiceList { services: vec!["last".into()] };
@@ -123,9 +128,9 @@ async fn what_the_importer_acknowledged_is_there_after_kill_nine() {
     guarded.assert_untouched(96);
 }
 
-/// The peer, which we dial, is killed while each imports from the other.
+/// The acceptor is killed while both sides are importing.
 #[test]
-fn after_kill_nine_of_the_peer_both_sides_hold_all() {
+fn converges_after_sigkill_of_peer() {
     let (ours, theirs) = (names("ours"), names("theirs"));
     let guarded = Guarded::start_with("kill-peer", |alpha| register(alpha, &ours));
     let mut gamma = gamma(&guarded, &consul());
@@ -135,7 +140,7 @@ fn after_kill_nine_of_the_peer_both_sides_hold_all() {
     guarded.establish("gamma", &gamma.token()).unwrap();
     let came = under_way(&gamma, &guarded.alpha, "gamma", &theirs);
     gamma = gamma.kill_and_restart();
-    // What we hold already, and what is gone before we are told, goes here, too.
+    // An imported service that is unexported while the stream is down must be removed as well.
     let (gone, kept): (Vec<String>, Vec<String>) =
         theirs.into_iter().partition(|name| Some(name) == came.first());
     gamma.export(&kept);
@@ -150,9 +155,9 @@ fn after_kill_nine_of_the_peer_both_sides_hold_all() {
     guarded.assert_untouched(192);
 }
 
-/// We are killed, and the peer dials us again.
+/// The server under test is killed, and the peer redials it.
 #[test]
-fn after_kill_nine_here_both_sides_hold_all() {
+fn converges_after_sigkill_of_local_server() {
     let (ours, theirs) = (names("ours"), names("theirs"));
     let guarded = Guarded::start_with("kill-here", |alpha| register(alpha, &ours));
     let gamma = gamma(&guarded, &consul());

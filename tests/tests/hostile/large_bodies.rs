@@ -1,4 +1,5 @@
-//! Bodies above the limits: refused with the size, the limit and the setting, and never held.
+//! Oversized bodies are rejected without being buffered. The error gives the size, the limit and
+//! the setting.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -10,9 +11,9 @@ use crate::sockets::{connect, exchange, flood, rest};
 use crate::subject::{Subject, is_answered};
 
 const MIB: usize = 1 << 20;
-/// How many bytes a client sends that knows no end.
+/// Maximum number of bytes sent when simulating an endless body.
 const ENDLESS: u64 = 1 << 30;
-/// Half a MiB as a chunk.
+/// Returns a 512 KiB chunk in chunked transfer encoding.
 fn chunk() -> Vec<u8> {
     [&b"80000\r\n"[..], &vec![b'x'; 0x8_0000], b"\r\n"].concat()
 }
@@ -22,7 +23,7 @@ fn head(method: &str, path: &str) -> String {
 }
 
 #[test]
-fn a_body_above_its_limit_is_refused_with_the_limit() {
+fn rejects_oversized_body_with_limit_in_error() {
     let subject = Subject::with("body", "limits { kv_max_value_size = 100000 }");
     let put = |size: usize| subject.agent.request("PUT", "/v1/kv/ours/1", &"x".repeat(size));
     let said = subject.refused(413, "PUT", "/v1/kv/ours/1", &"x".repeat(100_001));
@@ -51,9 +52,9 @@ fn a_body_above_its_limit_is_refused_with_the_limit() {
     assert_eq!(services.as_object().map(serde_json::Map::len), Some(1));
 }
 
-/// The setting lets larger values in than usual, as far as the log can hold them in one piece.
+/// The setting can raise the limit up to the maximum size of a Raft entry.
 #[test]
-fn a_value_is_as_large_as_the_operator_allows() {
+fn kv_max_value_size_raises_the_limit() {
     let subject = Subject::with("entry-size", "limits { kv_max_value_size = 100000000 }");
     let head = "PUT /v1/kv/ours/1 HTTP/1.1\r\nHost: x\r\nContent-Length: 33554433\r\n\r\n";
     let said = exchange(subject.agent.plan.http, head.as_bytes());
@@ -63,11 +64,11 @@ fn a_value_is_as_large_as_the_operator_allows() {
     let large = "x".repeat(9 * MIB);
     assert_eq!(subject.agent.request("PUT", "/v1/kv/large", &large).unwrap().status, 200);
     let read = subject.agent.request("GET", "/v1/kv/large?raw", "").unwrap();
-    assert!(read.body == large, "{} bytes came back", read.body.len());
+    assert!(read.body == large, "read back {} bytes", read.body.len());
 }
 
 #[test]
-fn a_body_without_end_is_not_held() {
+fn does_not_buffer_endless_body() {
     let subject = Subject::start("endless");
     let port = subject.agent.plan.http;
     let floods: Vec<_> = [
@@ -92,15 +93,15 @@ fn a_body_without_end_is_not_held() {
     }
     for flood in floods {
         let (method, path, (sent, _)) = flood.join().unwrap();
-        assert!(sent < ENDLESS / 8, "{method} {path}: {sent} bytes were taken");
+        assert!(sent < ENDLESS / 8, "{method} {path}: the server accepted {sent} bytes");
     }
     subject.assert_untouched();
     subject.assert_memory(24);
 }
 
-/// What is wrong is said before the rest of the body is sent, to clients that listen.
+/// The error is sent based on `Content-Length`, before the body arrives.
 #[test]
-fn a_client_that_announces_too_much_is_told_at_once() {
+fn rejects_oversized_content_length_immediately() {
     let subject = Subject::start("announced");
     let port = subject.agent.plan.http;
     for (path, limit) in [("/v1/kv/ours/1", 524_288), ("/v1/catalog/register", 1_048_576)] {
@@ -118,9 +119,9 @@ fn a_client_that_announces_too_much_is_told_at_once() {
     subject.assert_memory(8);
 }
 
-/// The chunks' sizes are numbers, and what stands beside them has an end.
+/// Chunk sizes must be valid, and chunk extensions and trailers are bounded.
 #[test]
-fn broken_chunks_are_refused() {
+fn rejects_malformed_chunked_encoding() {
     let subject = Subject::start("chunks");
     let port = subject.agent.plan.http;
     let put = |body: &[u8]| -> (TcpStream, Result<(), std::io::Error>) {
@@ -144,13 +145,13 @@ fn broken_chunks_are_refused() {
         );
         assert!(answer.contains("did not arrive whole"), "{answer}");
     }
-    // An extension of a chunk, and the trailer after the last one.
+    // An endless chunk extension, and an endless trailer.
     for begin in [&b"3;"[..], b"0\r\nX-Odd: "] {
         let (mut stream, _) = put(begin);
         let (sent, _) = flood(&mut stream, &[b'x'; 65_536], ENDLESS);
-        assert!(sent < ENDLESS / 8, "{sent} bytes were taken");
+        assert!(sent < ENDLESS / 8, "the server accepted {sent} bytes");
     }
-    // A body that stops in its middle is none.
+    // A truncated body must not be applied.
     let (mut stream, sent) = put(b"4\r\nthe");
     sent.unwrap();
     stream.shutdown(std::net::Shutdown::Write).unwrap();

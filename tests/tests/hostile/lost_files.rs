@@ -1,4 +1,4 @@
-//! Files of the data directory that are cut, damaged or gone after kill -9.
+//! Data directory files that are truncated, damaged or missing after SIGKILL.
 
 use std::fs;
 
@@ -9,7 +9,7 @@ use crate::starts::refused;
 use crate::subject::Subject;
 
 #[test]
-fn a_lost_end_of_the_log_or_a_lost_file_is_refused_or_named_in_a_warning() {
+fn truncated_or_missing_raft_log_fails_or_warns() {
     let Subject { mut agent, scratch, .. } = Subject::start("lost-files");
     agent.ask("PUT", "/v1/kv/last", "the last value").unwrap();
     agent.process.kill().unwrap();

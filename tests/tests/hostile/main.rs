@@ -1,5 +1,9 @@
-//! Bad input and faults, against the running binary. Every test stands in a row of
-//! docs/internals/fault-tests.md, with the defence that it is a test of.
+//! Tests of bad input and faults against the running binary. docs/internals/fault-tests.md lists
+//! each test with the defense it covers.
+//!
+//! The HTTP, DNS and startup tests use the `subject` fixture, and the peering tests use `guarded`.
+//! Both record the server's state first, and afterwards assert that it is unchanged and that memory
+//! stayed bounded.
 
 mod memory;
 mod sockets;
@@ -18,7 +22,7 @@ mod lost_files;
 mod ports;
 mod request_heads;
 
-// The peering half: peers that a test speaks for, and a cluster that they must not disturb.
+// Peering tests: mock peers and a cluster that they must not disturb.
 mod fake_acceptor;
 mod fake_dialer;
 mod guarded;
@@ -40,12 +44,12 @@ use std::path::PathBuf;
 use product_tests::binary::{self, Build};
 use product_tests::tell;
 
-/// The binary that users get.
+/// Returns the path of the binary under test, built with default features.
 fn consul() -> PathBuf {
     binary::path(Build::Plain).unwrap_or_else(|why| panic!("{why}"))
 }
 
-/// Tells whoever runs the tests what this machine does not allow.
+/// Reports that a check was skipped because this machine does not support it.
 fn skipped(what: &str) {
     tell(&format!("skipped: {what}"));
 }

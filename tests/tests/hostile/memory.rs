@@ -1,24 +1,23 @@
-//! How much memory a process holds, and has held at most since a moment.
+//! Measures the peak memory usage of a process.
 
 use std::fs;
 
 const MIB: u64 = 1024 * 1024;
 
-/// Bytes that the process holds now, from which on its peak is counted anew.
+/// Resets the peak RSS and returns it as the baseline, in bytes.
 pub(crate) fn mark(process: u32) -> u64 {
-    // Resets the peak to what is held now; where the system refuses, the mark is the peak since the
-    // start.
+    // If the kernel refuses the reset, the baseline is the peak since process start.
     drop(fs::write(format!("/proc/{process}/clear_refs"), "5"));
     field(process, "VmHWM:")
 }
 
-/// The process has never held more than so many MiB above a mark.
+/// Asserts that the peak RSS is at most `mebibytes` above the baseline.
 pub(crate) fn assert_bounded(process: u32, mark: u64, mebibytes: u64) {
     let grown = grown(process, mark);
-    assert!(grown <= mebibytes, "{grown} MiB of memory taken, {mebibytes} MiB are the bound");
+    assert!(grown <= mebibytes, "memory grew by {grown} MiB, limit is {mebibytes} MiB");
 }
 
-/// MiB that the process has taken since a mark, at most.
+/// Returns how far the peak RSS exceeds the baseline, in MiB.
 pub(crate) fn grown(process: u32, mark: u64) -> u64 {
     field(process, "VmHWM:").saturating_sub(mark) / MIB
 }

@@ -1,5 +1,5 @@
-//! An acceptor that misleads its dialer, or that has moved: where the next dial goes, and what a
-//! reader sees.
+//! Acceptors that reject the dialer, send it bad data or move: where it dials next, and what status
+//! it reports.
 
 use tonic::{Code, Status};
 use wire::peering::{PeeringServerAddresses, PeeringTrustBundle};
@@ -12,16 +12,17 @@ use crate::session::assert_status;
 use crate::skipped;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peering_that_is_deleted_while_its_stream_opens_says_goodbye() {
+async fn deleting_peering_while_stream_opens_sends_terminated() {
     let guarded = Guarded::start("goodbye");
     let mut acceptor = guarded.gamma().await;
     let opening = acceptor.opening().await;
     guarded.delete("gamma");
-    // That stream is given up, and another one brings the news.
+    // That stream is abandoned, and a new one delivers the termination.
     drop(opening);
     let mut session = acceptor.opening().await.accept();
     loop {
-        let payload = session.next().await.expect("a farewell comes before the end");
+        let payload =
+            session.next().await.expect("the stream should deliver Terminated before closing");
         if matches!(payload, Payload::Terminated(_)) {
             break;
         }
@@ -30,12 +31,12 @@ async fn a_peering_that_is_deleted_while_its_stream_opens_says_goodbye() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refusal_at_the_door_is_seen_and_dialing_goes_on() {
+async fn reports_rejected_stream_and_redials() {
     let guarded = Guarded::start("refused");
     let mut acceptor = guarded.gamma().await;
     let words = "invalid peering stream secret";
     acceptor.opening().await.refuse(Status::permission_denied(words));
-    // There was never a stream, so the stored state is shown.
+    // No stream has opened yet, so the stored state is reported.
     guarded.see_trouble("gamma", "ESTABLISHING", words);
     let session = acceptor.opening().await.accept();
     session.subscribe(EXPORTED_SERVICE).await;
@@ -43,10 +44,9 @@ async fn a_refusal_at_the_door_is_seen_and_dialing_goes_on() {
     guarded.assert_untouched(64);
 }
 
-/// A refusal may be long, and hold what a terminal obeys: a reader gets one line of printable
-/// words.
+/// A long rejection with control characters is reported as one short, printable line.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_long_refusal_is_one_short_line() {
+async fn truncates_and_sanitizes_rejection_message() {
     let guarded = Guarded::start("long-words");
     let mut acceptor = guarded.gamma().await;
     let words = format!("no\r\nX-Forged: yes\u{1b}[2J {}", "x".repeat(6_000));
@@ -59,10 +59,9 @@ async fn a_long_refusal_is_one_short_line() {
     guarded.assert_untouched(64);
 }
 
-/// What would lock the next dial out is refused: roots that are none, addresses that are none.
-/// peering/T-34
+/// Invalid roots and addresses are rejected, since they would break the next dial. peering/T-34
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn roots_and_addresses_that_lead_nowhere_are_refused() {
+async fn rejects_invalid_roots_and_server_addresses() {
     let guarded = Guarded::start("nowhere");
     let mut acceptor = guarded.gamma().await;
     let mut session = acceptor.opening().await.accept();
@@ -80,25 +79,25 @@ async fn roots_and_addresses_that_lead_nowhere_are_refused() {
         session.upsert(SERVER_ADDRESSES, nonce, "server-addrs", &addresses).await;
         assert!(session.answer(nonce).await.is_some(), "{addresses:?}");
     }
-    guarded.see_trouble("gamma", "ACTIVE", "Addresses must hold");
+    guarded.see_trouble("gamma", "ACTIVE", "Addresses must contain");
     session.upsert(EXPORTED_SERVICE, "", "web", &bundle(&[])).await;
     let again = session.answer("").await.unwrap();
     assert!(again.message.contains("without a nonce"), "{again:?}");
     session.subscribe("no-such-type").await;
-    // The dialer cancels: its words stay here.
+    // The dialer cancels the stream, so its error text is not sent to the peer.
     let status = session.end().await;
     assert_status(&status, status.code(), "");
     assert_ne!(status.code(), Code::PermissionDenied);
     guarded.see_trouble("gamma", "FAILING", "unknown resource URL");
-    // The peer is dialed at its earlier address.
+    // The peer is redialed at its previous address.
     acceptor.opening().await.accept();
     guarded.assert_untouched(64);
 }
 
-/// A follower says so, and names an address that is not for peers: the next one in the token is
-/// tried. peering/T-6
+/// A follower rejects the stream and its leader hint is not a peering address, so the token's next
+/// address is tried. peering/T-6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_a_follower_the_next_address_is_dialed() {
+async fn dials_next_address_after_follower_rejects() {
     let guarded = Guarded::start("follower");
     let (mut follower, mut leader) = (Acceptor::start(None).await, Acceptor::start(None).await);
     let addresses = [follower.address.to_string(), leader.address.to_string()];
@@ -113,7 +112,7 @@ async fn after_a_follower_the_next_address_is_dialed() {
 
 /// peering/I-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn addresses_that_the_peer_sends_are_dialed_next() {
+async fn dials_server_addresses_received_from_peer() {
     let guarded = Guarded::start("moved");
     let (mut here, mut there) = (Acceptor::start(None).await, Acceptor::start(None).await);
     guarded.establish("gamma", &here.token(Vec::new(), "")).unwrap();
@@ -126,13 +125,11 @@ async fn addresses_that_the_peer_sends_are_dialed_next() {
     guarded.assert_untouched(64);
 }
 
-/// Official builds write IPv6 addresses without brackets.
-/// peering/T-17
-/// peering/I-35
+/// Consul writes IPv6 addresses without brackets. peering/T-17 peering/I-35
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ipv6_is_dialed_with_and_without_brackets() {
+async fn dials_ipv6_with_and_without_brackets() {
     if let Err(why) = std::net::TcpListener::bind("[::1]:0") {
-        skipped(&format!("no IPv6 here: {why}"));
+        skipped(&format!("IPv6 is unavailable: {why}"));
         return;
     }
     let guarded = Guarded::start("ipv6");

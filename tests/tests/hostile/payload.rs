@@ -1,12 +1,12 @@
-//! What a fake peer exports.
+//! Builders for the resources that a mock peer exports.
 
 use wire::peerstream::ExportedService;
 use wire::service::{CheckServiceNode, Node, NodeService};
 
-/// An address that nobody local has.
+/// An address that no local node uses.
 pub(crate) const FOREIGN: &str = "203.0.113.66";
 
-/// An instance at [`FOREIGN`], which claims to be of peer `beta`.
+/// Returns an instance at [`FOREIGN`] that falsely claims to belong to the peer `beta`.
 pub(crate) fn instance(node: &str, service: &str, id: &str) -> CheckServiceNode {
     CheckServiceNode {
         node: Some(Node {
@@ -27,12 +27,11 @@ pub(crate) fn instance(node: &str, service: &str, id: &str) -> CheckServiceNode 
     }
 }
 
-/// A service with these instances.
 pub(crate) fn payload(nodes: Vec<CheckServiceNode>) -> ExportedService {
     ExportedService { nodes }
 }
 
-/// A service with one instance.
+/// Returns an exported service with one instance.
 pub(crate) fn single(service: &str) -> ExportedService {
     payload(vec![instance("n", service, service)])
 }

@@ -1,4 +1,4 @@
-//! Ports that somebody else has: the agent names them, ends, and has touched nothing.
+//! Port conflicts: the agent names the port and exits without touching its data.
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 
@@ -10,7 +10,7 @@ use crate::starts::refused;
 use crate::subject::{Subject, dump};
 use crate::{consul, tls_files};
 
-/// All listeners that an agent can have.
+/// An agent spec with every listener enabled.
 struct All {
     plan: Plan,
     https: u16,
@@ -32,7 +32,7 @@ impl All {
 }
 
 #[test]
-fn a_port_in_use_is_named_and_nothing_is_left_behind() {
+fn names_port_in_use_and_creates_no_data_dir() {
     let scratch = Scratch::new("hostile-ports").unwrap();
     let all = All::new(&scratch);
     let config = all.plan.config(&scratch.path("subject-data"));
@@ -46,7 +46,10 @@ fn a_port_in_use_is_named_and_nothing_is_left_behind() {
         {
             assert!(said.contains(words), "{words} is missing: {said}");
         }
-        assert!(!scratch.path("subject-data").exists(), "{name}: nothing is left behind");
+        assert!(
+            !scratch.path("subject-data").exists(),
+            "{name}: a failed start must not create the data directory"
+        );
         said
     };
     for (name, port, setting) in [
@@ -62,12 +65,12 @@ fn a_port_in_use_is_named_and_nothing_is_left_behind() {
     let _holder = UdpSocket::bind((Ipv4Addr::LOCALHOST, all.dns)).unwrap();
     said_of("DNS: UDP ", all.dns, "ports.dns");
     drop(_holder);
-    // The refused ones have let go of what they had: all is free now.
+    // The failed agents released their ports, so this start succeeds.
     Agent::start(&scratch, all.plan).unwrap_or_else(|why| panic!("{why}"));
 }
 
 #[test]
-fn an_agent_that_finds_its_port_taken_leaves_its_data_alone() {
+fn port_conflict_leaves_data_dir_unchanged() {
     let subject = Subject::start("port-data");
     let before = dump(&subject.agent);
     let Subject { mut agent, scratch, .. } = subject;
@@ -78,15 +81,14 @@ fn an_agent_that_finds_its_port_taken_leaves_its_data_alone() {
         let _holder = TcpListener::bind((Ipv4Addr::LOCALHOST, plan.grpc_tls)).unwrap();
         refused(&scratch, "again.hcl", &plan.config(&data));
     }
-    assert_eq!(crate::data_dir::contents(&data), files, "not a byte has changed");
+    assert_eq!(crate::data_dir::contents(&data), files, "the data directory must be unchanged");
     let agent = Agent::start(&scratch, plan).unwrap_or_else(|why| panic!("{why}"));
     assert_eq!(dump(&agent)["/v1/kv/?recurse"], before["/v1/kv/?recurse"]);
 }
 
-/// One server is a cluster: nothing listens for other servers yet, and who has those ports is left
-/// alone.
+/// A single-server cluster does not bind or contact the server RPC and gossip ports.
 #[test]
-fn ports_of_other_servers_are_not_taken() {
+fn does_not_bind_server_or_gossip_ports() {
     let scratch = Scratch::new("hostile-server-ports").unwrap();
     let plan = Plan::new(&consul(), "subject", "dc1");
     let holders = [plan.server, plan.serf_lan]
@@ -95,6 +97,6 @@ fn ports_of_other_servers_are_not_taken() {
     assert_eq!(agent.ask("PUT", "/v1/kv/x", "y"), Ok(true.into()));
     for holder in holders {
         holder.set_nonblocking(true).unwrap();
-        assert!(holder.accept().is_err(), "nobody has called");
+        assert!(holder.accept().is_err(), "the agent must not connect to this port");
     }
 }

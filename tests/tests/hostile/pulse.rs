@@ -1,5 +1,5 @@
-//! A peering that behaves, while another one does not: changes go through it all the time, and
-//! writes are acknowledged.
+//! Background traffic on a healthy peering, to verify that it keeps working while another peer
+//! misbehaves.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,11 +9,11 @@ use product_tests::http;
 use product_tests::peers::Cluster;
 use product_tests::poll::{self, PATIENCE};
 
-/// The service whose check changes.
+/// Service whose check is toggled.
 pub(crate) const SERVICE: &str = "pulse";
 
-/// A thread that changes a check at the exporter, writes a key at the importer, sees the change
-/// there, and begins again.
+/// A thread that repeatedly toggles a check on the exporter, writes a key on the importer and waits
+/// for the check to replicate.
 #[derive(Debug)]
 pub(crate) struct Pulse {
     stop: Arc<AtomicBool>,
@@ -24,7 +24,7 @@ pub(crate) struct Pulse {
 }
 
 impl Pulse {
-    /// `keys` were acknowledged before.
+    /// Starts the thread. `keys` carries over the keys acknowledged before a restart.
     pub(crate) fn start(exporter: &Cluster, importer: &Cluster, keys: Vec<String>) -> Self {
         let first = keys.len();
         let pulse = Ends {
@@ -41,7 +41,7 @@ impl Pulse {
                 if stopped.load(Ordering::Relaxed) {
                     break;
                 }
-                pulse.beat(number).map_err(|why| format!("beat {number}: {why}"))?;
+                pulse.beat(number).map_err(|why| format!("round {number}: {why}"))?;
                 counted.fetch_add(1, Ordering::Relaxed);
             }
             Ok(())
@@ -49,28 +49,28 @@ impl Pulse {
         Self { stop, beats, keys, thread }
     }
 
-    /// Waits for one more whole round; the keys that were acknowledged.
+    /// Waits for one more complete round, stops the thread and returns the acknowledged keys.
     pub(crate) fn finish(self) -> Vec<String> {
         let seen = self.beats.load(Ordering::Relaxed);
-        // The first round from here may have begun before.
+        // Wait for two, since the current round may have started earlier.
         let more = poll::until(PATIENCE, || {
             let is_enough = self.beats.load(Ordering::Relaxed) >= seen + 2;
             let waits = !is_enough && !self.thread.is_finished();
-            if waits { Err("the other peering stands still") } else { Ok(()) }
+            if waits { Err("the healthy peering has stalled") } else { Ok(()) }
         });
         let (ended, keys) = self.end();
-        assert_eq!((ended, more), (Ok(()), Ok(())), "the other peering is disturbed");
+        assert_eq!((ended, more), (Ok(()), Ok(())), "the healthy peering was disrupted");
         keys
     }
 
-    /// One of the servers was killed: the keys that were acknowledged before.
+    /// Stops after a server was killed, ignoring errors, and returns the acknowledged keys.
     pub(crate) fn cut(self) -> Vec<String> {
         self.end().1
     }
 
     fn end(self) -> (Result<(), String>, Vec<String>) {
         self.stop.store(true, Ordering::Relaxed);
-        let ended = self.thread.join().expect("the thread ends");
+        let ended = self.thread.join().expect("the canary thread panicked");
         let keys = std::mem::take(&mut *self.keys.lock().unwrap_or_else(PoisonError::into_inner));
         (ended, keys)
     }
@@ -96,7 +96,11 @@ impl Ends {
         poll::until(PATIENCE, || {
             let answer = http::request(self.importer, "GET", &path, "")?;
             let found = &answer.json()[0]["Checks"][0]["Status"];
-            if found == status { Ok(()) } else { Err(format!("{found} and not {status}")) }
+            if found == status {
+                Ok(())
+            } else {
+                Err(format!("status is {found}, expected {status}"))
+            }
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Heads of requests that have no end, make no sense, or never come.
+//! Endless, malformed and incomplete HTTP request heads.
 
 use std::io::Write;
 use std::thread;
@@ -6,11 +6,11 @@ use std::thread;
 use crate::sockets::{connect, exchange, flood};
 use crate::subject::{Subject, is_answered};
 
-/// How many bytes are sent at most: far more than a head may have.
+/// Maximum number of bytes to send, far above the head size limit.
 const ENDLESS: u64 = 256 << 20;
 
 #[test]
-fn a_head_without_end_is_refused() {
+fn rejects_endless_request_head() {
     let subject = Subject::start("head");
     let port = subject.agent.plan.http;
     let floods: Vec<_> = [
@@ -36,17 +36,17 @@ fn a_head_without_end_is_refused() {
     }
     for flood in floods {
         let (what, (sent, answer)) = flood.join().unwrap();
-        assert!(sent < ENDLESS / 8, "{what} without end: {sent} bytes were taken");
-        // A client that goes on sending may see the end of the connection only.
+        assert!(sent < ENDLESS / 8, "{what}, repeated endlessly: the server accepted {sent} bytes");
+        // A client that keeps sending may only see the connection close.
         assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 4"), "{what}: {answer}");
     }
     subject.assert_untouched();
     subject.assert_memory(24);
 }
 
-/// Clients that stop in time are told why.
+/// A client that stops sending receives an error status.
 #[test]
-fn a_head_that_is_too_large_is_refused_with_431() {
+fn rejects_oversized_head_with_431() {
     let subject = Subject::start("large-head");
     let port = subject.agent.plan.http;
     let large = "x".repeat(200_000);
@@ -61,14 +61,14 @@ fn a_head_that_is_too_large_is_refused_with_431() {
     let answer =
         exchange(port, format!("GET /v1/kv/{large} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes());
     assert!(answer.starts_with("HTTP/1.1 414 ") || answer.starts_with("HTTP/1.1 431 "), "{answer}");
-    // What the limit allows is answered: a filter may be long.
+    // A long target within the limit is served, since filters can be long.
     let long = format!("/v1/kv/{}", "x".repeat(60_000));
     assert_eq!(subject.agent.request("GET", &long, "").unwrap().status, 404);
     subject.assert_untouched();
 }
 
 #[test]
-fn what_is_no_request_is_refused_with_400() {
+fn rejects_malformed_request_with_400() {
     let subject = Subject::start("no-request");
     let port = subject.agent.plan.http;
     for bytes in [
@@ -86,19 +86,19 @@ fn what_is_no_request_is_refused_with_400() {
         let shown = String::from_utf8_lossy(bytes);
         assert!(answer.starts_with("HTTP/1.1 400 "), "{shown:?}: {answer}");
     }
-    // The beginning of HTTP/2, which is spoken after a TLS handshake only.
+    // The HTTP/2 preface. HTTP/2 is only supported over TLS.
     assert_eq!(exchange(port, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), "");
     subject.assert_untouched();
 }
 
-/// Two lengths in one head: nobody between the client and us may see another end of the body than
-/// we do.
+/// Request smuggling: with conflicting length headers, a proxy could disagree with the server about
+/// where the body ends.
 #[test]
-fn a_body_has_one_length() {
+fn closes_connection_after_conflicting_length_headers() {
     let subject = Subject::start("smuggled");
     let port = subject.agent.plan.http;
-    // How many requests are seen, of one with these lengths and a second one behind the shorter of
-    // them.
+    // Sends a request with these length headers, pipelines a second one after the shorter length,
+    // and counts the responses.
     let seen = |lengths: &str, method: &str| {
         let first = format!("PUT /v1/kv/others HTTP/1.1\r\nHost: x\r\n{lengths}\r\n\r\n0\r\n\r\n");
         let second =
@@ -108,13 +108,17 @@ fn a_body_has_one_length() {
     assert_eq!(
         seen("Transfer-Encoding: chunked", "GET"),
         2,
-        "both are seen where nothing is wrong"
+        "unambiguous pipelined requests are both served"
     );
     for lengths in [
         "Content-Length: 6\r\nTransfer-Encoding: chunked",
         "Transfer-Encoding: chunked\r\nContent-Length: 6",
     ] {
-        assert_eq!(seen(lengths, "DELETE"), 1, "the connection ends after such a request");
+        assert_eq!(
+            seen(lengths, "DELETE"),
+            1,
+            "the connection must close after an ambiguous request"
+        );
     }
     assert_eq!(subject.agent.request("GET", "/v1/kv/ours/2", "").unwrap().status, 200);
     subject.assert_untouched();

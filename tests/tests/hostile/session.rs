@@ -1,4 +1,4 @@
-//! One end of a peer stream in a test's hands.
+//! One end of a peer stream, driven by a test.
 
 use std::time::{Duration, Instant};
 
@@ -10,13 +10,12 @@ use wire::peerstream::replication_message::{Heartbeat, Payload, Request, Respons
 use wire::peerstream::{Operation, ReplicationMessage};
 use wire::{Any, Message};
 
-/// Pause between two heartbeats of a test that has much to send.
+/// Heartbeat interval during bulk sends.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 
 pub(crate) type Frame = Result<ReplicationMessage, Status>;
 
-/// A stream that says what it is told to: no answer by itself, and no heartbeat but those before
-/// upserts.
+/// A manually driven stream. It sends no automatic ACKs, and heartbeats only with upserts.
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) outbound: mpsc::Sender<Frame>,
@@ -43,21 +42,21 @@ impl Session {
         self.respond(url, nonce, id, payload.encode_to_vec()).await;
     }
 
-    /// A sign of life. A stream without one ends after two minutes, and on a slow machine a test
-    /// may take longer.
+    /// Sends a heartbeat. Streams time out after two minutes without one, which a test on a slow
+    /// machine can exceed.
     pub(crate) async fn heartbeat(&self) {
         self.send(Payload::Heartbeat(Heartbeat::default())).await;
     }
 
-    /// An upsert with these bytes as its payload, after a heartbeat.
+    /// Sends a heartbeat followed by an upsert with a raw payload.
     pub(crate) async fn respond(&self, url: &str, nonce: &str, id: &str, value: Vec<u8>) {
         self.heartbeat().await;
         let resource = Any { type_url: url.into(), value };
         self.send(response(url, nonce, id, resource)).await;
     }
 
-    /// Upserts with the nonces 0, 1 and so on, as fast as they are taken, and heartbeats between
-    /// them; the refusals among the answers to them.
+    /// Sends `count` upserts with sequential nonces as fast as the peer accepts them, with periodic
+    /// heartbeats. Returns the NACKs.
     pub(crate) async fn upsert_all<M: Message>(
         &mut self,
         url: &str,
@@ -80,9 +79,13 @@ impl Session {
         let reading = async {
             let (mut refusals, mut answers) = (Vec::new(), 0);
             while answers < count {
-                match next(inbound).await.expect("the stream goes on") {
+                match next(inbound).await.expect("the stream should stay open") {
                     Payload::Request(request) if !request.response_nonce.is_empty() => {
-                        assert_eq!(request.response_nonce, answers.to_string(), "in order");
+                        assert_eq!(
+                            request.response_nonce,
+                            answers.to_string(),
+                            "ACKs must arrive in order"
+                        );
                         answers += 1;
                         refusals.extend(request.error);
                     }
@@ -94,16 +97,16 @@ impl Session {
         tokio::join!(sending, reading).1
     }
 
-    /// The next frame; an error when the stream is over.
+    /// Returns the next frame, or the status if the stream has ended.
     pub(crate) async fn next(&mut self) -> Result<Payload, Status> {
         next(&mut self.inbound).await
     }
 
-    /// The answer to our response with this nonce: `None` when it was taken. What comes before it
-    /// is thrown away.
+    /// Skips to the reply for `nonce`. Returns `None` for an ACK and the error for a NACK.
     pub(crate) async fn answer(&mut self, nonce: &str) -> Option<wire::status::Status> {
         loop {
-            if let Payload::Request(request) = self.next().await.expect("the stream goes on")
+            if let Payload::Request(request) =
+                self.next().await.expect("the stream should stay open")
                 && request.response_nonce == nonce
             {
                 return request.error;
@@ -111,16 +114,18 @@ impl Session {
         }
     }
 
-    /// The next resource that the other end sends.
+    /// Skips to the next resource sent by the peer.
     pub(crate) async fn resource(&mut self) -> Response {
         loop {
-            if let Payload::Response(response) = self.next().await.expect("the stream goes on") {
+            if let Payload::Response(response) =
+                self.next().await.expect("the stream should stay open")
+            {
                 return response;
             }
         }
     }
 
-    /// The status with which the stream ends.
+    /// Drains the stream and returns its final status.
     pub(crate) async fn end(&mut self) -> Status {
         loop {
             if let Err(status) = self.next().await {
@@ -133,11 +138,12 @@ impl Session {
 async fn send(outbound: &mpsc::Sender<Frame>, payload: Payload) {
     let message = ReplicationMessage { payload: Some(payload) };
     let sent = timeout(PATIENCE, outbound.send(Ok(message))).await;
-    sent.expect("nobody reads").expect("the stream is over");
+    sent.expect("timed out sending a frame").expect("the stream is closed");
 }
 
 async fn next(inbound: &mut Streaming<ReplicationMessage>) -> Result<Payload, Status> {
-    let frame = timeout(PATIENCE, inbound.message()).await.expect("nothing came")?;
+    let frame =
+        timeout(PATIENCE, inbound.message()).await.expect("timed out waiting for a frame")?;
     frame.and_then(|frame| frame.payload).ok_or_else(|| Status::ok("ended"))
 }
 
@@ -151,7 +157,7 @@ fn response(url: &str, nonce: &str, id: &str, resource: Any) -> Payload {
     })
 }
 
-/// The stream has ended with this.
+/// Asserts the status code and a substring of the message.
 pub(crate) fn assert_status(status: &Status, code: Code, words: &str) {
     assert_eq!(status.code(), code, "{status:?}");
     assert!(status.message().contains(words), "{status:?}");

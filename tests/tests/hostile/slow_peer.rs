@@ -1,4 +1,4 @@
-//! Peers that take their time for ever: what waits for them is bounded, and nobody else waits.
+//! Slow and stalled peers: buffering for them is bounded, and they do not block others.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -19,14 +19,14 @@ use crate::fake_dialer::client;
 use crate::guarded::Guarded;
 use crate::session::assert_status;
 
-/// How long a step of the other side may take, on a connection that is not read or not spoken on.
+/// Time after which a blocked send counts as stalled.
 const GIVEN: Duration = Duration::from_secs(10);
 
 fn names(count: usize) -> Vec<String> {
     (0..count).map(|number| format!("bulk-{number:03}")).collect()
 }
 
-/// Registers services of some 400 KiB each, which differ from round to round.
+/// Registers services of about 400 KiB each, with contents that depend on `round`.
 fn register_bulk(cluster: &Cluster, names: &[String], round: usize) {
     for name in names {
         let service = json!({ "Service": name, "Tags": [round.to_string().repeat(400_000)] });
@@ -35,10 +35,10 @@ fn register_bulk(cluster: &Cluster, names: &[String], round: usize) {
     }
 }
 
-/// Accepts, subscribes, and reads nothing: what waits for it is a window of 1 MiB, whatever changes
-/// here.
+/// A peer that subscribes but never reads has at most a 1 MiB window buffered for it, however much
+/// changes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_never_reads_holds_up_nobody_and_is_called_failing() {
+async fn non_reading_peer_blocks_nothing_and_is_marked_failing() {
     let names = names(10);
     let guarded = Guarded::start("unread");
     guarded.export(&["gamma"], &names);
@@ -47,23 +47,23 @@ async fn a_peer_that_never_reads_holds_up_nobody_and_is_called_failing() {
     session.subscribe(EXPORTED_SERVICE).await;
     session.subscribe(TRUST_BUNDLE).await;
     guarded.see_state("gamma", "ACTIVE");
-    // Twice the bound, if all of it waited.
+    // This is twice the memory limit if everything were buffered.
     for round in 0..50 {
         register_bulk(&guarded.alpha, &names, round % 10);
     }
-    // A peer that says nothing either is called failing after three missed heartbeats. On a slow
-    // machine its stream is over by now, and dialed again in vain.
+    // A silent peer is marked failing after three missed heartbeats. On a slow machine the stream
+    // has already closed and redials are failing.
     guarded.see_state("gamma", "FAILING");
-    assert!(guarded.grown() <= 96, "{} MiB of memory taken", guarded.grown());
+    assert!(guarded.grown() <= 96, "memory grew by {} MiB", guarded.grown());
     guarded.alpha.ask("PUT", "/v1/catalog/deregister", r#"{"Node": "far"}"#);
-    // It can be deleted all the same, and the agent ends in time.
+    // The peering can still be deleted, and the agent shuts down promptly.
     guarded.delete("gamma");
     guarded.assert_untouched(96);
     drop(session);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_never_answers_gets_a_window_and_no_more() {
+async fn peer_that_never_acks_is_limited_to_one_window() {
     let names = names(100);
     let guarded = Guarded::start_with("unanswered", |alpha| {
         for name in &names {
@@ -76,8 +76,8 @@ async fn a_peer_that_never_answers_gets_a_window_and_no_more() {
     let mut mallory = guarded.mallory().await;
     mallory.subscribe(EXPORTED_SERVICE).await;
     let (mut nonces, mut came) = (Vec::new(), BTreeSet::new());
-    // A heartbeat goes before all that waits, every 15 s: what could be sent was sent before the
-    // first.
+    // Heartbeats are sent every 15 s ahead of queued data, so the first one follows everything the
+    // window allowed.
     loop {
         match mallory.next().await.unwrap() {
             Payload::Response(response) => {
@@ -88,14 +88,14 @@ async fn a_peer_that_never_answers_gets_a_window_and_no_more() {
             _ => {}
         }
     }
-    assert_eq!(nonces.len(), 32, "responses without an answer");
-    // With answers the rest comes.
+    assert_eq!(nonces.len(), 32, "unacknowledged responses");
+    // ACKs release the remaining resources.
     for nonce in nonces {
         mallory.acknowledge(EXPORTED_SERVICE, &nonce).await;
     }
     while let Some(missing) = names.iter().find(|name| !came.contains(*name)) {
         let response = timeout(PATIENCE, mallory.resource()).await;
-        let response = response.unwrap_or_else(|_| panic!("{missing} never came"));
+        let response = response.unwrap_or_else(|_| panic!("{missing} was never received"));
         mallory.acknowledge(&response.resource_url, &response.nonce).await;
         came.insert(response.resource_id);
     }
@@ -103,9 +103,10 @@ async fn a_peer_that_never_answers_gets_a_window_and_no_more() {
     guarded.assert_untouched(64);
 }
 
-/// Each refusal of ours is an answer. A peer that does not take its answers is read no further.
+/// Every invalid frame produces a NACK. The server stops reading from a peer that does not read its
+/// NACKs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_sends_and_never_reads_is_read_no_further() {
+async fn applies_backpressure_to_peer_that_never_reads() {
     const FRAMES: usize = 200_000;
     let guarded = Guarded::start("deaf");
     let mut mallory = guarded.mallory().await;
@@ -121,14 +122,14 @@ async fn a_peer_that_sends_and_never_reads_is_read_no_further() {
     let mut sent = 0;
     while sent < FRAMES {
         match timeout(GIVEN, mallory.outbound.send(garbage(sent))).await {
-            Ok(taken) => taken.expect("the stream is over"),
+            Ok(taken) => taken.expect("the stream is closed"),
             Err(_) => break,
         }
         sent += 1;
     }
-    assert!(sent < FRAMES, "all of {FRAMES} frames were read, and their answers wait");
-    assert!(guarded.grown() <= 64, "{} MiB of memory taken", guarded.grown());
-    // When it reads, all goes on where it stood. (The last 80 frames may still wait to be sent.)
+    assert!(sent < FRAMES, "the server read all {FRAMES} frames without backpressure");
+    assert!(guarded.grown() <= 64, "memory grew by {} MiB", guarded.grown());
+    // The stream resumes once the peer reads. The last 80 frames may still be queued for sending.
     let last = format!("{:08x}", sent - 1);
     let refusal = mallory.answer(&last).await.expect("refused");
     assert!(refusal.message.contains("unsupported operation"), "{refusal:?}");
@@ -136,14 +137,15 @@ async fn a_peer_that_sends_and_never_reads_is_read_no_further() {
     guarded.assert_untouched(64);
 }
 
-/// A handshake, and the first word after it, have ten seconds, however many bytes come in between.
+/// The handshake and the first message each have a ten-second deadline that trickled bytes do not
+/// extend.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_trickles_is_not_waited_for() {
+async fn times_out_trickled_handshake_and_missing_open() {
     let guarded = Guarded::start("trickle");
     let token = guarded.token("mallory");
     let trickled = async {
         let mut tcp = TcpStream::connect(&token.server_addresses[0]).await.unwrap();
-        // The beginning of a client's first record, which is to be 16 KiB long.
+        // The start of a ClientHello record with a declared length of 16 KiB.
         let mut hello =
             [0x16, 3, 1, 0x40, 0, 1, 0, 0x3f, 0xfc, 3, 3].into_iter().chain(std::iter::repeat(7));
         let mut ticks = interval(Duration::from_millis(100));
@@ -157,13 +159,13 @@ async fn who_trickles_is_not_waited_for() {
                     }
                 }
                 read = tcp.read(&mut word) => {
-                    // An alert may come first; the end comes then.
+                    // An alert may precede the close.
                     if read.is_err() || read.is_ok_and(|length| length == 0) {
                         break;
                     }
                 }
             }
-            assert!(started.elapsed() < PATIENCE, "still listened to");
+            assert!(started.elapsed() < PATIENCE, "the server did not close the connection");
         }
     };
     let silent = async {
@@ -177,9 +179,9 @@ async fn who_trickles_is_not_waited_for() {
     guarded.assert_untouched(64);
 }
 
-/// Takes connections, says nothing.
+/// The acceptor accepts TCP connections but never responds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_acceptor_that_says_nothing_is_given_up() {
+async fn times_out_on_silent_acceptor() {
     let guarded = Guarded::start("black-hole");
     let hole = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = hole.local_addr().unwrap().to_string();
@@ -189,8 +191,8 @@ async fn an_acceptor_that_says_nothing_is_given_up() {
     assert!(said.contains("ports.grpc_tls (8503") && said.contains("ports.grpc = 8502"), "{said}");
     assert_eq!(guarded.peerings(), ["beta"]);
 
-    // It answers the exchange and one stream, and is silent from then on: the next dial is given
-    // up, too.
+    // The acceptor serves the exchange and one stream, then redirects to the black hole. That dial
+    // times out too.
     let mut acceptor = guarded.gamma().await;
     let mut session = acceptor.opening().await.accept();
     let moved = wire::peering::PeeringServerAddresses { addresses: vec![address] };

@@ -1,4 +1,4 @@
-//! Clients that write bytes as they like, from any address of the loopback network.
+//! Raw TCP clients that can connect from any loopback address.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -7,12 +7,12 @@ use product_tests::poll::PATIENCE;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{Domain, Socket, Type};
 
-/// A connection to a port of the loopback address.
+/// Connects to a loopback port.
 pub(crate) fn connect(port: u16) -> TcpStream {
     connect_from(Ipv4Addr::LOCALHOST, port).unwrap()
 }
 
-/// The same from another address of the loopback network.
+/// Connects to a loopback port from the loopback address `source`.
 pub(crate) fn connect_from(source: Ipv4Addr, port: u16) -> io::Result<TcpStream> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     socket.bind(&SocketAddr::from((source, 0)).into())?;
@@ -29,17 +29,21 @@ pub(crate) fn exchange(port: u16, request: &[u8]) -> String {
     rest(&mut stream)
 }
 
-/// What comes until the other side closes. A connection that is cut has said what it had to say.
+/// Reads until the peer closes the connection. A reset counts as a close.
 pub(crate) fn rest(stream: &mut TcpStream) -> String {
     let mut answer = Vec::new();
     if let Err(error) = stream.read_to_end(&mut answer) {
-        assert_ne!(error.kind(), io::ErrorKind::WouldBlock, "nobody closes after {PATIENCE:?}");
+        assert_ne!(
+            error.kind(),
+            io::ErrorKind::WouldBlock,
+            "the connection is still open after {PATIENCE:?}"
+        );
     }
     String::from_utf8_lossy(&answer).into_owned()
 }
 
-/// Sends `piece` again and again until the other side has enough of it or `most` bytes are sent;
-/// how many were, and the answer.
+/// Sends `piece` repeatedly until a write fails or the byte limit is reached. Returns the bytes
+/// sent and the response.
 pub(crate) fn flood(stream: &mut TcpStream, piece: &[u8], most: u64) -> (u64, String) {
     let mut sent = 0;
     while sent < most && stream.write_all(piece).is_ok() {
@@ -48,7 +52,7 @@ pub(crate) fn flood(stream: &mut TcpStream, piece: &[u8], most: u64) -> (u64, St
     (sent, rest(stream))
 }
 
-/// Lets this process have as many files open as the system allows; how many that are.
+/// Raises this process's open file limit to the hard limit and returns it.
 pub(crate) fn allow_many_open_files() -> u64 {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });

@@ -1,4 +1,4 @@
-//! Agents that have to refuse to start.
+//! Helpers for agents that are expected to fail at startup.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,21 +11,21 @@ use product_tests::scratch::Scratch;
 use crate::consul;
 use crate::subject::is_short;
 
-/// Starts an agent with a configuration file of this text; what it says before it ends.
+/// Starts an agent with `text` as its configuration file and returns its error.
 pub(crate) fn refused(scratch: &Scratch, name: &str, text: &str) -> String {
     let file = scratch.write(name, text).unwrap();
     refused_file(scratch, &file)
 }
 
-/// The same with a file that is there.
+/// Starts an agent with an existing configuration file and returns its error.
 pub(crate) fn refused_file(scratch: &Scratch, file: &Path) -> String {
     let mut command = agent::consul(&consul());
     command.args(["agent", "-config-file"]).arg(file);
     refused_start(scratch, command)
 }
 
-/// Runs a command that has to end with code 1 and one short line, or the official list; without the
-/// arrow before it.
+/// Runs a command that must exit with code 1 and a concise error. Returns the error without the
+/// `==> ` prefix.
 pub(crate) fn refused_start(scratch: &Scratch, mut command: Command) -> String {
     command.current_dir(scratch.folder());
     let shown = format!("{command:?}");
@@ -35,9 +35,9 @@ pub(crate) fn refused_start(scratch: &Scratch, mut command: Command) -> String {
     std::fs::remove_file(process.log_path()).unwrap();
     assert_eq!(status.code(), Some(1), "{shown} was accepted:\n{said}");
     assert_eq!(log::panic_line(&said), None, "{shown}");
-    // What an agent says in its log and at its start is said to others.
-    let at = said.rfind("==> ").unwrap_or_else(|| panic!("{shown} says nothing:\n{said}"));
+    // Skip the log lines and startup banner that precede the error.
+    let at = said.rfind("==> ").unwrap_or_else(|| panic!("{shown} printed no error:\n{said}"));
     let line = said[at..].trim_start_matches("==> ").trim().to_owned();
-    assert!(is_short(&line), "{shown}: one short line is enough:\n{line}");
+    assert!(is_short(&line), "{shown}: expected one short line:\n{line}");
     line
 }

@@ -1,5 +1,5 @@
-//! A dialer with a good secret whose frames break the rules: they are refused or bounded, and a
-//! reader of the peering sees it.
+//! An authenticated dialer that violates the protocol. Its frames are rejected or bounded, and the
+//! peering's status reports it.
 
 use tonic::Code;
 use wire::peerstream::replication_message::{Open, Payload, Request, Response};
@@ -13,10 +13,10 @@ use crate::session::assert_status;
 
 /// peering/I-30
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_breaks_the_rules_is_refused_and_seen() {
+async fn rejects_and_reports_protocol_violations() {
     let guarded = Guarded::start("rules");
     let mut mallory = guarded.mallory().await;
-    // A second Open and a frame without a nonce to answer are passed over.
+    // A second `Open` and a frame without a nonce are ignored.
     mallory.send(Payload::Open(Open::default())).await;
     mallory.heartbeat().await;
     mallory.respond("type.googleapis.com/no.Such", "1", "web", vec![0xff; 9]).await;
@@ -44,7 +44,7 @@ async fn what_breaks_the_rules_is_refused_and_seen() {
     guarded.see_trouble("mallory", "ACTIVE", "Checks.Node must be");
     assert_eq!(guarded.imported("mallory", "web"), Vec::<String>::new());
 
-    // A storm of refusals of what was never sent.
+    // A flood of NACKs for resources that were never sent.
     for _ in 0..2_000 {
         let error = Some(wire::status::Status { code: 13, ..Default::default() });
         let (resource_url, response_nonce) = (TRUST_BUNDLE.to_owned(), String::new());
@@ -58,13 +58,13 @@ async fn what_breaks_the_rules_is_refused_and_seen() {
     guarded.assert_untouched(64);
 }
 
-/// The limit is 50 MiB; what claims to be longer is not waited for.
+/// The limit is 50 MiB. A longer declared length is rejected without reading the message.
 /// peering/T-5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_that_is_too_large_ends_its_own_stream() {
+async fn oversized_message_closes_only_its_stream() {
     let guarded = Guarded::start("large");
     let mut mallory = guarded.mallory().await;
-    // Above the 4 MiB that the library takes by itself.
+    // Above tonic's default limit of 4 MiB.
     let mut nodes: Vec<CheckServiceNode> =
         (0..200).map(|n| instance("n", "web", &format!("web-{n}"))).collect();
     for node in &mut nodes {
@@ -81,10 +81,10 @@ async fn a_message_that_is_too_large_ends_its_own_stream() {
     guarded.assert_untouched(160);
 }
 
-/// Two bytes on the wire for each instance, check or name, and hundreds in memory if all were read
-/// at once.
+/// Each instance, check or name takes two bytes on the wire but hundreds in memory if decoded
+/// eagerly.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_that_unfolds_to_gigabytes_is_refused_before_it_does() {
+async fn rejects_decoding_bomb_before_expanding_it() {
     const PAIRS: usize = 2 * 1024 * 1024;
     let guarded = Guarded::start("bomb");
     let mut mallory = guarded.mallory().await;
@@ -117,7 +117,7 @@ async fn a_message_that_unfolds_to_gigabytes_is_refused_before_it_does() {
     ] {
         mallory.respond(url, nonce, "web", value).await;
         let refusal = mallory.answer(nonce).await.expect("refused").message;
-        assert!(guarded.grown() <= 96, "{nonce}: {} MiB of memory taken", guarded.grown());
+        assert!(guarded.grown() <= 96, "{nonce}: memory grew by {} MiB", guarded.grown());
         assert!(refusal.contains(words), "{nonce}: {refusal}");
         guarded.see_trouble("mallory", "ACTIVE", words);
     }
@@ -126,18 +126,18 @@ async fn a_message_that_unfolds_to_gigabytes_is_refused_before_it_does() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replayed_nonces_mean_nothing() {
+async fn replayed_nonces_are_harmless() {
     let guarded = Guarded::start("nonces");
     guarded.export(&["mallory"], &["web"]);
     let mut mallory = guarded.mallory().await;
-    // Its own nonce again and again: each is one answer, and the last content counts.
+    // The peer reuses its own nonce: each upsert gets an ACK, and the last one wins.
     for id in ["web-1", "web-2", "web-3"] {
         let nodes = vec![instance("n", "web", id)];
         mallory.upsert(EXPORTED_SERVICE, "00000001", "web", &payload(nodes)).await;
         assert_eq!(mallory.answer("00000001").await, None);
     }
     assert_eq!(guarded.imported("mallory", "web"), ["n 203.0.113.66 web-3"]);
-    // Ours again and again: taken once, then unknown.
+    // The peer replays our nonce: it is accepted once and then ignored.
     mallory.subscribe(EXPORTED_SERVICE).await;
     let nonce = mallory.resource().await.nonce;
     for _ in 0..1_000 {
@@ -146,8 +146,7 @@ async fn replayed_nonces_mean_nothing() {
     mallory.upsert(EXPORTED_SERVICE, "2", "web", &payload(Vec::new())).await;
     assert_eq!(mallory.answer("2").await, None);
     guarded.see_state("mallory", "ACTIVE");
-    // The first request for a type subscribes, and has nothing to answer: with a nonce it is
-    // against the rules.
+    // The first request for a type is a subscription and must not carry a nonce.
     mallory.acknowledge(TRUST_BUNDLE, &nonce).await;
     assert_status(&mallory.end().await, Code::InvalidArgument, "must not contain a nonce");
     guarded.see_trouble("mallory", "FAILING", "must not contain a nonce");
@@ -155,7 +154,7 @@ async fn replayed_nonces_mean_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_flood_of_subscriptions_subscribes_once() {
+async fn repeated_subscriptions_send_each_resource_once() {
     let guarded = Guarded::start("flood");
     guarded.export(&["mallory"], &["web"]);
     let mut mallory = guarded.mallory().await;
@@ -164,7 +163,7 @@ async fn a_flood_of_subscriptions_subscribes_once() {
             mallory.subscribe(url).await;
         }
     }
-    // A change that comes after all of them marks the end of what they caused.
+    // The ACK for this upsert marks the end of everything the subscriptions caused.
     mallory.upsert(EXPORTED_SERVICE, "end", "x", &payload(Vec::new())).await;
     let mut sent = Vec::new();
     loop {
@@ -184,18 +183,21 @@ async fn a_flood_of_subscriptions_subscribes_once() {
     guarded.assert_untouched(64);
 }
 
-/// Two streams with one pending secret race: both are the same peer's, and the promotion happens
-/// once. peering/T-20, peering/I-31
+/// Two streams race with one pending secret. Both belong to the same peer, and the secret is
+/// promoted once. peering/T-20, peering/I-31
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_streams_with_one_secret_both_are_let_in_and_the_later_one_stays() {
+async fn racing_streams_are_both_accepted_and_one_survives() {
     let guarded = Guarded::start("two-streams");
     for round in 0..10 {
         let token = guarded.token(&format!("racer-{round}"));
         let secret = exchange(&token).await.unwrap();
         let open = || open(&token, &token.peer_id, &secret);
         let (one, two) = tokio::join!(open(), open());
-        let (mut one, mut two) = (one.expect("let in"), two.expect("let in"));
-        // One of them is ended; the other is heard.
+        let (mut one, mut two) = (
+            one.expect("the stream should be accepted"),
+            two.expect("the stream should be accepted"),
+        );
+        // One stream is closed and the other keeps working.
         let stays = tokio::select! {
             _ = one.end() => &mut two,
             _ = two.end() => &mut one,
@@ -207,7 +209,7 @@ async fn of_two_streams_with_one_secret_both_are_let_in_and_the_later_one_stays(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_ends_before_its_open_is_told_so() {
+async fn returns_eof_when_stream_ends_before_open() {
     let guarded = Guarded::start("no-open");
     let mut client = client(&guarded.token("mallory")).await;
     let status = client.stream_resources(tokio_stream::empty()).await.unwrap_err();

@@ -1,4 +1,4 @@
-//! One agent that is maltreated: what it holds before, and that it holds the same afterwards.
+//! Fixture for bad-input tests: an agent with seeded data that must be unchanged afterwards.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::{consul, memory};
 
-/// Reads that show everything that a client can store.
+/// Endpoints that together expose everything a client can store.
 const PAGES: [&str; 12] = [
     "/v1/kv/?recurse",
     "/v1/catalog/nodes",
@@ -26,10 +26,10 @@ const PAGES: [&str; 12] = [
     "/v1/agent/checks",
 ];
 
-/// What all reads answer.
+/// Response of each state endpoint, by path.
 pub(crate) type Dump = BTreeMap<&'static str, Value>;
 
-/// An agent with a row of each kind.
+/// An agent seeded with one object of each kind.
 #[derive(Debug)]
 pub(crate) struct Subject {
     pub(crate) agent: Agent,
@@ -43,7 +43,7 @@ impl Subject {
         Self::with(purpose, "")
     }
 
-    /// The same with more configuration.
+    /// Like `start`, with additional HCL configuration.
     pub(crate) fn with(purpose: &str, more: &str) -> Self {
         let scratch = Scratch::new(&format!("hostile-{purpose}")).unwrap();
         let mut plan = Plan::new(&consul(), "subject", "dc1");
@@ -52,7 +52,7 @@ impl Subject {
         Self::around(scratch, agent)
     }
 
-    /// Gives a running agent a row of each kind.
+    /// Seeds a running agent and records its baseline.
     pub(crate) fn around(scratch: Scratch, agent: Agent) -> Self {
         plant(&agent);
         let before = dump(&agent);
@@ -60,33 +60,32 @@ impl Subject {
         Self { agent, scratch, before, mark }
     }
 
-    /// A request that has to be refused with this status, in one short line or the official list;
-    /// the line.
+    /// Sends a request that must fail with `status` and a concise error, and returns the error.
     pub(crate) fn refused(&self, status: u16, method: &str, path: &str, body: &str) -> String {
         let shown: String = format!("{method} {path} {body}").chars().take(200).collect();
         let answer = self.agent.request(method, path, body).unwrap_or_else(|why| panic!("{why}"));
         let said = answer.body.trim();
         assert_eq!(answer.status, status, "{shown}: {said}");
-        assert!(is_short(said), "{shown}: one short line is enough: {said}");
+        assert!(is_short(said), "{shown}: expected one short line: {said}");
         said.to_owned()
     }
 
-    /// A command that has to fail with code 1 and one short line.
+    /// Runs a command that must exit with code 1 and a concise error, and returns the error.
     pub(crate) fn refused_command(&self, args: &[&str]) -> String {
         let output = self.agent.cli(args).unwrap_or_else(|why| panic!("{why}"));
         let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
         assert_eq!(output.status.code(), Some(1), "{args:?} was accepted: {said}");
-        assert!(is_short(&said), "{args:?}: one short line is enough: {said}");
+        assert!(is_short(&said), "{args:?}: expected one short line: {said}");
         said
     }
 
-    /// Another client is answered, and its write is taken.
+    /// Asserts that another client can still write.
     pub(crate) fn assert_answers_others(&self) {
         assert_eq!(self.agent.ask("PUT", "/v1/kv/others", "served"), Ok(Value::Bool(true)));
         assert_eq!(self.agent.ask("DELETE", "/v1/kv/others", ""), Ok(Value::Bool(true)));
     }
 
-    /// All rows are as they were, none is new, and the agent did not panic.
+    /// Asserts that the stored state is unchanged and that the agent did not panic.
     pub(crate) fn assert_untouched(&self) {
         self.assert_answers_others();
         let after = dump(&self.agent);
@@ -96,7 +95,7 @@ impl Subject {
         assert_eq!(log::panic_line(&self.agent.process.log()), None);
     }
 
-    /// At no moment since the start was more memory taken than so many MiB.
+    /// Asserts that peak memory grew by at most `mebibytes`.
     pub(crate) fn assert_memory(&self, mebibytes: u64) {
         memory::assert_bounded(self.agent.process.id(), self.mark, mebibytes);
     }
@@ -112,8 +111,8 @@ impl Subject {
     }
 }
 
-/// One line, or the official list: a line that announces it, then one line for each mistake;
-/// nothing that a terminal would take for an order, and nothing that fills it.
+/// Returns `true` for a single line or a Consul-style multi-error list that is under 1000 bytes and
+/// free of terminal control characters.
 pub(crate) fn is_short(said: &str) -> bool {
     let mut lines = said.lines();
     let announced = lines.next().is_some_and(|first| first.ends_with("occurred:"));
@@ -122,7 +121,7 @@ pub(crate) fn is_short(said: &str) -> bool {
     in_order && printable && !said.is_empty() && said.len() < 1_000
 }
 
-/// What all reads answer now.
+/// Reads all state endpoints.
 pub(crate) fn dump(agent: &Agent) -> Dump {
     let page = |path| match agent.request("GET", path, "") {
         Ok(answer) if matches!(answer.status, 200 | 404) => (path, answer.json()),
@@ -140,8 +139,8 @@ fn plant(agent: &Agent) {
     }
     let check = json!({ "TTL": "60m", "Status": "passing" });
     put("/v1/agent/service/register", json!({ "Name": "web", "Port": 9001, "Check": check }));
-    // What was reported comes back after a restart; what was registered as passing is critical
-    // until somebody reports.
+    // A reported TTL status survives a restart, whereas an initial `passing` status reverts to
+    // critical.
     put("/v1/agent/check/pass/service:web", Value::Null);
     put(
         "/v1/catalog/register",
@@ -157,12 +156,12 @@ fn plant(agent: &Agent) {
     put("/v1/partition", json!({ "Name": "team" }));
     put("/v1/namespace", json!({ "Name": "stage" }));
     await_registered(agent);
-    // The certificate authority comes right after the election, and a token needs it.
+    // The CA is initialized right after the election, and tokens require it.
     let token = || agent.ask("POST", "/v1/peering/token", "{\"PeerName\": \"friend\"}");
     poll::until(PATIENCE, token).unwrap_or_else(|why| panic!("{why}"));
 }
 
-/// What the agent registers by itself is in the catalog; after that nothing changes by itself.
+/// Waits until the agent's own registrations are in the catalog, after which the state is stable.
 fn await_registered(agent: &Agent) {
     let registered =
         agent.await_json("/v1/health/state/any", PATIENCE, "all checks are there", |all| {
@@ -177,7 +176,7 @@ fn await_registered(agent: &Agent) {
     tagged.unwrap_or_else(|why| panic!("{why}"));
 }
 
-/// A read by somebody else, whatever the agent does for others.
+/// Checks that an unrelated client's read succeeds.
 pub(crate) fn is_answered(port: u16) -> Result<(), String> {
     let answer = http::request(port, "GET", "/v1/kv/ours/1?raw", "")?;
     if answer.status == 200 { Ok(()) } else { Err(format!("{} {}", answer.status, answer.body)) }

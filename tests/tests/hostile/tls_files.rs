@@ -1,4 +1,4 @@
-//! A certificate for the HTTPS API, signed by itself.
+//! A self-signed certificate for the HTTPS API.
 
 use product_tests::scratch::Scratch;
 use rcgen::{CertificateParams, KeyPair};

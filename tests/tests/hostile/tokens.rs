@@ -1,5 +1,4 @@
-//! Tokens that cannot be used, from the first byte to the acceptor's door: one line, no peering,
-//! the token in no log.
+//! Invalid peering tokens get a one-line error, create no peering and are never logged.
 
 use model::{PeeringToken, Secret};
 use product_tests::peers::Cluster;
@@ -9,12 +8,13 @@ use crate::fake_dialer::{dial, exchange};
 use crate::guarded::{Guarded, establish};
 
 const JWT: &str = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhZG1pbiIsImF1ZCI6IlNvbHIifQ.5T7L_L1MPfQ_5FjKGa1fTPqrzwK4bNSM812nW6oyjb8";
-/// A file of another product, in base64.
+/// A base64-encoded kubeconfig, which resembles a peering token.
 const FOREIGN: &str = "eyJhcGlWZXJzaW9uIjoidjEiLCJraW5kIjoiQ29uZmlnIiwiY2x1c3RlcnMiOltdfQ==";
 const A_NEW_ONE: &str =
     "a new peering token must be generated: invalid peering establishment secret";
 
-/// The refusal of a token, which is short, repeats nothing of the token, and leaves no peering.
+/// Asserts that `token` is rejected with a short error that does not echo it and leaves no peering.
+/// Returns the error.
 fn refusal(guarded: &Guarded, token: &str) -> String {
     let said = guarded.establish("wrong", token).expect_err("taken").trim().to_owned();
     assert!(
@@ -24,19 +24,19 @@ fn refusal(guarded: &Guarded, token: &str) -> String {
         said.chars().take(1_000).collect::<String>()
     );
     let piece = token.get(..token.len().min(40)).unwrap_or(token);
-    assert!(piece.len() < 8 || !said.contains(piece), "a token is a secret: {said}");
+    assert!(piece.len() < 8 || !said.contains(piece), "the error must not echo the token: {said}");
     assert_eq!(guarded.peerings(), ["beta"], "{said}");
     said
 }
 
-/// A token of `beta` for somebody, as text.
+/// Generates an encoded token on `beta` for the peer `name`.
 fn token_of_beta(guarded: &Guarded, name: &str) -> String {
     let body = json!({ "PeerName": name }).to_string();
     let answer = guarded.beta.ask("POST", "/v1/peering/token", &body);
     answer["PeeringToken"].as_str().unwrap().to_owned()
 }
 
-/// The token stands in no log.
+/// Asserts that neither the token nor its secret appears in the log.
 fn assert_secret(cluster: &Cluster, token: &str) {
     let (log, read) = (cluster.agent.process.log(), PeeringToken::decode(token).unwrap());
     assert!(!log.contains(token) && !log.contains(read.establishment_secret.expose()));
@@ -44,27 +44,26 @@ fn assert_secret(cluster: &Cluster, token: &str) {
 
 /// peering/I-29
 #[test]
-fn what_is_no_token_is_refused_in_one_line() {
+fn rejects_malformed_tokens_with_one_line_error() {
     let guarded = Guarded::start("no-token");
     let good = token_of_beta(&guarded, "extra");
-    // Cut anywhere.
+    // Truncated tokens.
     for length in (0..good.len()).step_by(97) {
         refusal(&guarded, &good[..length]);
     }
-    // One character is another one: the base64, the JSON, or what is asked for at the acceptor is
-    // wrong.
+    // Tokens with one corrupted character.
     for at in (0..good.len()).step_by(211) {
         let mut garbled = good.clone().into_bytes();
         garbled[at] = if garbled[at] == b'!' { b'?' } else { b'!' };
         refusal(&guarded, &String::from_utf8(garbled).unwrap());
     }
-    // Of other makers.
+    // Credentials of other products.
     assert!(refusal(&guarded, JWT).contains("this looks like a JWT, not a peering token"));
     assert_eq!(refusal(&guarded, FOREIGN), "peering token server addresses value is empty");
     for other in ["", "\0\0\0\0", "hvs.CAESIJ3x", "-----BEGIN CERTIFICATE-----", "[]", "W10="] {
         refusal(&guarded, other);
     }
-    // On the command line, too.
+    // The same through the CLI.
     for wrong in ["not-base64!", JWT, &good[..good.len() / 2 / 4 * 4]] {
         let args = ["peering", "establish", "-name", "wrong", "-peering-token", wrong];
         let output = guarded.alpha.agent.cli(&args).unwrap();
@@ -73,7 +72,7 @@ fn what_is_no_token_is_refused_in_one_line() {
         assert!(said.starts_with("Error establishing peering for wrong:"), "{said}");
         assert!(said.lines().count() == 1 && !said.contains(wrong), "{said}");
     }
-    // The good one was not used up by any of this.
+    // None of this consumed the valid token.
     guarded.establish("extra", &good).unwrap();
     guarded.see_state("extra", "ACTIVE");
     for cluster in [&guarded.alpha, &guarded.beta] {
@@ -83,18 +82,18 @@ fn what_is_no_token_is_refused_in_one_line() {
 }
 
 #[test]
-fn a_token_of_ten_megabytes_is_refused_unread_and_a_smaller_one_is_not_repeated() {
+fn rejects_huge_tokens_without_echoing_them() {
     let guarded = Guarded::start("huge-token");
     for megabytes in [10, 100] {
         let body = json!({ "PeerName": "wrong", "PeeringToken": "eHh4".repeat(megabytes << 18) });
         let said = guarded.alpha.agent.request("POST", "/v1/peering/establish", &body.to_string());
-        // Nobody reads it to its end: the answer may be lost with the connection.
+        // The server does not drain the body, so the response may be lost to a reset.
         if let Ok(answer) = said {
             assert_eq!(answer.status, 413, "{}", answer.body);
             assert!(answer.body.contains("too large, max size: 1048576 bytes"), "{}", answer.body);
         }
     }
-    // As large as a body may be.
+    // Large, but within the body size limit.
     let huge = "x".repeat(600_000);
     refusal(&guarded, &huge);
     let decoded = PeeringToken::decode(&token_of_beta(&guarded, "extra")).unwrap();
@@ -112,7 +111,7 @@ fn a_token_of_ten_megabytes_is_refused_unread_and_a_smaller_one_is_not_repeated(
         change(&mut token, &huge);
         refusal(&guarded, &token.encode());
     }
-    // With tens of thousands of addresses, none of which answers: they are not all tried.
+    // Only a few of tens of thousands of unreachable addresses are tried.
     let many = (0..40_000).map(|n| format!("127.0.0.1:{}", n % 9 + 1)).collect();
     let many = PeeringToken { server_addresses: many, ..decoded };
     let said = guarded.establish("wrong", &many.encode()).expect_err("taken");
@@ -123,7 +122,7 @@ fn a_token_of_ten_megabytes_is_refused_unread_and_a_smaller_one_is_not_repeated(
 
 /// peering/T-22, peering/I-3
 #[test]
-fn own_superseded_and_used_tokens_are_refused_and_leave_no_peering() {
+fn rejects_own_superseded_and_used_tokens() {
     let guarded = Guarded::start("used-token");
     let own = guarded.token("extra").encode();
     let said = guarded.establish("self", &own).unwrap_err();
@@ -139,7 +138,7 @@ fn own_superseded_and_used_tokens_are_refused_and_leave_no_peering() {
     }
     assert_eq!(guarded.peerings(), ["beta", "extra"]);
     guarded.see_state("extra", "ACTIVE");
-    // The dialer's name of a cluster cannot stand for one that dials.
+    // A name used for a dialing peering cannot also generate a token.
     let body = json!({ "PeerName": "extra" }).to_string();
     let said = guarded.alpha.agent.request("POST", "/v1/peering/token", &body).unwrap();
     assert!(said.body.contains("there is already an established peering"), "{}", said.body);
@@ -151,13 +150,13 @@ fn own_superseded_and_used_tokens_are_refused_and_leave_no_peering() {
 
 /// peering/I-3
 #[test]
-fn a_token_of_a_deleted_peering_is_refused_at_the_acceptor() {
+fn acceptor_rejects_token_of_deleted_peering() {
     let guarded = Guarded::start("orphan-token");
     let orphan = guarded.token("extra").encode();
     guarded.delete("extra");
     let refused = |token: &str| establish(&guarded.beta, "wrong", token).expect_err("taken");
     assert!(refused(&orphan).contains(A_NEW_ONE));
-    // Neither does it fit the peering that has the name now.
+    // The old token is not valid for a new peering of the same name either.
     let next = guarded.token("extra").encode();
     assert!(refused(&orphan).contains(A_NEW_ONE));
     establish(&guarded.beta, "extra", &next).unwrap();
@@ -165,10 +164,10 @@ fn a_token_of_a_deleted_peering_is_refused_at_the_acceptor() {
     guarded.assert_untouched(64);
 }
 
-/// The reply to an exchange may be lost: the secret is used up all the same, and the operator is
-/// told what to do. peering/T-37, peering/I-5
+/// If the exchange response is lost, the secret is still consumed and the error asks for a new
+/// token. peering/T-37, peering/I-5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_secret_whose_exchange_got_lost_asks_for_a_new_token() {
+async fn lost_secret_exchange_requires_new_token() {
     let guarded = Guarded::start("lost-exchange");
     let lost = guarded.token("extra");
     exchange(&lost).await.unwrap();
@@ -179,16 +178,16 @@ async fn a_secret_whose_exchange_got_lost_asks_for_a_new_token() {
     guarded.assert_untouched(64);
 }
 
-/// Two dialers with one token: only one gets a stream secret.
+/// Only one of two dialers with the same token gets a stream secret.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_exchanges_with_one_token_one_succeeds() {
+async fn only_one_concurrent_exchange_succeeds() {
     let guarded = Guarded::start("two-exchanges");
     let token = guarded.token("mallory");
     let (one, two) = tokio::join!(exchange(&token), exchange(&token));
     assert_ne!(one.is_ok(), two.is_ok());
     let refused = one.err().or_else(|| two.err()).unwrap();
     assert_eq!(refused.code(), tonic::Code::PermissionDenied, "{refused:?}");
-    // The next one works.
+    // A new token works.
     drop(dial(&guarded.token("mallory")).await);
     guarded.assert_untouched(64);
 }

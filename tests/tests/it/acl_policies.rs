@@ -1,8 +1,9 @@
-//! Generated ACL policies, sent to us and to the Consul binary that `CONSUL_ORACLE` names. We may
-//! be stricter, never more permissive.
+//! Differential test of generated ACL policies against the Consul binary named by `CONSUL_ORACLE`.
+//! We may be stricter than Consul, but never more permissive.
 //!
-//! `ACL_POLICY_CASES` and `ACL_POLICY_SEED` choose the cases. `ACL_POLICY_RECORD` names a file for
-//! Consul's decisions, in the format of `crates/pure/model/tests/data/consul-policies.jsonl`.
+//! `ACL_POLICY_CASES` and `ACL_POLICY_SEED` select the cases. `ACL_POLICY_RECORD` names a file that
+//! receives Consul's decisions, in the format of
+//! `crates/pure/model/tests/data/consul-policies.jsonl`.
 
 mod grammar;
 
@@ -21,7 +22,7 @@ const MANAGEMENT: &str = "aaaaaaaa-0000-0000-0000-00000000000a";
 /// Maximum number of probes in one request.
 const MAX_PROBES: usize = 64;
 
-/// What is asked about each token, as `resource:access name`.
+/// Returns the permission checks made for each token, as `resource:access name`.
 fn probes() -> Vec<String> {
     let mut probes = Vec::new();
     let mut add = |resources: &[&str], accesses: &[&str], names: &[&str]| {
@@ -60,14 +61,15 @@ impl Servers {
         }))
     }
 
-    /// Writes a policy and returns whether it was accepted.
+    /// Creates a policy and returns `true` if both servers accept it.
     fn accept(&self, name: &str, rules: &str) -> bool {
         let path = format!("/v1/acl/policy?token={MANAGEMENT}");
         let body = json!({"Name": name, "Rules": rules}).to_string();
         self.0.iter().all(|agent| agent.request("PUT", &path, &body).unwrap().status == 200)
     }
 
-    /// For a token with these policies, one digit for each probe: `1` if it is allowed.
+    /// Evaluates the probes for a token with `policies`. Returns one digit per probe and server,
+    /// `1` for allowed.
     fn decide(&self, policies: &[String], probes: &[String]) -> [String; 2] {
         let links: Vec<Value> = policies.iter().map(|name| json!({"Name": name})).collect();
         let (path, body) =
@@ -117,7 +119,7 @@ fn generated_policies_grant_no_more_than_in_consul() {
             let (name, text) = (format!("p{case}-{number}"), grammar::policy(&mut random));
             let is_accepted_here = ours.accept(&name, &text);
             if consul.accept(&name, &text) {
-                // Blocks are an extension: Consul's community edition ignores them.
+                // Namespace and partition blocks are not comparable because Consul CE ignores them.
                 is_comparable &=
                     is_accepted_here && !text.contains("namespace") && !text.contains("partition");
                 names.push(name);
@@ -150,7 +152,7 @@ fn generated_policies_grant_no_more_than_in_consul() {
 }
 
 #[test]
-fn a_policy_with_a_mistake_is_named_by_the_commands_and_at_the_next_start() {
+fn policy_typo_is_reported_by_cli_and_at_startup() {
     let scratch = Scratch::new("acl-warnings").unwrap();
     let mut plan = Plan::new(&crate::consul(), "warned", "dc1");
     plan.more =

@@ -1,5 +1,5 @@
-//! A service calls one of another cluster, through the sidecars of both: bytes pass through a real
-//! backend, and of a call that is refused the backend sees nothing.
+//! Cross-cluster service calls through both sidecars to a real backend. A denied call must never
+//! reach the backend.
 
 mod crowd;
 mod default_deny;
@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 
 use crate::consul;
 
-/// Sends back what it gets, and counts who comes.
+/// An echo server that counts accepted connections.
 struct Backend {
     port: u16,
     accepted: Arc<AtomicUsize>,
@@ -52,7 +52,7 @@ impl Backend {
     }
 }
 
-/// Sends a word and wants it back.
+/// Sends a payload and asserts that it is echoed.
 fn echo(stream: &mut TcpStream, word: &[u8]) -> std::io::Result<()> {
     stream.set_read_timeout(Some(PATIENCE))?;
     stream.write_all(word)?;
@@ -81,16 +81,17 @@ fn proxy(scratch: &Scratch, cluster: &Cluster, service: &str) -> Process {
     scratch.spawn(&format!("{service}-proxy"), command).unwrap()
 }
 
-/// Two peers: `web` of beta calls `db` of alpha on a port of its own. Nobody has allowed that yet.
+/// Two peered clusters in which `web` on beta has `db` on alpha as an upstream. No intention allows
+/// the call yet.
 struct Calls {
     alpha: Cluster,
     beta: Cluster,
     backend: Backend,
-    /// Where `web` finds `db`.
+    /// Local port of `web`'s upstream listener for `db`.
     local: u16,
-    /// Where the sidecar of `db` listens.
+    /// Public port of `db`'s sidecar.
     public: u16,
-    /// That of `db`, then that of `web`.
+    /// The sidecars of `db` and `web`, in that order.
     proxies: [Process; 2],
     scratch: Scratch,
 }
@@ -109,7 +110,7 @@ impl Calls {
         let proxies = [proxy(&scratch, &alpha, "db"), proxy(&scratch, &beta, "web")];
         alpha.export(&["db"]);
         let plan = "/v1/agent/connect/plan/web-sidecar-proxy";
-        beta.see(plan, "the peer's sidecar can be called", |plan| {
+        beta.see(plan, "the upstream has endpoints", |plan| {
             plan["Upstreams"][0]["Callees"][0]["Endpoints"].is_array()
         });
         Self { alpha, beta, backend, local, public, proxies, scratch }
@@ -121,7 +122,7 @@ impl Calls {
         self.alpha.ask("PUT", "/v1/config", &entry.to_string());
     }
 
-    /// Waits for the first call that is answered.
+    /// Retries until a call succeeds and returns its connection.
     fn first_answer(&self) -> TcpStream {
         poll::until(PATIENCE, || call(self.local))
             .unwrap_or_else(|error| panic!("{error}\n{}", self.logs()))

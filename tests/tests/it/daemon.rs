@@ -1,4 +1,4 @@
-//! What init systems and those who read logs rely on.
+//! Behavior that init systems and log consumers rely on.
 
 use std::fs;
 use std::os::unix::net::UnixDatagram;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::consul;
 
 #[test]
-fn the_process_id_stands_in_its_file_and_the_log_in_both_places() {
+fn writes_pid_file_and_logs_to_file_and_stdout() {
     let scratch = Scratch::new("daemon").unwrap();
     let mut plan = Plan::new(&consul(), "daemon", "dc1");
     let (pid, logs) = (scratch.path("consul.pid"), scratch.path("logs"));
@@ -25,13 +25,13 @@ fn the_process_id_stands_in_its_file_and_the_log_in_both_places() {
     let written = poll::until(PATIENCE, || fs::read_to_string(&pid));
     assert_eq!(written.unwrap(), agent.process.id().to_string());
 
-    // A reload takes up another level.
+    // A reload applies the new log level.
     let file = || fs::read_to_string(logs.join("consul.log")).unwrap();
     let says = |text: &str| text.contains("configuration reloaded");
     plan.more = plan.more.replace("warn", "info");
     scratch.write("daemon.hcl", &plan.config(&scratch.path("daemon-data"))).unwrap();
     let seen = || {
-        // The first one may be over before the level has changed.
+        // The first reload may log before the level changes, so keep signaling.
         agent.process.signal("HUP").unwrap();
         if says(&file()) { Ok(()) } else { Err(file()) }
     };
@@ -44,7 +44,7 @@ fn the_process_id_stands_in_its_file_and_the_log_in_both_places() {
 }
 
 #[test]
-fn the_service_manager_is_told_when_the_agent_answers_reloads_and_ends() {
+fn notifies_service_manager_of_ready_reload_and_stop() {
     let scratch = Scratch::new("notify").unwrap();
     let mut plan = Plan::new(&consul(), "notify", "dc1");
     let (path, api) = (scratch.path("notify"), scratch.path("api.sock"));
@@ -52,7 +52,7 @@ fn the_service_manager_is_told_when_the_agent_answers_reloads_and_ends() {
     manager.set_read_timeout(Some(PATIENCE)).unwrap();
     let heard = || {
         let mut buffer = [0; 200];
-        let size = manager.recv(&mut buffer).expect("nothing is said");
+        let size = manager.recv(&mut buffer).expect("timed out waiting for a notification");
         String::from_utf8(buffer[..size].to_vec()).unwrap()
     };
     plan.env = vec![("NOTIFY_SOCKET".to_owned(), path.display().to_string())];
@@ -69,11 +69,11 @@ fn the_service_manager_is_told_when_the_agent_answers_reloads_and_ends() {
     agent.process.signal("TERM").unwrap();
     assert_eq!(heard(), "STOPPING=1");
     assert!(agent.process.wait(PATIENCE).unwrap().success());
-    assert!(!api.exists(), "the socket's file is left over");
+    assert!(!api.exists(), "the socket file was not removed");
 }
 
 #[test]
-fn harmless_signals_end_nobody_and_one_of_them_prints_the_metrics() {
+fn survives_harmless_signals_and_dumps_metrics_on_usr1() {
     let scratch = Scratch::new("signals").unwrap();
     let mut agent = Agent::start(&scratch, Plan::new(&consul(), "signals", "dc1")).unwrap();
     for signal in ["USR2", "ALRM", "PIPE", "WINCH", "IO", "XFSZ", "USR1"] {
@@ -93,7 +93,7 @@ fn harmless_signals_end_nobody_and_one_of_them_prints_the_metrics() {
 }
 
 #[test]
-fn json_lines_stand_alone_and_checks_that_turn_say_why() {
+fn json_log_is_line_delimited_and_reports_check_output() {
     let scratch = Scratch::new("json-log").unwrap();
     let mut plan = Plan::new(&consul(), "json-log", "dc1");
     plan.more = "log_json = true".to_owned();
@@ -125,9 +125,9 @@ fn json_lines_stand_alone_and_checks_that_turn_say_why() {
     }
 }
 
-/// As container images start it.
+/// Container images start the agent this way.
 #[test]
-fn dev_mode_with_a_data_directory_keeps_its_services_and_its_id() {
+fn dev_mode_with_data_dir_keeps_services_and_node_id() {
     let scratch = Scratch::new("dev-data").unwrap();
     let plan = Plan::new(&consul(), "dev-data", "dc1");
     let start = || {
@@ -153,9 +153,10 @@ fn dev_mode_with_a_data_directory_keeps_its_services_and_its_id() {
     assert_eq!(again.request("GET", "/v1/kv/a", "").unwrap().status, 404);
 }
 
-/// Programs that close what they may have inherited would take minutes.
+/// With the agent's raised limit, programs that close every possible inherited descriptor would
+/// take minutes.
 #[test]
-fn programs_of_checks_get_the_limit_of_open_files_that_the_agent_found() {
+fn check_scripts_inherit_original_open_file_limit() {
     let scratch = Scratch::new("script-limit").unwrap();
     let mut plan = Plan::new(&consul(), "script-limit", "dc1");
     plan.more = r#"enable_local_script_checks = true

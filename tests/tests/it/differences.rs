@@ -1,5 +1,5 @@
-//! Where we differ from official builds on purpose: rows of docs/reference/differences.md, seen
-//! from outside.
+//! End-to-end tests of the intentional differences from Consul listed in
+//! docs/reference/differences.md.
 
 use product_tests::agent::{self, Agent, Plan};
 use product_tests::poll::PATIENCE;
@@ -10,7 +10,7 @@ use crate::consul;
 use crate::peers::{Cluster, connect};
 
 #[test]
-fn deleting_an_unknown_peering_succeeds_and_says_that_there_was_none() {
+fn deleting_unknown_peering_succeeds_with_warning() {
     let scratch = Scratch::new("unknown-peering").unwrap();
     let cluster = Cluster::start(&scratch, &consul(), "alpha", "to-beta");
     let output = cluster.agent.cli(&["peering", "delete", "-name", "nobody"]).unwrap();
@@ -21,7 +21,7 @@ fn deleting_an_unknown_peering_succeeds_and_says_that_there_was_none() {
 }
 
 #[test]
-fn a_stray_argument_is_pointed_out_and_the_command_carried_out() {
+fn stray_argument_warns_and_command_still_runs() {
     let scratch = Scratch::new("stray-argument").unwrap();
     let cluster = Cluster::start(&scratch, &consul(), "alpha", "to-beta");
     let output = cluster.agent.cli(&["peering", "generate-token", "-name", "x", "extra"]).unwrap();
@@ -31,7 +31,7 @@ fn a_stray_argument_is_pointed_out_and_the_command_carried_out() {
 }
 
 #[test]
-fn imported_data_is_served_while_the_peer_is_lost_and_says_so() {
+fn serves_imported_data_with_failing_state_while_peer_is_down() {
     let scratch = Scratch::new("lost-peer").unwrap();
     let mut exporter = Cluster::start(&scratch, &consul(), "alpha", "to-beta");
     let importer = Cluster::start(&scratch, &consul(), "beta", "to-alpha");
@@ -53,7 +53,7 @@ fn imported_data_is_served_while_the_peer_is_lost_and_says_so() {
 }
 
 #[test]
-fn a_configuration_with_keys_of_later_capabilities_starts_with_a_warning() {
+fn unimplemented_config_keys_only_warn() {
     let scratch = Scratch::new("later-keys").unwrap();
     let mut plan = Plan::new(&consul(), "later", "dc1");
     plan.more = "raft_trailing_logs = 3".to_owned();
@@ -66,7 +66,7 @@ fn a_configuration_with_keys_of_later_capabilities_starts_with_a_warning() {
 }
 
 #[test]
-fn a_promise_of_protection_that_cannot_be_kept_is_refused() {
+fn rejects_unimplemented_security_settings() {
     let scratch = Scratch::new("protection").unwrap();
     let mut plan = Plan::new(&consul(), "auto", "dc1");
     plan.more = "auto_encrypt { allow_tls = true }".to_owned();
@@ -77,7 +77,7 @@ fn a_promise_of_protection_that_cannot_be_kept_is_refused() {
 }
 
 #[test]
-fn a_key_for_gossip_is_kept_with_a_warning_that_there_is_none() {
+fn stores_gossip_key_and_warns_that_gossip_is_unused() {
     let scratch = Scratch::new("gossip").unwrap();
     let mut plan = Plan::new(&consul(), "gossip", "dc1");
     plan.more = "encrypt = \"pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=\"".to_owned();
@@ -89,7 +89,7 @@ fn a_key_for_gossip_is_kept_with_a_warning_that_there_is_none() {
         log.lines().any(|line| line.contains("WARN") && line.contains("no gossip yet")),
         "{log}"
     );
-    assert!(!log.contains("pUqJrVyVRj5"), "the key stands in the log");
+    assert!(!log.contains("pUqJrVyVRj5"), "the gossip key was logged");
 }
 
 #[test]
@@ -128,9 +128,9 @@ fn dev_mode_keeps_everything_in_memory() {
     let mut agent = Agent::attach(&scratch, plan, process);
     agent.wait_for_leader().unwrap();
     assert_eq!(agent.ask("PUT", "/v1/kv/a", "b"), Ok(json!(true)));
-    // Peering is on in this mode.
+    // Dev mode enables peering.
     assert_eq!(agent.ask("GET", "/v1/peerings", ""), Ok(json!([])));
-    assert_eq!(std::fs::read_dir(&home).unwrap().count(), 0, "something was written");
+    assert_eq!(std::fs::read_dir(&home).unwrap().count(), 0, "dev mode wrote to disk");
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! DNS as users see it: the real `dig` asks running agents, and tables say what it must print. The
-//! tables hold for official builds too: `CONSUL_BINARY` names one.
+//! Runs the real `dig` against live agents and compares its output with tables. The tables also
+//! hold for Consul, selected with `CONSUL_BINARY`.
 
 mod better;
 mod catalog;
@@ -20,15 +20,14 @@ use crate::peers::Cluster;
 use catalog::Catalog;
 use recursor::Recursor;
 
-/// An agent that listens for DNS.
+/// An agent with DNS enabled.
 struct Resolver {
     agent: Agent,
     port: u16,
 }
 
 impl Resolver {
-    /// Starts an agent with more configuration, and waits until it is in its own catalog with its
-    /// metadata.
+    /// Starts an agent and waits until its node and metadata are in the catalog.
     fn start(scratch: &Scratch, node: &str, datacenter: &str, more: &str) -> Self {
         let resolver = Self::launch(scratch, node, datacenter, more);
         let itself = |rows: &serde_json::Value| {
@@ -36,12 +35,12 @@ impl Resolver {
         };
         resolver
             .agent
-            .await_json("/v1/catalog/service/consul", PATIENCE, "it is registered", itself)
+            .await_json("/v1/catalog/service/consul", PATIENCE, "the node is registered", itself)
             .unwrap_or_else(|why| panic!("{why}"));
         resolver
     }
 
-    /// Starts an agent with more configuration, and waits until it has a leader.
+    /// Starts an agent and waits for a leader.
     fn launch(scratch: &Scratch, node: &str, datacenter: &str, more: &str) -> Self {
         let mut plan = Plan::new(&consul(), node, datacenter);
         plan.more = format!("node_meta {{ rack = \"r7\" }}\n{more}");
@@ -55,7 +54,7 @@ impl Resolver {
         dig::ask(self.port, question).unwrap_or_else(|why| panic!("{why}"))
     }
 
-    /// Checks every row of a table.
+    /// Asserts every row of a table.
     fn hold(&self, catalog: &Catalog, table: &str) {
         let wrong: Vec<String> = table::rows(table)
             .iter()
@@ -65,7 +64,7 @@ impl Resolver {
     }
 }
 
-/// Without `dig` there is nothing to ask with; whoever runs the tests is told.
+/// Returns `true` and prints a notice if `dig` is not installed.
 fn skipped() -> bool {
     let absent = !dig::is_present();
     if absent {
@@ -75,7 +74,7 @@ fn skipped() -> bool {
 }
 
 #[test]
-fn every_form_of_a_name_has_its_answer() {
+fn resolves_every_name_form() {
     if skipped() {
         return;
     }
@@ -92,7 +91,7 @@ fn every_form_of_a_name_has_its_answer() {
 }
 
 #[test]
-fn imported_services_have_names_below_peer() {
+fn resolves_imported_services_under_peer_label() {
     if skipped() {
         return;
     }
@@ -110,16 +109,19 @@ fn imported_services_have_names_below_peer() {
     far.export(&exported);
     for service in exported {
         let path = format!("/v1/health/service/{service}?peer=cluster-b");
-        near.0.see(&path, "it is imported", |rows| rows[0]["Service"]["Service"] == service);
+        near.0
+            .see(&path, "the service is imported", |rows| rows[0]["Service"]["Service"] == service);
     }
     let web = "/v1/health/service/web?peer=cluster-b";
-    near.0.see(web, "all of it is", |rows| rows.as_array().is_some_and(|rows| rows.len() == 4));
+    near.0.see(web, "all instances are imported", |rows| {
+        rows.as_array().is_some_and(|rows| rows.len() == 4)
+    });
     let near = Resolver { agent: near.0.agent, port: near.1 };
     near.hold(&catalog, include_str!("dig/peers.table"));
 }
 
 #[test]
-fn recursors_answer_for_the_rest_of_the_world() {
+fn forwards_external_names_to_recursors() {
     if skipped() {
         return;
     }
@@ -134,14 +136,14 @@ fn recursors_answer_for_the_rest_of_the_world() {
     let catalog = Catalog::fresh();
     catalog.register(&resolver.agent);
     resolver.hold(&catalog, include_str!("dig/recursors.table"));
-    // Once the recursor is gone, names of ours have their answers still.
+    // Local names still resolve after the recursor stops.
     drop(recursor);
     assert_eq!(resolver.dig("www.example A").status, "SERVFAIL");
     assert_eq!(resolver.dig("web.service.consul A").answer.len(), 3);
 }
 
 #[test]
-fn an_agent_that_stops_being_healthy_leaves_the_answers_at_once() {
+fn answers_follow_health_check_status() {
     if skipped() {
         return;
     }

@@ -1,4 +1,4 @@
-//! DNS queries show in the metrics under Consul's names.
+//! DNS queries are counted under Consul's metric names.
 
 use std::net::UdpSocket;
 

@@ -1,4 +1,4 @@
-//! `consul peering doctor` at two real clusters with real faults, one after the other.
+//! Runs `consul peering doctor` against two real clusters through a series of faults.
 
 use product_tests::agent::Agent;
 use product_tests::peers::{Cluster, connect};
@@ -7,7 +7,7 @@ use product_tests::scratch::Scratch;
 
 use crate::consul;
 
-/// Waits until the agent's log says this since its last start.
+/// Waits until the log since the agent's last start contains the given text.
 fn read_in_log(cluster: &Cluster, words: &str) {
     let seen = poll::until(PATIENCE, || {
         let log = cluster.agent.process.log();
@@ -17,7 +17,8 @@ fn read_in_log(cluster: &Cluster, words: &str) {
     seen.unwrap_or_else(|log| panic!("{log}\nexpected {words}"));
 }
 
-/// Asks until the command ends with this code and says all of this; its output.
+/// Repeats `consul peering ARGS` until it exits with `code` and prints all expected strings.
+/// Returns its stdout.
 pub(crate) fn see(cluster: &Cluster, args: &[&str], code: i32, words: &[&str]) -> String {
     let seen = poll::until(PATIENCE, || {
         let output = cluster.agent.cli(&[&["peering"], args].concat())?;
@@ -27,12 +28,12 @@ pub(crate) fn see(cluster: &Cluster, args: &[&str], code: i32, words: &[&str]) -
         if output.status.code() == Some(code) && all {
             return Ok(text);
         }
-        Err(format!("{args:?} ends with {:?}:\n{text}\n{errors}", output.status.code()))
+        Err(format!("{args:?} exited with {:?}:\n{text}\n{errors}", output.status.code()))
     });
     seen.unwrap_or_else(|why| panic!("{why}\nexpected {code} and {words:?}"))
 }
 
-/// Runs a command that the doctor proposes; its output.
+/// Asserts that the doctor suggests `command`, runs it and returns its stdout.
 fn paste(cluster: &Cluster, command: &str) -> Vec<u8> {
     see(cluster, &["doctor"], 1, &[&format!("consul {command}")]);
     let output = cluster.agent.cli(&command.split(' ').collect::<Vec<_>>()).unwrap();
@@ -48,18 +49,18 @@ fn restart(scratch: &Scratch, cluster: Cluster) -> Cluster {
 }
 
 #[test]
-fn each_fault_of_a_peering_is_named_by_one_command() {
+fn doctor_diagnoses_each_peering_fault() {
     let scratch = Scratch::new("doctor").unwrap();
     let mut alpha = Cluster::start(&scratch, &consul(), "alpha", "cluster-b");
     let mut beta = Cluster::start(&scratch, &consul(), "beta", "cluster-a");
     connect(&alpha, &beta);
 
-    // An export that leads nowhere.
+    // An export that matches no service.
     alpha.register("web", 8080);
     alpha.export(&["weeb"]);
     let words = ["1 of 1 exports has no service", "Did you mean: web?"];
     see(&alpha, &["doctor"], 1, &words);
-    // What it proposes makes all well.
+    // The suggested commands fix it.
     paste(&alpha, "services export -name web -consumer-peers cluster-b");
     assert!(!see(&alpha, &["doctor"], 1, &["weeb"]).contains("services export"));
     let entry = paste(&alpha, "config read -kind exported-services -name default");
@@ -69,45 +70,45 @@ fn each_fault_of_a_peering_is_named_by_one_command() {
     std::fs::write(&file, entry.to_string()).unwrap();
     alpha.agent.cli(&["config", "write", file.to_str().unwrap()]).unwrap();
     see(&alpha, &["doctor"], 0, &["cluster-b  OK"]);
-    let well = ["cluster-a  OK  1 service, proved complete", "web.service.cluster-a.peer.consul"];
+    let well = ["cluster-a  OK  1 service, verified complete", "web.service.cluster-a.peer.consul"];
     see(&beta, &["doctor", "-name", "cluster-a"], 0, &well);
     let json = see(&beta, &["doctor", "-format=json"], 0, &["\"Verdict\":\"OK\""]);
     assert!(json.starts_with('['), "{json}");
-    // A critical service: the reason is known where it is exported.
+    // A critical service. Only the exporter has the check output.
     alpha.ask("PUT", "/v1/agent/check/fail/service:web-1?note=disk+full", "");
     see(&alpha, &["doctor"], 1, &["1 of 1 exports has no healthy instance", "fails: disk full"]);
     see(&beta, &["doctor"], 1, &["1 of 1 services has no healthy instance", "(127.0.0.1:8080)"]);
 
-    // Killed: nobody listens. What was imported is still served.
+    // The acceptor is killed. Imported data is still served.
     alpha.agent.process.kill().unwrap();
     let port = alpha.agent.plan.grpc_tls;
-    let nobody = format!("BROKEN  nobody listens at 127.0.0.1:{port} (connection refused)");
+    let nobody = format!("BROKEN  nothing is listening at 127.0.0.1:{port} (connection refused)");
     see(&beta, &["doctor"], 1, &[&nobody, "1 service is served as it was", "consul members"]);
     see(&beta, &["retry", "-name", "cluster-a"], 1, &["nobody listens there"]);
     see(&beta, &["list"], 0, &["cluster-a is FAILING: no stream with"]);
     let known = ["\"Trouble\":\"no stream with", "\"Synced\":false", "\"Freshness\":{"];
     see(&beta, &["list", "-format=json"], 0, &known);
     see(&beta, &["read", "-name", "cluster-a", "-format=json"], 0, &known);
-    // A restart does not make it look new.
+    // The failure state survives a restart.
     beta.agent.process.kill().unwrap();
     beta = restart(&scratch, beta);
     see(&beta, &["list"], 0, &["cluster-a  FAILING  1 "]);
-    // Else the other one may be back before anybody dialed it.
+    // Wait for a failed dial, or the acceptor could be back before the first attempt.
     read_in_log(&beta, "no stream with peer");
-    // Back, and nobody has to wait for the next attempt.
+    // Once the acceptor is back, `retry` skips the backoff.
     alpha = restart(&scratch, alpha);
     see(&beta, &["retry", "-name", "cluster-a"], 0, &["cluster-a is connected"]);
     read_in_log(&beta, "peer cluster-a is back after ");
-    // Stopped in good order.
+    // Graceful shutdown of the acceptor.
     alpha.agent.process.signal("TERM").unwrap();
     alpha.agent.process.wait(PATIENCE).unwrap();
     see(&beta, &["doctor"], 1, &[&nobody, "consul members"]);
     alpha = restart(&scratch, alpha);
     see(&beta, &["retry", "-name", "cluster-a"], 0, &["cluster-a is connected"]);
 
-    // The dialer is away, and the peering is deleted meanwhile. It is gone when that is answered.
+    // The peering is deleted while the dialer is down. It is gone by the time the request returns.
     beta.agent.process.kill().unwrap();
-    see(&alpha, &["doctor"], 1, &["BROKEN  cluster-b is away", "On cluster-b:"]);
+    see(&alpha, &["doctor"], 1, &["BROKEN  cluster-b is not connected", "On cluster-b:"]);
     alpha.ask("DELETE", "/v1/peering/cluster-b", "");
     assert_eq!(alpha.agent.request("GET", "/v1/peering/cluster-b", "").unwrap().status, 404);
     let left = ["cluster-b  MISSING  web is exported to it, but there is no such peering"];
@@ -116,7 +117,7 @@ fn each_fault_of_a_peering_is_named_by_one_command() {
     let ended = ["cluster-a  ENDED  cluster-a has deleted this peering", "To peer again:"];
     see(&beta, &["doctor"], 1, &ended);
 
-    // A typing error is no diagnosis, and an agent that is off cannot look.
+    // An unknown peer name or an unreachable agent exits with code 2.
     see(&beta, &["doctor", "-name", "clustr-a"], 2, &["did you mean cluster-a?"]);
     beta.agent.process.kill().unwrap();
     see(&beta, &["doctor"], 2, &["connection refused"]);

@@ -1,4 +1,4 @@
-//! `consul exec` against an agent that allows it, and one that does not.
+//! `consul exec` with remote exec enabled and disabled.
 
 use std::process::Output;
 
@@ -18,7 +18,7 @@ fn exec(agent: &Agent, words: &[&str]) -> Output {
 }
 
 #[test]
-fn a_command_runs_where_it_is_allowed_and_leaves_nothing() {
+fn runs_command_when_enabled_and_cleans_up() {
     let scratch = Scratch::new("exec").unwrap();
     let agent = start(&scratch, "willing", "disable_remote_exec = false");
     let output = exec(&agent, &["echo one; echo two >&2; exit 3"]);
@@ -36,7 +36,7 @@ fn a_command_runs_where_it_is_allowed_and_leaves_nothing() {
 }
 
 #[test]
-fn without_being_told_to_an_agent_runs_nothing() {
+fn remote_exec_is_disabled_by_default() {
     let scratch = Scratch::new("no-exec").unwrap();
     let agent = start(&scratch, "unwilling", "");
     let witness = scratch.path("witness");

@@ -1,5 +1,5 @@
-//! The HTTPS API with the operator's certificates: the command line and `curl` against it. All
-//! certificates are made here.
+//! Tests the HTTPS API through the CLI and `curl`, with operator-provided certificates generated on
+//! the fly.
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::{Ipv4Addr, TcpStream};
@@ -14,10 +14,10 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 
 use crate::consul;
 
-/// `curl`'s exit code for a certificate that nobody it trusts has signed.
+/// `curl`'s exit code for a certificate from an untrusted CA.
 const UNTRUSTED: i32 = 60;
 
-/// An authority of the operator's; its certificate is in `NAME-ca.pem`.
+/// A test CA whose certificate is written to `NAME-ca.pem`.
 struct Authority {
     name: &'static str,
     issuer: CertifiedIssuer<'static, KeyPair>,
@@ -48,7 +48,7 @@ impl Authority {
     }
 }
 
-/// An agent with HTTPS and more in `tls.https`; and the port.
+/// Returns an agent spec with HTTPS enabled and `https` added to `tls.https`, and the HTTPS port.
 fn plan(node: &str, https: &str) -> (Plan, u16) {
     let port = ports::one();
     let mut plan = Plan::new(&consul(), node, "dc1");
@@ -60,7 +60,7 @@ fn plan(node: &str, https: &str) -> (Plan, u16) {
     (plan, port)
 }
 
-/// `consul ARGS` by HTTPS.
+/// Runs `consul ARGS` over HTTPS.
 fn by_https(scratch: &Scratch, port: u16, args: &[&str]) -> Output {
     let mut command = agent::consul(&consul());
     command.args(args).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{port}"));
@@ -68,7 +68,7 @@ fn by_https(scratch: &Scratch, port: u16, args: &[&str]) -> Output {
     command.output().unwrap()
 }
 
-/// `curl ARGS` of a path below `/v1`.
+/// Builds a `curl` command for a path under `/v1`.
 fn curl(folder: &Path, port: u16, path: &str, args: &[&str]) -> Command {
     let mut command = Command::new("curl");
     command.args(["--silent", "--show-error", "--max-time", "600"]).args(args);
@@ -87,7 +87,7 @@ fn stdout(output: &Output) -> String {
 }
 
 #[test]
-fn the_api_is_served_to_whoever_trusts_the_authority() {
+fn serves_https_to_clients_that_trust_the_ca() {
     curl::require().unwrap();
     let scratch = Scratch::new("https").unwrap();
     let operator = Authority::new(&scratch, "operator");
@@ -113,14 +113,14 @@ fn the_api_is_served_to_whoever_trusts_the_authority() {
     }
     assert_eq!(curl_code(&scratch, port, &["--cacert", "other-ca.pem"]), Some(UNTRUSTED));
 
-    // Whoever knocks and says nothing is shown out.
+    // A connection that never starts a handshake is closed.
     let mut silent = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
     silent.set_read_timeout(Some(PATIENCE)).unwrap();
     assert_eq!(silent.read(&mut [0; 16]).unwrap(), 0);
 }
 
 #[test]
-fn with_verify_incoming_clients_show_a_certificate_of_the_authority() {
+fn verify_incoming_requires_client_certificate() {
     curl::require().unwrap();
     let scratch = Scratch::new("mutual").unwrap();
     let operator = Authority::new(&scratch, "operator");
@@ -151,7 +151,7 @@ fn with_verify_incoming_clients_show_a_certificate_of_the_authority() {
     };
     assert_eq!(stdout(&get(Some("client"))), "hello");
     for shown in [None, Some("stranger"), Some("late")] {
-        assert!(!get(shown).status.success(), "{shown:?} was let in");
+        assert!(!get(shown).status.success(), "{shown:?} was accepted");
     }
     let trusting = ["--cacert", "operator-ca.pem"];
     let knowing = [&trusting[..], &["--cert", "client.pem", "--key", "client-key.pem"]].concat();
@@ -163,7 +163,7 @@ fn with_verify_incoming_clients_show_a_certificate_of_the_authority() {
 }
 
 #[test]
-fn a_reload_takes_new_certificates_up_and_drops_no_connection() {
+fn reload_rotates_certificates_without_dropping_connections() {
     curl::require().unwrap();
     let scratch = Scratch::new("renewal").unwrap();
     let authorities = ["first", "second", "third"].map(|name| Authority::new(&scratch, name));
@@ -180,7 +180,7 @@ fn a_reload_takes_new_certificates_up_and_drops_no_connection() {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    // Its connection is made, with the first certificate, before there is another.
+    // Wait until the blocking query has connected with the first certificate.
     let said = waiting.stderr.take().unwrap();
     let mut said = BufReader::new(said).lines().map_while(Result::ok);
     assert!(said.any(|line| line.contains("GET")), "the request was never sent");
@@ -189,7 +189,7 @@ fn a_reload_takes_new_certificates_up_and_drops_no_connection() {
     stdout(&agent.cli(&["reload"]).unwrap());
     assert_eq!((trusts("first"), trusts("second")), (Some(UNTRUSTED), Some(0)));
 
-    // A pair that is none is refused as a whole.
+    // An invalid key pair is rejected, and the old one stays in use.
     scratch.write("server-key.pem", "no key").unwrap();
     let refused = agent.cli(&["reload"]).unwrap();
     assert!(String::from_utf8_lossy(&refused.stderr).contains("server-key.pem"), "{refused:?}");
@@ -197,15 +197,21 @@ fn a_reload_takes_new_certificates_up_and_drops_no_connection() {
 
     authorities[2].issue(&scratch, "server", false);
     agent.process.signal("HUP").unwrap();
-    poll::until(PATIENCE, || if trusts("third") == Some(0) { Ok(()) } else { Err("not taken up") })
-        .unwrap();
+    poll::until(PATIENCE, || {
+        if trusts("third") == Some(0) {
+            Ok(())
+        } else {
+            Err("the new certificate is not in use yet")
+        }
+    })
+    .unwrap();
     stdout(&agent.cli(&["kv", "put", "a", "still here"]).unwrap());
     assert_eq!(stdout(&waiting.wait_with_output().unwrap()), "still here");
     drop(said);
 }
 
 #[test]
-fn files_that_cannot_be_used_are_named_in_one_line() {
+fn reports_unusable_certificate_files_in_one_line() {
     let scratch = Scratch::new("tls-files").unwrap();
     let operator = Authority::new(&scratch, "operator");
     let pair = |file: &str| operator.issue(&scratch, file, false);
@@ -237,7 +243,7 @@ fn files_that_cannot_be_used_are_named_in_one_line() {
 }
 
 #[test]
-fn without_a_certificate_the_cluster_s_own_is_shown_and_a_warning_says_so() {
+fn falls_back_to_cluster_certificate_with_warning() {
     curl::require().unwrap();
     let scratch = Scratch::new("own-certificate").unwrap();
     let mut plan = Plan::new(&consul(), "own", "dc1");
@@ -245,7 +251,7 @@ fn without_a_certificate_the_cluster_s_own_is_shown_and_a_warning_says_so() {
     plan.more = format!("ports {{ https = {port} }}");
     let agent = Agent::start(&scratch, plan).unwrap();
     let log = agent.process.log();
-    assert!(log.contains("the HTTPS API shows the cluster's own certificate"), "{log}");
+    assert!(log.contains("the HTTPS API is using the cluster's internal certificate"), "{log}");
     poll::until(PATIENCE, || match curl_code(&scratch, port, &["--insecure"]) {
         Some(0) => Ok(()),
         code => Err(code),
@@ -255,7 +261,7 @@ fn without_a_certificate_the_cluster_s_own_is_shown_and_a_warning_says_so() {
 }
 
 #[test]
-fn raw_quotes_in_a_url_are_read_whatever_is_spoken() {
+fn accepts_unescaped_quotes_in_url_over_http1_and_http2() {
     let scratch = Scratch::new("https-quotes").unwrap();
     let authority = Authority::new(&scratch, "own");
     authority.issue(&scratch, "server", false);

@@ -1,5 +1,5 @@
-//! Stories that two clusters live through: two of ours always, and one of ours with one of another
-//! `consul` binary, named by `CONSUL_ORACLE`, in either role.
+//! Peering interoperability scenarios. Each runs between two of our clusters, and, if
+//! `CONSUL_ORACLE` names a Consul binary, against Consul in both roles.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use product_tests::{log, tell};
 use crate::consul;
 use crate::peers::Cluster;
 
-/// The tests of one story: one for each pair.
+/// Generates one test of a scenario for each pairing of implementations.
 macro_rules! for_each_pair {
     ($story:path) => {
         #[test]
@@ -41,14 +41,14 @@ mod synced;
 mod walk;
 mod writer;
 
-/// Whose binary a cluster runs.
+/// The binary that a cluster runs: ours or the Consul oracle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Maker {
     Ours,
     Oracle,
 }
 
-/// Who is on which side.
+/// The implementation on each side of a peering.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Pair {
     generator: Maker,
@@ -60,7 +60,8 @@ impl Pair {
     const WE_DIAL: Self = Self { generator: Maker::Oracle, dialer: Maker::Ours };
     const THEY_DIAL: Self = Self { generator: Maker::Ours, dialer: Maker::Oracle };
 
-    /// Both clusters, not yet peers; `None`, with a word to the reader, where there is no oracle.
+    /// Starts both clusters, not yet peered. Prints a notice and returns `None` if the oracle is
+    /// needed but not configured.
     fn start(self, purpose: &str) -> Option<Clusters> {
         let generator = self.generator.binary()?;
         let dialer = self.dialer.binary()?;
@@ -95,24 +96,24 @@ struct Clusters {
 }
 
 impl Clusters {
-    /// Makes them peers.
+    /// Peers the two clusters.
     fn connect(&self) {
         crate::peers::connect_in_the_end(&self.generator, &self.dialer);
     }
 
-    /// Exporter and importer, once each way.
+    /// Returns the (exporter, importer) pair for each direction.
     fn both_ways(&self) -> [(&Cluster, &Cluster); 2] {
         [(&self.generator, &self.dialer), (&self.dialer, &self.generator)]
     }
 
-    /// The clusters of our make, each with the other side.
+    /// Returns each cluster that runs our binary, with its peer.
     fn of_ours(&self) -> Vec<(&Cluster, &Cluster)> {
         let makers = [self.pair.generator, self.pair.dialer];
         let both = self.both_ways().into_iter().zip(makers);
         both.filter(|(_, maker)| *maker == Maker::Ours).map(|(sides, _)| sides).collect()
     }
 
-    /// The end of each story.
+    /// Asserts that neither agent's log contains a panic.
     fn nobody_panicked(&self) {
         for (cluster, _) in self.both_ways() {
             assert_eq!(log::panic_line(&cluster.agent.process.log()), None);

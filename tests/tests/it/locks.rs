@@ -1,4 +1,4 @@
-//! `consul lock` against a real agent: one program at a time, or a few.
+//! `consul lock` against a real agent, as a mutex and as a semaphore.
 
 mod jobs;
 
@@ -18,12 +18,12 @@ fn agent(scratch: &Scratch) -> Agent {
     Agent::start(scratch, Plan::new(&consul(), "locks", "dc1")).unwrap()
 }
 
-/// Starts `consul lock` beside the test.
+/// Starts `consul lock` in the background.
 fn lock(scratch: &Scratch, agent: &Agent, name: &str, args: &[&str]) -> Process {
     start(scratch, agent.plan.http, name, &[&["lock"], args].concat())
 }
 
-/// Starts a command of the agent at this port.
+/// Starts a CLI command in the background against the agent on `port`.
 fn start(scratch: &Scratch, port: u16, name: &str, args: &[&str]) -> Process {
     let mut command: Command = agent::consul(&consul());
     command.args(args).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{port}"));
@@ -31,13 +31,13 @@ fn start(scratch: &Scratch, port: u16, name: &str, args: &[&str]) -> Process {
     scratch.spawn(name, command).unwrap()
 }
 
-/// Waits until a file of the scratch folder is there.
+/// Waits until a file exists in the scratch directory.
 fn appears(scratch: &Scratch, name: &str) {
     let seen = poll::until(PATIENCE, || std::fs::metadata(scratch.path(name)).map(drop));
     seen.unwrap_or_else(|why| panic!("{name}: {why}"));
 }
 
-/// Ends after the test has made a file.
+/// Returns a script that creates the first file and then waits for the second to exist.
 fn until_file(mine: &str, theirs: &str) -> String {
     format!("touch {mine}; while [ ! -e {theirs} ]; do sleep 0.02; done")
 }
@@ -47,7 +47,7 @@ fn sessions(agent: &Agent) -> usize {
 }
 
 #[test]
-fn a_program_runs_while_its_lock_is_held_and_leaves_nothing_behind() {
+fn runs_command_under_lock_and_cleans_up() {
     let scratch = Scratch::new("lock").unwrap();
     let agent = agent(&scratch);
     let done = agent.cli(&["lock", "-pass-stdin", "jobs/x", "echo held: $CONSUL_LOCK_HELD"]);
@@ -66,20 +66,24 @@ fn a_program_runs_while_its_lock_is_held_and_leaves_nothing_behind() {
 }
 
 #[test]
-fn the_next_one_waits_until_the_holder_is_told_to_stop() {
+fn contender_waits_until_holder_is_terminated() {
     let scratch = Scratch::new("lock-queue").unwrap();
     let agent = agent(&scratch);
     let mut first = lock(&scratch, &agent, "first", &["jobs/x", &until_file("one", "never")]);
     appears(&scratch, "one");
     let held = agent.ask("GET", "/v1/kv/jobs/x/.lock", "").unwrap();
-    assert_eq!(held[0]["Flags"], json!(0x2ddc_cbc0_58a5_0c18_u64), "as official clients mark it");
+    assert_eq!(
+        held[0]["Flags"],
+        json!(0x2ddc_cbc0_58a5_0c18_u64),
+        "the flag value that Consul clients use for locks"
+    );
     let mut second = lock(&scratch, &agent, "second", &["-verbose", "jobs/x", "touch two"]);
     let competes = || match second.log().contains("Attempting lock acquisition") {
         true if sessions(&agent) == 2 => Ok(()),
         _ => Err(second.log()),
     };
     poll::until(PATIENCE, competes).unwrap();
-    // One that comes later has tried and given up by then.
+    // By the time a later contender times out, the second one has also tried.
     let impatient = agent.cli(&["lock", "-timeout=100ms", "jobs/x", "true"]).unwrap();
     let said = "Shutdown triggered or timeout during lock acquisition\n";
     assert_eq!(String::from_utf8_lossy(&impatient.stderr), said);
@@ -92,7 +96,7 @@ fn the_next_one_waits_until_the_holder_is_told_to_stop() {
 }
 
 #[test]
-fn a_lock_may_have_several_holders() {
+fn semaphore_limits_concurrent_holders() {
     let scratch = Scratch::new("semaphore").unwrap();
     let agent = agent(&scratch);
     let hold = |name: &str, mine: &str| {
@@ -107,13 +111,13 @@ fn a_lock_may_have_several_holders() {
     let said = "Lock acquisition failed: semaphore limit conflict (lock: 2, local: 3)\n";
     assert_eq!(String::from_utf8_lossy(&other.stderr), said);
     holders.push(hold("third", "three"));
-    // The key on which all agree, and one of each who competes.
+    // The shared lock key plus one key per contender.
     let competes = || match agent.ask("GET", "/v1/kv/jobs/x/?keys", "") {
         Ok(Value::Array(keys)) if keys.len() == 4 => Ok(()),
         other => Err(format!("{other:?}")),
     };
     poll::until(PATIENCE, competes).unwrap();
-    // One that comes later has tried and given up by then.
+    // By the time a later contender times out, the third one has also tried.
     let late = agent.cli(&["lock", "-n=2", "-timeout=100ms", "jobs/x", "true"]).unwrap();
     assert_eq!(late.status.code(), Some(1));
     assert!(!scratch.path("three").exists());
@@ -125,7 +129,7 @@ fn a_lock_may_have_several_holders() {
 }
 
 #[test]
-fn a_program_is_stopped_when_its_lock_is_lost() {
+fn stops_command_when_lock_is_lost() {
     let scratch = Scratch::new("lock-lost").unwrap();
     let agent = agent(&scratch);
     let program = "trap 'touch told; exit' TERM; touch one; while :; do sleep 0.02; done";
@@ -140,7 +144,7 @@ fn a_program_is_stopped_when_its_lock_is_lost() {
 }
 
 #[test]
-fn who_waits_for_a_silent_agent_can_be_interrupted() {
+fn command_waiting_on_unresponsive_agent_can_be_interrupted() {
     let scratch = Scratch::new("silent").unwrap();
     let agent = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = agent.local_addr().unwrap().port();

@@ -1,8 +1,8 @@
-//! Login decisions compared with Consul's, on selectors, claim sets and bind names that are
-//! generated from a grammar. Ours may be stricter in the ways listed here, never more permissive.
+//! Differential test of login decisions against Consul, on generated selectors, claim sets and bind
+//! names. We may be stricter in the ways listed here, but never more permissive.
 //!
-//! With `CONSUL_ORACLE` naming a Consul binary, a fresh corpus is compared as well.
-//! `LOGINS_SEED=N` repeats one, and `LOGINS_RECORD=1` stores a smaller one as the recorded sample.
+//! If `CONSUL_ORACLE` names a Consul binary, a new corpus is compared as well. `LOGINS_SEED=N`
+//! reproduces a corpus, and `LOGINS_RECORD=1` saves a smaller one as the recorded sample.
 
 mod grammar;
 mod oracle;
@@ -15,12 +15,12 @@ use serde_json::{Value, json};
 
 use grammar::Corpus;
 
-/// What an implementation decided about a corpus.
+/// An implementation's decisions for a corpus.
 #[derive(Debug, Default)]
 struct Decisions {
     /// For each selector, `1` or `0` for each claim set; empty if the rule was rejected.
     selectors: Vec<String>,
-    /// For each bind type and name, what each claim set is bound to; empty for nothing.
+    /// For each bind type and name, the name bound for each claim set, or empty if none.
     names: Vec<Vec<String>>,
     /// For each token case, whether the login succeeded.
     tokens: Vec<bool>,
@@ -30,7 +30,7 @@ fn sample() -> PathBuf {
     project::root().join("tests/data/logins/consul-1.22.jsonl")
 }
 
-/// One JSON array for each case: its kind, its input, and Consul's decision.
+/// Serializes each case as a JSON array of its kind, its input and Consul's decision.
 fn record(corpus: &Corpus, consul: &Decisions) -> String {
     let claims = corpus.claims.iter().map(|claims| json!(["claims", claims]));
     let selectors = corpus.selectors.iter().zip(&consul.selectors);
@@ -69,8 +69,8 @@ fn replay(text: &str) -> (Corpus, Decisions) {
     (corpus, consul)
 }
 
-/// Whether Consul may match where we do not: a pattern or the empty string compared with a missing
-/// claim, a string that is not UTF-8, or a number that Consul rounds.
+/// Returns `true` if Consul may match where we do not: a pattern or empty string compared with a
+/// missing claim, a string that is not UTF-8, or a number that Consul rounds.
 fn may_be_stricter(selector: &str, claims: &Value) -> bool {
     ["matches", "\"\"", "``", "\\xff"].iter().any(|part| selector.contains(part))
         || has_huge_number(claims)
@@ -127,9 +127,9 @@ fn assert_no_differences(corpus: &Corpus, consul: &Decisions) {
 }
 
 #[test]
-fn recorded_decisions_of_consul_are_never_exceeded() {
+fn never_more_permissive_than_recorded_consul() {
     let (corpus, consul) = replay(&fs::read_to_string(sample()).unwrap());
-    // The sample is worth something only if many of its cases can go either way.
+    // The sample is only useful if many cases have both outcomes.
     let splits = |matches: &&String| matches.contains('0') && matches.contains('1');
     assert!(consul.selectors.iter().filter(splits).count() >= 100);
     assert!(consul.selectors.iter().filter(|matches| matches.is_empty()).count() >= 30);
@@ -138,7 +138,7 @@ fn recorded_decisions_of_consul_are_never_exceeded() {
 }
 
 #[test]
-fn decisions_of_a_running_consul_are_never_exceeded() {
+fn never_more_permissive_than_live_consul() {
     let Some(binary) = env::var_os("CONSUL_ORACLE").map(PathBuf::from) else {
         return tell("skipped: no oracle");
     };

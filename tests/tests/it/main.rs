@@ -1,4 +1,4 @@
-//! Whole-product tests: the real binary, started, fed, killed and asked from outside.
+//! End-to-end tests that run the real binary and observe it from outside.
 
 mod acl_policies;
 mod calls;
@@ -29,7 +29,7 @@ use std::path::PathBuf;
 use product_tests::binary::{self, Build};
 use product_tests::peers;
 
-/// The binary that users get.
+/// Returns the path of the binary under test, built with default features.
 fn consul() -> PathBuf {
     binary::path(Build::Plain).unwrap_or_else(|why| panic!("{why}"))
 }

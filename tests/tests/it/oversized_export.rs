@@ -1,4 +1,4 @@
-//! The importer's doctor names an exported service that is too large to send.
+//! `consul peering doctor` on the importer reports an exported service that is too large to send.
 
 use product_tests::peers::{self, Cluster};
 use product_tests::poll::{self, PATIENCE};
@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::consul;
 
 #[test]
-fn the_importer_s_doctor_names_a_service_above_the_maximum_size() {
+fn importer_doctor_reports_oversized_service() {
     let scratch = Scratch::new("oversized").unwrap();
     let alpha = Cluster::start(&scratch, &consul(), "alpha", "west");
     let beta = Cluster::start(&scratch, &consul(), "beta", "east");

@@ -1,4 +1,4 @@
-//! What `packaging/` and the pages say to an agent is understood by the real one.
+//! Checks the files in `packaging/` and the documented configurations against a real agent.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -11,11 +11,12 @@ use product_tests::scratch::Scratch;
 
 use crate::consul;
 
-/// Files with whole configurations: pages, and the one that packages bring.
+/// Files that contain complete agent configurations.
 const SOURCES: [&str; 3] =
     ["README.md", "docs/start/two-machines.md", "packaging/linux/consul.hcl"];
 
-/// The configurations in one of them: blocks of a page that name a data directory, or all of it.
+/// Returns the configurations in a file: all of an `.hcl` file, or the Markdown blocks that set
+/// `data_dir`.
 fn configurations(name: &str) -> Vec<String> {
     let text = std::fs::read_to_string(root().join(name)).unwrap();
     if name.ends_with(".hcl") {
@@ -26,7 +27,7 @@ fn configurations(name: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_configurations_that_users_begin_with_are_valid_and_have_effect() {
+fn starter_configurations_are_valid_and_effective() {
     let scratch = Scratch::new("pages").unwrap();
     for name in SOURCES {
         let found = configurations(name);
@@ -42,14 +43,14 @@ fn the_configurations_that_users_begin_with_are_valid_and_have_effect() {
 }
 
 #[test]
-fn a_configuration_that_replaces_the_packaged_one_keeps_the_ui() {
+fn documented_configurations_enable_the_ui() {
     for text in configurations("docs/start/two-machines.md") {
         assert!(text.contains("ui_config {\n  enabled = true\n}"), "{text}");
     }
 }
 
 #[test]
-fn the_container_starts_an_agent_with_its_folders_and_the_variables_of_the_official_image() {
+fn container_entrypoint_honors_consul_image_variables() {
     let scratch = Scratch::new("container").unwrap();
     let (data, config) = (scratch.path("data"), scratch.path("config"));
     for folder in [&data, &config] {
@@ -80,7 +81,7 @@ fn the_container_starts_an_agent_with_its_folders_and_the_variables_of_the_offic
     assert_eq!(about["Meta"]["via"], "variable");
     assert!(data.join("raft").is_dir() && !scratch.path("elsewhere").exists());
 
-    // Other commands of consul, flags alone, and other programs.
+    // Other subcommands, bare flags and other programs.
     for (arguments, expected) in
         [(&["version"][..], "Consul v"), (&["-version"], "Consul v"), (&["echo", "x"], "x\n")]
     {
@@ -90,7 +91,7 @@ fn the_container_starts_an_agent_with_its_folders_and_the_variables_of_the_offic
     }
 }
 
-/// The names of metrics in a dashboard's queries.
+/// Returns the metric names in a dashboard's queries.
 fn metrics(dashboard: &str) -> BTreeSet<String> {
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let words = dashboard.split(|c| !is_name(c));
@@ -98,7 +99,7 @@ fn metrics(dashboard: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn the_dashboard_shows_what_an_agent_counts() {
+fn dashboard_uses_only_exported_metrics() {
     let dashboard = std::fs::read_to_string(root().join("packaging/grafana/peering.json")).unwrap();
     serde_json::from_str::<serde_json::Value>(&dashboard).unwrap();
     let metrics = metrics(&dashboard);
@@ -123,16 +124,16 @@ fn the_dashboard_shows_what_an_agent_counts() {
 }
 
 #[test]
-fn the_image_runs_as_a_numeric_user_and_has_health_tools_and_licences() {
+fn image_has_numeric_user_health_tools_and_licenses() {
     let recipe = std::fs::read_to_string(root().join("packaging/Containerfile")).unwrap();
     for expected in ["\nUSER 100:1000\n", " curl jq ", "/LICENSE ", "/THIRD-PARTY-LICENSES "] {
         assert!(recipe.contains(expected), "{expected}");
     }
-    assert!(!recipe.contains("--chmod"), "it needs BuildKit");
+    assert!(!recipe.contains("--chmod"), "--chmod requires BuildKit");
 }
 
 #[test]
-fn the_version_names_the_commit_and_its_date() {
+fn version_reports_commit_and_its_date() {
     let output = Command::new(consul()).args(["version", "-format=json"]).output().unwrap();
     let version: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     let revision = version["Revision"].as_str().unwrap();

@@ -18,7 +18,7 @@ fn start(scratch: &Scratch) -> Agent {
     Agent::start(scratch, plan).unwrap()
 }
 
-/// The texts of a profile.
+/// Decompresses a profile into lossy text, for searching its string table.
 fn unpacked(file: &Path) -> String {
     let output = Command::new("gzip").arg("-dc").arg(file).output().unwrap();
     assert!(output.status.success(), "{output:?}");
@@ -26,7 +26,7 @@ fn unpacked(file: &Path) -> String {
 }
 
 #[test]
-fn the_functions_of_a_busy_agent_are_named() {
+fn profiles_of_busy_agent_are_symbolized() {
     let scratch = Scratch::new("profiles").unwrap();
     let agent = start(&scratch);
     let done = AtomicBool::new(false);
@@ -50,7 +50,7 @@ fn the_functions_of_a_busy_agent_are_named() {
     for part in [" threads\n", "tokio::", "tasks;HTTP connections;GET /debug/pprof/ 1"] {
         assert!(threads.contains(part), "no {part} among the threads: {threads}");
     }
-    // An address that was told has the same name again.
+    // A reported address resolves to the same symbol.
     let place = threads.lines().find_map(|line| line.trim().strip_prefix("0x")).unwrap();
     let (address, name) = place.split_once(' ').unwrap();
     let named = agent.request("POST", "/debug/pprof/symbol", &format!("0x{address}")).unwrap();
@@ -58,7 +58,7 @@ fn the_functions_of_a_busy_agent_are_named() {
 }
 
 #[test]
-fn a_profile_ends_with_its_client() {
+fn cpu_profile_stops_when_client_disconnects() {
     let scratch = Scratch::new("profile-client").unwrap();
     let agent = start(&scratch);
     let mut client = TcpStream::connect((Ipv4Addr::LOCALHOST, agent.plan.http)).unwrap();
@@ -73,7 +73,7 @@ fn a_profile_ends_with_its_client() {
         };
         poll::until(PATIENCE, wanted).unwrap();
     };
-    // The client's request has begun when it is counted beside this one.
+    // The profile request has started once it is counted along with this one.
     until("/debug/pprof/goroutine?debug=1", 200, "HTTP connections;GET /debug/pprof/ 2\n");
     let short = "/debug/pprof/profile?seconds=0.01";
     let refused = get(short);

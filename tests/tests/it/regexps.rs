@@ -1,6 +1,6 @@
-//! Records how Consul reads regular expressions that a grammar generates. `syntax::pattern` is
-//! tested against the recording. To renew it:
-//! `CONSUL_ORACLE=path/to/consul cargo test -p product-tests --test it regexps -- --ignored`.
+//! Records how Consul evaluates generated regular expressions. `syntax::pattern` is tested against
+//! the recording. To regenerate it, run `CONSUL_ORACLE=path/to/consul cargo test -p product-tests
+//! --test it regexps -- --ignored`.
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
@@ -15,10 +15,10 @@ use serde_json::{Value, json};
 const SAMPLE: &str = "crates/pure/syntax/tests/data/regexps.jsonl";
 const PATTERNS: usize = 800;
 const SUBJECTS: usize = 150;
-/// Number of matching subjects that are recorded for a pattern, and of others.
+/// Number of matching subjects, and of non-matching ones, recorded per pattern.
 const EACH: usize = 3;
 
-/// Characters of subjects. There is no `/` and no `.`, which would change the path of a request.
+/// Alphabet of the subjects. It excludes `/` and `.`, which would alter a request path.
 const LETTERS: &str = "aaabbbcAkKé\u{212a}α٣12_-,&[]{} \n";
 // The lists below are separated by spaces.
 const ATOMS: &str = r"a a a b b c A k é α 1 - & _ , . . ^ $ \w \W \d \D \s \S \b \B \A \z \n \- \[ \pL \PL \p{Lu} \p{^Greek} \pN \x61 \x{e9} \141 \Qa-\E \Q[\E \< { } ] {,2} {01} (?i) (?s) (?m) (?U) (?-i)";
@@ -68,7 +68,8 @@ fn escaped(text: &str) -> String {
     text.bytes().map(|byte| format!("%{byte:02X}")).collect::<Vec<_>>().concat()
 }
 
-/// What Consul makes of a pattern: a filter shows which subjects match, and a template the groups.
+/// Evaluates a pattern in Consul, using a filter to find the matches and a query template to
+/// extract the groups.
 fn results(consul: &Agent, pattern: &str, subjects: &[String]) -> Value {
     let tags: Vec<String> =
         (0..=pattern.matches('(').count()).map(|group| format!("${{match({group})}}")).collect();
@@ -107,7 +108,7 @@ fn results(consul: &Agent, pattern: &str, subjects: &[String]) -> Value {
 fn record() {
     let oracle = PathBuf::from(std::env::var_os("CONSUL_ORACLE").expect("CONSUL_ORACLE"));
     let scratch = Scratch::new("regexps").unwrap();
-    // Subjects with a line feed stand in paths.
+    // Subjects containing a newline are used in request paths.
     let more = "disable_http_unprintable_char_filter = true".to_owned();
     let plan = Plan { more, ..Plan::new(&oracle, "oracle", "dc1") };
     let consul = Agent::start(&scratch, plan).unwrap();

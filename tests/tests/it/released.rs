@@ -1,4 +1,5 @@
-//! Data that earlier releases wrote: the build of today opens it whole, and the peering goes on.
+//! Upgrade tests: the current build opens data written by earlier releases without loss, and the
+//! peering resumes.
 
 mod difference;
 mod home;
@@ -32,40 +33,40 @@ fn every_sample_has_a_test() {
 }
 
 #[test]
-fn data_of_format_1_opens_with_the_same_answers_and_its_peering_goes_on() {
+fn opens_format_1_data_and_resumes_peering() {
     let (home, scratch) = (Home::take(), Scratch::new("released").unwrap());
     let sample = Sample::read(FORMAT_1);
     let [a, b] = [Side::A, Side::B].map(|side| {
         home.unpack(&scratch, &sample.folder, side);
         sample.start(&home, &scratch, side)
     });
-    // Since then an agent's own proxies have what `proxy-defaults` and `service-defaults` say.
+    // Changed since that release: local proxies now merge `proxy-defaults` and `service-defaults`.
     let merged = "a /v1/agent/services.web-7-sidecar-proxy.Proxy.Config is new: {\"a\":[1,{\"b\":null}],\"protocol\":\"http\"}";
-    sample.see_differences([&a, &b], &[merged], "from its own disk");
+    sample.see_differences([&a, &b], &[merged], "after loading from disk");
     see_peering_resume([&a, &b]);
-    // Since then a peer also sends the sidecars of what it exports.
+    // Changed since that release: a peer now also sends the sidecars of exported services.
     let sidecar = "b /v1/catalog/services?peer=cluster-01.web-sidecar-proxy is new: []";
-    sample.see_differences([&a, &b], &[merged, sidecar], "after the peers have met again");
+    sample.see_differences([&a, &b], &[merged, sidecar], "after the peering resumed");
     see_changes_replicate([&a, &b], "web-7");
 }
 
 #[test]
-fn data_of_format_2_opens_with_the_same_answers_indexes_locks_and_logins() {
+fn opens_format_2_data_with_indexes_locks_and_logins() {
     let (home, scratch) = (Home::take(), Scratch::new("released").unwrap());
     let sample = Sample::read(FORMAT_2);
     let [a, b] = [Side::A, Side::B].map(|side| {
         home.unpack(&scratch, &sample.folder, side);
         sample.start(&home, &scratch, side)
     });
-    sample.see_differences([&a, &b], &[], "from its own disk");
+    sample.see_differences([&a, &b], &[], "after loading from disk");
     see_peering_resume([&a, &b]);
-    sample.see_differences([&a, &b], &[], "after the peers have met again");
+    sample.see_differences([&a, &b], &[], "after the peering resumed");
     sample.see_locks_and_logins(&a);
     see_changes_replicate([&a, &b], "web-1");
 }
 
 #[test]
-fn an_archive_of_format_2_restores_with_the_same_answers_locks_and_logins() {
+fn restores_format_2_archive_with_locks_and_logins() {
     let (home, scratch) = (Home::take(), Scratch::new("released").unwrap());
     let mut sample = Sample::read(FORMAT_2);
     difference::remove_indexes(&mut sample.answers);
@@ -104,10 +105,10 @@ fn see_changes_replicate([a, b]: [&Cluster; 2], instance_of_web: &str) {
     a.see_imported("shop", "passing");
 }
 
-/// One folder of `tests/data/released`, whose README describes the files.
+/// One directory of `tests/data/released`, whose README describes the files.
 struct Sample {
     folder: PathBuf,
-    /// Each key is a cluster and a path: `a /v1/catalog/nodes`.
+    /// Recorded responses, keyed by cluster and path, such as `a /v1/catalog/nodes`.
     answers: Value,
     /// `null` for format 1.
     setup: Value,
@@ -138,7 +139,7 @@ impl Sample {
         Cluster { agent, peer: side.peer() }
     }
 
-    /// Reads until only the `expected` differences are left.
+    /// Polls until only the `expected` differences remain.
     fn see_differences(&self, clusters: [&Cluster; 2], expected: &[&str], when: &str) {
         let seen = poll::until(SETTLE_TIMEOUT, || match self.differences(clusters) {
             found if found == expected => Ok(()),

@@ -1,4 +1,4 @@
-//! No secret of a request reaches the log, however much is written there.
+//! Request secrets never reach the log, even at trace level.
 
 use product_tests::agent::{Agent, Plan};
 use product_tests::poll::PATIENCE;
@@ -12,7 +12,7 @@ const UNKNOWN: &str = "7e57f00d-1111-4000-8000-00000000c0de";
 
 /// acl/A-28
 #[test]
-fn a_token_is_never_in_the_log() {
+fn tokens_are_never_logged() {
     let scratch = Scratch::new("secrets").unwrap();
     let mut plan = Plan::new(&consul(), "secrets", "dc1");
     let tokens = format!("tokens {{ initial_management = \"{KNOWN}\" }}");
@@ -22,7 +22,7 @@ fn a_token_is_never_in_the_log() {
     let agent = Agent::start(&scratch, plan).unwrap();
     let own = format!("/v1/acl/token/self?token={KNOWN}");
     let is_there = |token: &serde_json::Value| token["SecretID"] == KNOWN;
-    agent.await_json(&own, PATIENCE, "the first token is there", is_there).unwrap();
+    agent.await_json(&own, PATIENCE, "the initial management token exists", is_there).unwrap();
 
     let default = json!({"Token": KNOWN}).to_string();
     let login = json!({"AuthMethod": "none", "BearerToken": UNKNOWN}).to_string();
@@ -40,6 +40,9 @@ fn a_token_is_never_in_the_log() {
     assert_eq!(read.stdout, b"x\n", "{read:?}");
 
     let log = agent.process.log();
-    assert!(log.contains("has its token in the query string"), "this log misses something");
+    assert!(
+        log.contains("has its token in the query string"),
+        "the expected query-string warning is missing"
+    );
     assert!(!log.contains(KNOWN) && !log.contains(UNKNOWN), "a token is in the log");
 }

@@ -1,4 +1,4 @@
-//! `consul snapshot` against real agents: a cluster that is lost comes back with its peers.
+//! `consul snapshot` against real agents: a restored cluster resumes its peerings.
 
 use product_tests::agent::{Agent, Plan};
 use product_tests::peers::{self, Cluster};
@@ -6,8 +6,8 @@ use product_tests::scratch::Scratch;
 
 use crate::consul;
 
-/// Replaces the server of `lost` by an empty one of another name, at the same ports, and restores
-/// into it what was saved.
+/// Saves a snapshot of `lost`, replaces its server with an empty one named `node` on the same
+/// ports, and restores the snapshot.
 fn replaced(scratch: &Scratch, lost: Cluster, node: &str) -> Cluster {
     let saved = lost.agent.cli(&["snapshot", "save", "backup.snap"]).unwrap();
     assert!(saved.status.success(), "{saved:?}");
@@ -21,7 +21,7 @@ fn replaced(scratch: &Scratch, lost: Cluster, node: &str) -> Cluster {
 }
 
 #[test]
-fn peers_go_on_with_a_restored_cluster_without_a_new_token() {
+fn restored_cluster_resumes_peering_without_new_token() {
     let scratch = Scratch::new("snapshots").unwrap();
     let accepts = Cluster::start(&scratch, &consul(), "north", "to-south");
     let dials = Cluster::start(&scratch, &consul(), "south", "to-north");

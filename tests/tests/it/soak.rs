@@ -1,4 +1,4 @@
-//! The soak for some seconds, and proofs that it can fail.
+//! A short soak run, and checks that the soak can fail.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ fn settings(seconds: u64) -> Settings {
 }
 
 #[test]
-fn a_churn_leaves_nothing_over_and_both_sides_equal() {
+fn short_churn_leaks_nothing_and_converges() {
     let mut said = Vec::new();
     let report = soak::run(&settings(20), &mut said).unwrap();
     let said = String::from_utf8_lossy(&said);
@@ -24,10 +24,10 @@ fn a_churn_leaves_nothing_over_and_both_sides_equal() {
     assert!(done.iter().all(|count| *count > 0), "{report}");
     for (side, before) in last.sides.iter().zip(report.before) {
         assert!(side.resident > 0 && side.log > 0 && side.data >= side.log, "{report}");
-        assert!(side.tasks > before.tasks, "readers are tasks: {report}");
+        assert!(side.tasks > before.tasks, "blocking readers should add tasks: {report}");
     }
 
-    // The same run with something left over.
+    // The same report with a simulated leak must fail.
     let mut leak = report.clone();
     let rest = &mut leak.after.as_mut().unwrap().rest[1];
     (rest.files, rest.tasks) = (leak.before[1].files + 1, leak.before[1].tasks + 2);
@@ -36,7 +36,7 @@ fn a_churn_leaves_nothing_over_and_both_sides_equal() {
 }
 
 #[test]
-fn an_interrupted_run_tells_what_it_came_to_and_fails() {
+fn interrupted_run_reports_partial_results_and_fails() {
     let settings = settings(3600);
     settings.stop.set();
     let report = soak::run(&settings, &mut Vec::new()).unwrap();

@@ -1,4 +1,4 @@
-//! The crash loop with few rounds, and proofs that it can fail.
+//! Short crash-recovery runs, and checks that they can fail.
 
 use product_tests::agent::{Agent, Plan};
 use product_tests::scratch::Scratch;
@@ -13,7 +13,7 @@ fn settings(rounds: u32) -> Settings {
 }
 
 #[test]
-fn every_acknowledged_write_is_in_the_first_answers_after_kill_nine() {
+fn acknowledged_writes_survive_sigkill() {
     let mut said = Vec::new();
     let report = storm::run(&settings(6), &mut said).unwrap();
     let said = String::from_utf8_lossy(&said);
@@ -28,7 +28,7 @@ fn every_acknowledged_write_is_in_the_first_answers_after_kill_nine() {
 }
 
 #[test]
-fn an_acknowledged_write_that_the_agent_does_not_hold_is_reported() {
+fn checker_reports_missing_acknowledged_write() {
     let scratch = Scratch::new("storm-checker").unwrap();
     let mut agent = Agent::start(&scratch, Plan::new(&consul(), "checker", "dc1")).unwrap();
     agent.ask("PUT", "/v1/kv/strange", "not ours").unwrap();
@@ -64,7 +64,7 @@ fn an_acknowledged_write_that_the_agent_does_not_hold_is_reported() {
 }
 
 #[test]
-fn a_run_whose_log_is_taken_away_between_two_rounds_fails_and_names_the_keys() {
+fn deleting_raft_log_fails_the_run_and_names_lost_keys() {
     let mut storm = Storm::new(&settings(1)).unwrap();
     let mut said = Vec::new();
     while storm.report().acknowledged() < 50 {
@@ -75,13 +75,13 @@ fn a_run_whose_log_is_taken_away_between_two_rounds_fails_and_names_the_keys() {
     let said = String::from_utf8_lossy(&said);
     assert!(storm.report().lost > 0, "{said}");
     assert_eq!(storm.report().incomplete, 1);
-    assert!(storm.report().verdict().unwrap_err().ends_with("are lost (seed 7)"));
-    assert!(said.starts_with("seed 7, first answers after "), "{said}");
+    assert!(storm.report().verdict().unwrap_err().ends_with("were lost (seed 7)"));
+    assert!(said.starts_with("seed 7, first responses after "), "{said}");
     assert!(said.contains("GET /v1/kv/?recurse: \"storm-key-"), "{said}");
 }
 
 #[test]
-fn peers_hold_the_same_after_kills_in_the_middle_of_a_full_sync() {
+fn peers_converge_after_kills_during_full_sync() {
     let mut said = Vec::new();
     let report = storm::run_peered(&settings(5), 40, &mut said).unwrap();
     let said = String::from_utf8_lossy(&said);
@@ -93,11 +93,11 @@ fn peers_hold_the_same_after_kills_in_the_middle_of_a_full_sync() {
 }
 
 #[test]
-fn peers_of_which_one_lacks_a_service_are_not_the_same() {
+fn comparison_detects_service_missing_on_importer() {
     let mut said = Vec::new();
     let storm = Peered::new(&settings(0), 8, &mut said).unwrap();
     let exporter = storm.exporter().unwrap();
-    // What is not exported cannot arrive.
+    // A service that is not exported is never imported.
     let body = r#"{ "Node": "n", "Address": "192.0.2.9", "Service": { "Service": "kept-back" } }"#;
     exporter.ask("PUT", "/v1/catalog/register", body).unwrap();
     let why = storm.compare().unwrap_err();

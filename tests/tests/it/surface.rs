@@ -1,4 +1,4 @@
-//! The compatibility promise: everything that a release offered is still there.
+//! Backward compatibility: everything that a release offered must still exist.
 //! `tests/data/surface/README.md` describes the recordings.
 
 mod corpus;
@@ -16,8 +16,8 @@ fn data() -> PathBuf {
     project::root().join("tests/data/surface")
 }
 
-/// `sources` is the checkout that `binary` was built from. Reads are repeated for a while until
-/// they show the `expected` facts.
+/// Collects the surface of `binary`, which was built from `sources`. Reads are retried for a while
+/// until they show the `expected` facts.
 fn observe(binary: &Path, sources: &Path, expected: &Surface) -> Surface {
     let mut surface = Surface::default();
     declared::commands(binary, &[], &mut surface);
@@ -27,7 +27,7 @@ fn observe(binary: &Path, sources: &Path, expected: &Surface) -> Surface {
 }
 
 #[test]
-fn nothing_that_a_release_offered_is_removed() {
+fn no_released_surface_is_removed() {
     let mut promised = Surface::default();
     let releases = std::fs::read_dir(project::root().join("tests/data/released")).unwrap();
     for release in releases.map(Result::unwrap).filter(|entry| entry.path().is_dir()) {
@@ -48,7 +48,7 @@ fn record() {
     let variable = |name| std::env::var(name).unwrap_or_else(|_| panic!("set {name}"));
     let sources = PathBuf::from(variable("RELEASE_SOURCES"));
     let [first, second] = [(); 2].map(|()| observe(&consul(), &sources, &Surface::default()));
-    // What only one of two runs shows depends on timing.
+    // Drop facts seen in only one of two runs, since they depend on timing.
     let stable = first.without(&first.without(&second));
     let path = data().join(variable("RELEASE_NAME")).with_extension("tsv");
     std::fs::write(path, stable.to_string()).unwrap();

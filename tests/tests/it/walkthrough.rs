@@ -1,5 +1,4 @@
-//! docs/start/walkthrough.md holds: its commands run, and do what it says, also where the first
-//! cluster has moved in from official servers.
+//! Runs docs/start/walkthrough.md, both as written and with the first cluster migrated from Consul.
 
 mod moved_in;
 mod with_acls;
@@ -28,7 +27,7 @@ fn walk(page: String, build: Build, env: &[(&str, &str)]) -> (Result<Outcome, St
     (outcome, format!("seed {}\n{}", settings.seed, String::from_utf8_lossy(&said)))
 }
 
-/// Every command of the page does what it shows.
+/// Asserts that every command on the page produces the output shown.
 fn holds(page: String) {
     let (outcome, said) = walk(page, Build::Plain, &[]);
     let outcome = outcome.unwrap_or_else(|stop| panic!("{said}\nThe walkthrough {stop}"));
@@ -36,18 +35,20 @@ fn holds(page: String) {
 }
 
 #[test]
-fn every_command_does_what_the_page_says() {
+fn every_command_matches_the_page() {
     holds(page());
 }
 
-/// A walkthrough that nothing can fail would prove nothing.
+/// Verifies that the walkthrough can fail.
 #[test]
-fn with_replication_held_back_it_stops_at_the_export() {
+fn fails_at_export_when_replication_is_blocked() {
     let page = page();
     let (before, after) = page.split_at(page.find("## Export a service").unwrap());
     let page = before.to_owned() + &after.replace("within 60s", "within 10s");
     let (outcome, said) = walk(page, Build::Failpoints, &[("FAILPOINTS", "peering-export=return")]);
-    let Err(Stop { section, logs, .. }) = outcome else { panic!("{said}\nIt came to its end") };
+    let Err(Stop { section, logs, .. }) = outcome else {
+        panic!("{said}\nThe walkthrough unexpectedly succeeded")
+    };
     assert!(section.contains("Export"), "{said}\nIt stopped at {section:?}");
     logs.map(std::fs::remove_dir_all);
 }

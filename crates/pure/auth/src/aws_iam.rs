@@ -1,5 +1,5 @@
-//! Auth methods of type `aws-iam`: a caller signs a request to AWS that tells who they are, and AWS
-//! answers it to us.
+//! The `aws-iam` auth method. The caller signs a `GetCallerIdentity` request, and the server
+//! forwards it to AWS to learn the caller's identity.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +15,10 @@ use model::{Str, acl::InvalidObject};
 
 const SERVER_ID: &str = "X-Consul-IAM-ServerID";
 const ENTITY: &str = "X-Consul-IAM-GetEntity-";
-/// Versions of the interfaces of STS and IAM.
+/// API versions of STS and IAM.
 const VERSIONS: [&str; 2] = ["2011-06-15", "2010-05-08"];
 
-/// Headers of AWS that a signed request may have.
+/// `x-amz-*` headers allowed in a signed request.
 const SIGNED_HEADERS: [&str; 7] = [
     "x-amz-algorithm",
     "x-amz-content-sha256",
@@ -37,30 +37,28 @@ const FIELDS: &[Field] = &[
     Field::new("entity_tags", Kind::Map(&Kind::String)),
 ];
 
-/// The settings of such a method.
+/// Configuration of an `aws-iam` auth method.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AwsIamSettings {
     principals: Vec<Str>,
-    /// Whether callers also sign a request for their role or user.
+    /// `EnableIAMEntityDetails`: callers must also sign a `GetRole` or `GetUser` request.
     details: bool,
     tags: Vec<Str>,
     server_id: Str,
-    /// Where such requests are sent instead.
+    /// Overrides the endpoint for IAM requests.
     iam_endpoint: Str,
     sts_endpoint: Str,
     allowed_headers: Vec<Str>,
-    /// `MaxRetries`: how often a failed request to AWS is repeated.
+    /// `MaxRetries`: maximum number of retries for a failed AWS request.
     pub max_retries: u32,
 }
 
-/// A request that a caller has signed, ready to be sent.
+/// A request signed by the caller, ready to be sent to AWS.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SignedRequest {
-    /// Where it goes.
     pub url: String,
-    /// Its headers; among them the signature, and the host that it was signed for.
+    /// Includes the signature and the `Host` it was signed for.
     pub headers: Vec<(String, String)>,
-    /// Its body.
     pub body: String,
 }
 
@@ -103,12 +101,12 @@ impl AwsIamSettings {
         Ok(settings)
     }
 
-    /// The first bound ARN with a wildcard before its end. It admits no principal.
+    /// Returns the first bound ARN with a non-trailing wildcard. Such an ARN matches no principal.
     pub fn ineffective_principal(&self) -> Option<&str> {
         self.principals.iter().map(|arn| &**arn).find(|arn| aws_principal::has_inner_wildcard(arn))
     }
 
-    /// The checks for a method that is being written.
+    /// Runs the checks that apply only when the method is written.
     pub(super) fn validate(&self) -> Result<(), InvalidObject> {
         if let Some(arn) = self.ineffective_principal() {
             return InvalidObject::because(format!(
@@ -126,11 +124,11 @@ impl AwsIamSettings {
         Ok(())
     }
 
-    /// The request of a bearer token that tells who the caller is, and if details are wanted the
-    /// one that tells more.
+    /// Decodes a bearer token into the `GetCallerIdentity` request and, if entity details are
+    /// enabled, the `GetRole` or `GetUser` request.
     ///
     /// # Errors
-    /// When the token holds anything else.
+    /// Fails if the token is malformed or contains any other request.
     pub fn requests(
         &self,
         bearer: &str,
@@ -149,7 +147,8 @@ impl AwsIamSettings {
         let headers = headers_of("iam_request_headers", &decoded("iam_request_headers")?)?;
         let body = decoded("iam_request_body")?;
         check_form("iam_request_body", &body, &["GetCallerIdentity"])?;
-        // All headers are passed on, those with the second request too: the signature covers them.
+        // Forward all headers, including those that embed the entity request: the signature covers
+        // them.
         let identity = self.request("sts", &decoded("iam_request_url")?, headers, body)?;
         if !self.details {
             return Ok((identity, None));
@@ -202,8 +201,8 @@ impl AwsIamSettings {
         if single(headers, SERVER_ID) != Some(&*self.server_id) {
             return Err(format!("expected {SERVER_ID} to be the method's ServerIDHeaderValue"));
         }
-        // A header that is not signed could have been added by anybody. With two lists of signed
-        // headers, AWS might verify the other one.
+        // Anyone could have added an unsigned header. With two `SignedHeaders` lists, AWS might
+        // verify the other one.
         let authorization = single(headers, "Authorization").unwrap_or_default();
         let lists: Vec<&str> = authorization.split("SignedHeaders=").skip(1).collect();
         let signed = match lists[..] {
@@ -216,12 +215,12 @@ impl AwsIamSettings {
         }
     }
 
-    /// The host that a request was signed for, and where it goes: to the configured endpoint, or to
-    /// AWS and nobody else.
+    /// Returns the host the request was signed for and the URL to send it to, which is always the
+    /// configured endpoint or an AWS host.
     fn target(&self, service: &str, typed: &str) -> Result<(String, String), String> {
         let invalid = || format!("invalid URL for {}", service.to_uppercase());
         let (scheme, rest) = typed.split_once("://").unwrap_or(("", typed));
-        // AWS would heed parameters in the URL more than the body, which alone is checked.
+        // AWS gives query parameters precedence over the body, and only the body is validated.
         if rest.contains(['?', '#', '@']) {
             return Err(invalid());
         }
@@ -236,10 +235,10 @@ impl AwsIamSettings {
         Ok((host.to_owned(), format!("https://{host}/")))
     }
 
-    /// Reads the answers of AWS and checks that the caller may log in.
+    /// Parses the AWS responses and returns the caller's attributes.
     ///
     /// # Errors
-    /// When the caller is not among those who may.
+    /// Fails if a response is malformed or the caller is not a bound principal.
     pub fn identify(
         &self,
         identity: &str,
@@ -279,14 +278,14 @@ impl AwsIamSettings {
     }
 }
 
-/// `MaxRetries`. Earlier releases stored any value, so one that is not a count means none.
+/// Reads `MaxRetries`. Earlier releases stored any value, so an invalid one counts as zero.
 fn retries(fields: &mut Fields<'_, '_>) -> u32 {
     let Some((_, value)) = fields.take("MaxRetries") else { return 0 };
     let count = value.as_f64().or_else(|| value.as_str()?.parse().ok());
     count.map_or(0, |count| count as u32)
 }
 
-/// The value of a header that occurs exactly once.
+/// Returns the value of a header that occurs exactly once.
 fn single<'h>(headers: &'h [(String, String)], name: &str) -> Option<&'h str> {
     let mut found = headers.iter().filter(|(header, _)| header.eq_ignore_ascii_case(name));
     found.next().filter(|_| found.next().is_none()).map(|(_, value)| value.as_str())
@@ -296,7 +295,8 @@ fn has_prefix(name: &str, prefix: &str) -> bool {
     name.get(..prefix.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(prefix))
 }
 
-/// `sts.amazonaws.com`, `sts.REGION.amazonaws.com`, and the same with `-fips`.
+/// Returns `true` for `SERVICE.amazonaws.com`, `SERVICE.REGION.amazonaws.com` and their `-fips`
+/// variants.
 fn is_aws_host(service: &str, host: &str) -> bool {
     let Some(rest) = host.strip_suffix(".amazonaws.com") else { return false };
     let (name, region) = rest.split_once('.').unwrap_or((rest, ""));
@@ -313,13 +313,13 @@ fn is_aws_host(service: &str, host: &str) -> bool {
 
 fn decode(name: &str, text: &str) -> Result<String, String> {
     let bytes = STANDARD.decode(text).map_err(|_| format!("{name} is not base64"))?;
-    String::from_utf8(bytes).map_err(|_| format!("{name} is no text"))
+    String::from_utf8(bytes).map_err(|_| format!("{name} is not valid UTF-8"))
 }
 
-/// Headers as JSON: each name with a text or a list of texts.
+/// Parses a JSON object that maps header names to a string or a list of strings.
 fn headers_of(name: &str, text: &str) -> Result<Vec<(String, String)>, String> {
-    let headers: BTreeMap<String, Value> =
-        serde_json::from_str(text).map_err(|_| format!("{name} holds no JSON of headers"))?;
+    let headers: BTreeMap<String, Value> = serde_json::from_str(text)
+        .map_err(|_| format!("{name} is not a JSON object of headers"))?;
     let mut all = Vec::new();
     for (header, value) in headers {
         let values = match &value {
@@ -327,14 +327,15 @@ fn headers_of(name: &str, text: &str) -> Result<Vec<(String, String)>, String> {
             single => std::slice::from_ref(single),
         };
         for value in values {
-            let value = value.as_str().ok_or_else(|| format!("{name}: {header} is no text"))?;
+            let value =
+                value.as_str().ok_or_else(|| format!("{name}: {header} is not a string"))?;
             all.push((header.clone(), value.to_owned()));
         }
     }
     Ok(all)
 }
 
-/// Checks that a form asks AWS for one of these and nothing else.
+/// Checks that a form body requests one of `actions` and has no unexpected parameters.
 fn check_form(name: &str, body: &str, actions: &[&str]) -> Result<(), String> {
     let unexpected = |pair: &str| Err(format!("{name} error: unexpected value {pair}"));
     let mut action = "";
@@ -384,7 +385,7 @@ mod tests {
     const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 
     #[test]
-    fn requests_go_to_aws_or_to_the_configured_endpoint_only() {
+    fn sends_requests_only_to_aws_or_configured_endpoint() {
         let shop = json!({"BoundIAMPrincipalARNs": ["arn:aws:iam::123456789012:role/shop"]});
         let open = settings(shop.clone());
         let url = |settings: &AwsIamSettings, url: &str| {
@@ -423,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_question_who_somebody_is_is_passed_on() {
+    fn forwards_only_valid_get_caller_identity_requests() {
         let settings = settings(json!({
             "BoundIAMPrincipalARNs": ["arn:aws:iam::123456789012:role/shop"],
             "ServerIDHeaderValue": "here",
@@ -450,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_counts_as_its_role() {
+    fn assumed_role_session_matches_its_role() {
         let trusting = |arn: &str| settings(json!({"BoundIAMPrincipalARNs": [arn]}));
         let facts = trusting("arn:aws:iam::123456789012:role/shop").identify(ANSWER, None).unwrap();
         assert_eq!(facts.values["entity_name"], "shop");
@@ -466,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn details_bring_path_and_tags_of_the_same_entity() {
+    fn entity_details_add_path_and_tags_of_same_entity() {
         let settings = settings(json!({
             "BoundIAMPrincipalARNs": ["arn:aws:iam::123456789012:role/team/*"],
             "EnableIAMEntityDetails": true,

@@ -16,7 +16,8 @@ const MAX_ELEMENTS: usize = 256;
 /// The caller identity that AWS returns.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AwsIdentity {
-    /// `arn:aws:iam::ACCOUNT:role/NAME` or `…:user/NAME`; with the path if IAM was asked.
+    /// `arn:aws:iam::ACCOUNT:role/NAME` or `…:user/NAME`. Includes the path if entity details were
+    /// fetched.
     pub(super) arn: String,
     pub(super) id: String,
     pub(super) account: String,
@@ -55,16 +56,16 @@ impl AwsIdentity {
         Ok(Self { arn, path, ..self })
     }
 
-    /// The name of the role or user, without its path.
+    /// Returns the name of the role or user, without its path.
     pub(super) fn name(&self) -> &str {
         self.arn.rsplit('/').next().unwrap_or_default()
     }
 }
 
-/// The entity that a response to `GetCallerIdentity` names: `Role` or `User`, and its name.
+/// Returns the entity kind (`Role` or `User`) and name from a `GetCallerIdentity` response.
 ///
 /// # Errors
-/// The response is malformed, or names another kind of principal.
+/// Fails if the response is malformed or names another kind of principal.
 pub fn entity_of(identity: &str) -> Result<(&'static str, String), InvalidObject> {
     let identity = AwsIdentity::read(identity, None).map_err(InvalidObject)?;
     Ok((identity.kind, identity.name().to_owned()))
@@ -97,8 +98,8 @@ impl AwsSessionKeys {
     }
 }
 
-/// The code of an error response, such as `ExpiredToken`. The message is left out because it can
-/// quote the signed request, session token included.
+/// Returns the code of an error response, such as `ExpiredToken`. The message is omitted because it
+/// can quote the signed request, including the session token.
 pub fn aws_error(response: &str) -> Option<String> {
     let document = parse(response).ok()?;
     let error = child(document.root_element(), "Error").ok()?;
@@ -115,7 +116,7 @@ fn parse(xml: &str) -> Result<Document<'_>, String> {
         .map_err(|_| "the response of AWS is not well-formed XML".to_owned())
 }
 
-/// The element `{action}Result` below the root `{action}Response`.
+/// Returns the `{action}Result` child of the `{action}Response` root.
 fn result_of<'a, 'x>(document: &'a Document<'x>, action: &str) -> Result<Node<'a, 'x>, String> {
     let root = document.root_element();
     if root.tag_name().name() != format!("{action}Response") {
@@ -136,7 +137,7 @@ fn child<'a, 'x>(parent: Node<'a, 'x>, name: &str) -> Result<Node<'a, 'x>, Strin
     }
 }
 
-/// The text of the only child called `name`, which must contain nothing else.
+/// Returns the text of the only child called `name`, which must contain nothing else.
 fn text<'a>(parent: Node<'a, '_>, name: &str) -> Result<&'a str, String> {
     let mut content = child(parent, name)?.children();
     match (content.next(), content.next()) {
@@ -146,7 +147,7 @@ fn text<'a>(parent: Node<'a, '_>, name: &str) -> Result<&'a str, String> {
     }
 }
 
-/// `Role` or `User`, and the ARN of that entity without session and path.
+/// Returns the entity kind (`Role` or `User`) and its ARN without session or path.
 fn principal_of(arn: &str) -> Result<(&'static str, String), String> {
     let invalid = || format!("unexpected ARN of the caller: {}", model::shown(arn));
     let parts: Vec<&str> = arn.split(':').collect();

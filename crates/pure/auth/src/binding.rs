@@ -1,4 +1,4 @@
-//! From binding rules and the facts about a caller to rights.
+//! Evaluation of binding rules against a caller's attributes.
 
 use super::{Attributes, interpolation::interpolated};
 use model::{
@@ -9,19 +9,19 @@ use model::{
     },
 };
 
-/// What a login gives.
+/// The grants and roles that a login binds to its token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Binding {
-    /// Identities, templates, and policies by their names.
+    /// Identities, templated policies, and policies linked by name.
     pub grants: Grants,
-    /// Roles by their names.
+    /// Roles linked by name.
     pub roles: Vec<Link>,
 }
 
-/// The rights of a caller in a datacenter, by all rules that describe them.
+/// Applies every rule whose selector matches `caller`.
 ///
 /// # Errors
-/// When a name that is made of the caller's facts can be none.
+/// Fails if interpolation produces an invalid name.
 pub fn bind<'r>(
     rules: impl IntoIterator<Item = &'r BindingRule>,
     caller: &Attributes,
@@ -90,10 +90,8 @@ fn add(
     Ok(())
 }
 
-/// Checks a rule against the facts that its method can know. `blank` has their names.
-///
-/// # Errors
-/// The official reason.
+/// Validates a rule against the attributes its auth method can provide. `blank` supplies the
+/// attribute names.
 pub fn check_binding_rule(rule: &BindingRule, blank: Attributes) -> Result<(), InvalidObject> {
     let invalid =
         |reason: String| InvalidObject::because(format!("Invalid Binding Rule: {reason}"));
@@ -145,7 +143,7 @@ mod tests {
 
     /// acl/A-52, acl/A-53
     #[test]
-    fn each_rule_that_describes_the_caller_gives_its_part() {
+    fn applies_every_matching_rule() {
         let rules = [
             rule("service", "${value.name}", "value.name==Web and \"dev\" in list.groups"),
             rule("service", "x", "value.name==nobody"),
@@ -163,14 +161,14 @@ mod tests {
 
     /// acl/A-53
     #[test]
-    fn one_bad_name_fails_the_whole_login() {
+    fn invalid_bind_name_fails_the_login() {
         let rules = [rule("service", "ok", ""), rule("service", "a b", "")];
         let refused = bind(&rules, &caller(), &"dc1".into()).unwrap_err();
         assert_eq!(refused.to_string(), "invalid bind name: \"a b\"");
     }
 
     #[test]
-    fn rules_are_tried_with_fakes_before_they_are_stored() {
+    fn validates_rules_with_fake_attributes() {
         let check = |rule: &BindingRule| check_binding_rule(rule, caller());
         assert_eq!(check(&rule("service", "${value.name}", "value.nope==1")), Ok(()));
         for (kind, name, selector, expected) in [

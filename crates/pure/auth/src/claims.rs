@@ -1,4 +1,4 @@
-//! Claims of a token that others made: whether they hold now and here, and which facts they give.
+//! Validation of JWT claims and their mapping to identity attributes.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,9 @@ use syntax::{
 use super::Attributes;
 use model::Str;
 
-/// How long a token without an end is good, and how far before its end one without a beginning
-/// begins, in seconds.
+/// Default leeway used to derive a missing `exp` or `nbf` claim, in seconds.
 const DEFAULT_SPAN: i64 = 150;
-/// How far clocks may differ, in seconds.
+/// Default clock skew tolerance, in seconds.
 const DEFAULT_SKEW: i64 = 60;
 
 /// Largest magnitude of a numeric claim: 2^53 - 1. Consul rounds larger numbers, so a selector
@@ -27,12 +26,12 @@ const FIELDS: &[Field] = &[
     Field::new("list", Kind::Map(&Kind::List(&Kind::String))),
 ];
 
-/// Which claims become facts, and under which names.
+/// Mappings from claims to attribute names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClaimRules {
-    /// Single claims → `value.NAME`.
+    /// Scalar claims, exposed as `value.NAME`.
     pub values: BTreeMap<Str, Str>,
-    /// Lists → `list.NAME`.
+    /// List claims, exposed as `list.NAME`.
     pub lists: BTreeMap<Str, Str>,
 }
 
@@ -45,14 +44,15 @@ impl ClaimRules {
     }
 }
 
-/// How exactly times are taken. Zero means the default, and what is negative means not at all.
+/// Leeways for time claim validation. Zero selects the default; a negative value disables the
+/// leeway.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Times {
-    /// For how long a token without an end is good.
+    /// Assumed lifetime of a token without `exp`.
     pub expiration_leeway: GoDuration,
-    /// How far before its end a token without a beginning begins.
+    /// Time before `exp` at which a token without `nbf` and `iat` becomes valid.
     pub not_before_leeway: GoDuration,
-    /// How far clocks may differ.
+    /// Tolerated clock skew.
     pub clock_skew_leeway: GoDuration,
 }
 
@@ -63,11 +63,12 @@ fn seconds(span: GoDuration, default: i64) -> i64 {
     }
 }
 
-/// A time claim in seconds since the Unix epoch; `None` if it is missing or null.
+/// Returns a time claim in seconds since the Unix epoch, or `None` if it is missing or null.
 pub(super) fn time_claim(claims: &Value, name: &str) -> Result<Option<i64>, String> {
     let Some(value) = claims.get(name).filter(|value| !value.is_null()) else { return Ok(None) };
     let time = value.as_f64().filter(|time| time.abs() <= MAX_NUMBER);
-    time.map(|time| Some(time as i64)).ok_or_else(|| format!("the claim {name:?} is no time"))
+    time.map(|time| Some(time as i64))
+        .ok_or_else(|| format!("the claim {name:?} is not a timestamp"))
 }
 
 /// Checks the types of the registered string claims (RFC 7519, 4.1). A malformed `aud` must not
@@ -89,7 +90,7 @@ pub(super) fn check_registered(claims: &Value, is_discovered: bool) -> Result<()
 }
 
 impl Times {
-    /// Checks that the claims hold at `now`, in seconds since the Unix epoch.
+    /// Checks that the claims are valid at `now`, in seconds since the Unix epoch.
     pub(super) fn check(self, claims: &Value, now: i64) -> Result<(), String> {
         let at = |name: &str| time_claim(claims, name).map(Option::unwrap_or_default);
         let (issued, begin, end) = (at("iat")?, at("nbf")?, at("exp")?);
@@ -122,7 +123,8 @@ impl Times {
     }
 }
 
-/// Checks whom the claims are meant for. `strict`: claims that name somebody need a rule.
+/// Checks `aud` against the bound audiences. With `strict`, a token that has an audience is
+/// rejected if none is bound.
 pub(super) fn check_audience(claims: &Value, bound: &[Str], strict: bool) -> Result<(), String> {
     let audience: Vec<&str> = match claims.get("aud") {
         Some(Value::String(one)) => vec![one],
@@ -138,8 +140,8 @@ pub(super) fn check_audience(claims: &Value, bound: &[Str], strict: bool) -> Res
     Err(format!("error validating claims: {reason}"))
 }
 
-/// The attributes that the claims map to. A missing or null claim is absent for selectors, and
-/// the empty string in `${…}`.
+/// Maps claims to attributes. A missing or null claim is absent for selectors and the empty string
+/// in `${…}`.
 pub(crate) fn attributes_of(claims: &Value, rules: &ClaimRules) -> Result<Attributes, String> {
     let mut values: BTreeMap<&str, String> = BTreeMap::new();
     for (claim, name) in &rules.values {
@@ -170,7 +172,7 @@ pub(crate) fn attributes_of(claims: &Value, rules: &ClaimRules) -> Result<Attrib
     })
 }
 
-/// A claim by its name, or by a JSON pointer; `None` if it is missing or null.
+/// Looks up a claim by name or JSON pointer. Returns `None` if it is missing or null.
 fn claim_of<'c>(claims: &'c Value, name: &str) -> Result<Option<&'c Value>, String> {
     let found = if name.starts_with('/') { pointed(claims, name)? } else { claims.get(name) };
     Ok(found.filter(|value| !value.is_null()))
@@ -210,7 +212,7 @@ const fn kind_of(value: &Value) -> &'static str {
         Value::Array(_) => "a list",
         Value::Object(_) => "an object",
         Value::Number(_) => "a number beyond 2^53 - 1; have the provider send it as a string",
-        _ => "no text",
+        _ => "not a string",
     }
 }
 
@@ -220,7 +222,7 @@ mod tests {
 
     /// acl/A-56
     #[test]
-    fn a_token_holds_within_its_times_and_a_minute_around() {
+    fn validates_time_claims_with_one_minute_skew() {
         let check = |claims: Value| Times::default().check(&claims, 10_000);
         for good in [
             json!({"iat": 9_990, "exp": 10_600}),
@@ -235,9 +237,9 @@ mod tests {
             (json!({"iat": 9_000, "exp": 9_930}), "expired (exp)"),
             (json!({"iat": 9_000, "nbf": 10_070, "exp": 20_000}), "not valid yet (nbf)"),
             (json!({"iat": 6_400}), "expired (exp)"),
-            // Without a beginning it begins 150 s before its end.
+            // Without `nbf` and `iat`, validity starts 150 s before `exp`.
             (json!({"exp": 13_600}), "not valid yet (nbf)"),
-            (json!({"exp": "soon"}), "is no time"),
+            (json!({"exp": "soon"}), "is not a timestamp"),
         ] {
             let refused = check(bad).unwrap_err();
             assert!(refused.contains(reason), "{refused}");
@@ -245,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_for_somebody_else_is_refused() {
+    fn rejects_unbound_audience() {
         let check = |claims: Value, bound: &[&str], strict| {
             let bound: Vec<Str> = bound.iter().map(|name| (*name).into()).collect();
             check_audience(&claims, &bound, strict).is_ok()
@@ -258,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_become_texts() {
+    fn maps_claims_to_string_attributes() {
         let rules = ClaimRules {
             values: [
                 ("/team/lead".into(), "lead".into()),

@@ -38,8 +38,8 @@ impl ClientAssertion {
         Ok(Self { key: Secret::new(key.to_string()), audience })
     }
 
-    /// A JWT for one token request. `id` must be unique, `now` is in seconds since the Unix epoch,
-    /// and `sign` computes an RS256 signature from a PEM key and a message.
+    /// Builds the JWT for one token request. `id` must be unique, `now` is in seconds since the
+    /// Unix epoch, and `sign` computes an RS256 signature from a PEM key and a message.
     pub fn jwt(
         &self,
         client: &str,

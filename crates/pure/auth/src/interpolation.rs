@@ -1,12 +1,12 @@
-//! Names that are made of facts about a caller: `web-${value.team}`.
+//! Interpolation of caller attributes into names, as in `web-${value.team}`.
 
 use std::collections::BTreeMap;
 
-/// The text with values in place of `${name}`, in lower case: names of services and nodes are.
-/// `$${` stands for `${`.
+/// Replaces each `${name}` with its value, lowercased as service and node names require. `$${`
+/// escapes `${`.
 ///
 /// # Errors
-/// An unknown name, or a `${` without its end.
+/// Fails on an unknown variable or an unterminated `${`.
 pub(super) fn interpolated(
     text: &str,
     values: &BTreeMap<String, String>,
@@ -14,8 +14,8 @@ pub(super) fn interpolated(
     substituted(text, values, lower_case)
 }
 
-/// Lower case, except that no other character becomes an ASCII letter: the Kelvin sign would turn
-/// a look-alike claim into the name of another service.
+/// Lowercases `value`, but never maps a non-ASCII character to ASCII: the Kelvin sign would turn a
+/// look-alike claim into the name of another service.
 fn lower_case(value: &str) -> String {
     let mut lower = String::with_capacity(value.len());
     for c in value.chars() {
@@ -27,7 +27,7 @@ fn lower_case(value: &str) -> String {
     lower
 }
 
-/// The text with `convert(value)` in place of each `${name}`.
+/// Replaces each `${name}` with `convert(value)`.
 pub(super) fn substituted(
     text: &str,
     values: &BTreeMap<String, String>,
@@ -62,7 +62,7 @@ mod tests {
 
     /// acl/A-52
     #[test]
-    fn values_stand_in_lower_case_where_their_names_were() {
+    fn interpolates_lowercased_values() {
         let values = BTreeMap::from([("value.name".to_owned(), "Web".to_owned())]);
         let done = |text| interpolated(text, &values);
         assert_eq!(done("a-${value.name}-${ value.name }"), Ok("a-web-web".to_owned()));

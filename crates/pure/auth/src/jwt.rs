@@ -13,12 +13,12 @@ use super::{
 use model::{Str, acl::InvalidObject};
 use syntax::decoder::Fields;
 
-/// The algorithms whose signatures can be verified. Keys are public, so those with a shared secret
-/// are none.
+/// Supported signature algorithms. HMAC algorithms are excluded because verification keys are
+/// public.
 pub const SUPPORTED_ALGORITHMS: [&str; 10] =
     ["RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA"];
 
-/// How far `nbf` of a discovered provider's token may be ahead of our clock, in seconds.
+/// Maximum time that `nbf` may be in the future for a discovered provider's token, in seconds.
 const DISCOVERY_NBF_LEEWAY: i64 = 300;
 
 /// Google's discovery URL. Its tokens may name the issuer without the scheme.
@@ -27,18 +27,16 @@ const GOOGLE: &str = "https://accounts.google.com";
 /// Registered claims (RFC 7519, 4.1) that decide whether a token is valid.
 const VALIDATED: [&str; 5] = ["iss", "aud", "exp", "nbf", "iat"];
 
-/// A JSON web token, taken apart.
+/// A parsed JSON Web Token.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Jwt {
-    /// How it was signed, as it says itself. The key decides whether that can be.
+    /// The untrusted `alg` header. Verification checks it against the key type.
     pub algorithm: String,
-    /// Which of the signer's keys was used, if it says so.
+    /// The `kid` header, if present.
     pub key_id: Option<String>,
-    /// What it claims.
     pub claims: Value,
-    /// What was signed.
+    /// The signing input, `HEADER.CLAIMS`.
     pub signed: String,
-    /// The signature.
     pub signature: Vec<u8>,
 }
 
@@ -49,10 +47,7 @@ impl std::fmt::Debug for Jwt {
 }
 
 impl Jwt {
-    /// Takes a token apart. Nothing in it is trusted yet.
-    ///
-    /// # Errors
-    /// What it lacks.
+    /// Parses a compact JWS without verifying it.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         let mut parts = text.trim().split('.');
         let (Some(header), Some(claims), Some(signature), None) =
@@ -66,7 +61,7 @@ impl Jwt {
             serde_json::from_slice::<Value>(&bytes).ok().filter(Value::is_object)
         };
         let facts = json(header).ok_or("its header is not a JSON object with unique keys")?;
-        // RFC 7515, 4.1.11: an extension that the recipient does not know invalidates the token.
+        // RFC 7515, 4.1.11: an unsupported critical extension invalidates the token.
         if !facts["crit"].is_null() {
             return Err("its header names critical extensions (crit), which are not supported");
         }
@@ -81,31 +76,29 @@ impl Jwt {
     }
 }
 
-/// Where the signer's keys come from.
+/// Source of the keys that verify JWT signatures.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeySource {
-    /// PEM texts.
+    /// PEM-encoded public keys.
     Static(Vec<Str>),
-    /// A key set at a URL.
+    /// A JWKS endpoint.
     KeySet {
-        /// The URL.
         url: Str,
-        /// PEM certificates that its server is trusted by; the machine's if empty.
+        /// PEM CA certificates for the endpoint. If empty, the system roots are used.
         ca: Str,
     },
-    /// An OpenID provider, which names its key set.
+    /// An OIDC provider whose discovery document points to its JWKS.
     Discovery {
-        /// Its URL, which is also the issuer of its tokens.
+        /// Discovery URL, which is also the expected issuer.
         url: Str,
-        /// PEM certificates that its server is trusted by; the machine's if empty.
+        /// PEM CA certificates for the provider. If empty, the system roots are used.
         ca: Str,
     },
 }
 
-/// The settings of such a method.
+/// Configuration of a `jwt` auth method.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JwtSettings {
-    /// Where the signer's keys come from.
     pub source: KeySource,
     /// `JWTSupportedAlgs`; see [`Self::allows_algorithm`].
     pub algorithms: Vec<Str>,
@@ -130,7 +123,8 @@ impl JwtSettings {
                 "exactly one of 'JWTValidationPubKeys', 'JWKSURL', or 'OIDCDiscoveryURL' must be set for type \"jwt\"",
             ),
         };
-        // All fields are read before a refusal, because one that nobody reads counts as unknown.
+        // Read every field before returning an error, because unread fields are reported as
+        // unknown.
         let algorithms = fields.texts("JWTSupportedAlgs");
         let (issuer, audiences) = (fields.text("BoundIssuer"), fields.texts("BoundAudiences"));
         let claims = ClaimRules::read(fields);
@@ -142,7 +136,7 @@ impl JwtSettings {
         Self { source: source?, algorithms, issuer, audiences, claims, times }.check()
     }
 
-    /// Reads how the tokens of an OpenID provider are taken when people log in there.
+    /// Reads the ID token validation settings of an `oidc` auth method.
     pub(super) fn read_provider(
         fields: &mut Fields<'_, '_>,
         url: &Str,
@@ -178,15 +172,15 @@ impl JwtSettings {
         Ok(self)
     }
 
-    /// Which facts there can be about a caller, all of them empty.
+    /// Returns all attributes this method can provide, with empty values.
     pub(super) fn blank(&self) -> Attributes {
-        // Without claims nothing can be wrong with them.
+        // Mapping cannot fail when there are no claims.
         attributes_of(&Value::Null, &self.claims).unwrap_or_else(|_| Attributes::none())
     }
 
-    /// Whether a token may be signed with `algorithm`. With discovery the configured algorithms
-    /// count, else those that the provider has `announced`, else `RS256`. Without discovery only
-    /// the key restricts the algorithm, as in Consul.
+    /// Returns `true` if a token may be signed with `algorithm`. With discovery, the configured
+    /// algorithms apply, falling back to those the provider `announced`, then to `RS256`. Without
+    /// discovery only the key restricts the algorithm, as in Consul.
     pub fn allows_algorithm(&self, algorithm: &str, announced: &[String]) -> bool {
         match (&self.source, &self.algorithms[..], announced) {
             (KeySource::Static(_) | KeySource::KeySet { .. }, ..) => true,
@@ -196,21 +190,22 @@ impl JwtSettings {
         }
     }
 
-    /// What a token says of its caller, once its signature has been verified. `now` is in seconds
-    /// since the Unix epoch.
+    /// Validates the claims of a token whose signature has been verified, and maps them to
+    /// attributes. `now` is in seconds since the Unix epoch.
     ///
     /// # Errors
-    /// When it does not hold now or here, or a claim is of another kind than expected.
+    /// Fails if the time, issuer or audience claims are invalid, or a mapped claim has an
+    /// unexpected type.
     pub fn identify(&self, jwt: &Jwt, now: i64) -> Result<Attributes, InvalidObject> {
         self.check_claims(jwt, now).and_then(|()| self.facts(&jwt.claims)).map_err(InvalidObject)
     }
 
-    /// Finds the facts in claims that hold.
+    /// Maps validated claims to attributes.
     pub(super) fn facts(&self, claims: &Value) -> Result<Attributes, String> {
         attributes_of(claims, &self.claims)
     }
 
-    /// Checks that a token holds now and here.
+    /// Validates the time, issuer and audience claims.
     pub(super) fn check_claims(&self, jwt: &Jwt, now: i64) -> Result<(), String> {
         let claims = &jwt.claims;
         check_registered(claims, matches!(self.source, KeySource::Discovery { .. }))?;
@@ -229,7 +224,8 @@ impl JwtSettings {
     }
 }
 
-/// Go's JSON decoder lets `EXP` stand for `exp`, so Consul may enforce a claim that we would skip.
+/// Rejects case variants of validated claims. Go's JSON decoder treats `EXP` as `exp`, so Consul
+/// may enforce a claim that we would skip.
 fn check_spelling(claims: &Value) -> Result<(), String> {
     let mut keys = claims.as_object().into_iter().flatten().map(|(key, _)| key.as_str());
     let is_variant =
@@ -239,7 +235,7 @@ fn check_spelling(claims: &Value) -> Result<(), String> {
     })
 }
 
-/// The rules for tokens of a discovered provider: `exp` is required and has no leeway, and the
+/// Validates a token from a discovered provider: `exp` is required and has no leeway, and the
 /// configured leeways do not apply.
 fn check_id_token(claims: &Value, provider: &str, issuer: &str, now: i64) -> Result<(), String> {
     let is_google = provider == GOOGLE && GOOGLE.strip_prefix("https://") == Some(issuer);
@@ -275,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_has_three_parts_and_tells_how_it_was_signed() {
+    fn parses_compact_jws_header_and_claims() {
         let text = encoded(&json!({"alg": "RS256", "kid": "k1"}), &json!({"iss": "corp"}));
         let jwt = Jwt::parse(&text).unwrap();
         assert_eq!((&*jwt.algorithm, jwt.key_id.as_deref()), ("RS256", Some("k1")));
@@ -288,7 +284,7 @@ mod tests {
 
     /// acl/A-51
     #[test]
-    fn an_audience_counts_unless_a_provider_was_asked_for_the_keys() {
+    fn unbound_audience_is_accepted_only_with_discovery() {
         let claims = json!({"iss": "https://idp", "aud": "other", "iat": 1_000, "exp": 1_060});
         let jwt = Jwt::parse(&encoded(&json!({"alg": "RS256"}), &claims)).unwrap();
         let refusal = |source: Value| {
@@ -305,13 +301,13 @@ mod tests {
     }
 
     #[test]
-    fn no_algorithm_with_a_shared_secret_is_known() {
+    fn supported_algorithms_exclude_hmac_and_none() {
         assert!(SUPPORTED_ALGORITHMS.iter().all(|name| !name.starts_with("HS") && *name != "none"));
     }
 
     proptest! {
         #[test]
-        fn no_text_makes_it_panic(text in "\\PC{0,40}", parts in "[A-Za-z0-9_=-]{0,9}\\.[A-Za-z0-9_=-]{0,9}\\.[A-Za-z0-9]{0,9}") {
+        fn parse_never_panics(text in "\\PC{0,40}", parts in "[A-Za-z0-9_=-]{0,9}\\.[A-Za-z0-9_=-]{0,9}\\.[A-Za-z0-9]{0,9}") {
             let _ = (Jwt::parse(&text), Jwt::parse(&parts));
         }
     }

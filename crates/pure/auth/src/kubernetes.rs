@@ -1,4 +1,4 @@
-//! Auth methods of type `kubernetes`: the API server of a cluster vouches for its service accounts.
+//! The `kubernetes` auth method, which authenticates service accounts through the TokenReview API.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use syntax::{
 use super::{Attributes, Jwt};
 use model::{Secret, Str, acl::InvalidObject};
 
-/// An annotation with another name for the service.
+/// Service account annotation that overrides the service name.
 const RENAMED: &str = "consul.hashicorp.com/service-name";
 
 const ACCOUNT: &[Field] = &[
@@ -21,25 +21,24 @@ const ACCOUNT: &[Field] = &[
 ];
 const FIELDS: &[Field] = &[Field::new("serviceaccount", Kind::Object(ACCOUNT))];
 
-/// The settings of such a method.
+/// Configuration of a `kubernetes` auth method.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KubernetesSettings {
     /// The URL of the API server.
     pub host: Str,
-    /// PEM certificates that it is trusted by.
+    /// PEM CA certificates for the API server.
     pub ca: Str,
-    /// With this the API server is asked.
+    /// Bearer token for requests to the API server.
     pub token: Secret<String>,
 }
 
-/// A service account that the API server knows.
+/// A service account authenticated by the API server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceAccount {
-    /// Its namespace there.
+    /// Kubernetes namespace.
     pub namespace: String,
-    /// Its name, or that of its annotation.
+    /// Account name, unless overridden by the service name annotation.
     pub name: String,
-    /// Its UID.
     pub uid: String,
 }
 
@@ -56,14 +55,14 @@ impl KubernetesSettings {
             let text = format!("Config.ServiceAccountJWT is not a valid JWT: {reason}");
             return InvalidObject::because(text);
         }
-        // Without a scheme it is a host, which speaks TLS.
+        // A bare host defaults to HTTPS.
         let host = if host.contains("://") { host } else { format!("https://{host}").into() };
         Ok(Self { host, ca, token: Secret::new(token.to_string()) })
     }
 }
 
 impl ServiceAccount {
-    /// What is asked about a caller's token.
+    /// Builds the TokenReview request for a caller's bearer token.
     pub fn review(bearer: &str) -> Value {
         json!({
             "kind": "TokenReview",
@@ -72,10 +71,10 @@ impl ServiceAccount {
         })
     }
 
-    /// The account that the answer names.
+    /// Extracts the account from a TokenReview response.
     ///
     /// # Errors
-    /// When the token is none of a service account.
+    /// Fails if the token is invalid or does not belong to a service account.
     pub fn of_review(answer: &Value) -> Result<Self, InvalidObject> {
         let failed = |reason: &str| InvalidObject::because(format!("lookup failed: {reason}"));
         let status = &answer["status"];
@@ -101,7 +100,7 @@ impl ServiceAccount {
         Ok(Self { namespace: namespace.to_owned(), name: name.to_owned(), uid })
     }
 
-    /// Takes the name that the account's annotation gives, if it has one.
+    /// Applies the service name annotation of `account`, if present.
     #[must_use]
     pub fn renamed_by(self, account: &Value) -> Self {
         match account["metadata"]["annotations"][RENAMED].as_str() {
@@ -135,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn only_service_accounts_are_callers() {
+    fn accepts_only_service_accounts() {
         let account = review("system:serviceaccount:shop:web").unwrap();
         assert_eq!((&*account.namespace, &*account.name), ("shop", "web"));
         let named = json!({"metadata": {"annotations": {RENAMED: "web-renamed"}}});

@@ -4,7 +4,6 @@
 //! This crate holds the auth method engines (`jwt`, `oidc`, `kubernetes`, `aws-iam`) and binding
 //! rules. It builds requests and parses responses; the server sends them, and `pki` verifies
 //! signatures.
-#![warn(missing_docs)]
 
 mod attributes;
 mod aws_iam;

@@ -1,4 +1,4 @@
-//! An auth method's settings, read by its type.
+//! Typed configuration of an auth method.
 
 use serde_json::Value;
 use syntax::{
@@ -12,7 +12,6 @@ use super::{
 };
 use model::acl::{AuthMethod, InvalidObject};
 
-/// The types of auth methods.
 pub const METHOD_TYPES: [&str; 4] = ["aws-iam", "jwt", "kubernetes", "oidc"];
 
 /// Settings of type `oidc` only. Consul's Go client sends them, unset, for type `jwt` too.
@@ -37,24 +36,24 @@ const JWT_ONLY: [&str; 7] = [
     "ClockSkewLeeway",
 ];
 
-/// Whom to ask, and how.
+/// The parsed configuration of an auth method, by type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// Nobody but the keys of whoever signed the caller's token.
+    /// Verifies a JWT against the signer's public keys.
     Jwt(JwtSettings),
-    /// The API server of a Kubernetes cluster.
+    /// Delegates to a Kubernetes API server.
     Kubernetes(KubernetesSettings),
-    /// AWS.
+    /// Delegates to AWS STS and IAM.
     AwsIam(AwsIamSettings),
-    /// An OpenID provider, where people log in with a browser.
+    /// Delegates to an OIDC provider through a browser login.
     Oidc(OidcSettings),
 }
 
 impl Method {
-    /// Reads the settings of a method.
+    /// Parses the configuration of `method`.
     ///
     /// # Errors
-    /// The official reason, also for an unknown type.
+    /// Fails with Consul's message if the type is unknown or the configuration is invalid.
     pub fn of(method: &AuthMethod) -> Result<Self, InvalidObject> {
         let config = Value::Object(method.config.0.clone());
         let mut problems = Vec::new();
@@ -85,11 +84,8 @@ impl Method {
         }
     }
 
-    /// Like [`Self::of`], for a method that is being written. It also rejects mistakes that a
-    /// stored method may have without failing its other logins.
-    ///
-    /// # Errors
-    /// The first invalid setting.
+    /// Like [`Self::of`], but for a method that is being written. Also rejects mistakes that would
+    /// break only some logins of a stored method.
     pub fn validated(method: &AuthMethod) -> Result<Self, InvalidObject> {
         let read = Self::of(method)?;
         let checked = match &read {
@@ -102,7 +98,8 @@ impl Method {
         Ok(read)
     }
 
-    /// Why a stored method would be rejected if it were written now, as far as its text shows.
+    /// Returns a warning if static checks show that a stored method would be rejected if written
+    /// now.
     pub fn warning(method: &AuthMethod) -> Option<String> {
         let read = match Self::of(method) {
             Ok(read) => read,
@@ -121,12 +118,12 @@ impl Method {
             Self::Jwt(_) | Self::AwsIam(_) => "",
         };
         (!ca.is_empty() && !ca.contains("CERTIFICATE-----")).then(|| {
-            "its logins over HTTPS fail until it is updated: its CA setting holds no certificate in PEM"
+            "its logins over HTTPS fail until it is updated: its CA setting contains no PEM certificate"
                 .to_owned()
         })
     }
 
-    /// Which facts there can be about a caller, all of them empty.
+    /// Returns all attributes this method can provide, with empty values.
     pub fn blank(&self) -> Attributes {
         match self {
             Self::Jwt(settings) => settings.blank(),
@@ -137,7 +134,8 @@ impl Method {
     }
 }
 
-/// Takes settings that belong to another type than `kind`, and rejects any that has a value.
+/// Consumes the settings in `names`, which do not apply to type `kind`, and rejects any that is
+/// set.
 fn unset(
     fields: &mut Fields<'_, '_>,
     names: &[&'static str],
@@ -171,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_name_what_to_mend() {
+    fn config_errors_name_the_invalid_setting() {
         for (kind, config, expected) in [
             ("nope", json!({}), "Type should be one of: [aws-iam jwt kubernetes oidc]"),
             ("jwt", json!({}), "exactly one of 'JWTValidationPubKeys', 'JWKSURL'"),

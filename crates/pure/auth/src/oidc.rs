@@ -1,8 +1,8 @@
-//! Auth methods of type `oidc`: an OpenID provider vouches for people who log in there with a
-//! browser.
+//! The `oidc` auth method: the authorization code flow against an OpenID Connect provider.
 //!
-//! Nothing is remembered while they do. The state that their browser carries to the provider and
-//! back says what the login is about, and a code made with the client's secret protects it.
+//! Servers keep no per-login state. The login is encoded in the `state` parameter, which the
+//! browser carries to the provider and back, and is authenticated by an HMAC keyed with the client
+//! secret.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ use model::{
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use syntax::decoder::Fields;
 
-/// How long somebody may take to log in at the provider, in seconds.
+/// Time allowed to complete a login at the provider, in seconds.
 const PATIENCE: i64 = 600;
 
 /// Maximum length of a provider's error message that is passed on, in characters.
@@ -31,7 +31,7 @@ const MAX_ERROR: usize = 400;
 /// `client_assertion_type` of a JWT (RFC 7523, 2.2).
 const JWT_BEARER: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
 
-/// How a token request authenticates the client.
+/// Client authentication method for the token request.
 #[derive(Clone, Debug)]
 pub enum ClientAuth {
     /// `client_secret_basic`
@@ -42,14 +42,14 @@ pub enum ClientAuth {
     Assertion(Secret<String>),
 }
 
-/// The settings of such a method.
+/// Configuration of an `oidc` auth method.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OidcSettings {
-    /// How the provider's tokens are taken.
+    /// Validation settings for the provider's ID tokens.
     pub tokens: JwtSettings,
-    /// The provider's URL.
+    /// The provider's discovery URL.
     pub provider: Str,
-    /// PEM certificates that the provider is trusted by; the machine's if empty.
+    /// PEM CA certificates for the provider. If empty, the system roots are used.
     pub ca: Str,
     /// `OIDCClientID`
     pub client: Str,
@@ -62,16 +62,16 @@ pub struct OidcSettings {
     classes: Vec<Str>,
 }
 
-/// A login that has begun.
+/// A login in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OidcLogin {
-    /// Where the provider sends the browser to.
+    /// The redirect URI.
     pub redirect: Str,
-    /// For people: what the token is for.
+    /// Caller-supplied metadata describing the token.
     pub meta: BTreeMap<Str, Str>,
-    /// When it began, in seconds since the Unix epoch.
+    /// Start time, in seconds since the Unix epoch.
     pub began: i64,
-    /// Random, so that no two logins look alike.
+    /// Random value that makes each login unique.
     pub salt: (u64, u64),
 }
 
@@ -116,11 +116,8 @@ impl OidcSettings {
         })
     }
 
-    /// Checks where the provider is to send a browser to. On the user's own machine any port will
-    /// do, because the program that listens there takes one that is free.
-    ///
-    /// # Errors
-    /// When the method does not allow it.
+    /// Checks `url` against `AllowedRedirectURIs`. The port of a loopback address is ignored,
+    /// because a local client listens on any free port.
     pub fn check_redirect(&self, url: &str) -> Result<(), InvalidObject> {
         match self.redirects.iter().any(|allowed| without_port(allowed) == without_port(url)) {
             _ if url.is_empty() => InvalidObject::because("missing redirect_uri"),
@@ -129,7 +126,8 @@ impl OidcSettings {
         }
     }
 
-    /// The state that stands for a login. Only whoever knows `nonce` can finish it.
+    /// Encodes `login` as an authenticated `state` parameter. Completing the login requires the
+    /// same `nonce`.
     pub fn state(&self, method: &str, login: &OidcLogin, nonce: &str) -> String {
         let login = serde_json::to_vec(login).unwrap_or_default();
         let login = URL_SAFE_NO_PAD.encode(login);
@@ -137,12 +135,12 @@ impl OidcSettings {
         format!("{login}.{code}")
     }
 
-    /// The login that a state stands for. `None` if it was made for somebody else, by somebody
-    /// else, or too long ago.
+    /// Decodes a `state` parameter. Returns `None` if it is forged, expired, or was issued for
+    /// another method or nonce.
     pub fn login(&self, method: &str, state: &str, nonce: &str, now: i64) -> Option<OidcLogin> {
         let (login, code) = state.split_once('.')?;
         let expected = self.code(&["state", method, nonce, login]);
-        // Codes of codes are compared, so that the time it takes says nothing about the first.
+        // Compare MACs of the MACs, so that timing reveals nothing about the expected value.
         if self.code(&[code]) != self.code(&[&expected]) {
             return None;
         }
@@ -150,25 +148,25 @@ impl OidcSettings {
         (login.began..=login.began.saturating_add(PATIENCE)).contains(&now).then_some(login)
     }
 
-    /// Proves that whoever knows the client's secret has put these texts together.
+    /// Computes an HMAC of `texts`, keyed with the client secret or assertion key.
     fn code(&self, texts: &[&str]) -> String {
         let text: String = texts.iter().map(|text| format!("{} {text} ", text.len())).collect();
         let key = self.assertion.as_ref().map_or(&self.secret, |assertion| &assertion.key);
         hex::encode(hmac(key.expose().as_bytes(), text.as_bytes()))
     }
 
-    /// What the provider's token must repeat, so that one of another login is of no use.
+    /// Derives the nonce that binds the ID token to this login.
     fn nonce(&self, state: &str) -> String {
         self.code(&["nonce", state])
     }
 
-    /// The PKCE code verifier of a login (RFC 7636). It is derived, so that any server can finish
-    /// the login, and never passes through the browser.
+    /// Derives the PKCE code verifier (RFC 7636). Deriving it lets any server finish the login
+    /// without it passing through the browser.
     fn verifier(&self, state: &str) -> String {
         self.code(&["pkce", state])
     }
 
-    /// Where a browser begins a login: `endpoint` is the provider's.
+    /// Builds the authorization URL from the provider's authorization `endpoint`.
     pub fn login_url(&self, endpoint: &str, login: &OidcLogin, state: &str) -> String {
         let scopes = ["openid"].into_iter().chain(self.scopes.iter().map(|scope| &**scope));
         let (scopes, nonce) = (scopes.collect::<Vec<_>>().join(" "), self.nonce(state));
@@ -192,7 +190,7 @@ impl OidcSettings {
         format!("{endpoint}{mark}{}", form(&fields))
     }
 
-    /// The body and the `Authorization` header of the token request that redeems `code`.
+    /// Returns the body and `Authorization` header of the token request that redeems `code`.
     pub fn exchange(
         &self,
         login: &OidcLogin,
@@ -226,8 +224,8 @@ impl OidcSettings {
         (form(&fields), None)
     }
 
-    /// `error` and `error_description` of a token endpoint's error response (RFC 6749, 5.2), on one
-    /// line, shortened, and without the client's credentials in case the provider echoes them.
+    /// Formats `error` and `error_description` of a token endpoint's error response (RFC 6749, 5.2)
+    /// as one truncated line. Client credentials are redacted in case the provider echoes them.
     pub fn error_of(&self, body: &[u8], auth: &ClientAuth) -> Option<String> {
         let response: Value = serde_json::from_slice(body).ok()?;
         let parts = ["error", "error_description"].map(|name| response[name].as_str());
@@ -244,11 +242,11 @@ impl OidcSettings {
         (!text.is_empty()).then(|| model::escaped(&text))
     }
 
-    /// Checks the provider's token at the end of the login `state`, once its signature has been
-    /// verified. `now` is in seconds since the Unix epoch.
+    /// Validates an ID token whose signature has been verified, for the login identified by
+    /// `state`. `now` is in seconds since the Unix epoch.
     ///
     /// # Errors
-    /// When it is for somebody else, or does not hold now.
+    /// Fails if the time, issuer, audience or nonce claims are invalid.
     pub fn check(&self, jwt: &Jwt, state: &str, now: i64) -> Result<(), InvalidObject> {
         self.tokens.check_claims(jwt, now).map_err(InvalidObject)?;
         check_audience(&jwt.claims, std::slice::from_ref(&self.client), true)
@@ -259,11 +257,11 @@ impl OidcSettings {
         }
     }
 
-    /// The facts in the claims of a checked token, and in what else the provider says of the same
-    /// person.
+    /// Maps validated claims to attributes. `userinfo` claims are merged in if they have the same
+    /// subject.
     ///
     /// # Errors
-    /// When a claim is of another kind than expected.
+    /// Fails if a mapped claim has an unexpected type.
     pub fn identify(&self, mut claims: Value, more: Value) -> Result<Attributes, InvalidObject> {
         if let (Value::Object(claims), Value::Object(more)) = (&mut claims, more)
             && claims.get("sub") == more.get("sub")
@@ -274,7 +272,7 @@ impl OidcSettings {
     }
 }
 
-/// A URL without its port if it leads to the user's own machine.
+/// Strips the port from a loopback URL.
 fn without_port(url: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
     let (host, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
@@ -323,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_is_good_for_its_login_alone() {
+    fn state_is_bound_to_method_nonce_and_time() {
         let settings = settings();
         let state = settings.state("m", &login(), "mine");
         assert_eq!(settings.login("m", &state, "mine", 1_600), Some(login()));
@@ -341,7 +339,7 @@ mod tests {
 
     /// acl/A-54
     #[test]
-    fn a_browser_comes_back_to_where_it_may() {
+    fn accepts_only_allowed_redirect_uris() {
         let settings = settings();
         for (url, is_good) in [
             ("http://localhost:9999/oidc/callback", true),
@@ -357,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn the_provider_is_told_what_it_needs() {
+    fn builds_authorization_url_and_token_request() {
         let settings = settings();
         let url = settings.login_url("http://provider/auth", &login(), "s");
         let redirect = "redirect_uri=http%3A%2F%2Flocalhost%3A8550%2Foidc%2Fcallback";
@@ -371,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_belongs_to_one_login_of_one_client() {
+    fn id_token_must_match_client_and_nonce() {
         let settings = settings();
         let check = |audience: &str, nonce: &str| {
             let claims = json!({"iss": "http://provider", "aud": audience, "iat": 1_000, "exp": 2_000, "nonce": nonce});
@@ -385,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_of_somebody_else_does_not_count() {
+    fn ignores_userinfo_of_another_subject() {
         let claims = json!({"sub": "1", "name": "Ann"});
         let email = |sub: &str| {
             let more = json!({"sub": sub, "email": "ann@corp"});

@@ -1,30 +1,24 @@
-//! The public keys with which others sign, and sets of them as providers publish them.
+//! Public keys for verifying JWT signatures, and JSON Web Key Sets (JWKS).
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::Value;
 
 use super::{Jwt, SUPPORTED_ALGORITHMS};
 
-/// Number of keys that are read of one set.
+/// Maximum number of keys read from one set.
 const MOST_KEYS: usize = 100;
 
-/// A public key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SigningKey {
     /// RSA, as big-endian numbers without leading zeros.
-    Rsa {
-        /// The modulus.
-        modulus: Vec<u8>,
-        /// The exponent.
-        exponent: Vec<u8>,
-    },
-    /// A point of a NIST curve, uncompressed. Its length tells the curve.
+    Rsa { modulus: Vec<u8>, exponent: Vec<u8> },
+    /// An uncompressed point on a NIST curve. The length identifies the curve.
     Curve(Vec<u8>),
     /// Ed25519.
     Edwards(Vec<u8>),
 }
 
-/// Keys by their names, as at `jwks_uri` of a provider.
+/// A JWKS, as served at a provider's `jwks_uri`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeySet {
     keys: Vec<(Option<String>, SigningKey)>,
@@ -33,7 +27,7 @@ pub struct KeySet {
 }
 
 impl KeySet {
-    /// Reads a set. Keys of unknown kinds, and those that are not for signatures, are passed over.
+    /// Parses a JWKS, skipping keys of unknown types and keys not intended for signatures.
     pub fn read(set: &Value) -> Self {
         let keys = set["keys"].as_array().into_iter().flatten().take(MOST_KEYS);
         let keys =
@@ -50,7 +44,7 @@ impl KeySet {
         Self { algorithms: algorithms.map(str::to_owned).collect(), ..self }
     }
 
-    /// The keys that may have signed a token.
+    /// Returns the keys that may have signed `jwt`, based on its key ID.
     pub fn candidates<'k>(&'k self, jwt: &'k Jwt) -> impl Iterator<Item = &'k SigningKey> {
         let is_meant = |name: &Option<String>| match (name, &jwt.key_id) {
             (Some(name), Some(wanted)) => name == wanted,
@@ -98,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_set_gives_the_keys_for_signatures() {
+    fn key_set_keeps_only_valid_signature_keys() {
         let set = KeySet::read(&json!({"keys": [
             {"kty": "RSA", "kid": "k1", "use": "sig", "n": "AAEC", "e": "AQAB"},
             {"kty": "RSA", "kid": "k2", "use": "enc", "n": "AQ", "e": "AQAB"},

@@ -75,7 +75,7 @@ fn caller(claims: &Value) -> Attributes {
 }
 
 #[test]
-fn a_missing_or_null_claim_is_absent_for_jwt_and_oidc() {
+fn missing_or_null_claim_is_absent_for_jwt_and_oidc() {
     let oidc = |claims, userinfo| oidc_settings(&json!({})).identify(claims, userinfo).unwrap();
     let null = json!({"svc": null, "g": null});
     for absent in [
@@ -104,7 +104,7 @@ fn a_missing_or_null_claim_is_absent_for_jwt_and_oidc() {
 }
 
 #[test]
-fn a_missing_claim_does_not_match_a_pattern() {
+fn missing_claim_does_not_match_pattern() {
     let absent = caller(&json!({}));
     for (selector, expected) in [
         ("value.svc matches `^web$`", false),
@@ -121,7 +121,7 @@ fn a_missing_claim_does_not_match_a_pattern() {
 }
 
 #[test]
-fn a_selector_that_excludes_the_empty_string_requires_the_claim() {
+fn selector_excluding_empty_string_requires_the_claim() {
     let callers = [json!({}), json!({"svc": ""}), json!({"svc": "web"})].map(|one| caller(&one));
     for selector in [
         r#"value.svc != """#,
@@ -135,7 +135,7 @@ fn a_selector_that_excludes_the_empty_string_requires_the_claim() {
 }
 
 #[test]
-fn a_claim_cannot_reach_a_name_by_a_slash_or_a_look_alike() {
+fn bind_name_rejects_slash_and_lookalike_characters() {
     let bound = |kind: &str, claim: &str| {
         let rule = BindingRule {
             bind_type: kind.into(),
@@ -155,7 +155,7 @@ fn malformed_tokens_are_rejected() {
         (json!({"aud": null}), "\"aud\" must be a string or a list"),
         (json!({"sub": 5}), "\"sub\" must be a string"),
         (json!({"EXP": 1}), "\"EXP\" must be written in lower case"),
-        (json!({"exp": 1e300}), "is no time"),
+        (json!({"exp": 1e300}), "is not a timestamp"),
         (json!({"svc": 9_007_199_254_740_993_u64}), "send it as a string"),
     ] {
         let error = identify(&static_keys(), &merged(json!({"iat": NOW}), &claims)).unwrap_err();
@@ -170,7 +170,7 @@ fn malformed_tokens_are_rejected() {
 }
 
 #[test]
-fn a_leeway_below_one_second_is_not_the_default() {
+fn subsecond_leeway_does_not_select_the_default() {
     let claims = json!({"iat": NOW - 100, "exp": NOW - 30});
     for (leeway, is_valid) in [(0, true), (-1, false), (1, false)] {
         let config = merged(static_keys(), &json!({"ClockSkewLeeway": leeway}));
@@ -179,7 +179,7 @@ fn a_leeway_below_one_second_is_not_the_default() {
 }
 
 #[test]
-fn tokens_of_a_discovered_provider_follow_the_rules_of_id_tokens() {
+fn discovery_applies_id_token_rules() {
     let is_valid = |url: &str, issuer: &str, times: &Value| {
         identify(&json!({"OIDCDiscoveryURL": url}), &merged(json!({"iss": issuer}), times)).is_ok()
     };
@@ -199,7 +199,7 @@ fn tokens_of_a_discovered_provider_follow_the_rules_of_id_tokens() {
 }
 
 #[test]
-fn announced_algorithms_count_unless_some_are_configured() {
+fn configured_algorithms_override_announced_ones() {
     let discovery = json!({"id_token_signing_alg_values_supported": ["ES256", "HS256", "none"]});
     let announced = KeySet::default().announced_by(&discovery).algorithms;
     assert_eq!(announced, ["ES256"]);
@@ -217,7 +217,7 @@ fn parameter<'f>(form: &'f str, name: &str) -> Option<&'f str> {
 }
 
 #[test]
-fn pkce_is_on_unless_it_is_switched_off() {
+fn pkce_is_enabled_by_default() {
     let login = OidcLogin { redirect: "r".into(), meta: [].into(), began: NOW, salt: (1, 2) };
     let requests = |more: Value, state: &str| {
         let settings = oidc_settings(&more);
@@ -236,7 +236,7 @@ fn pkce_is_on_unless_it_is_switched_off() {
 }
 
 #[test]
-fn the_private_key_of_a_client_assertion_is_a_secret() {
+fn client_assertion_private_key_is_redacted() {
     let assertion = json!({"OIDCClientAssertion": {"PrivateKey": {"pem_key": "hunter3"}}});
     let both = Method::of(&oidc_method(&assertion)).unwrap_err().to_string();
     assert!(both.contains("only one of"), "{both}");
@@ -252,7 +252,7 @@ fn the_private_key_of_a_client_assertion_is_a_secret() {
 }
 
 #[test]
-fn a_token_endpoint_error_is_passed_on_without_the_secret() {
+fn token_endpoint_error_omits_client_secret() {
     let body = br#"{"error":"invalid_client","error_description":"hunter2\nhas expired"}"#;
     let error = oidc_settings(&json!({})).error_of(body, &ClientAuth::Form);
     assert_eq!(error.as_deref(), Some("invalid_client: <hidden>\\nhas expired"));
@@ -321,7 +321,7 @@ fn role(path: &str) -> String {
 }
 
 #[test]
-fn only_the_expected_xml_document_names_an_aws_caller() {
+fn rejects_forged_aws_responses() {
     let settings = aws_settings(&[SHOP]);
     let identity = response("GetCallerIdentity", FIELDS);
     let admitted = settings.identify(&identity, Some(&role("/"))).unwrap();
@@ -347,7 +347,7 @@ fn only_the_expected_xml_document_names_an_aws_caller() {
 }
 
 #[test]
-fn a_bound_arn_may_have_one_wildcard_at_its_end() {
+fn bound_arn_allows_only_trailing_wildcard() {
     let identity = response("GetCallerIdentity", FIELDS);
     let admits =
         |arns: &[&str], path| aws_settings(arns).identify(&identity, Some(&role(path))).is_ok();

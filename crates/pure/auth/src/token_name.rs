@@ -6,10 +6,11 @@ use model::{
     acl::{AuthMethod, InvalidObject, MAX_TOKEN_NAME},
 };
 
-/// The name of a login's token, cut to the maximum length; empty if the method has no format.
+/// Renders the name of a login's token, truncated to the maximum length. Empty if the method has no
+/// format.
 ///
 /// # Errors
-/// The format has a syntax error or an unknown variable.
+/// Fails if the format has a syntax error or an unknown variable.
 pub fn token_name(method: &AuthMethod, caller: &Attributes) -> Result<Str, InvalidObject> {
     let mut values = caller.values.clone();
     values.insert("auth_method_type".to_owned(), method.kind.to_string());
@@ -19,10 +20,10 @@ pub fn token_name(method: &AuthMethod, caller: &Attributes) -> Result<Str, Inval
     Ok(name.chars().take(MAX_TOKEN_NAME).collect::<String>().into())
 }
 
-/// Checks a method's format against `blank`, the attributes that its logins have.
+/// Validates a method's format against `blank`, the attributes its logins provide.
 ///
 /// # Errors
-/// The format is too long, or [`token_name`] would fail.
+/// Fails if the format is too long or [`token_name`] would fail.
 pub fn check_token_name_format(
     method: &AuthMethod,
     blank: &Attributes,

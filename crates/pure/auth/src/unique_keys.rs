@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fmt};
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-/// Whether the bytes are JSON in which no object has a key twice.
+/// Returns `true` if `json` is valid JSON without duplicate object keys.
 pub(super) fn has_unique_keys(json: &[u8]) -> bool {
     serde_json::from_slice::<Unique>(json).is_ok()
 }

@@ -1,13 +1,16 @@
-//! A stand-in for the crate of this name that openraft counts with: the same interface as far as
-//! openraft uses it, without that crate's tables for every width, which cost a server 26 MB at
-//! start. One counter for each power of two; a percentile is the upper end of its bucket.
+//! A lightweight replacement for the `base2histogram` crate, which openraft uses for its
+//! statistics.
+//!
+//! It implements only the interface that openraft needs and omits the original's lookup tables,
+//! which cost a server 26 MB at startup. There is one counter per power of two, and a percentile is
+//! reported as the upper bound of its bucket.
 #![warn(missing_docs)]
 
 use std::{fmt, marker::PhantomData};
 
 const BUCKETS: usize = u64::BITS as usize + 1;
 
-/// How often values of each magnitude were recorded.
+/// A histogram with one bucket per power of two.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Histogram<T = ()> {
     counts: [u64; BUCKETS],
@@ -15,29 +18,29 @@ pub struct Histogram<T = ()> {
 }
 
 impl<T> Histogram<T> {
-    /// Nothing recorded.
+    /// Creates an empty histogram.
     pub const fn new() -> Self {
         Self { counts: [0; BUCKETS], kind: PhantomData }
     }
 
-    /// Counts a value.
+    /// Records one occurrence of `value`.
     pub fn record(&mut self, value: u64) {
         self.record_n(value, 1);
     }
 
-    /// Counts a value so many times.
+    /// Records `times` occurrences of `value`.
     pub fn record_n(&mut self, value: u64, times: u64) {
         if let Some(count) = self.counts.get_mut(magnitude(value)) {
             *count = count.saturating_add(times);
         }
     }
 
-    /// How many values were recorded.
+    /// Returns the number of recorded values.
     pub fn total(&self) -> u64 {
         self.counts.iter().fold(0, |sum, count| sum.saturating_add(*count))
     }
 
-    /// Percentiles of what was recorded.
+    /// Computes the percentiles of the recorded values.
     pub fn percentile_stats(&self) -> PercentileStats {
         let samples = self.total();
         let at = |permille| self.at(samples, permille);
@@ -71,12 +74,12 @@ impl<T> Default for Histogram<T> {
     }
 }
 
-/// 0 for 0, else the number of significant bits.
+/// Returns the bucket index: the number of significant bits, or 0 for 0.
 const fn magnitude(value: u64) -> usize {
     (u64::BITS - value.leading_zeros()) as usize
 }
 
-/// The largest value of a magnitude.
+/// Returns the largest value in a bucket.
 fn upper_end(magnitude: usize) -> u64 {
     u32::try_from(magnitude)
         .ok()
@@ -84,9 +87,9 @@ fn upper_end(magnitude: usize) -> u64 {
         .map_or(u64::MAX, |end| end - 1)
 }
 
-/// Percentiles; all 0 when nothing was recorded.
+/// Percentiles of a histogram; all 0 if it is empty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names say it: p99_9 is the 99.9th percentile")]
+#[allow(missing_docs, reason = "the names are self-explanatory: p99_9 is the 99.9th percentile")]
 pub struct PercentileStats {
     pub samples: u64,
     pub p0_1: u64,
@@ -106,31 +109,31 @@ impl fmt::Display for PercentileStats {
     }
 }
 
-/// Named histograms, printed as a line each.
+/// A set of named histograms, displayed one per line.
 #[derive(Debug, Clone, Default)]
 pub struct AsciiChart<T = ()> {
     series: Vec<(String, Histogram<T>)>,
 }
 
 impl<T> AsciiChart<T> {
-    /// No series.
+    /// Creates an empty chart.
     pub const fn new() -> Self {
         Self { series: Vec::new() }
     }
 
-    /// With one more series.
+    /// Adds a named series.
     #[must_use]
     pub fn add(mut self, name: &str, histogram: Histogram<T>) -> Self {
         self.series.push((name.to_owned(), histogram));
         self
     }
 
-    /// Prints the series.
+    /// Same as [`Self::detailed`].
     pub fn compact(&self) -> impl fmt::Display {
         self.detailed()
     }
 
-    /// Prints the series.
+    /// Formats the percentiles of each series, one per line.
     pub fn detailed(&self) -> impl fmt::Display {
         fmt::from_fn(move |f| {
             self.series.iter().try_for_each(|(name, histogram)| {
@@ -145,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_upper_ends_of_magnitudes() {
+    fn percentiles_are_bucket_upper_bounds() {
         let mut histogram = Histogram::<()>::new();
         assert_eq!(histogram.percentile_stats().p99, 0);
         for value in (0..90).map(|_| 5).chain((0..10).map(|_| u64::MAX)) {
@@ -156,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_small() {
+    fn histogram_fits_in_520_bytes() {
         assert!(size_of::<Histogram>() <= 520);
     }
 }

@@ -1,18 +1,17 @@
-//! Addresses as they are typed: IP addresses and Unix sockets, separated by spaces.
+//! Parsing of address settings: space-separated IP addresses and Unix sockets.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
 
 use crate::error::AddressError;
 
-/// One typed address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Address {
     Ip(IpAddr),
     Unix(PathBuf),
 }
 
-/// All addresses of a text.
+/// Parses a space-separated list of addresses.
 pub(crate) fn all(key: &'static str, text: &str) -> Result<Vec<Address>, AddressError> {
     text.split_whitespace()
         .map(|word| match word.strip_prefix("unix://") {
@@ -24,7 +23,7 @@ pub(crate) fn all(key: &'static str, text: &str) -> Result<Vec<Address>, Address
         .collect()
 }
 
-/// All addresses of a text, none of them a Unix socket.
+/// Parses a space-separated list of IP addresses, rejecting Unix sockets.
 pub(crate) fn all_ips(key: &'static str, text: &str) -> Result<Vec<IpAddr>, AddressError> {
     all(key, text)?
         .into_iter()
@@ -35,7 +34,7 @@ pub(crate) fn all_ips(key: &'static str, text: &str) -> Result<Vec<IpAddr>, Addr
         .collect()
 }
 
-/// The one IP address of a text; `None` when the text is blank.
+/// Parses a single IP address. Returns `None` if `text` is blank.
 pub(crate) fn one_ip(key: &'static str, text: &str) -> Result<Option<IpAddr>, AddressError> {
     let ips = all_ips(key, text)?;
     match ips.as_slice() {
@@ -48,8 +47,7 @@ pub(crate) fn one_ip(key: &'static str, text: &str) -> Result<Option<IpAddr>, Ad
     }
 }
 
-/// An IP address; `[::]` is accepted and an IPv4 address that is mapped into
-/// IPv6 counts as IPv4, as in Go.
+/// Parses an IP address. As in Go, accepts `[::]` and treats an IPv4-mapped IPv6 address as IPv4.
 fn parse_ip(word: &str) -> Option<IpAddr> {
     let word = if word == "[::]" { "::" } else { word };
     word.parse::<IpAddr>().ok().map(|ip| ip.to_canonical())
@@ -60,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_ip_addresses_or_sockets() {
+    fn parses_ip_addresses_and_unix_sockets() {
         assert_eq!(
             all("k", " 1.2.3.4 [::] ::ffff:5.6.7.8 unix:///a/b ").unwrap(),
             [
@@ -73,14 +71,14 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused() {
+    fn rejects_hostnames_and_ports() {
         let text = |text| all("bind_addr", text).unwrap_err().to_string();
         assert_eq!(text("localhost"), "bind_addr: invalid ip address: localhost");
         assert_eq!(text("1.2.3.4:80"), "bind_addr: invalid ip address: 1.2.3.4:80");
     }
 
     #[test]
-    fn one_means_one() {
+    fn single_ip_rejects_lists_and_sockets() {
         assert_eq!(one_ip("k", " ").unwrap(), None);
         assert_eq!(
             one_ip("k", "1.1.1.1 2.2.2.2").unwrap_err().to_string(),

@@ -1,4 +1,8 @@
-//! What the settings mean: the typed configuration that the agent runs with.
+//! The typed, validated configuration that the agent runs with.
+//!
+//! [`AgentConfig::build`] takes the merged [`Settings`] and the host [`Environment`]. It rejects
+//! unsupported settings, resolves address templates, and then builds one section per submodule. The
+//! first invalid setting aborts the build; non-fatal problems are returned as [`Warning`]s.
 
 mod acl;
 mod audit;
@@ -56,102 +60,92 @@ pub use self::telemetry::{MetricFilter, TelemetryConfig};
 pub use self::tls::{TlsAuthority, TlsConfig, TlsFile, TlsIdentity, TlsSection, TlsVersion};
 pub use self::ui::UiConfig;
 
-/// Everything an agent needs to know to start, checked and resolved.
+/// The agent's validated and resolved runtime configuration.
 ///
-/// Built from the merged settings of all sources. Nothing here reads a clock, a file or the
-/// network; what the machine knows (host name, addresses) came in as facts.
+/// Built from the merged settings of all sources, without I/O: host information (hostname,
+/// interfaces) is passed in through [`Environment`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct AgentConfig {
-    /// `-dev`: a server in memory, peering and the UI on.
+    /// `-dev`: runs an in-memory server with peering and the UI enabled.
     pub dev: bool,
-    /// `server`: this agent is a server, not a client.
+    /// `server`: runs as a server rather than a client.
     pub server: bool,
-    /// This server may elect itself alone (`bootstrap = true` or `bootstrap_expect = 1`).
+    /// Allows this server to elect itself leader (`bootstrap = true` or `bootstrap_expect = 1`).
     pub bootstrap: bool,
-    /// `bootstrap_expect`: how many servers to wait for before the first election; 0 when not used.
+    /// `bootstrap_expect`: number of servers to wait for before the first election; 0 if unused.
     pub bootstrap_expect: u32,
-    /// `data_dir`: where the agent keeps what it is told; `None` keeps all of that in memory (dev
-    /// mode only).
+    /// `data_dir`: directory for persistent state; `None` keeps it in memory (dev mode only).
     pub data_dir: Option<PathBuf>,
-    /// `pid_file`: where to write the process id.
+    /// `pid_file`: file that the process ID is written to.
     pub pid_file: Option<PathBuf>,
     /// `auto_reload_config`: reload when a configuration file or a TLS file changes.
     pub auto_reload: bool,
-    /// Who this node is.
     pub node: NodeConfig,
-    /// Addresses between agents: bind and advertise.
+    /// Bind and advertise addresses for agent-to-agent traffic.
     pub cluster: ClusterAddresses,
-    /// Addresses that clients reach: HTTP, HTTPS, DNS, gRPC, gRPC over TLS.
+    /// Client listener addresses: HTTP, HTTPS, DNS, gRPC and gRPC over TLS.
     pub listeners: Listeners,
-    /// `ports.*`: `None` means the listener is off.
+    /// `ports.*`; `None` disables a listener.
     pub ports: Ports,
-    /// `tls`: certificates and rules of the HTTPS API, gRPC and agents among themselves.
+    /// `tls`: TLS settings for HTTPS, gRPC and internal RPC.
     pub tls: TlsConfig,
-    /// `acl.tokens`: what the agent has for itself.
+    /// `acl.tokens`: the agent's tokens.
     pub own_tokens: OwnTokens,
-    /// `acl`: access control.
     pub acl: AclSettings,
-    /// `peering.enabled`: whether clusters can be peered.
+    /// `peering.enabled`: enables cluster peering.
     pub peering: PeeringSwitch,
     /// `connect`: the service mesh and its CA.
     pub connect: ConnectConfig,
-    /// `default_intention_policy`: what holds when no intention matches; `None` when not set.
+    /// `default_intention_policy`: decision when no intention matches; `None` if unset.
     pub default_intention_policy: Option<IntentionPolicy>,
-    /// `ui_config`: the web UI.
     pub ui: UiConfig,
     /// `dns_config`, `domain`, `alt_domain`, `recursors`.
     pub dns: DnsConfig,
-    /// `http_config.use_cache`: heed `?cached`.
+    /// `http_config.use_cache`: honors the `?cached` query parameter.
     pub http_use_cache: bool,
-    /// `http_config.response_headers`: added to every HTTP answer.
+    /// `http_config.response_headers`: headers added to every HTTP response.
     pub response_headers: BTreeMap<String, String>,
-    /// `limits`.
     pub limits: Limits,
-    /// `performance`.
     pub performance: Performance,
-    /// `default_query_time`: how long a blocking query waits when it does not say.
+    /// `default_query_time`: wait time of a blocking query that does not specify one.
     pub default_query_time: Duration,
-    /// `max_query_time`: the longest a blocking query may wait.
+    /// `max_query_time`: maximum wait time of a blocking query.
     pub max_query_time: Duration,
-    /// How checks may run and report.
     pub checks: CheckRules,
-    /// `enable_central_service_config`: proxies of this node do what config entries say of them.
+    /// `enable_central_service_config`: merges config entry defaults into this node's proxies.
     pub central_service_config: bool,
-    /// `log_*`.
     pub logging: LogConfig,
-    /// What the agent does when it is told to stop.
+    /// Graceful-leave behavior on SIGTERM and SIGINT.
     pub leave: LeaveRules,
-    /// `telemetry`: what becomes of metrics.
     pub telemetry: TelemetryConfig,
-    /// `audit`: where it is written who has asked for what; empty if nowhere.
+    /// `audit`: audit log sinks; empty if auditing is disabled.
     pub audit: Vec<AuditSink>,
-    /// `autopilot`: what a new cluster begins with.
+    /// `autopilot`: initial Autopilot configuration of a new cluster.
     pub autopilot: AutopilotConfig,
-    /// `encrypt`: the keys of gossip.
+    /// `encrypt`: gossip encryption settings.
     pub gossip_keys: GossipKeys,
-    /// `disable_remote_exec`: `consul exec` runs nothing here.
+    /// `disable_remote_exec`: ignores `consul exec` requests.
     pub disable_remote_exec: bool,
-    /// `translate_wan_addrs`: answer with WAN addresses for nodes of other datacenters.
+    /// `translate_wan_addrs`: returns WAN addresses for nodes in other datacenters.
     pub translate_wan_addrs: bool,
-    /// `disable_coordinates`, turned round: whether the network coordinates of nodes are known.
+    /// Enables network coordinates; the inverse of `disable_coordinates`.
     pub coordinates: bool,
-    /// Services, checks and configuration entries typed in the files.
+    /// Services, checks and config entries defined in configuration files.
     pub definitions: Definitions,
-    /// `watches`: who is told when something changes.
+    /// `watches`: handlers to invoke when watched data changes.
     pub watches: Vec<Watch>,
-    /// `enable_debug`: serve profiles, also without access control.
+    /// `enable_debug`: serves the profiling endpoints even when ACLs are disabled.
     pub enable_debug: bool,
-    /// The merged settings that all this was built from: for `agent/self` and for
-    /// finding out what a reload changes.
+    /// The merged source settings, retained for `agent/self` and for diffing on reload.
     pub settings: Settings,
 }
 
 impl AgentConfig {
-    /// Finds out what the merged settings mean on this machine.
+    /// Validates the merged settings and resolves them against the host environment.
     ///
     /// # Errors
-    /// The first setting that is refused or makes no sense. That `data_dir` is a
-    /// directory is for the caller to see.
+    /// Fails on the first invalid or unsupported setting. The caller must check that `data_dir` is
+    /// a directory.
     pub fn build(
         settings: Settings,
         environment: &Environment,
@@ -165,7 +159,7 @@ impl AgentConfig {
             return Err(ConfigError::RaftProtocol(other));
         }
         let ports = Ports::build(&settings, server)?;
-        // The typed settings are kept too: a reload compares them.
+        // The unresolved settings are retained too, because a reload compares them.
         let resolved = template::resolve(&settings, environment, &mut warnings)?;
         let cluster = ClusterAddresses::build(&resolved, environment, &ports, &mut warnings)?;
         let listeners = Listeners::build(&resolved, &ports, &mut warnings)?;
@@ -227,20 +221,20 @@ impl AgentConfig {
         Ok((config, warnings))
     }
 
-    /// Where a server keeps the cluster's state; `None` keeps it in memory, as dev mode always
-    /// does.
+    /// Returns the directory for server state, or `None` if it is kept in memory, as always in dev
+    /// mode.
     pub fn state_dir(&self) -> Option<&Path> {
         self.data_dir.as_deref().filter(|_| !self.dev)
     }
 
-    /// Whether this server may elect itself without others: dev mode, or bootstrap mode.
+    /// Returns `true` if this server may elect itself leader (dev mode or bootstrap mode).
     pub fn elects_itself(&self) -> bool {
         self.server && (self.dev || self.bootstrap)
     }
 }
 
-/// A warning if the HTTP API can be reached from elsewhere by anybody. HTTPS that asks for a
-/// certificate keeps strangers out.
+/// Returns a warning if the HTTP API listens on a non-loopback address. HTTPS listeners that
+/// require client certificates are exempt.
 fn open_api(settings: &Settings, listeners: &Listeners, tls: &TlsConfig) -> Option<Warning> {
     let http = listeners.http.iter().map(|address| ("addresses.http", address));
     let https = listeners.https.iter().map(|address| ("addresses.https", address));
@@ -259,7 +253,7 @@ fn open_api(settings: &Settings, listeners: &Listeners, tls: &TlsConfig) -> Opti
     (!keys.is_empty()).then(|| Warning::OpenApi { addresses: addresses.join(", "), keys })
 }
 
-/// `data_dir`: required, except in dev mode.
+/// Reads `data_dir`, which is required except in dev mode.
 fn data_dir(
     settings: &Settings,
     warnings: &mut Vec<Warning>,

@@ -1,16 +1,16 @@
-//! Undoes HCL's "an object is a list of one object" inside service and check definitions.
+//! Unwraps HCL's single-element block lists in service and check definitions.
 //!
-//! After this, a definition typed in HCL looks like the same definition typed in
-//! JSON, and one decoder serves both.
+//! An HCL definition then has the same shape as its JSON equivalent, so one decoder handles both.
 
 use serde_json::{Map, Value};
 
-/// Names of definition fields that really are lists of objects, in both spellings.
+/// Definition fields that are true lists of objects, lowercased and without underscores.
 const LISTS: &[&str] = &["checks", "upstreams", "paths", "envoyextensions"];
 
-/// Replaces every list of one object by that object, except where the field is a list by nature.
+/// Replaces each single-object list with the object, except in true list fields.
 pub(crate) fn unwrap(definition: Map<String, Value>) -> Map<String, Value> {
-    // `ports` is a list only at the top; deeper, as in a proxy's `config`, the key is the user's.
+    // `ports` is a list only at the top level; deeper, as in a proxy's `config`, it is a
+    // user-defined key.
     unwrap_members(definition, |name| is_list(name) || name.eq_ignore_ascii_case("ports"))
 }
 
@@ -37,7 +37,8 @@ fn unwrap_field(stays_list: bool, value: Value) -> Value {
     }
 }
 
-/// Compares without case and underscores: `EnvoyExtensions` and `envoy_extensions` are one field.
+/// Returns `true` for a list field, ignoring case and underscores (`EnvoyExtensions`,
+/// `envoy_extensions`).
 fn is_list(name: &str) -> bool {
     let plain: String =
         name.chars().filter(|c| *c != '_').map(|c| c.to_ascii_lowercase()).collect();
@@ -50,7 +51,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_definition_in_hcl_becomes_the_one_in_json() {
+    fn hcl_definition_unwraps_to_json_shape() {
         let text = r#"
             name = "web"
             tags = ["a"]
@@ -77,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn several_blocks_stay_a_list() {
+    fn repeated_blocks_stay_a_list() {
         let Value::Object(typed) =
             syntax::hcl::parse("check { id = \"a\" } check { id = \"b\" }").unwrap()
         else {

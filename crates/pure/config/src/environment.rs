@@ -1,27 +1,27 @@
-//! What the machine knows and this crate may not ask.
+//! Host information, passed in because this crate does no I/O.
 
 use std::net::IpAddr;
 
 use crate::interface::{Interface, InterfaceFlags};
 
-/// Facts about the machine, gathered by the caller.
+/// Host information gathered by the caller.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Environment {
-    /// The host name: the node's name when none is typed.
+    /// Hostname; the default node name.
     pub hostname: String,
-    /// A random UUID: the node's id when none is typed or stored.
+    /// A random UUID, used as the node ID if none is configured or stored.
     pub node_id_candidate: String,
-    /// The machine's addresses, in the order of its interfaces. Address templates choose among
-    /// them, and so does an agent that is told no address.
+    /// Host addresses in interface order, used by address templates and advertise address
+    /// detection.
     pub interfaces: Vec<Interface>,
-    /// The machine is made up, to check a configuration for another one: templates need not find
-    /// anything on it.
+    /// Marks a placeholder host for validating another host's configuration. Templates need not
+    /// match an address.
     pub is_example: bool,
 }
 
 impl Environment {
-    /// A machine on which every default is found, for who checks a configuration without knowing
-    /// where its agent will run.
+    /// Returns a placeholder host on which every default resolves, for validating a configuration
+    /// offline.
     pub fn example() -> Self {
         let interface = |ip: IpAddr| Interface {
             name: "eth0".to_owned(),

@@ -1,4 +1,4 @@
-//! Settings that make no sense together. The words are the official ones where there are any.
+//! Configuration validation errors. Messages match Consul's where it has an equivalent.
 
 mod tls;
 
@@ -10,153 +10,100 @@ use crate::setting::Origin;
 
 pub use self::tls::TlsSettingError;
 
-/// Why an agent cannot start, or cannot take a reload up. The caller prints it after `==> `.
+/// An error that prevents startup or a reload. The caller prints it after `==> `.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// Settings that promise a protection which is not there: all of them.
-    #[error("this version cannot give the protection that these settings ask for; remove them to start without: {}", format_errors(.0))]
+    /// All configured security settings that this version cannot enforce.
+    #[error("these security settings are not supported by this version; remove them to start without that protection: {}", format_errors(.0))]
     Refused(Vec<Refusal>),
-    /// A service, a check or an entry that cannot be registered, whatever else is.
+    /// A definition that is invalid on its own.
     #[error("{section}[{index}]: {cause} ({origin})")]
     Definition {
         /// `services`, `checks`, `watches` or `config_entries.bootstrap`.
         section: &'static str,
-        /// In the order of the files.
+        /// Index within the section, in source order.
         index: usize,
-        /// What is wrong with it.
         cause: String,
-        /// The file.
         origin: Origin,
     },
-    /// A text that is no duration.
     #[error("{key}: invalid duration: {text:?}: {cause} ({origin})")]
     Duration {
-        /// The key's path.
         key: String,
-        /// What was typed.
         text: String,
-        /// Go's reason.
+        /// Parse error, in Go's wording.
         cause: String,
-        /// Where it was typed.
         origin: Origin,
     },
-    /// A duration below its minimum.
     #[error("{key}: duration '{text}' cannot be less than: {minimum}")]
-    DurationTooShort {
-        /// The key's path.
-        key: String,
-        /// What was typed.
-        text: String,
-        /// The shortest that is allowed.
-        minimum: &'static str,
-    },
+    DurationTooShort { key: String, text: String, minimum: &'static str },
     /// A port above 65535.
     #[error("{key}: invalid port: {port}")]
-    Port {
-        /// The key's path.
-        key: &'static str,
-        /// What was typed.
-        port: i64,
-    },
-    /// A port that cannot be off.
+    Port { key: &'static str, port: i64 },
+    /// A required port is disabled.
     #[error("{flag} must be greater than zero")]
     PortRequired {
-        /// The name that the official message uses.
+        /// Flag name used in Consul's message.
         flag: &'static str,
     },
-    /// A count below zero.
     #[error("{key} cannot be {value}. Must be greater than or equal to zero")]
-    Negative {
-        /// The key's path.
-        key: &'static str,
-        /// What was typed.
-        value: i64,
-    },
-    /// A number that is out of all proportion.
+    Negative { key: &'static str, value: i64 },
+    /// A number that does not fit the setting's type.
     #[error("{key} cannot be {value}. It is too large")]
-    TooLarge {
-        /// The key's path.
-        key: &'static str,
-        /// What was typed.
-        value: i64,
-    },
-    /// A word that is not one of a few.
+    TooLarge { key: &'static str, value: i64 },
+    /// A value outside the allowed set.
     #[error("{key} must be {choices}, not {value:?}")]
     NotAChoice {
-        /// The key's path.
         key: &'static str,
-        /// What was typed.
         value: String,
-        /// The words that are allowed.
+        /// The allowed values, formatted for the message.
         choices: &'static str,
     },
-    /// A name that must not be empty.
     #[error("{0} cannot be empty")]
     Empty(&'static str),
-    /// A name with other characters.
+    /// A name that contains invalid characters.
     #[error(
         "{field} can only contain lowercase alphanumeric, - or _ characters. received: {value:?}"
     )]
-    Name {
-        /// The key's path.
-        field: &'static str,
-        /// What was typed.
-        value: String,
-    },
-    /// A name that is no DNS label.
+    Name { field: &'static str, value: String },
+    /// A name that is not a valid DNS label.
     #[error(
         "{field} must be 1 to 63 lower-case letters, digits and '-', beginning and ending with a letter or digit. received: {value:?}"
     )]
-    Label {
-        /// The key's path.
-        field: &'static str,
-        /// What was typed.
-        value: String,
-    },
-    /// `ui_config.content_path` has other characters.
+    Label { field: &'static str, value: String },
+    /// `ui_config.content_path` contains invalid characters.
     #[error("ui-content-path can only contain alphanumeric, -, _, or /. received: {0:?}")]
     ContentPath(String),
-    /// `ui_config.content_path` is in the way of the HTTP API.
+    /// `ui_config.content_path` would shadow the HTTP API.
     #[error("ui_config.content_path {0:?} would hide the HTTP API, which is below /v1/")]
     ContentPathOfApi(String),
-    /// `ui_config.metrics_proxy.base_url` leads nowhere. It may hold a password, so that it is not
-    /// repeated.
+    /// `ui_config.metrics_proxy.base_url` is invalid. The URL is omitted because it may contain a
+    /// password.
     #[error(
         "ui_config.metrics_proxy.base_url must be a valid http or https URL, such as http://prometheus:9090"
     )]
     MetricsProxyUrl,
-    /// `ui_config.metrics_proxy.path_allowlist` has something else than a path.
+    /// An entry of `ui_config.metrics_proxy.path_allowlist` is not an absolute path.
     #[error("ui_config.metrics_proxy.path_allowlist: path {0:?} is not an absolute path")]
     MetricsProxyPath(String),
     /// `data_dir` is a file.
     #[error("data_dir {path:?} is not a directory")]
-    DataDirNotADirectory {
-        /// The path.
-        path: String,
-    },
-    /// `node_id` is no UUID.
+    DataDirNotADirectory { path: String },
+    /// `node_id` is not a UUID.
     #[error(
         "specified NodeID is invalid: {value:?} is not a UUID such as 11111111-2222-3333-4444-555555555555"
     )]
-    NodeId {
-        /// What was typed.
-        value: String,
-    },
-    /// A pair of `node_meta` that the catalog would refuse.
+    NodeId { value: String },
+    /// `node_meta` violates the catalog's rules.
     #[error("node_meta invalid: {0}")]
     NodeMeta(MetaProblem),
-    /// `log_level` is no level.
+    /// `log_level` is not a known level.
     #[error("Invalid log level: {}{}. Valid log levels are: [TRACE DEBUG INFO WARN ERR ERROR]", .0, syntax::whitespace::note(.0))]
     LogLevel(String),
-    /// Something about an address.
     #[error(transparent)]
     Address(#[from] AddressError),
-    /// `alt_domain` would hide names of the first domain.
+    /// `alt_domain` would shadow names in the primary domain.
     #[error("alt_domain cannot start with {{service,connect,node,query,addr,{datacenter}}}")]
-    AltDomain {
-        /// The datacenter's name.
-        datacenter: String,
-    },
+    AltDomain { datacenter: String },
     /// `raft_protocol` is not 3.
     #[error("raft_protocol version {0} is not supported by this version of Consul")]
     RaftProtocol(i64),
@@ -172,12 +119,7 @@ pub enum ConfigError {
     #[error(
         "sidecar_min_port must be less than sidecar_max_port. To disable, set both to zero. They are {min} and {max}."
     )]
-    SidecarPortRange {
-        /// `ports.sidecar_min_port`.
-        min: u16,
-        /// `ports.sidecar_max_port`.
-        max: u16,
-    },
+    SidecarPortRange { min: u16, max: u16 },
     /// `bootstrap` on a client.
     #[error("'bootstrap = true' requires 'server = true'")]
     BootstrapOnClient,
@@ -190,142 +132,94 @@ pub enum ConfigError {
     /// `bootstrap_expect` with `bootstrap`.
     #[error("'bootstrap_expect > 0' and 'bootstrap = true' are mutually exclusive")]
     ExpectAndBootstrap,
-    /// The built-in CA cannot be set to this.
+    /// Invalid settings for the built-in CA.
     #[error("connect.ca_config: {0}")]
     CaConfig(model::connect::CaSettingsError),
-    /// `connect.ca_provider` is nothing known.
     #[error("{0} is not a valid CA provider")]
     CaProvider(String),
-    /// `connect.ca_provider` is not the built-in one.
+    /// `connect.ca_provider` is a Consul provider that this version does not implement.
     #[error(
         "connect.ca_provider {0:?} is not supported by this version; only \"consul\", the built-in CA, is"
     )]
     CaProviderNotHere(String),
-    /// `encrypt` is no key.
     #[error("encrypt has invalid key: {0}")]
     Encrypt(model::keyring::KeyError),
-    /// A place for the audit log that cannot be used.
+    /// An invalid audit sink.
     #[error("audit.sink {name:?}: {cause}")]
-    AuditSink {
-        /// Its name.
-        name: String,
-        /// What is wrong with it.
-        cause: String,
-    },
-    /// Something about the `tls` sections.
+    AuditSink { name: String, cause: String },
     #[error(transparent)]
     Tls(#[from] TlsSettingError),
 }
 
-/// An address that cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
-    /// An address template that cannot be used.
     #[error("{key}: error parsing {text:?}: {cause}")]
-    Template {
-        /// The key's path.
-        key: &'static str,
-        /// What was typed.
-        text: String,
-        /// What is wrong with it.
-        cause: String,
-    },
-    /// An address template that finds nothing where there must be an address.
-    #[error("{key}: {text:?} finds no address on this machine")]
-    NothingFound {
-        /// The key's path.
-        key: &'static str,
-        /// What was typed.
-        text: String,
-    },
-    /// No IP address.
+    Template { key: &'static str, text: String, cause: String },
+    /// The template for a required address matched nothing.
+    #[error("{key}: {text:?} matches no address on this host")]
+    NothingFound { key: &'static str, text: String },
     #[error("{key}: invalid ip address: {text}")]
-    Invalid {
-        /// The key's path.
-        key: &'static str,
-        /// What was typed.
-        text: String,
-    },
-    /// Several where one is wanted.
+    Invalid { key: &'static str, text: String },
+    /// Multiple addresses where exactly one is expected.
     #[error("{key}: multiple addresses found: {text}")]
-    Several {
-        /// The key's path.
-        key: &'static str,
-        /// What was typed.
-        text: String,
-    },
-    /// Several in `bind_addr`.
+    Several { key: &'static str, text: String },
     #[error(
         "bind_addr cannot contain multiple addresses. Use 'addresses.{{dns,http,https}}' instead."
     )]
     SeveralBind,
-    /// A Unix socket where only IP addresses make sense.
+    /// A Unix socket where only IP addresses are allowed.
     #[error("{0} cannot be a unix socket")]
     Unix(&'static str),
-    /// A Unix socket among the recursors.
     #[error("DNS Recursors cannot be unix sockets: {0}")]
     RecursorUnix(String),
-    /// A recursor that is no address.
     #[error(
         "recursors: invalid recursor address: {0}; give an IP address, and its port if it is not 53"
     )]
     Recursor(String),
-    /// `0.0.0.0` or `::` where somebody must be reached.
+    /// A wildcard address (`0.0.0.0` or `::`) where a dialable one is required.
     #[error("{0} address cannot be 0.0.0.0, :: or [::]")]
     Any(&'static str),
-    /// An address of the other family.
+    /// An address of the wrong IP family.
     #[error("{key} must be an {family} address")]
     Family {
-        /// The key's path.
         key: &'static str,
         /// `ipv4` or `ipv6`.
         family: &'static str,
     },
-    /// `bind_addr` is any address, and the machine has none that could be advertised.
+    /// `bind_addr` is a wildcard address and the host has no address to advertise.
     #[error("No {0} address found")]
     NothingToAdvertise(&'static str),
-    /// Two listeners at one address.
+    /// Two listeners share an address.
     #[error("{name} address {address} already configured for {other}")]
     InUse {
         /// The later listener.
         name: &'static str,
-        /// The address.
         address: String,
         /// The earlier listener.
         other: &'static str,
     },
 }
 
-/// A pair of `node_meta` that the catalog would refuse.
+/// A violation of the catalog's rules for `node_meta`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MetaProblem {
     /// More than 64 pairs.
     #[error("Node metadata cannot contain more than 64 key/value pairs")]
     TooMany,
-    /// A pair that is not allowed.
     #[error("Couldn't load metadata pair ('{key}', '{value}'): {reason}")]
-    Pair {
-        /// The key.
-        key: String,
-        /// The value.
-        value: String,
-        /// Which rule it breaks.
-        reason: &'static str,
-    },
+    Pair { key: String, value: String, reason: &'static str },
 }
 
-/// A setting that is refused because it promises a protection that is not there.
+/// A security setting that is rejected because this version cannot enforce it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// The key's path.
     pub key: String,
-    /// What would be unprotected.
+    /// The consequence of ignoring the setting.
     pub unprotected: &'static str,
-    /// Where it was typed.
     pub origin: Origin,
 }
 
-/// Never shows the value: it may be a key.
+/// Omits the value, which may be a secret.
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({}): {}", self.key, self.origin, self.unprotected)

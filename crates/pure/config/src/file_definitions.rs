@@ -1,5 +1,4 @@
-//! What the files define, decoded: services, checks and configuration
-//! entries that can be registered.
+//! Decoding and validation of the services, checks and config entries in configuration files.
 
 use model::{
     ConfigEntry, Str, Tenancy,
@@ -16,25 +15,22 @@ use crate::warning::Warning;
 
 const BOOTSTRAP: &str = "config_entries.bootstrap";
 
-/// The second stage of [`crate::Definitions`].
+/// The decoded form of [`crate::Definitions`]. All lists are in source order.
 #[derive(Debug, Default)]
 pub struct FileDefinitions {
-    /// In source order.
     pub services: Vec<ServiceDefinition>,
-    /// In source order.
     pub checks: Vec<CheckDefinition>,
-    /// In source order, normalised.
+    /// Normalized config entries.
     pub config_entries: Vec<ConfigEntry>,
-    /// Entries of kinds that nobody writes here, and names with stray spaces.
+    /// Warnings about unsupported config entry kinds and names with stray whitespace.
     pub warnings: Vec<Warning>,
 }
 
 impl FileDefinitions {
-    /// Decodes and checks what `config` defines, by all rules that
-    /// need no look at other definitions.
+    /// Decodes the definitions in `config` and validates each in isolation.
     ///
     /// # Errors
-    /// The first definition that could not be registered, with its place.
+    /// Fails on the first invalid definition, reporting its source location.
     pub fn read(config: &AgentConfig) -> Result<Self, ConfigError> {
         let (typed, own) = (&config.definitions, config.node.partition.as_str());
         let entries = each(BOOTSTRAP, &typed.config_entries, |typed| config_entry(typed, own))?;
@@ -78,7 +74,7 @@ fn each<T>(
 fn service(typed: &Value, own: &str) -> Result<ServiceDefinition, String> {
     let mut service = ServiceDefinition::decode(typed).map_err(text)?;
     require_own(partitions(&service), own)?;
-    // The rules of proxies compare it with their upstreams'.
+    // Proxy validation compares this partition with those of the upstreams.
     service.partition = own.into();
     service.validate().map_err(text)?;
     Ok(service)
@@ -88,14 +84,14 @@ fn check(typed: &Value, own: &str) -> Result<CheckDefinition, String> {
     let mut check = CheckDefinition::decode(typed).map_err(text)?;
     require_own(vec![&check.partition], own)?;
     if check.name.is_empty() {
-        // Unlike the API, files may leave it out.
+        // Unlike the HTTP API, files may omit the name.
         check.name = check.id.clone();
     }
     check.validate_registration().map_err(text)?;
     Ok(check)
 }
 
-/// An entry, or its kind if nobody writes such entries here.
+/// Decodes a config entry. The inner `Err` holds its kind if that kind is not writable.
 fn config_entry(typed: &Value, own: &str) -> Result<Result<ConfigEntry, &'static str>, String> {
     let mut entry = match ConfigEntry::decode(typed) {
         Ok(entry) => entry,
@@ -111,12 +107,12 @@ fn config_entry(typed: &Value, own: &str) -> Result<Result<ConfigEntry, &'static
     Ok(Ok(entry))
 }
 
-/// In one line, also where several rules are broken.
+/// Formats an error on one line, even if it lists several violations.
 fn text(error: impl ToString) -> String {
     error.to_string().split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Every partition that a service, its checks and its sidecar name.
+/// Returns every partition referenced by a service, its checks and its sidecar.
 fn partitions(service: &ServiceDefinition) -> Vec<&Str> {
     let mut named = vec![&service.partition];
     named.extend(service.checks.iter().map(|check| &check.partition));
@@ -126,7 +122,7 @@ fn partitions(service: &ServiceDefinition) -> Vec<&Str> {
     named
 }
 
-/// Refuses a partition that is not the agent's `own`.
+/// Rejects any partition other than the agent's.
 fn require_own(named: Vec<&Str>, own: &str) -> Result<(), String> {
     match named.into_iter().find(|name| !name.is_empty() && ***name != *own) {
         None => Ok(()),
@@ -154,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_not_be_registered_is_refused_with_its_place() {
+    fn rejects_invalid_definitions_with_location() {
         for (hcl, text) in [
             ("service { port = 1 }", "services[0]: Missing service name"),
             ("check { ttl = \"1m\" }", "checks[0]: Missing check name"),
@@ -186,12 +182,12 @@ mod tests {
     }
 
     #[test]
-    fn a_check_may_be_named_by_its_id_alone() {
+    fn check_name_defaults_to_id() {
         assert_eq!(&*read("check { id = \"mem\" ttl = \"1m\" }").unwrap().checks[0].name, "mem");
     }
 
     #[test]
-    fn entries_of_kinds_that_nobody_writes_are_left_out_with_a_warning() {
+    fn skips_unsupported_config_entry_kinds_with_warning() {
         let entries = "config_entries { bootstrap = [{ kind = \"sameness-group\" name = \"a\" },
             { kind = \"proxy-defaults\" name = \"global\" config { protocol = \"http\" } }] }";
         let read = read(entries).unwrap();

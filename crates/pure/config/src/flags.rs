@@ -1,4 +1,5 @@
-//! The flags of `consul agent`, derived from the key table, read as Go's flag package reads them.
+//! Command-line flags of `consul agent`, derived from the key table and parsed like Go's `flag`
+//! package.
 
 mod error;
 mod shown;
@@ -21,12 +22,12 @@ use crate::setting::{Origin, Setting, combine};
 use crate::source::Source;
 use crate::warning::Warning;
 
-/// What was typed after `consul agent`.
+/// Parsed arguments of `consul agent`.
 #[derive(Debug, Clone, Default)]
 pub struct AgentArgs {
-    /// `-config-file`, `-config-dir` and `-hcl`, in the order typed.
+    /// `-config-file`, `-config-dir` and `-hcl`, in command-line order.
     pub sources: Vec<SourceRef>,
-    /// The flags that set keys.
+    /// Settings given as flags.
     pub settings: Source,
     /// `-dev`.
     pub dev: bool,
@@ -36,19 +37,19 @@ pub struct AgentArgs {
     pub config_format: Option<Format>,
 }
 
-/// A configuration text that the command line names.
+/// A configuration source given on the command line.
 #[derive(Clone, PartialEq, Eq)]
 pub enum SourceRef {
-    /// `-config-file`. The official build takes a directory here as well.
+    /// `-config-file`. Consul also accepts a directory here.
     File(String),
-    /// `-config-dir`: its files in alphabetical order, no subdirectories. The official
-    /// build takes a file here as well.
+    /// `-config-dir`: its files in alphabetical order, non-recursively. Consul also accepts a file
+    /// here.
     Directory(String),
-    /// `-hcl`: the text itself. These count after all files and flags.
+    /// `-hcl`: an inline fragment, applied after all files and flags.
     Hcl(String),
 }
 
-/// Shows no fragment: it may hold secrets.
+/// Redacts HCL fragments, which may contain secrets.
 impl fmt::Debug for SourceRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -59,10 +60,11 @@ impl fmt::Debug for SourceRef {
     }
 }
 
-/// Reads the words after `consul agent`.
+/// Parses the arguments that follow `consul agent`.
 ///
 /// # Errors
-/// The first mistake, in the words of Go's flag package, and any word that is left over.
+/// Fails on the first invalid flag, with the message of Go's `flag` package, or on positional
+/// arguments.
 pub fn parse_args<S: AsRef<str>>(argv: &[S]) -> Result<AgentArgs, ArgsError> {
     let mut line = CommandLine::new(argv);
     let mut args = AgentArgs::default();
@@ -95,7 +97,7 @@ pub fn parse_args<S: AsRef<str>>(argv: &[S]) -> Result<AgentArgs, ArgsError> {
 }
 
 impl AgentArgs {
-    /// The `-hcl` fragments in the order typed.
+    /// Returns the `-hcl` fragments in command-line order.
     pub fn fragments(&self) -> impl Iterator<Item = &str> {
         self.sources.iter().filter_map(|source| match source {
             SourceRef::Hcl(text) => Some(text.as_str()),
@@ -103,7 +105,7 @@ impl AgentArgs {
         })
     }
 
-    /// Takes one flag's value up: lists and maps grow, other values are replaced.
+    /// Applies one flag value. Lists and maps accumulate; other values are replaced.
     fn set(&mut self, key: &'static Key, name: &'static str, typed: &str) -> Result<(), FlagError> {
         let target = keys::find(key.into).unwrap_or(key);
         if key.support == Support::Deprecated {
@@ -127,7 +129,6 @@ impl AgentArgs {
     }
 }
 
-/// One flag.
 enum Flag {
     Help,
     Dev,
@@ -135,7 +136,7 @@ enum Flag {
     ConfigDir,
     ConfigFormat,
     Hcl,
-    /// A key of the table and the name of its flag that was typed.
+    /// A key from the table and the flag name that selected it.
     Setting(&'static Key, &'static str),
 }
 
@@ -164,7 +165,6 @@ impl Flag {
     }
 }
 
-/// The names of all flags.
 fn names() -> impl Iterator<Item = &'static str> {
     flags().into_iter().map(|flag| flag.name)
 }

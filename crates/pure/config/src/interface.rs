@@ -1,37 +1,30 @@
-//! The machine's network interfaces, as the caller found them.
+//! Host network interfaces and selection of the advertise address.
 
 use std::fmt;
 use std::net::IpAddr;
 
 use crate::network::Network;
 
-/// One address of an interface. An interface with several addresses has several of these.
+/// One address of a network interface. An interface has one entry per address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Interface {
     /// The interface's name, such as `eth0`.
     pub name: String,
-    /// The address.
     pub ip: IpAddr,
-    /// Bits of the mask of the address's network.
+    /// Network prefix length, in bits.
     pub prefix: u8,
-    /// What the system says about the interface.
     pub flags: InterfaceFlags,
-    /// Whether a default route leads over the interface.
+    /// `true` if a default route uses this interface.
     pub has_default_route: bool,
 }
 
-/// What the system says about an interface.
+/// Interface flags reported by the OS.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct InterfaceFlags {
-    /// It is in use.
     pub up: bool,
-    /// It leads to this machine only.
     pub loopback: bool,
-    /// Packets to everybody are possible.
     pub broadcast: bool,
-    /// There is one machine at its other end.
     pub point_to_point: bool,
-    /// Packets to groups are possible.
     pub multicast: bool,
 }
 
@@ -40,39 +33,40 @@ impl Interface {
         Network { ip: self.ip, prefix: self.prefix }
     }
 
-    /// Whether another machine may know this one by the address.
+    /// Returns `true` if other hosts may be able to reach this address.
     fn leads_here(&self) -> bool {
         let scoped = matches!(self.ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
         self.flags.up && !self.flags.loopback && !scoped
     }
 }
 
-/// `10.0.0.5 (eth0)`
+/// Formats as `10.0.0.5 (eth0)`.
 impl fmt::Display for Interface {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({})", self.ip, self.name)
     }
 }
 
-/// The addresses that somebody could have meant who typed `wrong`, which is none of this machine:
-/// of the same family, and loopback's only where there are no others.
+/// Suggests local addresses of the same family as `wrong`, which does not belong to this host.
+/// Falls back to loopback and link-local addresses if there are no others.
 pub fn addresses_instead_of(wrong: IpAddr, machine: &[Interface]) -> Vec<IpAddr> {
     let same = || machine.iter().filter(|at| at.ip.is_ipv4() == wrong.is_ipv4());
     let found: Vec<IpAddr> = same().filter(|at| at.leads_here()).map(|at| at.ip).collect();
     if found.is_empty() { same().map(|at| at.ip).collect() } else { found }
 }
 
-/// What an agent that listens everywhere tells others to dial.
+/// The advertise address selected for an agent bound to a wildcard address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Advertised<'m> {
     pub(crate) chosen: &'m Interface,
-    /// Those that would have done as well.
+    /// Other plausible candidates.
     pub(crate) others: Vec<&'m Interface>,
 }
 
-/// Chooses among the machine's addresses: private ones of IPv4, public ones of IPv6. Where there is
-/// none, another one that leads here; loopback's where there is nothing else. Of several the one
-/// with the default route, and no link-local one.
+/// Selects the address to advertise.
+///
+/// Prefers private IPv4 or public IPv6 addresses, then any other reachable address, then loopback.
+/// Ties go to the interface with the default route, then to addresses that are not link-local.
 pub(crate) fn to_advertise(is_ipv4: bool, machine: &[Interface]) -> Option<Advertised<'_>> {
     let known = |at: &&Interface| match is_ipv4 {
         true => at.network().is_private(),
@@ -90,7 +84,8 @@ pub(crate) fn to_advertise(is_ipv4: bool, machine: &[Interface]) -> Option<Adver
     }
     found.sort_by_key(|at| (!at.has_default_route, !at.network().is_forwardable()));
     let (chosen, others) = found.split_first()?;
-    // A private address beside the public one that leads out may be one of containers only.
+    // Also list the default-route address: the chosen private one may be on a container-only
+    // network.
     let leads_out = outside().filter(|at| at.has_default_route && !chosen.has_default_route);
     Some(Advertised { chosen, others: others.iter().copied().chain(leads_out).collect() })
 }
@@ -99,7 +94,8 @@ pub(crate) fn to_advertise(is_ipv4: bool, machine: &[Interface]) -> Option<Adver
 pub(crate) mod tests {
     use super::*;
 
-    /// `eth0 10.0.0.5/24 default`, one to a line; `lo` is the loopback interface, `down` is a flag.
+    /// Parses one interface per line, as in `eth0 10.0.0.5/24 default`. `lo` is loopback; `down`
+    /// marks it as down.
     pub(crate) fn machine(text: &str) -> Vec<Interface> {
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         let interface = |line: &str| {
@@ -130,17 +126,17 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_private_address_is_advertised_whatever_the_route() {
+    fn prefers_private_address_over_default_route() {
         let one = |ip: &str, others| Some((ip.to_owned(), others));
         let lo = "lo 127.0.0.1/8\nlo ::1\n";
         let v4 = |text: &str| advertised(true, &format!("{lo}{text}"));
-        // The other one is named all the same: this one may lead to containers only.
+        // The public address is still listed, because the private one may be container-only.
         assert_eq!(v4("eth0 203.0.114.5/24 default\neth1 10.9.0.1/24"), one("10.9.0.1", 1));
         assert_eq!(v4("eth1 10.9.0.1/24"), one("10.9.0.1", 0));
         assert_eq!(v4("docker0 172.17.0.1/16\neth0 10.0.0.5/8 default"), one("10.0.0.5", 1));
         assert_eq!(v4("a 169.254.1.1/16\nb 192.168.1.1/24"), one("192.168.1.1", 1));
         assert_eq!(v4("eth0 10.0.0.5/8 default down\neth1 10.9.0.1/24"), one("10.9.0.1", 0));
-        // Nothing private: the address by which others know this machine, at last its own.
+        // Without a private address, fall back to a public one, then to loopback.
         assert_eq!(v4("eth0 203.0.114.5/24 default"), one("203.0.114.5", 0));
         assert_eq!(v4(""), one("127.0.0.1", 0));
         assert_eq!(advertised(true, "eth0 2a00::1/64"), None);
@@ -150,7 +146,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_wrong_address_is_answered_with_those_that_are_there() {
+    fn suggests_local_addresses_for_unknown_address() {
         let instead = |wrong: &str, text: &str| {
             addresses_instead_of(wrong.parse().unwrap(), &machine(text))
                 .iter()

@@ -1,30 +1,28 @@
-//! One row of the key table: what a setting is called, holds, defaults to, and whether it works.
+//! A row of the key table: a setting's name, type, default and support status.
 
-/// One agent setting.
+/// The definition of one agent setting.
 ///
-/// The parser of files, the command line flags, the defaults, the reload rules and the reference
-/// page all derive from these rows.
+/// The file parser, command-line flags, defaults, reload rules and reference page are all derived
+/// from these definitions.
 #[derive(Debug)]
 pub struct Key {
-    /// Dotted path in a file, for example `ports.http`. A last part `*` stands for any name.
+    /// Dotted path, such as `ports.http`. A final `*` segment matches any name.
     pub path: &'static str,
-    /// What the value is.
     pub kind: Kind,
-    /// Default as one would type it; empty when there is none, or when it depends on
-    /// the role (then `doc` says so).
+    /// Default value in configuration syntax. Empty if there is none, or if it depends on the
+    /// agent's role, in which case `doc` describes it.
     pub default: &'static str,
-    /// Default in `-dev` mode; empty when the same.
+    /// Default in `-dev` mode; empty if the same as `default`.
     pub dev: &'static str,
-    /// A reload (SIGHUP, `consul reload`) takes a new value up.
+    /// `true` if a reload (SIGHUP, `consul reload`) applies a new value.
     pub reloadable: bool,
-    /// Whether the setting works.
     pub support: Support,
-    /// Names of the command line flags, without the dash; the first is the preferred one.
+    /// Command-line flag names without the dash; the first is preferred.
     pub flags: &'static [&'static str],
-    /// The value holds addresses, which may be written as templates.
+    /// `true` if the value may contain address templates.
     pub templated: bool,
-    /// The key that receives this key's value: a newer name, or the list
-    /// that a single definition joins.
+    /// Key that receives the value: the replacement of a deprecated key, or the list that a single
+    /// definition is appended to.
     pub into: &'static str,
     /// One sentence for the reference page and the help text.
     pub doc: &'static str,
@@ -35,52 +33,51 @@ pub struct Key {
 pub enum Kind {
     /// `true` or `false`, also as a string.
     Bool,
-    /// A whole number, also as a string.
+    /// An integer, also accepted as a string.
     Int,
-    /// A number.
     Float,
-    /// A TCP or UDP port; zero or less turns the listener off.
+    /// A TCP or UDP port; zero or less disables the listener.
     Port,
-    /// Text.
     String,
-    /// Text that is never printed.
+    /// A string that is never printed.
     Secret,
     /// A Go duration such as `1m30s`.
     Duration,
-    /// A list of texts; sources append to it.
+    /// A list of strings; later sources append to it.
     StringList,
-    /// Text by name; sources add to it and overwrite single names.
+    /// A string map; later sources add or overwrite individual entries.
     StringMap,
-    /// Any JSON value, kept as typed; objects of several sources are overlaid.
+    /// Arbitrary JSON; objects from multiple sources are overlaid.
     Any,
-    /// Objects, kept as typed; sources append to the list.
+    /// A list of raw objects; later sources append to it.
     Blocks,
 }
 
-/// Whether a setting works. One that waits for a capability is accepted with a warning; one that
-/// promises protection is refused until it protects, so that nobody feels safe without reason.
+/// Support status of a setting.
+///
+/// Unimplemented settings are accepted with a warning, except security settings, which are rejected
+/// so that operators do not rely on protection that is missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Support {
-    /// It has its effect.
+    /// Fully supported.
     Now,
-    /// Checked and accepted without a warning, though there is nothing for it to do; the text says
-    /// why nobody misses its effect.
+    /// Validated and accepted without a warning, but has nothing to act on. Holds the reason.
     Idle(&'static str),
-    /// Accepted with a warning; the text names the capability that it waits for.
+    /// Accepted with a warning. Holds the name of the missing feature.
     Later(&'static str),
-    /// Refused when it asks for something, because it promises a protection that is not there, or
-    /// has no meaning in its section; the text says what would be unprotected, or where it belongs.
+    /// Rejected if enabled, because it is an unimplemented security setting or is invalid in its
+    /// section. Holds the consequence of ignoring it, or its correct location.
     Refused(&'static str),
-    /// Accepted with the official warning; the text is the name that the warning uses.
+    /// Accepted with Consul's Enterprise-only warning. Holds the name used in the warning.
     Enterprise(&'static str),
-    /// An old name: the value goes to the key in `into`, with a warning.
+    /// A deprecated alias of the key in `into`; accepted with a warning.
     Deprecated,
-    /// An old key without effect, accepted with a warning.
+    /// An obsolete key with no effect; accepted with a warning.
     Ignored,
 }
 
 impl Key {
-    /// Whether the value may hold something secret and so is never printed.
+    /// Returns `true` if the value may contain a secret and must not be printed.
     pub(crate) fn is_secret(&self) -> bool {
         match self.kind {
             Kind::Secret | Kind::Any | Kind::Blocks => true,
@@ -95,12 +92,12 @@ impl Key {
         }
     }
 
-    /// Whether values of several sources add up instead of replacing each other.
+    /// Returns `true` if values from multiple sources are concatenated rather than replaced.
     pub(crate) fn is_list(&self) -> bool {
         matches!(self.kind, Kind::StringList | Kind::Blocks)
     }
 
-    /// Whether the key stands at the top of a file, outside of any section.
+    /// Returns `true` if the key is not inside a section.
     pub(crate) fn is_top_level(&self) -> bool {
         !self.path.contains('.')
     }
@@ -167,8 +164,8 @@ impl Key {
     }
 }
 
-/// A row that works, has no default, no flag and needs a restart; the
-/// builder methods above change that.
+/// Creates a supported, non-reloadable key with no default or flag. The builder methods override
+/// these.
 pub(crate) const fn key(path: &'static str, kind: Kind, doc: &'static str) -> Key {
     Key {
         path,

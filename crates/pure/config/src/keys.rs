@@ -1,4 +1,4 @@
-//! The key table: every setting an agent can be told, by section.
+//! The key table: every agent setting, grouped by section.
 
 mod acl;
 mod addresses;
@@ -19,18 +19,17 @@ mod ui;
 
 use crate::key::Key;
 
-/// A chapter of the reference page.
+/// A section of the reference page.
 #[derive(Debug)]
 pub struct Section {
-    /// Its heading.
     pub title: &'static str,
-    /// Its rows, in reading order.
+    /// Keys in display order.
     pub keys: &'static [Key],
 }
 
-/// All rows, in reading order.
+/// All sections, in display order.
 pub static SECTIONS: &[Section] = &[
-    Section { title: "The agent", keys: agent::KEYS },
+    Section { title: "General", keys: agent::KEYS },
     Section { title: "Addresses and ports", keys: addresses::KEYS },
     Section { title: "Peering, service mesh and its CA", keys: connect::KEYS },
     Section { title: "Services, checks and configuration entries", keys: checks::KEYS },
@@ -45,32 +44,31 @@ pub static SECTIONS: &[Section] = &[
     Section { title: "TLS", keys: tls::KEYS },
     Section { title: "Access control", keys: acl::KEYS },
     Section { title: "Telemetry", keys: telemetry::KEYS },
-    Section { title: "Old names", keys: deprecated::KEYS },
+    Section { title: "Deprecated settings", keys: deprecated::KEYS },
 ];
 
-/// Every row of the table.
+/// Returns every key in the table.
 pub fn all() -> impl Iterator<Item = &'static Key> {
     SECTIONS.iter().flat_map(|section| section.keys)
 }
 
-/// The row with exactly this path.
+/// Looks up a key by its exact path.
 pub fn find(path: &str) -> Option<&'static Key> {
     all().find(|key| key.path == path)
 }
 
-/// What a name inside a section is.
+/// Result of looking up a name within a section.
 #[derive(Debug)]
 pub(crate) enum Child {
     /// A setting.
     Leaf(&'static Key),
-    /// A section; the text is its path as the table spells it.
+    /// A nested section, with its canonical path.
     Section(&'static str),
-    /// Nothing that the table knows.
     Unknown,
 }
 
-/// Looks up `name` inside the section `parent` (empty at the top of a file), case
-/// ignored as the official decoder does.
+/// Looks up `name` in the section `parent` (empty for the top level), ignoring case as Consul's
+/// decoder does.
 pub(crate) fn child(parent: &str, name: &str) -> Child {
     let mut wildcard = None;
     for key in all() {
@@ -90,7 +88,7 @@ pub(crate) fn child(parent: &str, name: &str) -> Child {
     wildcard.map_or(Child::Unknown, Child::Leaf)
 }
 
-/// The names that the section `parent` knows, for proposing the one that was meant.
+/// Returns the valid names in the section `parent`, for "did you mean" suggestions.
 pub(crate) fn names_in(parent: &str) -> impl Iterator<Item = &'static str> {
     all()
         .filter_map(move |key| below(parent, key.path))
@@ -98,7 +96,7 @@ pub(crate) fn names_in(parent: &str) -> impl Iterator<Item = &'static str> {
         .filter(|name| *name != "*")
 }
 
-/// The part of `path` after the section `parent`.
+/// Returns `path` relative to the section `parent`.
 fn below<'a>(parent: &str, path: &'a str) -> Option<&'a str> {
     if parent.is_empty() {
         return Some(path);

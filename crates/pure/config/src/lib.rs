@@ -1,6 +1,20 @@
-//! Every agent setting once: name, type, default, merge, documentation, reloadable.
-
-#![warn(missing_docs)]
+//! Agent configuration: parsing, merging and validation of files and flags.
+//!
+//! Every setting is declared once in the key table ([`SECTIONS`]) with its type, default, flags,
+//! description, support status and reload behavior. The file parser, the flags and help of `consul
+//! agent`, the reload check and the [`reference()`] page are all derived from that table.
+//!
+//! A configuration is loaded in four steps:
+//!
+//! 1. [`parse_args`] parses the command line; the caller reads the files that it names.
+//! 2. [`assemble`] parses each source and merges them into [`Settings`], recording the [`Origin`]
+//!    of every value for error messages.
+//! 3. [`AgentConfig::build`] resolves address templates and validates the settings.
+//! 4. [`FileDefinitions::read`] decodes the services, checks and config entries.
+//!
+//! The crate does no I/O: file contents and host information ([`Environment`]) are passed in.
+//! Unimplemented settings produce a [`Warning`], except security settings, which are errors. Values
+//! that may be secrets are omitted from `Debug` output.
 
 mod key;
 mod keys;

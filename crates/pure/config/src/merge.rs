@@ -1,4 +1,4 @@
-//! Which source of settings overrules which.
+//! Precedence and merging of configuration sources.
 
 use std::fmt;
 
@@ -8,25 +8,23 @@ use crate::settings::Settings;
 use crate::source::{Source, SourceError};
 use crate::warning::Warning;
 
-/// A configuration file that was read.
+/// The contents of a configuration file.
 #[derive(Clone, Copy)]
 pub struct SourceText<'a> {
-    /// Its path, for messages.
+    /// File path, used in messages.
     pub name: &'a str,
-    /// Its content.
     pub text: &'a str,
-    /// Its language.
     pub format: Format,
 }
 
-/// Merges everything that was said, the later winning: defaults, dev defaults, list
-/// flags, files, other flags, `-hcl`.
+/// Merges all sources. In increasing precedence: defaults, dev defaults, list flags, files, other
+/// flags, `-hcl`.
 ///
-/// `files` are those that the command line names, in order. Lists append, so that list flags stand
-/// first; maps are overlaid name by name.
+/// `files` are in command-line order. Lists are concatenated, so values from list flags come first;
+/// maps are merged by key.
 ///
 /// # Errors
-/// The first file or fragment that cannot be used.
+/// Fails on the first invalid file or fragment.
 pub fn assemble(
     args: &AgentArgs,
     files: &[SourceText<'_>],
@@ -50,8 +48,8 @@ pub fn assemble(
     Ok((settings, warnings))
 }
 
-/// Separates list flags from the others. Lists inside a section go with the
-/// others, as in the official build.
+/// Splits top-level list flags from the rest. As in Consul, lists inside a section belong to the
+/// rest.
 fn by_shape(flags: Source) -> (Source, Source) {
     let (lists, values) = flags
         .settings
@@ -63,7 +61,7 @@ fn by_shape(flags: Source) -> (Source, Source) {
     )
 }
 
-/// Shows no content: it may hold secrets.
+/// Omits the contents, which may contain secrets.
 impl fmt::Debug for SourceText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({:?})", self.name, self.format)
@@ -100,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn dev_defaults_lie_between_defaults_and_files() {
+    fn files_override_dev_defaults() {
         assert_eq!(value(&merged(&["-dev"], &[]), "bind_addr"), "127.0.0.1");
         assert_eq!(
             value(&merged(&["-dev"], &["bind_addr = \"10.0.0.1\""]), "bind_addr"),
@@ -109,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_append_with_those_of_flags_first() {
+    fn lists_concatenate_with_flags_first() {
         let settings = merged(
             &["-recursor", "1.1.1.1", "-hcl", "recursors = [\"4.4.4.4\"]"],
             &["recursors = [\"2.2.2.2\"]", "recursors = [\"3.3.3.3\"]"],
@@ -136,14 +134,14 @@ mod tests {
     }
 
     #[test]
-    fn services_of_all_files_add_up() {
+    fn services_accumulate_across_files() {
         let settings =
             merged(&[], &["service { name = \"a\" }", "services = [ { name = \"b\" } ]"]);
         assert_eq!(value(&settings, "services"), json!([{"name": "a"}, {"name": "b"}]));
     }
 
     #[test]
-    fn a_broken_fragment_is_named() {
+    fn error_names_invalid_hcl_fragment() {
         let args = parse_args(&["-hcl", "a"]).unwrap();
         let error = assemble(&args, &[]).unwrap_err();
         assert_eq!(error.source_name, "flags-0.hcl");

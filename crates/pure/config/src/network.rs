@@ -1,12 +1,12 @@
-//! Ranges of IP addresses, such as `10.0.0.0/8`.
+//! IP networks in CIDR notation, such as `10.0.0.0/8`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// An address and the length of its network's mask.
+/// An IP address with a prefix length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Network {
     pub(crate) ip: IpAddr,
-    /// Bits of the mask.
+    /// Prefix length, in bits.
     pub(crate) prefix: u8,
 }
 
@@ -35,7 +35,7 @@ const SPECIAL: &[Network] = &[
     v6([0xfe80, 0, 0, 0, 0, 0, 0, 0], 10),
 ];
 
-/// Those of [`SPECIAL`] that no router forwards.
+/// The subset of [`SPECIAL`] that routers do not forward.
 const LOCAL: &[Network] = &[
     v4([0, 0, 0, 0], 8),
     v4([127, 0, 0, 0], 8),
@@ -51,8 +51,8 @@ const LOCAL: &[Network] = &[
     v6([0xfe80, 0, 0, 0, 0, 0, 0, 0], 10),
 ];
 
-/// The IPv4 addresses that an agent advertises without being told so: those of private networks,
-/// and of two ranges that test networks use.
+/// IPv4 ranges that are advertised by default: private networks and two ranges used by test
+/// networks.
 const PRIVATE: &[Network] = &[
     v4([10, 0, 0, 0], 8),
     v4([100, 64, 0, 0], 10),
@@ -71,7 +71,7 @@ const fn v6([a, b, c, d, e, f, g, h]: [u16; 8], prefix: u8) -> Network {
     Network { ip: IpAddr::V6(Ipv6Addr::new(a, b, c, d, e, f, g, h)), prefix }
 }
 
-/// The ranges that an RFC sets apart; `None` for one that is not known here.
+/// Returns the ranges reserved by an RFC, or `None` if the RFC is not supported.
 pub(crate) fn of_rfc(number: &str) -> Option<&'static [Network]> {
     const SHARED: &[Network] = &[v4([100, 64, 0, 0], 10)];
     const LINK_LOCAL: &[Network] = &[v4([169, 254, 0, 0], 16)];
@@ -91,7 +91,7 @@ pub(crate) fn of_rfc(number: &str) -> Option<&'static [Network]> {
 }
 
 impl Network {
-    /// Reads `10.0.0.0/8`; an address alone is a network of one.
+    /// Parses CIDR notation. A bare address is a single-host network.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (ip, prefix) = text.split_once('/').map_or((text, None), |(ip, p)| (ip, Some(p)));
         let ip: IpAddr = ip.parse().ok()?;
@@ -100,23 +100,24 @@ impl Network {
         (prefix <= width).then_some(Self { ip, prefix })
     }
 
-    /// Whether all of `other` lies within this network.
+    /// Returns `true` if `other` lies entirely within this network.
     pub(crate) fn contains(self, other: Self) -> bool {
         let same_family = self.ip.is_ipv4() == other.ip.is_ipv4();
         same_family && self.first() <= other.first() && self.last() >= other.last()
     }
 
-    /// Whether a router may forward packets to the address.
+    /// Returns `true` if routers may forward packets to this address.
     pub(crate) fn is_forwardable(self) -> bool {
         !LOCAL.iter().any(|local| local.contains(self.host()))
     }
 
-    /// Whether the address is in the special-purpose registry, most of which are private networks.
+    /// Returns `true` if the address is in the special-purpose registry, which includes private
+    /// networks.
     pub(crate) fn is_special(self) -> bool {
         SPECIAL.iter().any(|special| special.contains(self.host()))
     }
 
-    /// Whether an agent may advertise the address without being told so.
+    /// Returns `true` if the address is in a range that is advertised by default.
     pub(crate) fn is_private(self) -> bool {
         PRIVATE.iter().any(|private| private.contains(self.host()))
     }
@@ -125,23 +126,23 @@ impl Network {
         Self { prefix: width(self.ip), ..self }
     }
 
-    /// The network's first address, as a number.
+    /// Returns the network's first address as an integer.
     pub(crate) fn first(self) -> u128 {
         bits(self.ip) & !self.hosts()
     }
 
-    /// The network's last address, as a number.
+    /// Returns the network's last address as an integer.
     pub(crate) fn last(self) -> u128 {
         self.first() | self.hosts()
     }
 
-    /// The bits that tell apart the hosts of the network; as a number, the greatest one.
+    /// Returns the host mask, which is also the highest host number.
     pub(crate) fn hosts(self) -> u128 {
         let free = u32::from(width(self.ip).saturating_sub(self.prefix));
         1_u128.checked_shl(free).map_or(u128::MAX, |size| size - 1)
     }
 
-    /// The same network with another address, which wraps around at the end of its family.
+    /// Replaces the address, truncating it to the width of the IP family.
     pub(crate) fn with(self, address: u128) -> Self {
         let ip = match self.ip {
             IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::from_bits(address as u32)),
@@ -151,7 +152,7 @@ impl Network {
     }
 }
 
-/// `10.0.0.5/24`; an address without the others of its network stands alone.
+/// Formats as `10.0.0.5/24`, omitting the prefix length for a single host.
 impl std::fmt::Display for Network {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         if self.prefix == width(self.ip) {
@@ -162,12 +163,12 @@ impl std::fmt::Display for Network {
     }
 }
 
-/// Bits of an address of this family.
+/// Returns the address width of the IP family, in bits.
 pub(crate) fn width(ip: IpAddr) -> u8 {
     if ip.is_ipv4() { 32 } else { 128 }
 }
 
-/// An address as a number.
+/// Converts an address to an integer.
 pub(crate) fn bits(ip: IpAddr) -> u128 {
     match ip {
         IpAddr::V4(ip) => ip.to_bits().into(),
@@ -184,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_contains_smaller_ones_of_its_family() {
+    fn contains_only_subnets_of_same_family() {
         assert!(network("10.0.0.0/8").contains(network("10.1.2.3/24")));
         assert!(network("0.0.0.0/0").contains(network("255.255.255.255")));
         assert!(network("::/0").contains(network("fe80::1/64")));
@@ -198,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_public_private_or_local() {
+    fn classifies_private_special_and_forwardable() {
         let kinds = |text: &str| {
             let ip = network(text);
             (ip.is_private(), ip.is_special(), ip.is_forwardable())

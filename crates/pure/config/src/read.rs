@@ -1,4 +1,4 @@
-//! Reads single settings into the types that the agent uses, with the official error texts.
+//! Typed accessors for individual settings, with Consul's error messages.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use crate::key::Kind;
 use crate::setting::Origin;
 use crate::settings::Settings;
 
-/// A duration; zero when the key has no value. Negative ones are refused.
+/// Reads a non-negative duration; zero if unset.
 pub(crate) fn duration(settings: &Settings, key: &'static str) -> Result<Duration, ConfigError> {
     let Some(setting) = settings.get(key) else { return Ok(Duration::ZERO) };
     duration_text(key, setting.value.as_str().unwrap_or_default(), &setting.origin)
 }
 
-/// A duration of at least `minimum`, which is also given as text for the message.
+/// Reads a duration of at least `minimum`. `shown` is the minimum as printed in the error.
 pub(crate) fn duration_at_least(
     settings: &Settings,
     key: &'static str,
@@ -30,7 +30,7 @@ pub(crate) fn duration_at_least(
     Ok(span)
 }
 
-/// The meaning of a text as the duration of `key`.
+/// Parses `text` as a non-negative duration for `key`.
 pub(crate) fn duration_text(
     key: &str,
     text: &str,
@@ -50,7 +50,7 @@ pub(crate) fn duration_text(
     })
 }
 
-/// A count; zero when the key has no value.
+/// Reads a non-negative integer; zero if unset.
 pub(crate) fn count<T: TryFrom<i64> + Default>(
     settings: &Settings,
     key: &'static str,
@@ -62,7 +62,7 @@ pub(crate) fn count<T: TryFrom<i64> + Default>(
     }
 }
 
-/// A port; `None` when it is zero or less, or has no value.
+/// Reads a port; `None` if it is unset, zero or negative.
 pub(crate) fn port(settings: &Settings, key: &'static str) -> Result<Option<u16>, ConfigError> {
     match settings.int(key) {
         Some(port) if port > 0 => {
@@ -72,13 +72,12 @@ pub(crate) fn port(settings: &Settings, key: &'static str) -> Result<Option<u16>
     }
 }
 
-/// A switch; off when the key has no value.
+/// Reads a boolean; `false` if unset.
 pub(crate) fn switch(settings: &Settings, key: &str) -> bool {
     settings.bool(key).unwrap_or(false)
 }
 
-/// Every typed duration and port is checked, also of keys without
-/// effect, as the official build does.
+/// Validates every duration and port, including those of keys without effect, as Consul does.
 pub(crate) fn check_forms(settings: &Settings) -> Result<(), ConfigError> {
     for setting in settings.iter() {
         match setting.key.kind {
@@ -96,7 +95,7 @@ pub(crate) fn check_forms(settings: &Settings) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// A name of lower case letters, digits, `-` and `_`.
+/// Checks that a name is non-empty and contains only lowercase letters, digits, `-` and `_`.
 pub(crate) fn check_name(field: &'static str, value: &str) -> Result<(), ConfigError> {
     if value.is_empty() {
         return Err(ConfigError::Empty(field));
@@ -109,7 +108,7 @@ pub(crate) fn check_name(field: &'static str, value: &str) -> Result<(), ConfigE
     }
 }
 
-/// A DNS label in lower case.
+/// Checks that a value is a lowercase DNS label.
 pub(crate) fn check_label(field: &'static str, value: &str) -> Result<(), ConfigError> {
     let fits = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     let dashed = value.starts_with('-') || value.ends_with('-');

@@ -1,9 +1,9 @@
-//! The reference page of all settings, from the key table.
+//! Generates the configuration reference page from the key table.
 
 use crate::key::{Key, Kind, Support};
 use crate::keys::SECTIONS;
 
-/// What stands before the tables.
+/// Text that precedes the tables.
 const INTRODUCTION: &str = "\
 # Configuration
 
@@ -38,7 +38,7 @@ restart. The **Support** column has these values:
 | no effect | Ignored with a warning, as in Consul |
 ";
 
-/// The reference page in Markdown: one table a section, one row a key.
+/// Renders the reference page as Markdown, with one table per section and one row per key.
 pub fn reference() -> String {
     let mut page = INTRODUCTION.to_owned();
     for section in SECTIONS {
@@ -93,8 +93,8 @@ fn kind(kind: Kind) -> &'static str {
 fn support(support: Support) -> String {
     match support {
         Support::Now => "yes".to_owned(),
-        Support::Idle(why) => format!("idle: {why}"),
-        Support::Later(capability) => format!("later: {capability}"),
+        Support::Idle(why) => format!("no-op: {why}"),
+        Support::Later(capability) => format!("not yet: {capability}"),
         Support::Refused(unprotected) => format!("refused: {unprotected}"),
         Support::Enterprise(_) => "Enterprise".to_owned(),
         Support::Deprecated => "deprecated".to_owned(),
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_says_all_there_is() {
+    fn rows_show_defaults_flags_and_status() {
         let page = reference();
         assert!(
             page.contains(

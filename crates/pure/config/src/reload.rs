@@ -1,4 +1,4 @@
-//! What a reload (SIGHUP, `consul reload`) cannot change.
+//! Detection of changes that a reload (SIGHUP, `consul reload`) cannot apply.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -6,12 +6,12 @@ use std::fmt;
 use crate::agent_config::AgentConfig;
 use crate::key::{Key, Support};
 
-/// A changed key that a reload does not take up. Printed as a warning.
+/// A changed key that requires a restart. Displays as a warning.
 #[derive(Debug, Clone, Copy)]
 pub struct NeedsRestart(pub &'static Key);
 
-/// What differs between the running configuration and the one that was just read, and is not taken
-/// up by a reload: worth a warning each. Keys without effect are left out.
+/// Returns the keys that differ between the two configurations and are not reloadable. Keys without
+/// effect are skipped.
 pub fn needs_restart(old: &AgentConfig, new: &AgentConfig) -> Vec<NeedsRestart> {
     let settings = old.settings.iter().chain(new.settings.iter());
     let paths: BTreeSet<(&str, &'static str)> =
@@ -27,11 +27,7 @@ pub fn needs_restart(old: &AgentConfig, new: &AgentConfig) -> Vec<NeedsRestart> 
 
 impl fmt::Display for NeedsRestart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "\"{}\" has changed, but a reload does not take it up: restart the agent",
-            self.0.path
-        )
+        write!(f, "\"{}\" has changed, but is not reloadable: restart the agent", self.0.path)
     }
 }
 
@@ -53,32 +49,32 @@ mod tests {
     }
 
     #[test]
-    fn what_a_reload_takes_up_is_left_out() {
+    fn skips_reloadable_keys() {
         let old = "log_level = \"warn\" datacenter = \"a\"";
         assert_eq!(changes(old, "services = [] datacenter = \"b\""), ["datacenter"]);
     }
 
     #[test]
-    fn another_node_meta_needs_a_restart() {
+    fn node_meta_change_needs_restart() {
         assert_eq!(changes("", "node_meta { a = \"b\" }"), ["node_meta"]);
     }
 
     #[test]
-    fn the_same_by_another_way_is_no_change() {
+    fn explicit_default_is_not_a_change() {
         assert_eq!(changes("domain = \"consul.\"", ""), [""; 0]);
     }
 
     #[test]
-    fn keys_without_effect_do_not_count() {
+    fn skips_keys_without_effect() {
         assert_eq!(changes("", "retry_join = [\"a\"]"), [""; 0]);
     }
 
     #[test]
-    fn the_warning_says_what_to_do() {
+    fn warning_advises_restart() {
         let changes = needs_restart(&config(""), &config("domain = \"x.\""));
         assert_eq!(
             changes[0].to_string(),
-            "\"domain\" has changed, but a reload does not take it up: restart the agent"
+            "\"domain\" has changed, but is not reloadable: restart the agent"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! One value that was typed (or defaulted), and where.
+//! A single configured or default value, and its origin.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,39 +8,37 @@ use syntax::hcl::Position;
 
 use crate::key::Key;
 
-/// A value of one key.
+/// The value of one key.
 #[derive(Clone)]
 pub struct Setting {
-    /// The row of the key table.
     pub key: &'static Key,
     /// The dotted path; differs from `key.path` where that ends in `*`.
     pub path: String,
-    /// The value in the form that `key.kind` says; never null.
+    /// The value, normalized to `key.kind`; never null.
     pub value: Value,
-    /// Where it was typed.
     pub origin: Origin,
 }
 
-/// Where a value comes from.
+/// The source of a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
-    /// The key table.
+    /// The default from the key table.
     Default,
-    /// The key table's column for dev mode.
+    /// The dev mode default from the key table.
     DevDefault,
-    /// A command line flag; its name without the dash.
+    /// A command-line flag, named without the dash.
     Flag(&'static str),
-    /// A configuration text.
+    /// A configuration file or `-hcl` fragment.
     Text {
         /// The file's name, or `flags-0.hcl` for the first `-hcl`.
         name: Arc<str>,
-        /// Where the key stands in it, when it could be found.
+        /// Position of the key, if known.
         position: Option<Position>,
     },
 }
 
 impl Origin {
-    /// Whether a person typed the value.
+    /// Returns `true` if the value was set explicitly rather than defaulted.
     pub(crate) fn is_typed(&self) -> bool {
         match self {
             Self::Default | Self::DevDefault => false,
@@ -49,7 +47,7 @@ impl Origin {
     }
 }
 
-/// `-http-port`, `server.hcl line 3`, `the default`.
+/// Formats as `-http-port`, `server.hcl line 3` or `the default`.
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -64,14 +62,14 @@ impl fmt::Display for Origin {
     }
 }
 
-/// Two settings are the same when they say the same; where they were typed does not count.
+/// Compares path and value, ignoring the origin.
 impl PartialEq for Setting {
     fn eq(&self, other: &Self) -> bool {
         self.path == other.path && self.value == other.value
     }
 }
 
-/// Shows no value that may be a secret.
+/// Redacts values that may be secrets.
 impl fmt::Debug for Setting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.key.is_secret() {
@@ -82,7 +80,7 @@ impl fmt::Debug for Setting {
     }
 }
 
-/// Lists append, maps overlay, anything else is replaced.
+/// Appends lists, merges maps and replaces anything else.
 pub(crate) fn combine(earlier: &mut Value, later: Value) {
     match (earlier, later) {
         (Value::Array(earlier), Value::Array(later)) => earlier.extend(later),

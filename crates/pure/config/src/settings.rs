@@ -1,4 +1,4 @@
-//! All sources merged: one value a key, and the typed ways to read it.
+//! The merged settings, with one value per key, and typed accessors.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,23 +16,23 @@ use crate::source::Source;
 pub struct Settings {
     dev: bool,
     by_path: BTreeMap<String, Setting>,
-    /// Where each block of a list of blocks was typed, by the list's path.
+    /// Origin of each block in a block list, keyed by the list's path.
     block_origins: BTreeMap<String, Vec<Origin>>,
 }
 
 impl Settings {
-    /// No settings at all, not even defaults; `dev` is dev mode, which no key can switch on.
+    /// Creates an empty set, without defaults. Dev mode is a parameter because no key controls it.
     pub fn new(dev: bool) -> Self {
         Self { dev, by_path: BTreeMap::new(), block_origins: BTreeMap::new() }
     }
 
-    /// `-dev` was typed.
+    /// Returns `true` in dev mode (`-dev`).
     pub(crate) fn is_dev(&self) -> bool {
         self.dev
     }
 
-    /// Lays a later source over the earlier ones: its lists are appended, its maps are
-    /// overlaid, its other values win.
+    /// Applies a higher-precedence source: lists are appended, maps are merged, and other values
+    /// are replaced.
     pub fn overlay(&mut self, source: Source) {
         for setting in source.settings {
             if let (Kind::Blocks, Some(blocks)) = (setting.key.kind, setting.value.as_array()) {
@@ -51,20 +51,21 @@ impl Settings {
         }
     }
 
-    /// The setting with this path.
     pub fn get(&self, path: &str) -> Option<&Setting> {
         self.by_path.get(path)
     }
 
-    /// Puts another value in the place of the one that a setting has.
+    /// Replaces the value of an existing setting.
     pub(crate) fn replace(&mut self, path: &str, value: Value) {
         if let Some(setting) = self.by_path.get_mut(path) {
             setting.value = value;
         }
     }
 
-    /// The value in force, for people: a duration as Go prints it, `hidden` for what may be a
-    /// secret, and where nothing is set the empty value of the key's kind. Null for an unknown key.
+    /// Returns the effective value for display, or null for an unknown key.
+    ///
+    /// Durations are formatted as in Go, potential secrets become `hidden`, and unset keys yield
+    /// their type's zero value.
     pub fn shown(&self, path: &str) -> Value {
         let Some(key) = keys::find(path) else { return Value::Null };
         if key.is_secret() {
@@ -86,50 +87,46 @@ impl Settings {
         }
     }
 
-    /// All settings, by path.
+    /// Iterates over all settings in path order.
     pub fn iter(&self) -> impl Iterator<Item = &Setting> {
         self.by_path.values()
     }
 
-    /// Whether a person typed the key, rather than its default being in force.
+    /// Returns `true` if the key was set explicitly rather than defaulted.
     pub(crate) fn is_typed(&self, path: &str) -> bool {
         self.get(path).is_some_and(|setting| setting.origin.is_typed())
     }
 
-    /// A boolean.
     pub(crate) fn bool(&self, path: &str) -> Option<bool> {
         self.get(path)?.value.as_bool()
     }
 
-    /// An integer.
     pub(crate) fn int(&self, path: &str) -> Option<i64> {
         self.get(path)?.value.as_i64()
     }
 
-    /// A text that is not empty: for most keys an empty one is the same as none.
+    /// Returns a non-empty string; for most keys, empty is equivalent to unset.
     pub(crate) fn text(&self, path: &str) -> Option<&str> {
         self.get(path)?.value.as_str().filter(|text| !text.is_empty())
     }
 
-    /// A text or nothing, as an empty text.
+    /// Returns a string, or `""` if unset.
     pub(crate) fn text_or_empty(&self, path: &str) -> &str {
         self.text(path).unwrap_or_default()
     }
 
-    /// A list of texts.
     pub(crate) fn texts(&self, path: &str) -> Vec<&str> {
         let list = self.get(path).and_then(|setting| setting.value.as_array());
         list.into_iter().flatten().filter_map(Value::as_str).collect()
     }
 
-    /// Text by name.
     pub(crate) fn map(&self, path: &str) -> BTreeMap<String, String> {
         let object = self.get(path).and_then(|setting| setting.value.as_object());
         let pairs = object.into_iter().flatten();
         pairs.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))).collect()
     }
 
-    /// A list of objects, each with the place where its source has the list's key.
+    /// Returns the objects of a block list, each with the origin of the key that defined it.
     pub(crate) fn placed_blocks(&self, path: &str) -> Vec<(Map<String, Value>, Origin)> {
         let list = self.get(path).and_then(|setting| setting.value.as_array());
         let origins = self.block_origins.get(path).into_iter().flatten().cloned();
@@ -139,14 +136,14 @@ impl Settings {
     }
 }
 
-/// Two are the same when they say the same; where it was typed does not count.
+/// Compares values, ignoring their origins.
 impl PartialEq for Settings {
     fn eq(&self, other: &Self) -> bool {
         (self.dev, &self.by_path) == (other.dev, &other.by_path)
     }
 }
 
-/// Shows no value that may be a secret.
+/// Redacts values that may be secrets.
 impl fmt::Debug for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.by_path.values()).finish()

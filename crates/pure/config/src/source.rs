@@ -1,5 +1,5 @@
-//! One configuration text: parsed, every key looked up in the table, every
-//! value brought into its key's form.
+//! Parsing of one configuration source: keys are looked up in the key table and values are
+//! normalized to their types.
 
 mod definition_keys;
 mod error;
@@ -24,24 +24,23 @@ use crate::{
 
 pub use self::error::{KeyProblem, SourceError, SourceProblem};
 
-/// What one source says: a file, a `-hcl` fragment, the flags or the key table's defaults.
+/// The settings from one source: a file, a `-hcl` fragment, the flags or the defaults.
 #[derive(Debug, Clone, Default)]
 pub struct Source {
-    /// Its settings, in the order typed; a path may stand several times.
+    /// Settings in source order; a path may occur more than once.
     pub settings: Vec<Setting>,
-    /// What is odd about it.
     pub warnings: Vec<Warning>,
 }
 
 impl Source {
-    /// Reads a configuration text. `name` is used in messages.
+    /// Parses a configuration file or fragment. `name` is used in messages.
     ///
-    /// An empty text says nothing, and `null` is the same as not typed. Old names
-    /// are already replaced by new ones.
+    /// Empty input yields no settings, and `null` is equivalent to unset. Deprecated keys are
+    /// mapped to their replacements.
     ///
     /// # Errors
-    /// A syntax error with its place, or all keys that are unknown or
-    /// have a value of the wrong form.
+    /// Returns a syntax error with its position, or all keys that are unknown or have the wrong
+    /// type.
     pub fn parse(name: &str, text: &str, format: Format) -> Result<Self, SourceError> {
         if text.is_empty() {
             return Ok(Self::default());
@@ -58,7 +57,7 @@ impl Source {
         }
     }
 
-    /// The key table's defaults as a source; with `dev`, those of dev mode.
+    /// Returns the key table's defaults as a source, using the dev mode defaults if `dev` is set.
     pub fn defaults(dev: bool) -> Self {
         let settings = keys::all().filter_map(|key| {
             let (text, origin) = match (dev, key.dev) {
@@ -79,7 +78,7 @@ fn parse_root(text: &str, format: Format) -> Result<(Map<String, Value>, Places)
     let (value, places) = match format {
         Format::Hcl if !text.trim_start().starts_with('{') => hcl::parse_placed(text)?,
         Format::Hcl => {
-            // Read again as HCL, where a single object may stand for a list of them.
+            // Reparse as HCL, where a single object is accepted in place of a list.
             let (joined, places) = hcl::parse_repeated_json(text)?;
             (hcl::parse(&joined.to_string())?, places)
         }
@@ -96,7 +95,7 @@ fn parse_root(text: &str, format: Format) -> Result<(Map<String, Value>, Places)
     }
 }
 
-/// Walks the parsed text along the key table.
+/// Walks a parsed document, matching it against the key table.
 struct Reader {
     name: Arc<str>,
     settings: Vec<Setting>,
@@ -104,7 +103,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// Reads the members of the section with the table's path `section` (empty at the top).
+    /// Reads the members of `section`, a key table path (empty for the top level).
     fn section(&mut self, section: &str, members: &Map<String, Value>, places: &Places) {
         for (name, value) in members {
             let position = places.position(name);
@@ -115,7 +114,7 @@ impl Reader {
                     } else {
                         key.path.to_owned()
                     };
-                    // Configuration entries have their own decoder, which knows HCL's wrapping.
+                    // Config entries have their own decoder, which handles HCL's block wrapping.
                     let unwrap = key.kind == Kind::Blocks && key.is_top_level();
                     match value::decode(key.kind, value, unwrap) {
                         Ok(value) => {

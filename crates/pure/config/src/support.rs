@@ -1,5 +1,5 @@
-//! What this version does not do: warns of keys without effect, refuses
-//! those that promise protection.
+//! Handling of unsupported settings: warns about keys without effect and rejects unenforceable
+//! security settings.
 
 use serde_json::Value;
 use syntax::duration::GoDuration;
@@ -11,8 +11,8 @@ use crate::settings::Settings;
 use crate::value;
 use crate::warning::Warning;
 
-/// One warning for each typed key that has no effect; an error with every typed key
-/// that would only seem to protect.
+/// Returns a warning for each explicitly set key that has no effect, or an error listing all
+/// unenforceable security settings.
 pub(crate) fn check(settings: &Settings) -> Result<Vec<Warning>, ConfigError> {
     let mut warnings = Vec::new();
     let mut refusals = Vec::new();
@@ -46,7 +46,7 @@ pub(crate) fn check(settings: &Settings) -> Result<Vec<Warning>, ConfigError> {
     if refusals.is_empty() { Ok(warnings) } else { Err(ConfigError::Refused(refusals)) }
 }
 
-/// Whether the value asks for anything but what happens without it.
+/// Returns `true` if the value differs from the default behavior.
 fn differs(setting: &Setting) -> bool {
     match default_of(setting.key) {
         Some(default) if setting.key.kind == Kind::Duration => {
@@ -57,8 +57,8 @@ fn differs(setting: &Setting) -> bool {
     }
 }
 
-/// Whether the value asks for something: `true`, a number, a text, a list
-/// or an object that is not empty.
+/// Returns `true` if the value enables something: `true`, any number, or a non-empty string, list
+/// or object.
 fn asks(value: &Value) -> bool {
     match value {
         Value::Null => false,

@@ -1,5 +1,7 @@
-//! Address templates such as `{{ GetPrivateIP }}`: addresses that are found at the start, among
-//! those of the machine. The language is that of go-sockaddr, without its control structures.
+//! Address templates such as `{{ GetPrivateIP }}`, resolved against the host's interfaces at
+//! startup.
+//!
+//! Implements the go-sockaddr template language without its control structures.
 
 mod functions;
 mod token;
@@ -14,10 +16,10 @@ use crate::warning::Warning;
 use self::functions::{Value, call};
 use self::token::{Action, Token};
 
-/// Nesting of brackets at most, so that no text exhausts the stack.
+/// Maximum nesting depth of parentheses, which prevents stack overflow.
 const DEEPEST: usize = 16;
 
-/// Why a template cannot be used.
+/// A template parse or evaluation error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct TemplateError(String);
@@ -28,11 +30,12 @@ impl TemplateError {
     }
 }
 
-/// The settings with the addresses that their templates find.
+/// Returns a copy of `settings` with all address templates expanded.
+///
+/// A template that matches nothing is treated as unset, with a warning.
 ///
 /// # Errors
-/// The first template that cannot be used, and `bind_addr` if nothing is found for it. A template
-/// for another address that finds nothing is as good as no setting, with a warning.
+/// Fails on the first invalid template, or if the template for `bind_addr` matches nothing.
 pub(crate) fn resolve(
     settings: &Settings,
     environment: &Environment,
@@ -72,7 +75,7 @@ pub(crate) fn resolve(
     Ok(resolved)
 }
 
-/// The text with each `{{ … }}` replaced by what it finds.
+/// Replaces each `{{ … }}` action with its result.
 fn expand(text: &str, machine: &[Interface]) -> Result<String, TemplateError> {
     let mut expanded = String::new();
     let mut rest = text;
@@ -82,13 +85,14 @@ fn expand(text: &str, machine: &[Interface]) -> Result<String, TemplateError> {
         let mut pipeline = Pipeline { tokens: tokens.into_iter().peekable(), machine };
         match pipeline.value(0)? {
             _ if pipeline.tokens.peek().is_some() => {
-                return Err(TemplateError::new("a \")\" has no \"(\""));
+                return Err(TemplateError::new("unmatched \")\""));
             }
             Value::Text(found) => expanded.push_str(&found),
             Value::Number(number) => expanded.push_str(&number.to_string()),
             Value::Interfaces(_) => {
                 return Err(TemplateError::new(
-                    "it gives interfaces instead of text: end it with | attr \"address\"",
+                    "the result is a list of interfaces, not a string: append | attr \
+                     \"address\"",
                 ));
             }
         }
@@ -103,7 +107,8 @@ struct Pipeline<'m> {
 }
 
 impl Pipeline<'_> {
-    /// `command | command …`: each command gets the value before it as its last argument.
+    /// Evaluates `command | command …`, passing each result to the next command as its last
+    /// argument.
     fn value(&mut self, depth: usize) -> Result<Value, TemplateError> {
         let mut value = self.command(None, depth)?;
         while self.tokens.next_if_eq(&Token::Pipe).is_some() {
@@ -112,7 +117,7 @@ impl Pipeline<'_> {
         Ok(value)
     }
 
-    /// A function with its arguments, or a value alone.
+    /// Evaluates a function call or a single value.
     fn command(&mut self, piped: Option<Value>, depth: usize) -> Result<Value, TemplateError> {
         let function = match self.tokens.next_if(|token| matches!(token, Token::Word(_))) {
             Some(Token::Word(name)) => Some(name),
@@ -128,7 +133,7 @@ impl Pipeline<'_> {
                 call(&function, arguments, self.machine)
             }
             (None, [_], None) => Ok(arguments.remove(0)),
-            _ => Err(TemplateError::new("a function's name is missing")),
+            _ => Err(TemplateError::new("missing function name")),
         }
     }
 
@@ -143,12 +148,12 @@ impl Pipeline<'_> {
             Token::Open if depth < DEEPEST => {
                 let value = self.value(depth + 1)?;
                 if self.tokens.next() != Some(Token::Close) {
-                    return Err(TemplateError::new("a \"(\" has no \")\""));
+                    return Err(TemplateError::new("unclosed \"(\""));
                 }
                 value
             }
             Token::Open | Token::Close | Token::Pipe => {
-                return Err(TemplateError::new("too many brackets"));
+                return Err(TemplateError::new("parentheses are nested too deeply"));
             }
         }))
     }

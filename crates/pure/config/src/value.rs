@@ -1,4 +1,4 @@
-//! From what a text holds to the form that a key's kind asks for.
+//! Coercion of parsed values to the type of their key.
 
 use serde_json::{Map, Number, Value};
 use syntax::hcl::{as_list, as_object};
@@ -7,19 +7,19 @@ use syntax::strconv::parse_bool;
 use crate::blocks;
 use crate::key::Kind;
 
-/// The value did not have the form that its key asks for.
+/// A value of the wrong type for its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct WrongForm {
-    /// What the key asks for, with its article.
+    /// Expected type, with its article ("a string").
     pub(crate) expected: &'static str,
-    /// What was found, with its article.
+    /// Actual type, with its article.
     pub(crate) found: &'static str,
 }
 
-/// Brings a value into the form of `kind`: a JSON boolean, integer, number, string, list or object.
+/// Coerces a value to `kind`.
 ///
-/// Strings are accepted for booleans and numbers, and HCL's lists of one object for objects.
-/// `unwrap` says that lists of one object inside of it, as HCL makes of blocks, are to be undone.
+/// Strings are accepted for booleans and numbers, and HCL's single-object lists for objects. If
+/// `unwrap` is set, such lists nested inside blocks are unwrapped too.
 pub(crate) fn decode(kind: Kind, value: &Value, unwrap: bool) -> Result<Value, WrongForm> {
     let wrong = || WrongForm { expected: article(kind), found: name(value) };
     match kind {
@@ -37,7 +37,7 @@ pub(crate) fn decode(kind: Kind, value: &Value, unwrap: bool) -> Result<Value, W
     }
 }
 
-/// What a text typed on the command line or in the key table means as a value of `kind`.
+/// Coerces a flag value or a default from the key table to `kind`.
 pub(crate) fn from_text(kind: Kind, text: &str) -> Result<Value, WrongForm> {
     let text = Value::from(text);
     match kind {
@@ -46,7 +46,7 @@ pub(crate) fn from_text(kind: Kind, text: &str) -> Result<Value, WrongForm> {
     }
 }
 
-/// The boolean, also from the texts that Go takes for one.
+/// Converts a boolean, or a string that Go's `ParseBool` accepts.
 fn bool_of(value: &Value) -> Option<bool> {
     match value {
         Value::Bool(b) => Some(*b),
@@ -55,7 +55,7 @@ fn bool_of(value: &Value) -> Option<bool> {
     }
 }
 
-/// The integer, also from a number without a fraction or from a text.
+/// Converts an integer, an integral float or a numeric string.
 fn int_of(value: &Value) -> Option<i64> {
     match value {
         Value::Number(number) => number.as_i64().or_else(|| whole(number.as_f64()?)),
@@ -64,7 +64,7 @@ fn int_of(value: &Value) -> Option<i64> {
     }
 }
 
-/// A float that is an integer which floats hold exactly.
+/// Converts a float that is integral and within the exactly representable range.
 fn whole(number: f64) -> Option<i64> {
     const EXACT: f64 = 9_007_199_254_740_992.0;
     (number.fract() == 0.0 && number.abs() <= EXACT).then_some(number as i64)
@@ -103,7 +103,7 @@ fn objects(value: &Value, unwrap: bool) -> Option<Value> {
     items.map(Value::Array)
 }
 
-/// What a kind asks for, with its article.
+/// Describes the type that `kind` expects, with its article.
 fn article(kind: Kind) -> &'static str {
     match kind {
         Kind::Bool => "true or false",
@@ -118,7 +118,7 @@ fn article(kind: Kind) -> &'static str {
     }
 }
 
-/// What a value is, with its article.
+/// Describes a value's type, with its article.
 pub(crate) fn name(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
@@ -141,7 +141,7 @@ mod tests {
     }
 
     fn bad(kind: Kind, value: Value) {
-        assert!(decode(kind, &value, false).is_err(), "{kind:?} took {value}");
+        assert!(decode(kind, &value, false).is_err(), "{kind:?} accepted {value}");
     }
 
     #[test]
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn other_forms_are_refused() {
+    fn rejects_mismatched_types() {
         bad(Kind::Bool, json!(1));
         bad(Kind::Bool, json!("yes"));
         bad(Kind::Int, json!(1.5));

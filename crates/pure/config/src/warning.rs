@@ -1,134 +1,97 @@
-//! What the agent says about settings that it accepts all the same.
+//! Warnings about settings that are accepted but questionable.
 
 use std::fmt;
 
 use crate::setting::Origin;
 
-/// One line for the log at start or reload.
+/// A configuration warning, logged at startup or on reload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Warning {
-    /// An old key; its value was used for the new one.
-    DeprecatedKey {
-        /// The path that was typed.
-        old: &'static str,
-        /// The path to type instead.
-        new: &'static str,
-    },
+    /// A deprecated key, whose value was applied to its replacement.
+    DeprecatedKey { old: &'static str, new: &'static str },
     /// A name or an address in a definition begins or ends with a space.
     StraySpace {
-        /// The warning, with the key and its value.
+        /// The warning message, including the key and value.
         text: String,
-        /// Where the definition stands.
         origin: Origin,
     },
-    /// An old flag; its value was used for the new one.
+    /// A deprecated flag, whose value was applied to its replacement.
     DeprecatedFlag {
-        /// The flag that was typed, without the dash.
+        /// Flag name, without the dash.
         old: &'static str,
-        /// The flag to type instead.
+        /// Name of the replacement flag.
         new: &'static str,
     },
-    /// An old key without effect.
-    WithoutEffect {
-        /// The path that was typed.
-        key: &'static str,
-    },
-    /// A key of the Enterprise edition.
+    /// An obsolete key that has no effect.
+    WithoutEffect { key: &'static str },
+    /// A Consul Enterprise key.
     Enterprise {
-        /// The name that the official warning uses.
+        /// Name used in Consul's warning.
         key: &'static str,
     },
-    /// A key of a capability that is not there yet.
+    /// A key for an unimplemented feature.
     NotYet {
-        /// The path that was typed.
         key: String,
-        /// What it waits for.
+        /// Name of the missing feature.
         capability: &'static str,
-        /// Where it was typed.
         origin: Origin,
     },
     /// A file in a configuration directory that is neither `.hcl` nor `.json`.
-    SkippedFile {
-        /// Its path.
-        path: String,
-    },
-    /// An address template that finds nothing, for an address that need not be set.
-    NothingFound {
-        /// The key's path.
-        key: &'static str,
-        /// What was typed.
-        text: String,
-    },
-    /// No address was typed, and others could be advertised as well.
+    SkippedFile { path: String },
+    /// The template for an optional address matched nothing.
+    NothingFound { key: &'static str, text: String },
+    /// No advertise address is configured and there are multiple candidates.
     SeveralAddresses {
-        /// The one that is advertised, with its interface.
+        /// The selected address and its interface.
         chosen: String,
-        /// The others.
+        /// The remaining candidates.
         others: Vec<String>,
     },
-    /// No address was typed, and the machine has no private one.
+    /// No advertise address is configured and the host has no private address.
     PublicAddress {
-        /// The one that is advertised, with its interface.
+        /// The selected address and its interface.
         address: String,
     },
     /// `client_addr` is empty.
     NoClientAddress,
-    /// `data_dir` was typed in dev mode, which keeps the cluster's state in memory all the same.
+    /// `data_dir` is set in dev mode, which still keeps cluster state in memory.
     DataDirInDevMode,
-    /// The node name has characters that DNS does not.
-    NodeNameNotInDns {
-        /// The name.
-        name: String,
-    },
+    /// The node name contains characters that are invalid in DNS.
+    NodeNameNotInDns { name: String },
     /// The node name is longer than a DNS label.
-    NodeNameTooLong {
-        /// The name.
-        name: String,
-    },
+    NodeNameTooLong { name: String },
     /// `bootstrap_expect` is above 1.
-    Expecting {
-        /// How many servers.
-        servers: u32,
-    },
-    /// The HTTP API listens for more than this machine, and there is no access control.
+    Expecting { servers: u32 },
+    /// The HTTP API listens on a non-loopback address without access control.
     OpenApi {
-        /// The addresses, separated by commas.
+        /// The exposed addresses, comma-separated.
         addresses: String,
-        /// The settings that name them.
+        /// The keys that configure those addresses.
         keys: Vec<&'static str>,
     },
     /// `audit.enabled` is set, but there is no sink.
     AuditWithoutSink,
     /// `enable_script_checks = true`: anyone who can register a check can run programs.
     RemoteScripts,
-    /// An old spelling of a TLS version.
-    OldTlsVersion {
-        /// What was typed.
-        old: String,
-        /// What to type instead.
-        new: &'static str,
-    },
-    /// Cipher suites that are not there.
+    /// A deprecated name for a TLS version.
+    OldTlsVersion { old: String, new: &'static str },
+    /// Unsupported cipher suites were ignored.
     CipherSuitesLeftOut {
-        /// The key's path.
         key: &'static str,
-        /// Their names, separated by commas.
+        /// Their names, comma-separated.
         suites: String,
     },
-    /// TLS settings of the HTTPS API, which is off.
+    /// TLS is configured for the HTTPS API, but that listener is disabled.
     HttpsIsOff {
         /// `tls.https` or `tls.defaults`.
         section: &'static str,
     },
-    /// The HTTPS API has no certificate of the operator.
+    /// The HTTPS API is enabled without an operator-provided certificate.
     HttpsWithoutCertificate,
-    /// `encrypt` is set, and there is nothing to encrypt.
+    /// `encrypt` is set, but gossip is not implemented.
     NoGossip,
-    /// A rule of `telemetry.prefix_filter` that says neither yes nor no.
-    PrefixFilter {
-        /// As it was typed.
-        rule: String,
-    },
+    /// A `telemetry.prefix_filter` rule that starts with neither `+` nor `-`.
+    PrefixFilter { rule: String },
 }
 
 impl fmt::Display for Warning {
@@ -157,26 +120,26 @@ impl fmt::Display for Warning {
                  or config format must be set"
             ),
             Self::NothingFound { key, text } => {
-                write!(f, "{key}: {text:?} finds no address on this machine; it is as if not set")
+                write!(f, "{key}: {text:?} matches no address on this host; treating it as unset")
             }
             Self::SeveralAddresses { chosen, others } => write!(
                 f,
-                "others are told to reach this agent at {chosen}; it could also be {}: choose with \
-                 bind_addr or advertise_addr",
+                "advertising {chosen}; other candidates are {}: set bind_addr or advertise_addr \
+                 to choose",
                 others.join(", ")
             ),
             Self::PublicAddress { address } => write!(
                 f,
-                "this machine has no private address: others are told to reach this agent at \
-                 {address}; choose with bind_addr or advertise_addr"
+                "this machine has no private address; advertising {address}: set bind_addr or \
+                 advertise_addr to choose another"
             ),
             Self::NoClientAddress => f.write_str(
                 "client_addr is empty, client services (DNS, HTTP, HTTPS, GRPC) \
                  will not be listening for connections",
             ),
             Self::DataDirInDevMode => f.write_str(
-                "data_dir keeps only this agent's services, checks and node ID: -dev has the \
-                 cluster's state in memory",
+                "data_dir keeps only this agent's services, checks and node ID: -dev stores \
+                 cluster state in memory",
             ),
             Self::NodeNameNotInDns { name } => write!(
                 f,
@@ -190,14 +153,15 @@ impl fmt::Display for Warning {
             ),
             Self::Expecting { servers } => write!(
                 f,
-                "bootstrap_expect = {servers}: this server does not wait for the others and is a \
-                 cluster of its own, because this version has no clusters of several servers"
+                "bootstrap_expect = {servers}: this server does not wait for the others and is \
+                 a cluster of its own, because this version does not support multi-server \
+                 clusters"
             ),
             Self::OpenApi { addresses, keys } => write!(
                 f,
-                "the HTTP API listens on {addresses} without access control: whoever reaches it \
-                 may read and change everything; set {} to \"127.0.0.1\", enable ACLs with \
-                 default_policy = \"deny\", or restrict access with a firewall",
+                "the HTTP API listens on {addresses} without access control: any client that \
+                 can reach it has full read and write access; set {} to \"127.0.0.1\", enable \
+                 ACLs with default_policy = \"deny\", or restrict access with a firewall",
                 keys.join(" and ")
             ),
             Self::AuditWithoutSink => f.write_str(
@@ -212,22 +176,23 @@ impl fmt::Display for Warning {
                 "'tls_min_version' value '{old}' is deprecated, please specify '{new}' instead"
             ),
             Self::CipherSuitesLeftOut { key, suites } => {
-                write!(f, "{key}: not offered by this version, which has no CBC suites: {suites}")
+                write!(f, "{key}: ignoring unsupported CBC cipher suites: {suites}")
             }
             Self::HttpsIsOff { section } => write!(
                 f,
-                "{section} protects no HTTP request: the HTTPS API is off, ports.https turns it on"
+                "{section} does not apply to the HTTP API: HTTPS is disabled; set ports.https \
+                 to enable it"
             ),
             Self::NoGossip => f.write_str(
-                "encrypt: the key is kept, but there is no gossip yet to protect: a cluster is a \
-                 single server",
+                "encrypt: the key is stored but unused: this version has no gossip yet, because \
+                 a cluster is a single server",
             ),
             Self::PrefixFilter { rule } => {
                 write!(f, "Filter rule must begin with either '+' or '-': {rule:?}")
             }
             Self::HttpsWithoutCertificate => f.write_str(
-                "the HTTPS API shows the cluster's own certificate, which clients know neither \
-                 by its CA nor by its name: set tls.https.cert_file and tls.https.key_file",
+                "the HTTPS API is using the cluster's internal certificate, whose CA and name \
+                 clients will not recognize: set tls.https.cert_file and tls.https.key_file",
             ),
         }
     }

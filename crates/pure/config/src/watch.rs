@@ -1,5 +1,6 @@
-//! A watch: a question that is asked again for as long as somebody wants to hear of changes. The
-//! entries of `watches` and the flags of `consul watch` are read by the same rules.
+//! Watches: blocking queries that are repeated to report changes to a handler.
+//!
+//! The `watches` setting and the flags of `consul watch` are validated by the same rules.
 
 mod definition;
 mod error;

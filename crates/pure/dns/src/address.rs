@@ -1,4 +1,4 @@
-//! Where an instance or a node is reached.
+//! Selects the address to return for a service instance or node.
 
 use std::net::IpAddr;
 
@@ -6,18 +6,18 @@ use model::{CheckServiceNode, Node};
 
 use crate::{DomainName, RecordType, Zone};
 
-/// An address of the catalog: it may be a host name.
+/// A catalog address: an IP address or a host name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Host {
     Ip(IpAddr),
     Name(DomainName),
 }
 
-/// Where an instance is reached.
+/// Host and port at which an instance is reachable.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Reached {
     pub(crate) host: Host,
-    /// Whether this is the node's own address, so that the node's name leads to it.
+    /// `true` if this is the node's main address, so the node's DNS name resolves to it.
     pub(crate) by_node: bool,
     pub(crate) port: u16,
 }
@@ -32,7 +32,7 @@ impl Host {
     }
 }
 
-/// The addresses that the catalog offers, by tag.
+/// Candidate addresses: the main one and the tagged one for each IP family.
 struct Offered<'a> {
     main: &'a str,
     ipv4: &'a str,
@@ -40,7 +40,8 @@ struct Offered<'a> {
 }
 
 impl<'a> Offered<'a> {
-    /// `tagged` finds an address by its tag. Tags of the family win over the main address.
+    /// Collects the candidates, looking up tagged addresses with `tagged`. With `wan`, WAN tags
+    /// take precedence.
     fn new(main: &'a str, wan: bool, tagged: impl Fn(&str) -> Option<&'a str>) -> Self {
         let pick = |wide: &str, local: &str| {
             wan.then(|| tagged(wide)).flatten().or_else(|| tagged(local)).unwrap_or("")
@@ -52,7 +53,8 @@ impl<'a> Offered<'a> {
         }
     }
 
-    /// The address for a question; empty when there is none.
+    /// Returns the address for a record type, or an empty string. Family-specific tags take
+    /// precedence over the main address.
     fn choose(&self, kind: RecordType) -> &'a str {
         let order = match kind {
             RecordType::A => [self.ipv4, self.main, ""],
@@ -69,12 +71,12 @@ fn node_address<'n>(zone: &Zone, node: &'n Node, kind: RecordType) -> &'n str {
     Offered::new(&node.address, wan, tagged).choose(kind)
 }
 
-/// Where a node is reached; `None` when its address is no address.
+/// Returns the node's address, or `None` if it is empty or invalid.
 pub(crate) fn of_node(zone: &Zone, node: &Node, kind: RecordType) -> Option<Host> {
     Host::parse(node_address(zone, node, kind))
 }
 
-/// Where an instance is reached: at its own address if it has one, else at its node's.
+/// Returns an instance's endpoint: its service address if it has one, otherwise its node's.
 pub(crate) fn of_instance(
     zone: &Zone,
     instance: &CheckServiceNode,
@@ -101,7 +103,7 @@ pub(crate) fn of_instance(
     }
     let host = Host::parse(own)?;
     match &host {
-        // The alias would lead back to the question.
+        // A CNAME to the queried name would loop.
         Host::Name(name) if name.same_as(question) => {
             by_node().filter(|reached| matches!(reached.host, Host::Ip(_)))
         }

@@ -1,5 +1,5 @@
-//! A question about a name of ours → all of its records. What must be asked
-//! of recursors first is collected.
+//! Builds the full set of records for a name in one of the served zones. External names that must
+//! first be resolved by a recursor are collected for the caller.
 
 mod alias;
 mod authority;
@@ -24,69 +24,69 @@ use crate::{
     ttl,
 };
 
-/// The time and the seed with which a question is answered.
+/// Time and random seed for answering one question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
-    /// Seconds since the Unix epoch: the serial number of the zone.
+    /// Seconds since the Unix epoch, used as the zone's serial number.
     pub unix_seconds: u64,
-    /// Draws the order of the records.
+    /// Seed for shuffling the records.
     pub seed: u64,
 }
 
-/// The name of a prepared query, and who asks for it.
+/// Request to execute a prepared query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wanted<'n> {
-    /// The query's partition.
+    /// Partition of the query.
     pub partition: &'n str,
-    /// The name.
+    /// Name or ID of the query.
     pub name: &'n str,
-    /// The network of the client for which a resolver asks, if it says so.
+    /// EDNS client subnet address, if the resolver sent one.
     pub subnet: Option<IpAddr>,
 }
 
-/// Executes the prepared query that answers a name. `None` if there is none.
+/// Callback that executes a prepared query. Returns `None` if no query matches the name.
 pub type Execute<'a> = dyn Fn(&Wanted<'_>) -> Option<Executed> + 'a;
 
-/// What recursors said of names that answers lead to, by the name in lower case.
+/// Records obtained from recursors for external CNAME targets, keyed by lowercase name.
 pub type Resolved = BTreeMap<DomainName, Vec<Record>>;
 
-/// Answers questions about names of ours.
+/// Answers questions for names in the served zones.
 pub(crate) struct Answerer<'a> {
     pub(crate) zone: &'a Zone,
     pub(crate) catalog: Catalog<'a>,
     pub(crate) moment: Moment,
     /// Executes prepared queries.
     pub(crate) execute: &'a Execute<'a>,
-    /// The network of the client for which a resolver asks, if it says so.
+    /// EDNS client subnet address, if the resolver sent one.
     pub(crate) subnet: Option<IpAddr>,
-    /// Without EDNS, fewer records of an alias are given.
+    /// `true` if the client supports EDNS. Otherwise fewer records are returned for a CNAME target.
     pub(crate) edns: bool,
-    /// What recursors said; `None` on the first pass, before they are asked.
+    /// Results from recursors; `None` on the first pass, before they are queried.
     pub(crate) resolved: Option<&'a Resolved>,
-    /// Names that recursors should be asked for.
+    /// External names that need to be resolved by a recursor.
     pub(crate) missing: RefCell<Vec<DomainName>>,
 }
 
-/// A question about a name in a zone of ours.
+/// A question for a name in a served zone.
 #[derive(Clone, Copy)]
 pub(crate) struct Question<'a> {
     pub(crate) name: &'a DomainName,
     pub(crate) kind: RecordType,
-    /// The labels left of the zone.
+    /// Labels to the left of the zone.
     pub(crate) labels: &'a [&'a [u8]],
-    /// The zone in the client's spelling: names in answers end with it.
+    /// The zone in the client's letter case, used as the suffix of names in the answer.
     pub(crate) spelled: &'a DomainName,
     /// The zone as configured.
     pub(crate) zone: &'a DomainName,
-    /// How many aliases may still be followed.
+    /// Number of CNAMEs that may still be followed.
     pub(crate) depth: u8,
 }
 
 impl Answerer<'_> {
-    /// All records for a question.
+    /// Returns all records for a question.
     pub(crate) fn answer(&self, question: &Question<'_>) -> Draft {
         let mut draft = self.records(question);
-        // Only the question itself can be mended, and only who speaks EDNS can be told.
+        // Hints apply only to the original question, and need EDNS to be delivered.
         if draft.rcode == Rcode::NxDomain && self.edns && question.depth == MAX_DEPTH {
             draft.hint = self.hint(question);
         }
@@ -129,21 +129,21 @@ impl Answerer<'_> {
         found.unwrap_or_else(|| self.not_found(question.zone))
     }
 
-    /// The virtual address, or no records: an unknown service is not
-    /// told apart from one that has none.
+    /// Answers with the service's virtual IP. An unknown service and one without a virtual IP both
+    /// yield no records.
     fn virtual_address(&self, question: &Question<'_>, name: &str, place: &Place) -> Option<Draft> {
         let at = self.locality(place)?;
         let found = self.catalog.virtual_address(&at.wanted(name, None, true));
         let record = |ip| self.address_record(question, ip);
-        // Given whatever type was asked for, as official builds do.
+        // Returned for any record type, as in Consul.
         Some(Draft {
             answers: found.and_then(record).into_iter().collect(),
             ..Draft::new(Rcode::NoError)
         })
     }
 
-    /// The address that a name spells out. When another type was asked for, it
-    /// goes into the additional section.
+    /// Answers an `addr` lookup with the address encoded in the name. It goes in the additional
+    /// section if another record type was requested.
     fn spelled_out(&self, question: &Question<'_>, ip: IpAddr) -> Draft {
         let mut draft = Draft::new(Rcode::NoError);
         let section =
@@ -152,8 +152,7 @@ impl Answerer<'_> {
         draft
     }
 
-    /// The record of an address that a name spells out. Its name is in
-    /// lower case, except for the zone.
+    /// Builds an address record whose owner name is lowercased, except for the zone.
     fn address_record(&self, question: &Question<'_>, ip: IpAddr) -> Option<Record> {
         let left: Vec<Vec<u8>> =
             question.labels.iter().map(|label| label.to_ascii_lowercase()).collect();
@@ -162,8 +161,7 @@ impl Answerer<'_> {
         Some(self.record(&name, self.node_ttl(), Data::Address(ip)))
     }
 
-    /// Marks an answer without records as such: the name exists, the type
-    /// does not (RFC 2308 section 2.2).
+    /// Adds the SOA to an empty answer, marking it as NODATA (RFC 2308 section 2.2).
     fn complete(&self, mut draft: Draft, zone: &DomainName) -> Draft {
         if draft.answers.is_empty() {
             draft.authorities.extend(self.soa(zone));

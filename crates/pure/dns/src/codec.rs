@@ -1,5 +1,4 @@
-//! The wire form of messages (RFC 1035 section 4). The library that reads
-//! them is named in this module only.
+//! DNS wire format (RFC 1035 section 4). The `hickory_proto` dependency is confined to this module.
 
 mod decode;
 mod encode;
@@ -9,5 +8,5 @@ mod writer;
 pub use decode::{Rejected, decode, decode_records};
 pub use encode::{Compression, Header, encode, encode_question, encode_rejection};
 
-/// Bytes of a message's header.
+/// Size of a message header, in bytes.
 pub const HEADER: usize = 12;

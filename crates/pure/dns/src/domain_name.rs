@@ -1,23 +1,23 @@
-//! A domain name as bytes: labels of any octets, in the case they were typed.
+//! Case-preserving domain names whose labels may contain any octets.
 
 use std::fmt;
 
-/// Longest label, in bytes (RFC 1035 section 2.3.4).
+/// Maximum length of a label, in bytes (RFC 1035 section 2.3.4).
 const MAX_LABEL: usize = 63;
-/// Longest name in wire form without the root's zero, in bytes.
+/// Maximum length of a name in wire form, excluding the terminating zero, in bytes.
 const MAX_WIRE: usize = 254;
 
-/// An absolute domain name. Labels keep their case; [`Self::same_as`]
-/// compares without it (RFC 4343).
+/// An absolute domain name. Labels keep their case; [`Self::same_as`] compares case-insensitively
+/// (RFC 4343).
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DomainName {
-    /// Each label after its length, without the root's zero.
+    /// Length-prefixed labels, without the terminating zero.
     wire: Vec<u8>,
 }
 
 impl DomainName {
-    /// The name with these labels, or `None` when a label is empty or longer than 63 bytes, or the
-    /// whole longer than a name may be.
+    /// Builds a name from labels. Returns `None` if a label is empty or longer than 63 bytes, or if
+    /// the name is too long.
     pub fn from_labels<'l>(labels: impl IntoIterator<Item = &'l [u8]>) -> Option<Self> {
         let mut wire = Vec::with_capacity(64);
         for label in labels {
@@ -31,8 +31,8 @@ impl DomainName {
         (wire.len() <= MAX_WIRE).then_some(Self { wire })
     }
 
-    /// Reads `a.b.c` with or without the final dot; no escapes. `.` is the
-    /// root. `None` when it is no name.
+    /// Parses `a.b.c`, with or without a trailing dot; `.` is the root. Escapes are not supported.
+    /// Returns `None` if the name is invalid.
     pub fn parse(text: &str) -> Option<Self> {
         let text = text.strip_suffix('.').unwrap_or(text);
         if text.is_empty() {
@@ -41,12 +41,12 @@ impl DomainName {
         Self::from_labels(text.split('.').map(str::as_bytes))
     }
 
-    /// `text` (one or more labels) under this name. `None` when that is no name.
+    /// Prepends the dot-separated labels in `text`. Returns `None` if the result is invalid.
     pub fn prepend(&self, text: &str) -> Option<Self> {
         Self::from_labels(text.split('.').map(str::as_bytes).chain(self.labels()))
     }
 
-    /// The labels, most specific first.
+    /// Iterates over the labels, most specific first.
     pub fn labels(&self) -> impl Iterator<Item = &[u8]> {
         let mut rest = self.wire.as_slice();
         std::iter::from_fn(move || {
@@ -57,12 +57,12 @@ impl DomainName {
         })
     }
 
-    /// The name in wire form, without the root's zero.
+    /// Returns the wire form, without the terminating zero.
     pub(crate) fn wire(&self) -> &[u8] {
         &self.wire
     }
 
-    /// The name and the names that it is in, without the root, in wire form.
+    /// Iterates over the name and its ancestors, excluding the root, in wire form.
     pub(crate) fn ends(&self) -> impl Iterator<Item = &[u8]> {
         let mut rest = self.wire();
         std::iter::from_fn(move || {
@@ -73,24 +73,24 @@ impl DomainName {
         })
     }
 
-    /// Bytes of the name in wire form, without compression.
+    /// Returns the uncompressed wire size, in bytes.
     pub const fn wire_len(&self) -> usize {
         self.wire.len() + 1
     }
 
-    /// Whether both are the same name, without regard to case.
+    /// Returns `true` if the names are equal, ignoring ASCII case.
     pub fn same_as(&self, other: &Self) -> bool {
         self.wire.eq_ignore_ascii_case(&other.wire)
     }
 
-    /// The name in lower case.
+    /// Returns the name in ASCII lowercase.
     pub fn to_lower(&self) -> Self {
-        // Lengths are at most 63, below every letter.
+        // Length bytes are at most 63, below `A`, so they are unaffected.
         Self { wire: self.wire.to_ascii_lowercase() }
     }
 
-    /// The labels left of `zone` and the zone as it is spelled here;
-    /// `None` when the name is not in it.
+    /// Splits the name into the labels left of `zone` and the zone in this name's case. Returns
+    /// `None` if the name is not in the zone.
     pub fn split_zone(&self, zone: &Self) -> Option<(Vec<&[u8]>, Self)> {
         let mut labels: Vec<&[u8]> = self.labels().collect();
         let inside = labels.len().checked_sub(zone.labels().count())?;
@@ -100,7 +100,7 @@ impl DomainName {
         Some((labels, spelled))
     }
 
-    /// Presentation form: octets outside of printable ASCII as `\ddd`.
+    /// Writes the presentation form, escaping octets outside printable ASCII as `\ddd`.
     fn write(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.wire.is_empty() {
             return f.write_str(".");
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn names_have_limits() {
+    fn enforces_length_limits_and_escapes_octets() {
         assert_eq!(name("Web.consul").to_string(), "Web.consul.");
         assert_eq!(name(".").to_string(), ".");
         assert_eq!(DomainName::parse("a..b"), None);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_zone_is_found_without_case_and_kept_as_typed() {
+    fn zone_match_ignores_and_preserves_case() {
         let asked = name("web.service.CONSUL");
         let (labels, spelled) = asked.split_zone(&name("consul.")).unwrap();
         assert_eq!(labels, [b"web".as_slice(), b"service"]);

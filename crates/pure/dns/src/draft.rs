@@ -1,10 +1,9 @@
-//! An answer before it is fitted to its transport.
+//! A complete answer, before truncation to the transport's size limit.
 
 use crate::Record;
 
-/// How an answer ends (RFC 6895 section 2.3).
+/// Response code (RFC 6895 section 2.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "each is the code of that name in RFC 6895")]
 pub enum Rcode {
     NoError,
     FormErr,
@@ -12,12 +11,12 @@ pub enum Rcode {
     NxDomain,
     NotImp,
     Refused,
-    /// EDNS of a version that is not known; needs an OPT record.
+    /// Unsupported EDNS version. Requires an OPT record.
     BadVers,
 }
 
 impl Rcode {
-    /// The code's number; above 15 its upper bits go into the OPT record.
+    /// Returns the numeric code. Bits above the lowest four are carried in the OPT record.
     pub const fn number(self) -> u16 {
         match self {
             Self::NoError => 0,
@@ -31,27 +30,27 @@ impl Rcode {
     }
 }
 
-/// The records of an answer, all of them.
+/// The untruncated records and flags of an answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Draft {
-    /// How it ends.
     pub rcode: Rcode,
-    /// The AA flag: the name is in one of our zones.
+    /// The AA flag: the name is in a served zone.
     pub authoritative: bool,
-    /// The records that were asked for.
+    /// The answer section.
     pub answers: Vec<Record>,
-    /// SOA of negative answers, NS.
+    /// The authority section: NS records, or the SOA of a negative answer.
     pub authorities: Vec<Record>,
-    /// Records that the client would ask for next.
+    /// The additional section.
     pub additionals: Vec<Record>,
-    /// Whether another client might be answered otherwise, for instance one in another network.
+    /// `true` if the answer may differ between clients, for example by subnet.
     pub for_client: bool,
-    /// What a person could do about a failure. Clients that speak EDNS are told (RFC 8914).
+    /// Human-readable hint about a failure, sent to EDNS clients as an Extended DNS Error (RFC
+    /// 8914).
     pub hint: Option<String>,
 }
 
 impl Draft {
-    /// An authoritative answer without records.
+    /// Creates an empty authoritative answer.
     pub const fn new(rcode: Rcode) -> Self {
         Self {
             rcode,
@@ -64,7 +63,7 @@ impl Draft {
         }
     }
 
-    /// An answer about a name that is not ours.
+    /// Creates an empty non-authoritative answer.
     pub fn foreign(rcode: Rcode) -> Self {
         Self { authoritative: false, ..Self::new(rcode) }
     }

@@ -1,8 +1,18 @@
-//! DNS: a question → a query to the store; its answer → records.
+//! Consul's DNS interface, without I/O.
 //!
-//! [`Responder`] takes a packet and gives a packet. What it cannot know itself, addresses of names
-//! outside of the zones, comes back as a [`Step`] for the listener to carry out.
-#![warn(missing_docs)]
+//! [`Responder`] turns a request packet into a response packet:
+//!
+//! 1. [`codec`] decodes the untrusted packet into a [`Request`].
+//! 2. The [`Zone`] determines whether the name is in a served zone, a reverse lookup, or external.
+//! 3. [`parse`] turns the labels into a lookup: service, node, prepared query, virtual IP and so
+//!    on, with its partition, namespace and peer or datacenter.
+//! 4. The lookup becomes queries to the state store, and their results become the records of a
+//!    [`Draft`].
+//! 5. The draft is truncated to the transport's size limit and encoded.
+//!
+//! Names outside the zones, including CNAME targets, need a recursor. The responder returns such
+//! work as a [`Step`] for the listener to perform. The time and the random seed are inputs too, so
+//! answers are deterministic.
 
 mod domain_name;
 mod record;

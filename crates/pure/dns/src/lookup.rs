@@ -1,4 +1,4 @@
-//! What is asked → a query to the store, and of its answer what DNS needs.
+//! Catalog queries behind DNS lookups.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -12,33 +12,29 @@ use state::{
 
 use crate::source::{Lookup, Source};
 
-/// The store, or whoever answers for it.
+/// Read access to the catalog through a query callback.
 #[derive(Clone, Copy)]
 pub(crate) struct Catalog<'a> {
     source: &'a dyn Source,
     only_passing: bool,
 }
 
-/// Which instances. The store compares names and tags without case.
+/// Selects service instances. The store matches names and tags case-insensitively.
 pub(crate) struct Wanted<'a> {
     pub(crate) scope: &'a Scope,
     pub(crate) namespace: &'a str,
     pub(crate) service: &'a str,
     pub(crate) tag: Option<&'a str>,
-    /// Those that accept calls through the mesh for the service.
+    /// Selects the instances that accept mesh connections for the service.
     pub(crate) connect: bool,
-    /// Those that lead callers from outside the mesh to the service.
+    /// Selects the ingress gateways that expose the service.
     pub(crate) ingress: bool,
 }
 
-/// Who has an address.
+/// The node or service that has an IP address.
 pub(crate) enum Known {
     Node(Str),
-    /// With its namespace.
-    Service {
-        name: Str,
-        namespace: Str,
-    },
+    Service { name: Str, namespace: Str },
 }
 
 impl<'a> Catalog<'a> {
@@ -53,12 +49,11 @@ impl<'a> Catalog<'a> {
         self.source.lookup(query)
     }
 
-    /// Instances that may be called: all but critical ones and those in maintenance;
-    /// with `only_passing`, passing ones.
+    /// Returns the instances that are neither critical nor in maintenance or, with `only_passing`,
+    /// only the passing ones.
     pub(crate) fn healthy(&self, wanted: &Wanted<'_>) -> Vec<CheckServiceNode> {
         let mut instances = self.instances(wanted);
-        // External monitors have words of their own, which say neither that an
-        // instance is well nor that it is not.
+        // External monitors may report custom statuses, which are treated like warnings.
         let may_be_called = |check: &Arc<HealthCheck>| match CheckStatus::parse(&check.status) {
             Some(CheckStatus::Passing) => true,
             Some(CheckStatus::Critical | CheckStatus::Maintenance) => false,
@@ -68,12 +63,12 @@ impl<'a> Catalog<'a> {
         instances
     }
 
-    /// Whether there is any such instance, however it is.
+    /// Returns `true` if any instance matches, regardless of health.
     pub(crate) fn is_known(&self, wanted: &Wanted<'_>) -> bool {
         !self.instances(wanted).is_empty()
     }
 
-    /// Asks in lower case, so that questions which differ in case only share an answer.
+    /// Queries in lowercase, so that questions differing only in case share a result.
     fn instances(&self, wanted: &Wanted<'_>) -> Vec<CheckServiceNode> {
         let (scope, namespace) = (wanted.scope.clone(), wanted.namespace.into());
         let service = wanted.service.to_lowercase().into();
@@ -99,7 +94,7 @@ impl<'a> Catalog<'a> {
         self.query(&query).map(|(node, _)| node)
     }
 
-    /// The virtual address of a service, whether it has instances or not.
+    /// Returns the virtual IP of a service, even if it has no instances.
     pub(crate) fn virtual_address(&self, wanted: &Wanted<'_>) -> Option<IpAddr> {
         let query = query::VirtualAddressGet {
             scope: wanted.scope.clone(),
@@ -109,12 +104,12 @@ impl<'a> Catalog<'a> {
         self.query(&query).map(|row| row.address().into())
     }
 
-    /// Whether there is a namespace; there is none in a partition that does not exist.
+    /// Returns `true` if the namespace and its partition exist.
     pub(crate) fn has_namespace(&self, tenancy: Tenancy) -> bool {
         self.query(&query::NamespaceGet { tenancy }).is_some()
     }
 
-    /// The first node with this address, else the first service with it.
+    /// Returns the first node with this address, or else the first service.
     pub(crate) fn owner_of(&self, scope: &Scope, ip: IpAddr) -> Option<Known> {
         let has = |text: &str| text.parse() == Ok(ip);
         let nodes = self.query(&query::NodeList { scope: scope.clone() });
@@ -153,9 +148,9 @@ mod tests {
         }
     }
 
-    /// Some resolvers draw the case of each letter, to make answers harder to forge.
+    /// Some resolvers randomize letter case to make answers harder to forge.
     #[test]
-    fn however_a_name_is_spelled_the_store_is_asked_the_same() {
+    fn store_query_is_independent_of_name_case() {
         let asked = Recorder::default();
         let catalog = Catalog::new(&asked, false);
         for (service, tag) in [("web", "v1"), ("wEb", "V1")] {

@@ -1,4 +1,4 @@
-//! The forms of names inside a zone: labels → what is asked.
+//! Parses the labels of a name within a zone into a lookup.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -6,61 +6,53 @@ use model::tenancy::DEFAULT;
 
 use crate::place::{Cluster, Place};
 
-/// What a name asks for. Names are in the client's spelling.
+/// The lookup that a name denotes. Names keep the client's case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Asked {
-    /// Instances of a service, all or those with a tag.
+    /// Instances of a service, optionally filtered by tag.
     Service {
-        /// The service.
         name: String,
-        /// Only instances with this tag.
+        /// Restricts the result to instances with this tag.
         tag: Option<String>,
-        /// Only instances with a port of this name, which SRV records then carry.
+        /// Restricts the result to instances with this named port, which SRV records then carry.
         port: Option<String>,
-        /// Where the service is looked up.
         place: Place,
     },
-    /// Instances that accept calls through the mesh for a service. Peers have none here:
-    /// their suffix is read and ignored.
+    /// Instances that accept mesh connections for a service. A peer suffix is parsed but ignored.
     Connect {
-        /// The service.
         name: String,
-        /// Where the service is looked up; never at a peer.
+        /// Locality of the lookup; never a peer.
         place: Place,
     },
-    /// The virtual address of a service.
+    /// The virtual IP of a service.
     Virtual {
-        /// The service.
         name: String,
-        /// Where the service is looked up: here or at a peer, never in another datacenter.
+        /// Locality of the lookup: local or a peer, never another datacenter.
         place: Place,
     },
     /// Ingress gateways that expose a service.
     Ingress {
-        /// The service.
         name: String,
-        /// Where the service is looked up; never at a peer.
+        /// Locality of the lookup; never a peer.
         place: Place,
     },
-    /// A node.
     Node {
-        /// Its name, which may contain dots.
+        /// Node name, which may contain dots.
         name: String,
-        /// Where the node is looked up: nodes are in the default namespace only.
+        /// Locality of the lookup. Nodes exist only in the default namespace.
         place: Place,
     },
-    /// A prepared query.
     PreparedQuery {
-        /// Its id or a name that it answers, which may contain dots.
+        /// Query ID or name, which may contain dots.
         name: String,
-        /// Where the query is; never at a peer, and in no namespace.
+        /// Locality of the query; never a peer or a namespace.
         place: Place,
     },
-    /// An address that is spelled out in hexadecimal.
+    /// An IP address encoded in hexadecimal.
     Address(IpAddr),
 }
 
-/// The word that says what kind of thing is asked for.
+/// The keyword label that selects the type of lookup.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Service,
@@ -88,7 +80,7 @@ impl Kind {
 }
 
 impl Asked {
-    /// Where rows are looked up; `None` for names that say nothing of it.
+    /// Returns the locality of the lookup, or `None` for an address lookup.
     pub const fn place(&self) -> Option<&Place> {
         match self {
             Self::Service { place, .. }
@@ -102,31 +94,33 @@ impl Asked {
     }
 }
 
-/// One way to read a name.
+/// One candidate split of a name around a keyword.
 struct Reading<'l> {
-    /// The labels left of the word that names the kind.
+    /// Labels to the left of the keyword.
     parts: &'l [&'l str],
     kind: Kind,
-    /// The labels right of that word.
+    /// Labels to the right of the keyword.
     suffix: &'l [&'l str],
 }
 
-/// Reads the labels left of the zone. `srv`: the question is for SRV records, for which a label
-/// that begins with `_` stands for itself and the word `service`. `None`: no such name can exist.
+/// Parses the labels to the left of the zone. Returns `None` if they do not form a valid name.
 ///
-/// The rightmost word that names a kind counts, unless that leaves a suffix that is none: places
-/// may be called like kinds, as the partition in `n1.node.node.ap`.
+/// `srv` is `true` for SRV questions, in which a label starting with `_` implies the keyword
+/// `service` after it.
+///
+/// The rightmost keyword wins, unless that leaves an invalid suffix: a locality may be named like a
+/// keyword, as the partition is in `n1.node.node.ap`.
 pub fn parse(labels: &[&str], srv: bool) -> Option<Asked> {
     let whole = |reading: &Reading<'_>| !Place::is_lone_word(reading.suffix);
     let first = readings(labels, srv).filter(whole).find_map(|reading| reading.asked());
     first.or_else(|| readings(labels, srv).find_map(|reading| reading.asked()))
 }
 
-/// Every way to read the labels, beginning with the rightmost word.
+/// Iterates over all candidate splits, starting at the rightmost keyword.
 fn readings<'l>(labels: &'l [&'l str], srv: bool) -> impl Iterator<Item = Reading<'l>> {
     let protocol = labels.iter().rposition(|label| srv && label.starts_with('_'));
     let kind = |at: usize| labels.get(at).and_then(|label| Kind::parse(label));
-    // Where the word `service` is written out, it is not added.
+    // Do not imply `service` where it is written explicitly.
     let implicit = protocol.map(|at| at + 1).filter(|at| kind(*at) != Some(Kind::Service));
     (0..=labels.len()).rev().flat_map(move |at| {
         let explicit = kind(at).map(|kind| (kind, at + 1));
@@ -159,14 +153,14 @@ impl Reading<'_> {
     }
 }
 
-/// A node is found without a namespace, or in the default one.
+/// Builds a node lookup. The namespace must be absent or `default`.
 fn node(parts: &[&str], place: Place) -> Option<Asked> {
     let default = |namespace: &String| namespace.eq_ignore_ascii_case(DEFAULT);
     let namespaced = place.namespace.as_ref().is_some_and(|namespace| !default(namespace));
     (!namespaced).then(|| Asked::Node { name: parts.join("."), place })
 }
 
-/// `_web._tcp`, `_web._tag` (RFC 2782), `web` or `tag.web`, where the tag may contain dots.
+/// Parses `_web._tcp`, `_web._tag` (RFC 2782), `web` or `tag.web`. The tag may contain dots.
 fn service(parts: &[&str], suffix: &[&str]) -> Option<Asked> {
     let (port, place) = Place::parse_with_port(suffix)?;
     if let [name, tag] = parts
@@ -180,7 +174,7 @@ fn service(parts: &[&str], suffix: &[&str]) -> Option<Asked> {
     Some(Asked::Service { name: (*name).to_owned(), tag, port, place })
 }
 
-/// `name`, `name.with.dots`, or `_name._tcp`, whose protocol means nothing.
+/// Parses `name`, `name.with.dots` or `_name._tcp`. The protocol label is ignored.
 fn prepared_query(parts: &[&str], place: Place) -> Option<Asked> {
     if place.namespace.is_some() || matches!(place.cluster, Cluster::Peer(_)) {
         return None;
@@ -196,9 +190,9 @@ fn prepared_query(parts: &[&str], place: Place) -> Option<Asked> {
     Some(Asked::PreparedQuery { name, place })
 }
 
-/// 8 hexadecimal digits of an IPv4 address, or 32 of an IPv6 one.
+/// Parses an IPv4 address from 8 hex digits, or an IPv6 address from 32.
 fn address(hex: &str) -> Option<IpAddr> {
-    // A sign would be read as part of a number.
+    // `from_str_radix` would accept a leading sign.
     if !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return None;
     }
@@ -209,7 +203,7 @@ fn address(hex: &str) -> Option<IpAddr> {
     }
 }
 
-/// The digits that [`address`] reads.
+/// Formats an IP address as the hex digits that [`address`] parses.
 pub(crate) fn hexadecimal(ip: IpAddr) -> String {
     match ip {
         IpAddr::V4(ip) => format!("{:08x}", ip.to_bits()),

@@ -1,32 +1,31 @@
-//! Whose rows a name means: what stands right of the word that names the kind.
+//! Parses the suffix after the lookup keyword: namespace, partition, and datacenter or peer.
 
-/// The label after the name of a port.
+/// Keyword that follows a port name.
 const PORT: &str = "port";
 
-/// Whose rows are meant. Names are in the client's spelling.
+/// Partition, namespace and cluster that a name refers to, in the client's letter case.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Place {
-    /// The partition; `None`: the agent's.
+    /// Partition; `None` means the agent's.
     pub partition: Option<String>,
-    /// The namespace; `None`: the default one.
+    /// Namespace; `None` means the default one.
     pub namespace: Option<String>,
-    /// The cluster.
     pub cluster: Cluster,
 }
 
-/// Which cluster's rows are meant.
+/// The cluster that a name refers to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Cluster {
-    /// Nothing was said: this datacenter.
+    /// Unspecified: the local datacenter.
     #[default]
     Here,
-    /// A datacenter, in the client's spelling.
+    /// A named datacenter.
     Datacenter(String),
-    /// What was imported from a peer, in the client's spelling.
+    /// The data imported from a named peer.
     Peer(String),
 }
 
-/// The word after a name that says what it is the name of.
+/// Keyword that qualifies the preceding label.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Word {
     Namespace,
@@ -48,8 +47,9 @@ impl Word {
 }
 
 impl Place {
-    /// Reads nothing, a bare `<datacenter>`, or `<namespace>.ns`, `<partition>.ap` and one of
-    /// `<datacenter>.dc` and `<peer>.peer` in any order. `None`: no such place can exist.
+    /// Parses an empty suffix, a bare `<datacenter>`, or any of `<namespace>.ns`, `<partition>.ap`
+    /// and either `<datacenter>.dc` or `<peer>.peer`, in any order. Returns `None` if the suffix is
+    /// invalid.
     pub(crate) fn parse(suffix: &[&str]) -> Option<Self> {
         let mut place = Self::default();
         if let [datacenter] = suffix {
@@ -70,7 +70,7 @@ impl Place {
         Some(place)
     }
 
-    /// Like [`Self::parse`], with `<port>.port` as one more pair; returns the port's name too.
+    /// Like [`Self::parse`], but also accepts a `<port>.port` pair and returns the port name.
     pub(crate) fn parse_with_port(suffix: &[&str]) -> Option<(Option<String>, Self)> {
         let (mut port, mut rest) = (None, Vec::new());
         for pair in suffix.chunks(2) {
@@ -84,13 +84,13 @@ impl Place {
         Some((port, Self::parse(&rest)?))
     }
 
-    /// Whether the suffix is a word without the name that belongs to it. It may be
-    /// a datacenter that is called so.
+    /// Returns `true` if the suffix is a keyword with no label before it. It may still be a
+    /// datacenter of that name.
     pub(crate) fn is_lone_word(suffix: &[&str]) -> bool {
         matches!(suffix, [word] if Word::parse(word).is_some() || word.eq_ignore_ascii_case(PORT))
     }
 
-    /// The same place, but in this cluster if it was at a peer.
+    /// Replaces a peer with the local cluster.
     pub(crate) fn never_peer(mut self) -> Self {
         if let Cluster::Peer(_) = self.cluster {
             self.cluster = Cluster::Here;
@@ -98,8 +98,8 @@ impl Place {
         self
     }
 
-    /// As it is meant right of `virtual`, where a bare label is a peer: virtual
-    /// addresses do not cross datacenters.
+    /// Parses the suffix after `virtual`. A bare label is a peer here, because virtual IPs do not
+    /// cross datacenters.
     pub(crate) fn parse_of_virtual(suffix: &[&str]) -> Option<Self> {
         let mut place = Self::parse(suffix)?;
         place.cluster = match (suffix, place.cluster) {
@@ -111,7 +111,7 @@ impl Place {
     }
 }
 
-/// Sets a part of the place; `None` when it was set before.
+/// Sets `field`, returning `None` if it was already set.
 fn set(field: &mut Option<String>, name: String) -> Option<()> {
     field.replace(name).is_none().then_some(())
 }
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn each_part_once_and_in_any_order() {
+    fn accepts_each_part_once_in_any_order() {
         let whole = |cluster| {
             let (partition, namespace) = (Some("team".to_owned()), Some("dev".to_owned()));
             Some(Place { partition, namespace, cluster })
@@ -155,7 +155,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_read_was_said(labels in prop::collection::vec("[a-z]{1,3}|ns|ap|dc|peer", 0..10)) {
+        fn parsed_parts_come_from_the_input(labels in prop::collection::vec("[a-z]{1,3}|ns|ap|dc|peer", 0..10)) {
             let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
             if let Some(Place { partition, namespace, cluster }) = Place::parse(&labels) {
                 let other = match cluster {

@@ -1,12 +1,11 @@
-//! Resource records: the types that are answered here, and their values.
+//! Resource record types and data.
 
 use std::net::IpAddr;
 
 use crate::DomainName;
 
-/// What kind of record is asked for or given.
+/// DNS record type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "each is the type of that name in the registry of RFC 6895")]
 pub enum RecordType {
     A,
     Aaaa,
@@ -19,7 +18,7 @@ pub enum RecordType {
     Soa,
     Srv,
     Txt,
-    /// Any other, by its number.
+    /// Any other type, by number.
     Other(u16),
 }
 
@@ -38,13 +37,13 @@ impl RecordType {
         (Self::Any, 255),
     ];
 
-    /// The type with this number.
+    /// Converts a numeric type code.
     pub fn from_number(number: u16) -> Self {
         let known = Self::NUMBERS.iter().find(|(_, known)| *known == number);
         known.map_or(Self::Other(number), |(kind, _)| *kind)
     }
 
-    /// The type's number.
+    /// Returns the numeric type code.
     pub fn number(self) -> u16 {
         match self {
             Self::Other(number) => number,
@@ -52,7 +51,7 @@ impl RecordType {
         }
     }
 
-    /// Whether an address of this family answers a question of this type.
+    /// Returns `true` if an address of this family answers a question of this type.
     pub const fn wants(self, ip: IpAddr) -> bool {
         match self {
             Self::Any => true,
@@ -63,62 +62,61 @@ impl RecordType {
     }
 }
 
-/// The value of a record.
+/// Type-specific data of a record (RDATA).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Data {
-    /// A or AAAA, by the family.
+    /// A or AAAA, depending on the address family.
     Address(IpAddr),
-    /// CNAME: the name is an alias of this one.
+    /// CNAME with its target.
     Alias(DomainName),
-    /// NS: a server of the zone.
+    /// NS: a name server of the zone.
     NameServer(DomainName),
-    /// PTR: the name of an address.
+    /// PTR with its target.
     Pointer(DomainName),
     /// SOA.
     Authority(Authority),
     /// SRV (RFC 2782).
     Service(Service),
-    /// TXT: strings of at most 255 bytes, cut when they are encoded.
+    /// TXT. Split into strings of at most 255 bytes when encoded.
     Text(String),
 }
 
-/// The value of an SOA record; times in seconds.
+/// Data of an SOA record. Times are in seconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authority {
-    /// The first name server.
+    /// Primary name server.
     pub server: DomainName,
-    /// The mailbox of whoever is responsible.
+    /// Mailbox of the zone's administrator.
     pub mailbox: DomainName,
-    /// Seconds since the Unix epoch.
+    /// Serial number, in seconds since the Unix epoch.
     pub serial: u32,
-    /// Times of `dns_config.soa`.
+    /// Timers from `dns_config.soa`.
     pub times: config::Soa,
 }
 
-/// The value of an SRV record.
+/// Data of an SRV record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Service {
-    /// Share of calls among the records of one priority, which is always 1.
+    /// Relative weight among records of the same priority, which is always 1.
     pub weight: u16,
     /// TCP port.
     pub port: u16,
-    /// The name whose address it is.
+    /// Host name of the instance.
     pub target: DomainName,
 }
 
 /// One resource record of class IN.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Its owner.
+    /// Owner name.
     pub name: DomainName,
-    /// Seconds that it may be kept.
+    /// Time to live, in seconds.
     pub ttl: u32,
-    /// Its value.
     pub data: Data,
 }
 
 impl Data {
-    /// The type of the record.
+    /// Returns the record type.
     pub const fn kind(&self) -> RecordType {
         match self {
             Self::Address(IpAddr::V4(_)) => RecordType::A,
@@ -134,7 +132,7 @@ impl Data {
 }
 
 impl Record {
-    /// The name that a reader of this record needs next: an SRV's target, a name server, an alias.
+    /// Returns the name that an SRV, NS or CNAME record points to.
     pub const fn target(&self) -> Option<&DomainName> {
         match &self.data {
             Data::Service(service) => Some(&service.target),
@@ -143,7 +141,7 @@ impl Record {
         }
     }
 
-    /// Whether it helps to reach a target: an address or an alias.
+    /// Returns `true` for address and CNAME records, which help to resolve a target.
     pub const fn is_glue(&self) -> bool {
         matches!(self.data, Data::Address(_) | Data::Alias(_))
     }

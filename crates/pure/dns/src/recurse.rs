@@ -1,4 +1,4 @@
-//! Handing questions on to recursors and judging what comes back.
+//! Builds queries for recursors and validates their replies.
 
 use crate::{
     Draft, Rcode, Record, RecordType, Request, Transport,
@@ -6,51 +6,51 @@ use crate::{
     domain_name::DomainName,
 };
 
-/// What a packet from a recursor is.
+/// Classification of a packet from a recursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It answers the question: NOERROR or NXDOMAIN.
+    /// A usable reply: NOERROR or NXDOMAIN.
     Answer,
-    /// The recursor could not or would not: another may.
+    /// An error reply. Another recursor may succeed.
     Failed,
-    /// It answers something else.
+    /// Not a reply to this query.
     Stray,
 }
 
-/// A question to a recursor: the client's own packet, or one about an alias, under an id of ours.
+/// A query to a recursor under a fresh ID: the client's packet, or a lookup of a CNAME target.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Outgoing {
     packet: Vec<u8>,
-    /// Bytes of the packet's question, after the header.
+    /// Length of the question section, in bytes.
     question: usize,
 }
 
 impl std::fmt::Debug for Outgoing {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Outgoing").field("bytes", &self.packet.len()).finish()
+        f.debug_struct("RecursorQuery").field("bytes", &self.packet.len()).finish()
     }
 }
 
 impl Outgoing {
-    /// The client's packet (the one that `request` was read from) with another id.
+    /// Copies the client's packet, from which `request` was decoded, with a new ID.
     pub fn forward(packet: &[u8], request: &Request, id: u16) -> Self {
         let mut packet = packet.to_vec();
         set_id(&mut packet, id);
         Self { packet, question: request.name.wire_len() + 4 }
     }
 
-    /// A question for the addresses of a name that an answer leads to.
+    /// Builds a query for the addresses of a CNAME target.
     pub fn addresses(name: &DomainName, kind: RecordType, id: u16) -> Self {
         let packet = codec::encode_question(id, name, kind);
         Self { question: packet.len() - HEADER, packet }
     }
 
-    /// What to send.
+    /// Returns the encoded query.
     pub fn packet(&self) -> &[u8] {
         &self.packet
     }
 
-    /// Judges a packet that came from the recursor's address. The id and the question must be ours.
+    /// Classifies a packet from the recursor's address. Its ID and question must match the query.
     pub fn judge(&self, reply: &[u8]) -> Verdict {
         let question = HEADER..HEADER + self.question;
         let (Some(sent), Some(echoed)) = (self.packet.get(question.clone()), reply.get(question))
@@ -66,7 +66,7 @@ impl Outgoing {
         }
     }
 
-    /// Judges a reply that is a header alone, as errors may be.
+    /// Classifies a reply without a question section, which error replies may omit.
     fn judge_bare(&self, reply: &[u8]) -> Verdict {
         let failed = reply.len() >= HEADER && self.same_id(reply) && rcode(reply) != 0;
         if failed { Verdict::Failed } else { Verdict::Stray }
@@ -88,8 +88,8 @@ fn set_id(packet: &mut [u8], id: u16) {
     }
 }
 
-/// A recursor's reply for the client that asked: under its id; cut to a
-/// header with TC when it does not fit.
+/// Prepares a recursor's reply for the client by restoring its ID. A reply that is too large is
+/// replaced by an empty one with TC set.
 pub fn relay(request: &Request, mut reply: Vec<u8>, transport: Transport) -> Option<Vec<u8>> {
     let room = match transport {
         Transport::Tcp => usize::from(u16::MAX),
@@ -104,13 +104,13 @@ pub fn relay(request: &Request, mut reply: Vec<u8>, transport: Transport) -> Opt
     codec::encode(request, header, &draft, codec::Compression::On)
 }
 
-/// The reply when every recursor failed.
+/// Builds the SERVFAIL reply for when all recursors have failed.
 pub fn failed(request: &Request) -> Option<Vec<u8>> {
     let header = Header { truncated: false, recursion_available: true };
     codec::encode(request, header, &Draft::foreign(Rcode::ServFail), codec::Compression::On)
 }
 
-/// The addresses and aliases in a recursor's answer; empty when it cannot be read.
+/// Returns the address and CNAME records in a recursor's answer, or none if it is malformed.
 pub fn records(reply: &[u8]) -> Vec<Record> {
     codec::decode_records(reply)
 }

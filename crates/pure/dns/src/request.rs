@@ -1,58 +1,58 @@
-//! A question as it came in, and what bounds its answer.
+//! A decoded query, with the transport and EDNS parameters that limit its response.
 
 use std::net::IpAddr;
 
 use crate::{DomainName, RecordType};
 
-/// How a question came, and its answer goes.
+/// Transport of a query and its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transport {
-    /// One datagram.
+    /// A single datagram.
     Udp,
-    /// A stream; messages up to 64 KiB.
+    /// A stream, with messages of up to 64 KiB.
     Tcp,
 }
 
-/// A well-formed question.
+/// A well-formed DNS query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// Chosen by the client.
+    /// Message ID chosen by the client.
     pub id: u16,
     /// The RD flag.
     pub recursion_desired: bool,
     /// The CD flag.
     pub checking_disabled: bool,
-    /// The name in the client's spelling.
+    /// Queried name, in the client's letter case.
     pub name: DomainName,
-    /// The type asked for.
+    /// Requested record type.
     pub kind: RecordType,
-    /// 1 for the Internet.
+    /// Query class; 1 is IN.
     pub class: u16,
-    /// What the client said about itself (RFC 6891).
+    /// The client's EDNS parameters (RFC 6891).
     pub edns: Option<Edns>,
 }
 
-/// The parts of an OPT record that count here.
+/// The fields of an OPT record that affect the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Edns {
-    /// 0; others are refused with BADVERS.
+    /// EDNS version. Anything but 0 is rejected with BADVERS.
     pub version: u8,
-    /// Bytes that the client can receive in a datagram.
+    /// Maximum UDP payload that the client accepts, in bytes.
     pub udp_size: u16,
-    /// The client's network (RFC 7871).
+    /// Client Subnet option (RFC 7871).
     pub subnet: Option<Subnet>,
 }
 
-/// A client subnet option. It is echoed with scope 0 if the answer holds for every client.
+/// A Client Subnet option. It is echoed with scope 0 if the answer is valid for all clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Subnet {
-    /// The network's address.
+    /// Network address.
     pub address: IpAddr,
-    /// Bits of it that count.
+    /// Prefix length, in bits.
     pub source_prefix: u8,
 }
 
-/// The class of the Internet.
+/// Class IN (Internet).
 pub(crate) const CLASS_IN: u16 = 1;
-/// The class of questions that take any.
+/// Query class ANY.
 pub(crate) const CLASS_ANY: u16 = 255;

@@ -1,4 +1,4 @@
-//! A packet → a packet, or what must be asked of recursors first.
+//! Entry point: turns a packet into a reply, or into a request for recursion.
 
 use std::cell::{Cell, RefCell};
 
@@ -14,45 +14,45 @@ use crate::{
     zone::Owner,
 };
 
-/// The type of delegation signers (RFC 4034 section 5).
+/// Record type DS, Delegation Signer (RFC 4034 section 5).
 const DS: u16 = 43;
 
-/// What to do about a packet.
+/// The listener's next action for a packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Send these bytes back.
     Reply(Vec<u8>),
-    /// Nothing is due.
+    /// Send no reply.
     Ignore,
-    /// The name is not ours: hand the packet on to a recursor.
+    /// The name is outside the served zones: forward the packet to a recursor.
     Forward(Box<Request>),
-    /// The answer leads to names that are not ours: ask recursors for their addresses, then
+    /// The answer has external CNAME targets: resolve them through recursors, then call
     /// [`Responder::finish`].
     Resolve(Box<Unfinished>),
 }
 
-/// A question whose answer needs recursors.
+/// A query that is waiting for external names to be resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unfinished {
-    /// The question.
+    /// The client's query.
     pub request: Request,
-    /// In lower case: the keys of [`Resolved`].
+    /// Lowercase names to resolve, which become the keys of [`Resolved`].
     pub names: Vec<DomainName>,
-    /// Which addresses the client can use.
+    /// Address record type to request from the recursors.
     pub kind: RecordType,
-    /// The moment to finish with: another seed would choose other instances than
-    /// those whose names were asked for.
+    /// Time and seed to finish with. A different seed would select other instances than those whose
+    /// names were resolved.
     pub moment: Moment,
 }
 
-/// Answers packets by a zone and the store.
+/// Answers DNS packets from a zone configuration and the catalog.
 #[derive(Clone, Copy)]
 pub struct Responder<'a> {
     zone: &'a Zone,
     source: &'a dyn Source,
     execute: &'a Execute<'a>,
     moment: Moment,
-    /// Becomes false when there is nobody whose rights count.
+    /// Set to `false` by the read callback if the agent's ACL token cannot be resolved.
     is_known: Option<&'a Cell<bool>>,
 }
 
@@ -68,7 +68,7 @@ impl<'a> Responder<'a> {
         Self { zone, source, execute: &|_| None, moment, is_known: None }
     }
 
-    /// Answers names of prepared queries, too.
+    /// Enables prepared query lookups.
     #[must_use]
     pub const fn executing(self, execute: &'a Execute<'a>) -> Self {
         Self { execute, ..self }
@@ -81,7 +81,7 @@ impl<'a> Responder<'a> {
         Self { is_known: Some(is_known), ..self }
     }
 
-    /// What to do about a packet.
+    /// Handles one packet and returns the next step.
     pub fn respond(&self, packet: &[u8], transport: Transport) -> Step {
         match codec::decode(packet) {
             Ok(request) => self.first(request, transport),
@@ -92,8 +92,8 @@ impl<'a> Responder<'a> {
         }
     }
 
-    /// The answer to a question that recursors were asked about. Names that nobody resolved are
-    /// given as they are. `None` only when not even an empty answer can be encoded.
+    /// Builds the reply once recursors have been queried. Unresolved names are returned without
+    /// addresses. Returns `None` only if even an empty reply cannot be encoded.
     pub fn finish(
         &self,
         request: &Request,
@@ -114,8 +114,8 @@ impl<'a> Responder<'a> {
         if request.edns.is_some_and(|edns| edns.version != 0) {
             return self.reply(&request, &Draft::foreign(Rcode::BadVers), transport);
         }
-        // DS records belong to the parent zone (RFC 4035 section 3.1.4.1), and the
-        // parents of our zones are not ours.
+        // DS records belong to the parent zone (RFC 4035 section 3.1.4.1), which this server does
+        // not serve.
         if request.kind.number() == DS && self.zone.recurses() {
             return Step::Forward(Box::new(request));
         }
@@ -135,7 +135,8 @@ impl<'a> Responder<'a> {
             Owner::Zone { labels, spelled, zone } => {
                 let answerer = self.answerer(&request, None);
                 let draft = answerer.answer(&question(&request, &labels, &spelled, zone));
-                // The zone is there whoever asks; only its servers are hidden.
+                // NS and SOA are answered even without a valid token; only the server list is
+                // hidden.
                 let is_of_zone = matches!(request.kind, RecordType::Ns | RecordType::Soa);
                 if !is_of_zone && self.is_known.is_some_and(|is_known| !is_known.get()) {
                     return self.reply(&request, &Draft::foreign(Rcode::ServFail), transport);

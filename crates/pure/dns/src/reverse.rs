@@ -1,8 +1,9 @@
-//! Names of addresses: `1.0.0.127.in-addr.arpa` (RFC 1035 section 3.5) and `….ip6.arpa` (RFC 3596).
+//! Parses reverse lookup names: `1.0.0.127.in-addr.arpa` (RFC 1035 section 3.5) and `….ip6.arpa`
+//! (RFC 3596).
 
 use std::net::IpAddr;
 
-/// The address that the labels left of `arpa` name.
+/// Parses the IP address from the labels to the left of `arpa`.
 pub(crate) fn address(labels: &[&[u8]]) -> Option<IpAddr> {
     let (family, digits) = labels.split_last()?;
     if family.eq_ignore_ascii_case(b"in-addr") {
@@ -40,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn both_families() {
+    fn parses_ipv4_and_ipv6_reverse_names() {
         assert_eq!(read("42.0.0.10.in-addr"), Some("10.0.0.42".parse().unwrap()));
         let six = format!("1.{}8.B.d.0.1.0.0.2.IP6", "0.".repeat(23));
         assert_eq!(read(&six), Some("2001:db8::1".parse().unwrap()));

@@ -1,11 +1,11 @@
-//! A node's metadata as TXT records (RFC 1464).
+//! Node metadata as TXT records (RFC 1464).
 
 use model::Node;
 
-/// Prefix of metadata keys whose value is given as it is.
+/// Prefix of metadata keys whose value is used verbatim.
 const RAW: &str = "rfc1035-";
 
-/// One text for each pair, in the order of the keys.
+/// Returns one TXT string per metadata pair, in key order.
 pub(crate) fn of_node(node: &Node) -> impl Iterator<Item = String> {
     node.meta.iter().map(|(key, value)| {
         let raw = key.get(..RAW.len()).is_some_and(|prefix| prefix.eq_ignore_ascii_case(RAW));
@@ -13,8 +13,8 @@ pub(crate) fn of_node(node: &Node) -> impl Iterator<Item = String> {
     })
 }
 
-/// `key=value`: in the key a grave accent quotes `=`, itself, and spaces at
-/// both ends; in the value itself.
+/// Formats `key=value`. In the key, a backtick escapes `=`, backticks, and leading or trailing
+/// spaces; in the value, only backticks.
 fn pair(key: &str, value: &str) -> String {
     let inner = key.trim_matches(' ');
     let leading = key.len() - key.trim_start_matches(' ').len();

@@ -1,4 +1,4 @@
-//! Fitting an answer to its transport.
+//! Truncates answers to the transport's size limit.
 
 use std::collections::BTreeSet;
 
@@ -9,28 +9,27 @@ use crate::{
     codec::{Compression, Header, encode},
 };
 
-/// Size of a datagram that every client can receive, in bytes (RFC 1035 section 4.2.1).
+/// Datagram size that every client accepts, in bytes (RFC 1035 section 4.2.1).
 const MIN_UDP_SIZE: usize = 512;
-/// Largest answer in a datagram, in bytes: 65,535 less the largest headers.
+/// Maximum size of a UDP response, in bytes: 65,535 minus the largest IP and UDP headers.
 const MAX_UDP_SIZE: usize = 65_535 - 68;
-/// Bytes of a datagram that stay free. Official builds leave as many, so that
-/// the same number of records fits.
+/// Bytes left unused in a datagram. Matches Consul, so that the same number of records fits.
 const UDP_RESERVE: usize = 8;
-/// Largest answer over TCP, in bytes: 65,535 less a header.
+/// Maximum size of a TCP response, in bytes: 65,535 minus a DNS header.
 const MAX_TCP_SIZE: usize = 65_535 - 12;
-/// Greatest `udp_answer_limit` that has an effect.
+/// Upper bound on `udp_answer_limit`.
 const MAX_UDP_ANSWERS: usize = 8;
-/// Most records in an answer over TCP.
+/// Maximum number of answer records over TCP.
 const MAX_TCP_ANSWERS: usize = 4_096;
-/// Most SRV records in an answer over TCP.
+/// Maximum number of SRV records over TCP.
 const MAX_TCP_SERVICES: usize = 1_024;
 
-/// What bounds an answer.
+/// Size and record count limits of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Bounds {
     bytes: usize,
     answers: usize,
-    /// Measured as if nothing were compressed: whoever forwards the answer may not compress.
+    /// `true` if the size is measured uncompressed, because a forwarder may not compress.
     plain: bool,
 }
 
@@ -53,10 +52,13 @@ impl Bounds {
     }
 }
 
-/// Encodes as much of an answer as its transport carries. What is left out is, in this
-/// order: records that only help, authorities, then answers from the end with what
-/// helps to reach them. Aliases stay: without them nobody finds the rest. The TC flag tells of
-/// missing answers when `enable_truncate` says so, and always over TCP or when none is left.
+/// Encodes as much of an answer as the transport allows.
+///
+/// Records are dropped in this order: additional records that are not glue, authority records, then
+/// answers from the end together with their glue. CNAMEs are kept, because the other records depend
+/// on them.
+///
+/// If answers were dropped, TC is set when `enable_truncate` is on, over TCP, or when none is left.
 pub(crate) fn fit(
     request: &Request,
     draft: &Draft,
@@ -67,8 +69,8 @@ pub(crate) fn fit(
     let bounds = Bounds::new(request, count, transport, config);
     let compression = if config.disable_compression { Compression::Off } else { Compression::On };
     let fitter = Fitter { request, draft, config, compression, bounds };
-    // Nearly all answers fit as they are. `plain` is never set here: it comes with
-    // more answers than are allowed.
+    // Fast path: nearly all answers fit. `plain` is never set here, because it implies too many
+    // answers.
     if count <= bounds.answers {
         let whole = encode(request, fitter.header(false), draft, compression);
         if whole.as_ref().is_some_and(|bytes| bytes.len() <= bounds.bytes) {
@@ -110,7 +112,7 @@ impl Fitter<'_> {
         bytes.is_some_and(|bytes| bytes.len() <= self.bounds.bytes)
     }
 
-    /// The greatest number of answers, up to `count`, that fits.
+    /// Returns the largest number of answers, up to `count`, that fits.
     fn most(&self, count: usize) -> usize {
         let (mut fitting, mut beyond) = (0, count + 1);
         while beyond - fitting > 1 {
@@ -121,18 +123,18 @@ impl Fitter<'_> {
                 beyond = middle;
             }
         }
-        // One record that fits without help is worth more than none.
+        // One record without glue is better than none.
         if fitting == 0 && count > 0 { self.alone() } else { fitting }
     }
 
-    /// 1 when the first answer fits by itself.
+    /// Returns 1 if the first answer fits without glue, otherwise 0.
     fn alone(&self) -> usize {
         let mut part = self.part(1);
         part.additionals.clear();
         usize::from(!part.answers.is_empty() && self.fits(&part))
     }
 
-    /// The aliases and the first other answers, with what helps to reach them.
+    /// Returns a draft with all CNAMEs, the first `count` other answers, and their glue.
     fn part(&self, count: usize) -> Draft {
         let mut left = count;
         let mut is_kept = |record: &&Record| {
@@ -143,7 +145,7 @@ impl Fitter<'_> {
         let answers: Vec<Record> =
             self.draft.answers.iter().filter(&mut is_kept).cloned().collect();
         let additionals = glue(&answers, &self.draft.additionals);
-        // A negative answer is its authority; beside records it only helps.
+        // A negative answer needs its SOA; otherwise the authority section is optional.
         let authorities = match self.draft.answers.is_empty() {
             true => self.draft.authorities.clone(),
             false => Vec::new(),
@@ -158,11 +160,11 @@ const fn is_alias(record: &Record) -> bool {
     matches!(record.data, Data::Alias(_))
 }
 
-/// The addresses and aliases that the answers lead to, in their order.
+/// Returns the address and CNAME records reachable from `answers`, in their original order.
 fn glue(answers: &[Record], additionals: &[Record]) -> Vec<Record> {
     let mut wanted: BTreeSet<DomainName> =
         answers.iter().filter_map(|record| record.target()).map(|name| name.to_lower()).collect();
-    // Aliases stand before what they lead to.
+    // One pass suffices, because CNAMEs precede their targets.
     let mut kept: Vec<Record> = Vec::new();
     for record in additionals.iter().filter(|record| record.is_glue()) {
         if wanted.contains(&record.name.to_lower()) {

@@ -1,19 +1,19 @@
-//! How long records may be kept.
+//! TTLs of records.
 
 use std::time::Duration;
 
 use config::DnsConfig;
 
-/// Longest TTL, in seconds (RFC 2181 section 8).
+/// Maximum TTL, in seconds (RFC 2181 section 8).
 const MAX_TTL: u32 = i32::MAX.cast_unsigned();
 
-/// Whole seconds of a TTL.
+/// Converts a duration to a TTL in whole seconds.
 pub(crate) fn seconds(ttl: Duration) -> u32 {
     u32::try_from(ttl.as_secs()).unwrap_or(MAX_TTL).min(MAX_TTL)
 }
 
-/// `dns_config.service_ttl` for a service: its own name, else the longest
-/// `prefix*` that it begins with, else 0.
+/// Returns a service's TTL from `dns_config.service_ttl`: an exact match, else the longest matching
+/// `prefix*`, else 0.
 pub(crate) fn of_service(config: &DnsConfig, service: &str) -> u32 {
     let named = |pattern: &str| pattern.eq_ignore_ascii_case(service);
     if let Some((_, ttl)) = config.service_ttl.iter().find(|(pattern, _)| named(pattern)) {

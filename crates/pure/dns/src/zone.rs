@@ -1,5 +1,4 @@
-//! Whose a name is: ours under `domain` or `alt_domain`, the name of
-//! an address, or somebody else's.
+//! Classifies a name as belonging to `domain` or `alt_domain`, as a reverse lookup, or as external.
 
 use std::sync::Arc;
 
@@ -7,49 +6,50 @@ use config::DnsConfig;
 
 use crate::{Authority, Data, DomainName, Record};
 
-/// A domain of the configuration that is no domain name.
+/// A configured domain is not a valid domain name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{setting} {value:?} is not a domain name: labels have 1 to 63 bytes, the whole at most 253"
+    "{setting} {value:?} is not a domain name: each label must be 1 to 63 bytes, and the whole \
+     name at most 253"
 )]
 pub struct InvalidDomain {
-    /// The setting.
+    /// Name of the configuration setting.
     pub setting: &'static str,
-    /// Its value.
     pub value: String,
 }
 
-/// The names that this agent answers for, and how.
+/// The domains that this agent serves, with its DNS settings.
 #[derive(Clone, Debug)]
 pub struct Zone {
     pub(crate) config: Arc<DnsConfig>,
     pub(crate) datacenter: String,
     /// The agent's partition.
     pub(crate) partition: String,
-    /// `translate_wan_addrs`: peers are reached by their WAN addresses.
+    /// The `translate_wan_addrs` setting: return WAN addresses for peers.
     pub(crate) translate_wan: bool,
     domain: DomainName,
     alt_domain: Option<DomainName>,
     arpa: DomainName,
 }
 
-/// Whose a name is.
+/// The zone that a name belongs to.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Owner<'n> {
-    /// Ours: the labels left of the zone, and the zone as it was asked and as it is configured.
+    /// A served zone: the labels to its left, the zone in the client's case, and the zone as
+    /// configured.
     Zone { labels: Vec<&'n [u8]>, spelled: DomainName, zone: &'n DomainName },
-    /// The name of an address: the labels left of `arpa`.
+    /// A reverse lookup, with the labels to the left of `arpa`.
     Reverse(Vec<&'n [u8]>),
-    /// Not ours.
+    /// Outside all served zones.
     Foreign,
 }
 
 impl Zone {
-    /// The zone of an agent in `datacenter` and `partition` (lower case).
-    /// `translate_wan` is `translate_wan_addrs`.
+    /// Creates the zone of an agent in `datacenter` and `partition`, both lowercase.
+    /// `translate_wan` is the `translate_wan_addrs` setting.
     ///
     /// # Errors
-    /// [`InvalidDomain`] names the setting.
+    /// Returns [`InvalidDomain`] if `domain` or `alt_domain` is invalid.
     pub fn new(
         config: Arc<DnsConfig>,
         datacenter: &str,
@@ -74,12 +74,11 @@ impl Zone {
         })
     }
 
-    /// The configuration.
     pub const fn config(&self) -> &Arc<DnsConfig> {
         &self.config
     }
 
-    /// Whose the name is; the longest of several zones that it is in wins.
+    /// Classifies a name. If it is in several zones, the longest wins.
     pub(crate) fn owner<'n>(&'n self, name: &'n DomainName) -> Owner<'n> {
         let ours = std::iter::once(&self.domain)
             .chain(&self.alt_domain)
@@ -98,23 +97,22 @@ impl Zone {
         }
     }
 
-    /// The main domain.
     pub(crate) const fn domain(&self) -> &DomainName {
         &self.domain
     }
 
-    /// Whether recursors are configured.
+    /// Returns `true` if recursors are configured.
     pub(crate) fn recurses(&self) -> bool {
         !self.config.recursors.is_empty()
     }
 
-    /// The SOA record of one of our zones. `None` when the zone's name
-    /// leaves no room for its server's.
+    /// Returns the SOA record of a served zone, or `None` if the zone name is too long to prepend
+    /// `ns` or `hostmaster`.
     pub(crate) fn soa(&self, zone: &DomainName, serial: u32) -> Option<Record> {
         let times = self.config.soa;
         Some(Record {
             name: zone.clone(),
-            // As long as negative answers may be kept, or the two would contradict each other.
+            // Equal to the negative caching TTL, so that the two cannot disagree.
             ttl: times.min_ttl,
             data: Data::Authority(Authority {
                 server: zone.prepend("ns")?,

@@ -1,43 +1,42 @@
-//! Whether a service may call another: the one decision behind the proxies and the API.
+//! Intention-based authorization of connections, shared by the proxies and the API.
 
 use model::intention::Caller;
 use serde::{Deserialize, Serialize};
 
 use crate::{rule::Rule, trust::Trust};
 
-/// Whether a call is let through where no intention speaks. Callers from peers get in by an
-/// explicit policy only.
+/// Policy for connections that match no intention. Callers from peers are allowed only by an
+/// explicitly set policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub enum DefaultPolicy {
-    /// `default_intention_policy`, which somebody set.
+    /// The explicit `default_intention_policy` setting.
     Set(bool),
-    /// What follows from access control lists; `true` where there are none.
+    /// Derived from the ACL default policy; `true` if ACLs are disabled.
     Implied(bool),
 }
 
 impl DefaultPolicy {
-    /// Whether callers of this cluster are let through.
+    /// Returns `true` if callers from the local cluster are allowed.
     pub const fn allows(self) -> bool {
         let (Self::Set(allows) | Self::Implied(allows)) = self;
         allows
     }
 }
 
-/// Whether a call is let through, and what decided.
+/// Result of authorizing a connection, with its reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Decision {
-    /// Whether it is.
     pub allowed: bool,
-    /// For people, in one line; the official words where the official build has any.
+    /// One-line explanation, in Consul's wording where it has one.
     pub reason: String,
-    /// Which of the rules decided, counted from 0; `None` when there is none about this caller.
+    /// Index of the matching rule; `None` if no rule matched.
     pub rule: Option<usize>,
 }
 
-/// Decides about a connection by the URI of the caller's certificate. `rules` are those of the
-/// called service.
+/// Authorizes a connection by the URI in the caller's certificate. `rules` are those of the
+/// destination service.
 pub fn authorize(rules: &[Rule], uri: &str, trust: &Trust, default: DefaultPolicy) -> Decision {
     match trust.callers(uri) {
         Ok(names) => by_any(rules, &names, default),
@@ -45,12 +44,12 @@ pub fn authorize(rules: &[Rule], uri: &str, trust: &Trust, default: DefaultPolic
     }
 }
 
-/// Decides about a caller that is known by name.
+/// Authorizes a caller identified by name.
 pub fn decide(rules: &[Rule], caller: &Caller, default: DefaultPolicy) -> Decision {
     by_any(rules, std::slice::from_ref(caller), default)
 }
 
-/// Decides about one caller that has several names. The first rule about any of them decides.
+/// Authorizes a caller that has several names. The first rule that matches any of them decides.
 fn by_any(rules: &[Rule], names: &[Caller], default: DefaultPolicy) -> Decision {
     let is_meant = |rule: &Rule| names.iter().any(|caller| rule.is_from(caller));
     if let Some(at) = rules.iter().position(is_meant) {

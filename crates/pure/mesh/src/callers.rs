@@ -1,4 +1,4 @@
-//! Who may call one service, for those who ask without a proxy: the API and the command line.
+//! Authorization of callers for the API and the CLI, which have no proxy plan.
 
 use std::sync::Arc;
 
@@ -19,23 +19,23 @@ use crate::{
     trust::Trust,
 };
 
-/// All that decides about calls to one service.
+/// The intentions and trust bundles that govern connections to one service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Callers {
-    /// The intentions about it, the one that decides first.
+    /// Intentions for the service, in precedence order.
     pub rules: Vec<Rule>,
-    /// Whose certificates count; `None` while the cluster has no certificate authority.
+    /// Trusted CA roots; `None` until the cluster has a CA.
     pub trust: Option<Trust>,
 }
 
 impl Callers {
-    /// As the store is now.
+    /// Reads the current intentions and trust bundles for `service`.
     pub fn of(reader: &Reader<'_>, service: &Service) -> Self {
         Self { rules: rules_for(reader, service), trust: trust_for(reader, service) }
     }
 
-    /// Decides by the URI of the caller's certificate, as the proxies do.
+    /// Authorizes a connection by the URI in the caller's certificate, as the proxies do.
     pub fn authorize(&self, uri: &str, default: DefaultPolicy) -> Decision {
         match &self.trust {
             Some(trust) => authorize(&self.rules, uri, trust, default),
@@ -43,8 +43,8 @@ impl Callers {
         }
     }
 
-    /// Decides about a caller by its name. One from a peer that does not see the service is denied
-    /// whatever the intentions say, because the proxies know no certificate of that peer.
+    /// Authorizes a caller by name. A caller from a peer to which the service is not exported is
+    /// denied regardless of intentions, because the proxies do not trust that peer's certificates.
     pub fn decide(&self, caller: &Caller, default: DefaultPolicy) -> Decision {
         let peer = &caller.peer;
         let sees = |trust: &Trust| trust.callers.iter().any(|one| one.eq_ignore_ascii_case(peer));

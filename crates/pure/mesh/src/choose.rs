@@ -1,10 +1,12 @@
-//! Which instance takes a call.
+//! Weighted random load balancing.
 
 use crate::plan::{Endpoint, Upstream};
 
-/// One of the instances that are `usable`, each as often as its weight says. `chance` is any
-/// number, drawn anew for each call. `None` when none is usable; else the place of its callee among
-/// the upstream's, and the instance.
+/// Picks a `usable` endpoint with probability proportional to its weight. `chance` must be a fresh
+/// random number for each connection.
+///
+/// Returns the index of the endpoint's group in the upstream and the endpoint, or `None` if none is
+/// usable.
 pub fn choose(
     upstream: &Upstream,
     chance: u64,
@@ -53,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn each_is_called_as_often_as_its_weight_says() {
+    fn picks_endpoints_in_proportion_to_weight() {
         let upstream = upstream(&[1, 2, 3, 4]);
         let chosen = |chance| choose(&upstream, chance, |_| true).unwrap().1.port;
         let ports: Vec<u16> = (20..30).map(chosen).collect();
@@ -61,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn only_usable_ones_are_called() {
+    fn picks_only_usable_endpoints() {
         let upstream = upstream(&[1, 2, 3, 4]);
         for chance in [0, 7, u64::MAX] {
             let found = choose(&upstream, chance, |endpoint| endpoint.port == 100).unwrap();

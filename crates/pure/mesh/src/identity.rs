@@ -1,5 +1,4 @@
-//! The names by which proxies know each other: SPIFFE URIs in certificates, server names in
-//! handshakes.
+//! Service identities: SPIFFE URIs in certificates and SNI names in TLS handshakes.
 
 use std::fmt::Write;
 
@@ -8,9 +7,9 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 pub use model::connect::{ServiceId, SpiffeId, service_sni, trust_domain};
 
-/// The URI in a service's certificate:
-/// `spiffe://HOST[/ap/PARTITION]/ns/NAMESPACE/dc/DATACENTER/svc/NAME`. [`SpiffeId::parse`] reads
-/// it.
+/// Returns the URI in a service's certificate:
+/// `spiffe://HOST[/ap/PARTITION]/ns/NAMESPACE/dc/DATACENTER/svc/NAME`. The inverse of
+/// [`SpiffeId::parse`].
 pub fn service_uri(id: &ServiceId) -> String {
     let ServiceId { host, partition, namespace, datacenter, name } = id;
     let mut uri = format!("spiffe://{host}");
@@ -23,7 +22,7 @@ pub fn service_uri(id: &ServiceId) -> String {
     uri
 }
 
-/// Adds `/KIND/NAME`; what a part of a path cannot hold is percent-encoded, as official agents do.
+/// Appends `/KIND/NAME`, percent-encoding the name as Consul does.
 fn push(uri: &mut String, kind: &str, name: &str) {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
         .remove(b'-')
@@ -60,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_the_official_ones() {
+    fn uris_and_sni_match_consul() {
         let web = id("default", "default", "web");
         assert_eq!(service_uri(&web), "spiffe://1.consul/ns/default/dc/dc1/svc/web");
         assert_eq!(service_sni(&web), "web.default.dc1.internal.1.consul");
@@ -73,7 +72,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_printed_is_read_again(name in ".{1,20}", namespace in "[a-z]{1,5}") {
+        fn service_uri_round_trips(name in ".{1,20}", namespace in "[a-z]{1,5}") {
             let id = id("team", &namespace, &name);
             let uri = service_uri(&id);
             prop_assert!(uri.is_ascii());

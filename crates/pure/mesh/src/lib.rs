@@ -1,28 +1,30 @@
-//! Who may call whom, through what: from the store to the plan that a proxy follows. No keys, no
-//! clock.
+//! Service mesh logic: proxy configuration and intention-based authorization, without I/O, keys or
+//! clocks.
 //!
-//! A server answers [`plan`] with a reader of the store, so that the plan is watched and shared as
-//! a row is. It travels as JSON. What decides about a call is [`authorize`], for everybody who
-//! asks: the proxies, the HTTP endpoints `agent/connect/authorize` and `intentions/check`, and
-//! `consul intention explain`. The cases in `tests/data/calls.json` hold for all of them.
+//! [`plan`] computes a [`Plan`], the complete configuration of one proxy, from the state store. It
+//! reads only through the store's reader, so a plan supports blocking queries and shared watches
+//! like any other read. Plans are sent to proxies as JSON.
 //!
 //! ```text
-//! Question ──► plan(reader) ──► Plan ─┬─ inbound: listener, application, rules   ──► authorize
-//!                                     ├─ upstreams: local listener, callees      ──► choose
-//!                                     └─ trust: our roots and those of peers
+//! query ──► plan(reader) ──► Plan ─┬─ inbound: listener, application, rules   ──► authorize
+//!                                  ├─ upstreams: local listener, endpoints    ──► choose
+//!                                  └─ trust: local and peer CA roots
 //! ```
-#![warn(missing_docs)]
+//!
+//! [`authorize`] is the single implementation of intention matching. It serves the proxies, the
+//! HTTP endpoints `agent/connect/authorize` and `intentions/check`, and `consul intention explain`.
+//! The cases in `tests/data/calls.json` apply to all of them.
 
-// Who is who.
+// Identities and trust.
 pub mod identity;
 mod trust;
 
-// Who may call.
+// Authorization.
 mod rule;
 
 mod authorize;
 
-// What a proxy does.
+// Proxy configuration.
 mod sidecar;
 
 mod plan;
@@ -30,7 +32,7 @@ mod plan;
 mod choose;
 mod read;
 
-// Who may call, without a proxy.
+// Authorization for the API and the CLI.
 mod callers;
 
 pub use authorize::{Decision, DefaultPolicy, authorize, decide};

@@ -1,4 +1,4 @@
-//! The plan of one proxy: everything that it has to know but its own key.
+//! The configuration of one proxy, apart from its leaf certificate and key.
 
 use std::time::Duration;
 
@@ -12,133 +12,134 @@ use crate::{
     trust::Trust,
 };
 
-/// What a proxy does. Plans that say the same are equal.
+/// Complete configuration of a proxy. Equivalent plans compare equal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Plan {
-    /// The service whose certificate it shows.
+    /// Service whose certificate the proxy presents.
     pub service: Str,
-    /// Where that is.
+    /// Partition and namespace of the service.
     pub tenancy: Tenancy,
-    /// Who is let in; `None` for a proxy that only calls.
+    /// Inbound listener; `None` for an outbound-only proxy.
     pub inbound: Option<Inbound>,
-    /// Who is called.
+    /// Services that the proxy connects to.
     pub upstreams: Vec<Upstream>,
-    /// Whose certificates count.
+    /// Trusted CA roots.
     pub trust: Trust,
-    /// Parts of the registration that have no effect, for the proxy's log.
+    /// Warnings about ignored parts of the registration, for the proxy's log.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
 impl Plan {
-    /// The rights to it, the same as to the plan of a [`Sidecar`](crate::Sidecar) that asks for
-    /// the same.
+    /// Returns the ACL permissions required to read this plan, the same as for the equivalent
+    /// [`Sidecar`](crate::Sidecar).
     pub fn requires(&self) -> Required {
         to_follow(&self.tenancy, &self.service, self.upstreams.iter().map(|called| &called.wanted))
     }
 }
 
-/// Who is let in, and to what.
+/// Configuration of a proxy's inbound listener.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Inbound {
-    /// Where other proxies call.
+    /// Address on which other proxies connect.
     pub listen: Listen,
-    /// What they are let through to.
+    /// Address to which authorized connections are forwarded.
     pub application: Application,
-    /// How long connecting to it may take.
+    /// Timeout for connecting to the application.
     pub application_timeout: Duration,
-    /// How long a handshake may take.
+    /// Timeout for the TLS handshake.
     pub handshake_timeout: Duration,
-    /// The intentions about this service, the one that decides first.
+    /// Intentions for this service, in precedence order.
     pub rules: Vec<Rule>,
-    /// What holds without any.
+    /// Policy for connections that match no intention.
     pub default: DefaultPolicy,
 }
 
-/// A service that is called.
+/// An upstream with its resolved endpoints.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Upstream {
-    /// Which one, and where its callers find it.
+    /// The upstream's destination and local listener.
     pub wanted: Wanted,
-    /// Who can take the calls, healthy ones only.
+    /// Healthy endpoints, grouped by identity.
     pub callees: Vec<Callee>,
-    /// Why there is nobody.
+    /// Reason that there are no endpoints.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<Obstacle>,
 }
 
-/// Instances that are called by one server name and answer with one identity. They are verified by
-/// the roots of `Wanted::peer`, see [`Trust::of_called`].
+/// Endpoints that share an SNI and the same identities. They are verified with the roots of
+/// `Wanted::peer`; see [`Trust::of_called`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Callee {
-    /// The server name to ask for.
+    /// Server name to send in the TLS handshake.
     pub sni: Str,
-    /// The SPIFFE URIs of which one must be in the answering certificate; never empty.
+    /// SPIFFE URIs, one of which must be in the server's certificate. Never empty.
     pub ids: Vec<Str>,
-    /// Where they are; never empty.
+    /// Addresses to connect to. Never empty.
     pub endpoints: Vec<Endpoint>,
 }
 
-/// A sidecar, a gateway or an instance that speaks mutual TLS itself.
+/// Address of a sidecar, gateway or Connect-native instance.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Endpoint {
     /// IP address or host name.
     pub address: Str,
-    /// Port.
     pub port: u16,
-    /// Its share of the calls, beside those of the others; never 0.
+    /// Relative load balancing weight. Never 0.
     pub weight: u16,
 }
 
-/// Why a service cannot be called.
+/// Reason that an upstream has no usable endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "PascalCase")]
 pub enum Obstacle {
     /// No prepared query has this name or ID.
     #[error("no prepared query matches this name: see GET /v1/query")]
     NoQuery,
-    /// The prepared query finds nothing.
+    /// The prepared query returns no instances.
     #[error("the prepared query finds no healthy instance with a sidecar")]
     EmptyQuery,
-    /// ACLs hide instances, and the visible ones cannot be called.
+    /// ACLs hide some instances, and none of the visible ones is usable.
     #[error(
         "ACLs hide its instances: the proxy's token needs service:read on the service and its \
          sidecar, and node:read on their nodes"
     )]
     Hidden,
-    /// It is in another datacenter.
+    /// The upstream is in another datacenter.
     #[error("it is in another datacenter: peer the clusters and set destination_peer")]
     OtherDatacenter,
     /// There is no such peering, or it is being deleted.
     #[error("there is no such peer: see `consul peering list`")]
     NoPeer,
-    /// The peer's roots have not come yet.
+    /// The peer's CA roots have not been imported yet.
     #[error("the peer has not sent its CA roots yet")]
     NoBundle,
-    /// The peer's roots cannot be trusted.
-    #[error("the peer claims to be this cluster: its CA roots are refused")]
+    /// The peer's trust bundle claims the local trust domain.
+    #[error("the peer claims this cluster's trust domain, so its CA roots are rejected")]
     FalseBundle,
-    /// Nobody takes calls through the mesh.
+    /// No instance accepts mesh connections.
     #[error("it has no instance with a sidecar; from a peer it must be exported to this cluster")]
     NoInstance,
-    /// All are critical.
+    /// All instances are critical.
     #[error("none of its instances is healthy")]
     Unhealthy,
 }
 
 impl Plan {
-    /// Decides about a connection by the URI of the caller's certificate.
+    /// Authorizes an inbound connection by the URI in the caller's certificate.
     pub fn authorize(&self, uri: &str) -> Decision {
         match &self.inbound {
             Some(inbound) => authorize(&inbound.rules, uri, &self.trust, inbound.default),
-            None => {
-                Decision { allowed: false, reason: "This proxy lets nobody in".into(), rule: None }
-            }
+            None => Decision {
+                allowed: false,
+                reason: "This proxy has no inbound listener".into(),
+                rule: None,
+            },
         }
     }
 }

@@ -1,5 +1,5 @@
-//! From the store to a plan. Everything is read by the reader's own queries, so that a plan is
-//! watched as rows are.
+//! Builds plans from the state store. All reads go through the reader's queries, so a plan can be
+//! watched like any other result.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,44 +31,39 @@ use crate::{
     trust::Trust,
 };
 
-/// Whose plan is wanted.
+/// Query for a proxy's plan.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Question {
-    /// The proxy.
     pub who: Who,
-    /// What holds where no intention speaks: a setting of the agent's, not of the store's.
+    /// Policy for connections that match no intention. It comes from the agent's configuration, not
+    /// the store.
     pub default: DefaultPolicy,
 }
 
-/// A proxy.
+/// Identifies the proxy to build a plan for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub enum Who {
-    /// One that is in the catalog, or will be.
+    /// A proxy that is, or will be, registered in the catalog.
     Registered {
-        /// Where.
+        /// Partition and namespace of the proxy.
         tenancy: Tenancy,
-        /// Its node.
+        /// Node on which the proxy is registered.
         node: Str,
-        /// The id of the proxy's instance, such as `web-sidecar-proxy`.
+        /// Service ID of the proxy, such as `web-sidecar-proxy`.
         id: Str,
     },
-    /// One that says itself what it does.
+    /// An unregistered proxy that supplies its own configuration.
     Described(Sidecar),
 }
 
-/// Why there is no plan yet. The reader has noted what would change that.
+/// Reason that no plan can be built yet. The reader is watching the rows that could change this.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum NoPlan {
-    /// Nothing by this id, or no proxy.
+    /// No service has this ID, or it is not a proxy.
     #[error("no proxy {id:?} is registered at node {node:?}")]
-    NoProxy {
-        /// The node.
-        node: Str,
-        /// The id.
-        id: Str,
-    },
+    NoProxy { node: Str, id: Str },
     /// The cluster has no CA yet.
     #[error("the cluster has no certificate authority yet")]
     NoAuthority,
@@ -106,11 +101,11 @@ impl Query for Question {
     }
 }
 
-/// Builds the plan of a proxy. Instances that the reader's ACLs hide are left out.
-/// Intentions and roots are not filtered: they come with `service:write` on the proxy's service.
+/// Builds the plan of a proxy. Instances that the reader's ACLs hide are omitted. Intentions and
+/// roots are not filtered, because `service:write` on the proxy's service grants access to them.
 ///
 /// # Errors
-/// While there is no such proxy, no certificate authority, or no permission.
+/// Fails if the proxy is not registered, the cluster has no CA, or the token lacks permission.
 pub fn plan(reader: &Reader<'_>, question: &Question) -> Result<Plan, NoPlan> {
     let (sidecar, warnings) = match &question.who {
         Who::Described(sidecar) => (sidecar.clone(), Vec::new()),
@@ -140,20 +135,20 @@ pub fn plan(reader: &Reader<'_>, question: &Question) -> Result<Plan, NoPlan> {
     Ok(Plan { service, tenancy, inbound, upstreams, trust, warnings })
 }
 
-/// The intentions about calls to `service`, the one that decides first.
+/// Returns the intentions that apply to `service`, in precedence order.
 pub fn rules_for(reader: &Reader<'_>, service: &Service) -> Vec<Rule> {
     let entries = reader.query_unfiltered(&query::IntentionsTo { services: vec![service.clone()] });
     rules(entries.iter().map(|entry| &**entry), service)
 }
 
-/// Whose certificates count for callers of `service`: ours, and those of the peers that it is
-/// exported to. `None` while the cluster has no CA.
+/// Returns the roots trusted for callers of `service`: the local ones and those of the peers that
+/// it is exported to. Returns `None` until the cluster has a CA.
 pub fn trust_for(reader: &Reader<'_>, service: &Service) -> Option<Trust> {
     let mut trust = own_trust(reader)?;
     let partition = &service.tenancy.partition;
     for peer in exported_to(reader, service) {
         if let Ok(bundle) = bundle(reader, partition, &peer)
-            // The export names peers byte for byte, as the stream does.
+            // Exports match peer names case-sensitively, as the peering stream does.
             && bundle.peer_name == peer
         {
             trust.peers.insert(peer.clone(), bundle);
@@ -163,7 +158,7 @@ pub fn trust_for(reader: &Reader<'_>, service: &Service) -> Option<Trust> {
     Some(trust)
 }
 
-/// A registered proxy, and the warnings about its registration.
+/// Returns a registered proxy's configuration and the warnings about its registration.
 fn registered(
     reader: &Reader<'_>,
     tenancy: &Tenancy,
@@ -195,8 +190,8 @@ fn entry(
     reader.query_unfiltered(&query)
 }
 
-/// The peers that see a service. Only the entry is read, not the services that a `*` in it stands
-/// for.
+/// Returns the peers that a service is exported to. Reads only the config entry, without expanding
+/// `*` into services.
 fn exported_to(reader: &Reader<'_>, service: &Service) -> BTreeSet<Str> {
     let Service { name, tenancy: Tenancy { partition, namespace } } = service;
     let found = entry(reader, Tenancy::of_partition(partition), "exported-services", partition);
@@ -210,7 +205,7 @@ fn exported_to(reader: &Reader<'_>, service: &Service) -> BTreeSet<Str> {
     consumers.map(|consumer| consumer.peer.clone()).filter(|peer| !peer.is_empty()).collect()
 }
 
-/// The roots of a peer that is still one.
+/// Returns the trust bundle of a peering that is not deleted or terminated.
 fn bundle(reader: &Reader<'_>, partition: &Str, peer: &Str) -> Result<Arc<TrustBundle>, Obstacle> {
     let query = query::PeeringGet { partition: partition.clone(), name: peer.clone() };
     let Some(row) = reader.query_unfiltered(&query) else { return Err(Obstacle::NoPeer) };
@@ -253,8 +248,8 @@ fn callees_of_service(
     })
 }
 
-/// The instances that a prepared query finds. `wanted.peer` becomes the peer that they are imported
-/// from, because its roots verify them.
+/// Resolves a prepared query upstream. Sets `wanted.peer` to the peer that the results come from,
+/// because its roots verify them.
 fn callees_of_query(
     reader: &Reader<'_>,
     wanted: &mut Wanted,
@@ -265,14 +260,14 @@ fn callees_of_query(
         query: wanted.name.clone(),
         limit: 0,
         connect: true,
-        // Without an address this turns sorting off: a plan has no order, and must not be woken by
-        // network coordinates.
+        // Without an address this disables sorting. Plans are unordered and must not be woken by
+        // network coordinate updates.
         near: NEAR_ADDRESS.into(),
         agent: Str::default(),
         address: None,
         seed: 0,
     };
-    // The state of a stream is not in the store, so peers are tried in the query's order.
+    // Stream status is not in the store, so peers are tried in the query's order.
     let found = reader.execute(&execution, &|_| true).map_err(|_| Obstacle::NoQuery)?;
     if found.nodes.is_empty() {
         let unfiltered = || Reader::new(reader.store()).execute(&execution, &|_| true);
@@ -296,7 +291,7 @@ fn trust_peer(reader: &Reader<'_>, wanted: &mut Wanted, trust: &mut Trust) -> Re
         return Ok(());
     }
     let bundle = bundle(reader, &wanted.tenancy.partition, &wanted.peer)?;
-    // People write a peer's name in any case.
+    // Normalize the peer name, which users may write in any case.
     wanted.peer = bundle.peer_name.clone();
     // A peer of the same name in another partition must not replace the roots that verify callers.
     if **trust.peers.entry(wanted.peer.clone()).or_insert_with(|| Arc::clone(&bundle)) != *bundle {
@@ -312,7 +307,7 @@ fn callees(
 ) -> Result<Vec<Callee>, Obstacle> {
     let trust_domain = &trust.own.trust_domain;
     let mut seen = false;
-    // Sorted, so that an order of rows that changes is no change of the plan.
+    // Sorted, so that a change in row order does not change the plan.
     let mut found: BTreeMap<(Str, Vec<Str>), BTreeSet<Endpoint>> = BTreeMap::new();
     for instance in instances {
         let identity = match &*wanted.peer {
@@ -341,7 +336,8 @@ fn callees(
     }
 }
 
-/// How an instance of this cluster is asked for, and the name that it answers with.
+/// Returns the SNI and SPIFFE ID of a local instance, or `None` if it is not in the requested
+/// datacenter.
 fn of_ours(
     instance: &CheckServiceNode,
     wanted: &Wanted,
@@ -352,9 +348,9 @@ fn of_ours(
         return None;
     }
     let service = &instance.service;
-    // As its certificate has it: a service is found by its name in any case.
+    // Use the name in the instance's certificate, which may differ in case from the upstream's.
     let name = match &*service.kind {
-        // It answers in the name of each service behind it.
+        // The gateway presents the certificate of each service behind it.
         TERMINATING_GATEWAY => &wanted.name,
         _ if service.connect.native => &service.service,
         _ => &service.proxy.destination_service_name,
@@ -369,22 +365,22 @@ fn of_ours(
     Some((service_sni(&id).into(), vec![service_uri(&id).into()]))
 }
 
-/// The same of an imported instance, in the words of its exporter. Without an identity nobody could
-/// be told from anybody.
+/// Returns the SNI and SPIFFE IDs that the exporter sent for an imported instance. Returns `None`
+/// if either is missing, because the instance could not be verified.
 fn of_peers(meta: &PeerMeta) -> Option<(Str, Vec<Str>)> {
     let sni = meta.sni.first()?.clone();
     (!meta.spiffe_id.is_empty()).then(|| (sni, meta.spiffe_id.clone()))
 }
 
-/// Where an instance is called, unless it is critical or has no share of the calls. An imported one
-/// is first looked for where its exporter is reached from outside.
+/// Returns an instance's endpoint, or `None` if it is critical, has weight 0 or has no address.
+/// Imported instances prefer their WAN address.
 fn endpoint(instance: &CheckServiceNode, wanted: &Wanted) -> Option<Endpoint> {
     let is_imported = !wanted.peer.is_empty();
     let CheckServiceNode { node, service, .. } = instance;
     let weight = match instance.status() {
         CheckStatus::Passing => service.weights.passing,
         CheckStatus::Warning => service.weights.warning,
-        // A query has judged health already, and may ignore the failing check.
+        // A prepared query has already filtered by health, and may ignore the failing check.
         _ if wanted.is_query => service.weights.passing,
         CheckStatus::Critical | CheckStatus::Maintenance => 0,
     };

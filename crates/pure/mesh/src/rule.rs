@@ -1,4 +1,4 @@
-//! An intention as a plan carries it: one caller of one destination.
+//! Intentions flattened to one rule per source and destination.
 
 use std::{cmp::Reverse, fmt};
 
@@ -9,25 +9,26 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 
-/// What happens to the calls of one source, taken out of its entry.
+/// One source of a `service-intentions` entry, with its destination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Rule {
-    /// Whom the entry is about; `*` for every service.
+    /// Destination service; `*` matches every service.
     pub destination: Str,
-    /// Where that is.
+    /// Partition and namespace of the destination.
     pub place: EntryTenancy,
-    /// Who calls, and what happens.
+    /// The source and its action or permissions.
     pub source: Source,
 }
 
-/// What the intentions of `entries` say about calls to `destination`, the one that decides first.
+/// Returns the intentions in `entries` that apply to `destination`, in precedence order.
 pub fn rules<'e>(
     entries: impl IntoIterator<Item = &'e ConfigEntry>,
     destination: &Service,
 ) -> Vec<Rule> {
     let mut about = sorted(unsorted(entries).filter(|one| one.is_to(destination)));
-    // Names match in any case, so of two spellings of one caller the stricter must come first.
+    // Names match case-insensitively, so among case variants of one source the deny must come
+    // first.
     about.sort_by_cached_key(|one| {
         let Source { precedence, peer, name, .. } = one.source;
         (Reverse(*precedence), peer.to_lowercase(), name.to_lowercase(), one.allows())
@@ -43,22 +44,23 @@ pub fn rules<'e>(
 }
 
 impl Rule {
-    /// Whether it speaks of this caller. Without a peer it speaks of services of this cluster only.
+    /// Returns `true` if the rule's source matches `caller`. A source without a peer matches only
+    /// local services.
     pub fn is_from(&self, caller: &Caller) -> bool {
         names(&self.source.name, &caller.service.name)
             && self.source.peer.eq_ignore_ascii_case(&caller.peer)
             && Caller::of(&self.source, &self.place).service.tenancy_fits(&caller.service)
     }
 
-    /// Whether it lets connections through. One with permissions decides request by request, which
-    /// is no yes.
+    /// Returns `true` if the rule allows connections. A rule with L7 permissions decides per
+    /// request and does not count as allowing.
     pub fn allows(&self) -> bool {
         self.source.action == Some(Action::Allow)
     }
 }
 
 impl fmt::Display for Rule {
-    /// In the official words, with the peer before a caller that lives in one.
+    /// Formats the rule as Consul does, prefixing a source in a peer with the peer's name.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Caller { peer, service: Service { name, tenancy } } =
             Caller::of(&self.source, &self.place);

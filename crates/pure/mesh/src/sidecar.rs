@@ -1,4 +1,4 @@
-//! What a proxy says of itself: whom it stands beside, where it listens, whom its service calls.
+//! A proxy's own configuration: its service, listen address and upstreams.
 
 use std::{fmt, time::Duration};
 
@@ -13,23 +13,23 @@ use model::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// A proxy of one service.
+/// Configuration of a service's sidecar proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Sidecar {
-    /// The service whose identity it shows.
+    /// Service whose identity the proxy presents.
     pub service: Str,
-    /// Where that is.
+    /// Partition and namespace of the service.
     pub tenancy: Tenancy,
-    /// Where other proxies call it; `None` for one that only calls.
+    /// Address on which other proxies connect; `None` for an outbound-only proxy.
     pub listen: Option<Listen>,
-    /// What it lets them through to.
+    /// Address to which authorized connections are forwarded.
     pub application: Application,
-    /// How long connecting to the application may take.
+    /// Timeout for connecting to the application.
     pub application_timeout: Duration,
-    /// How long a handshake may take.
+    /// Timeout for the TLS handshake.
     pub handshake_timeout: Duration,
-    /// Whom its service calls.
+    /// Services that the application connects to through the proxy.
     pub upstreams: Vec<Wanted>,
 }
 
@@ -39,7 +39,6 @@ pub struct Sidecar {
 pub struct Listen {
     /// IP address or host name.
     pub address: Str,
-    /// Port.
     pub port: u16,
 }
 
@@ -47,49 +46,45 @@ pub struct Listen {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Bind {
-    /// A TCP address.
     Tcp(Listen),
-    /// A Unix socket.
     #[serde(rename_all = "PascalCase")]
     Unix {
         /// Path of the socket file.
         path: Str,
-        /// Its permissions in octal; empty to leave them to the umask.
+        /// File mode in octal; empty to use the umask.
         mode: Str,
     },
 }
 
-/// Where the local application listens.
+/// Address of the local application.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub enum Application {
-    /// At a TCP port.
     Tcp(Listen),
-    /// At a Unix socket.
     Unix(Str),
 }
 
-/// One service that is called, and where its callers find it on this machine.
+/// Configuration of one upstream: its destination and local listener.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Wanted {
-    /// Its name.
+    /// Name of the destination service or prepared query.
     pub name: Str,
-    /// Where it is; at a peer only the namespace counts, and the partition is the one that has the
-    /// peering.
+    /// Partition and namespace of the destination. For a peer, the partition is the local one that
+    /// has the peering.
     pub tenancy: Tenancy,
-    /// The peer that it is imported from; empty for this cluster.
+    /// Peer that the destination is imported from; empty for the local cluster.
     #[serde(default)]
     pub peer: Str,
-    /// Its datacenter, when it is to be a certain one.
+    /// Datacenter of the destination; empty if unspecified.
     #[serde(default)]
     pub datacenter: Str,
-    /// Whether it is a prepared query instead.
+    /// `true` if the destination is a prepared query.
     #[serde(default)]
     pub is_query: bool,
-    /// Where the proxy listens for its callers.
+    /// Local address on which the proxy accepts connections for this upstream.
     pub listen: Bind,
-    /// How long reaching one instance may take, handshake included.
+    /// Timeout for connecting to one instance, including the handshake.
     pub connect_timeout: Duration,
 }
 
@@ -113,12 +108,13 @@ pub(crate) fn to_follow<'w>(
 }
 
 impl Sidecar {
-    /// The rights to its plan.
+    /// Returns the ACL permissions required to read this proxy's plan.
     pub fn requires(&self) -> Required {
         to_follow(&self.tenancy, &self.service, self.upstreams.iter())
     }
 
-    /// Reads a registered instance; `None` unless it is a `connect-proxy`.
+    /// Builds the configuration from a registered instance. Returns `None` unless it is a
+    /// `connect-proxy`.
     pub fn of(node: &Node, service: &NodeService) -> Option<Self> {
         if &*service.kind != "connect-proxy" {
             return None;
@@ -144,7 +140,7 @@ impl Sidecar {
 }
 
 impl Wanted {
-    /// A service of this cluster's default partition and namespace.
+    /// Creates an upstream for a local service in the default partition and namespace.
     pub fn plain(name: &str, listen: Listen) -> Self {
         Self {
             name: name.into(),
@@ -157,8 +153,8 @@ impl Wanted {
         }
     }
 
-    /// Reads an upstream of a service in `home`; `None` for one with neither port nor socket,
-    /// which only transparent proxies use.
+    /// Converts a registered upstream of a service in `home`. Returns `None` if it has neither a
+    /// port nor a socket, which only transparent proxies allow.
     fn of(upstream: &Upstream, home: &Tenancy) -> Option<Self> {
         let listen = match (upstream.local_bind_port, &upstream.local_bind_socket_path) {
             (0, path) if path.is_empty() => return None,
@@ -204,7 +200,7 @@ impl fmt::Display for Bind {
 }
 
 impl fmt::Display for Wanted {
-    /// `db`, or `db at peer east`.
+    /// Formats as `db` or `db at peer east`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)?;
         if self.peer.is_empty() { Ok(()) } else { write!(f, " at peer {}", self.peer) }
@@ -220,7 +216,7 @@ impl fmt::Display for Application {
     }
 }
 
-/// One warning for each part of a registration that the built-in proxy does not apply.
+/// Returns one warning for each part of a registration that the built-in proxy ignores.
 pub(crate) fn warnings(proxy: &ConnectProxy) -> Vec<String> {
     let settings = proxy.ignored_settings().into_iter();
     let settings = settings.map(|name| format!("the built-in proxy does not support {name}"));
@@ -246,7 +242,7 @@ fn application(proxy: &ConnectProxy) -> Application {
     })
 }
 
-/// The first that says something; the last one if none does.
+/// Returns the first non-empty string, or an empty one.
 fn first(texts: &[&Str]) -> Str {
     let said = texts.iter().find(|text| !text.is_empty()).or_else(|| texts.last());
     said.map(|text| Str::clone(text)).unwrap_or_default()
@@ -256,14 +252,14 @@ fn text(config: &Map<String, Value>, key: &str) -> Str {
     config.get(key).and_then(Value::as_str).unwrap_or_default().into()
 }
 
-/// A number, which people also write as text.
+/// Reads a number, which may also be given as a string.
 fn number<N: TryFrom<u64>>(config: &Map<String, Value>, key: &str) -> Option<N> {
     let value = config.get(key)?;
     let number = value.as_u64().or_else(|| value.as_str()?.trim().parse().ok())?;
     N::try_from(number).ok()
 }
 
-/// Milliseconds; none, and zero, stand for what is usual.
+/// Reads a duration in milliseconds, returning `usual` if it is absent or zero.
 fn millis(config: &Map<String, Value>, key: &str, usual: Duration) -> Duration {
     number(config, key).filter(|millis| *millis != 0).map_or(usual, Duration::from_millis)
 }

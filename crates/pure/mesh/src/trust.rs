@@ -1,5 +1,5 @@
-//! Whose certificates count, and for whom. A caller belongs to the cluster whose own roots vouch
-//! for it, never to a trust domain that somebody claims.
+//! Maps certificates to clusters. A caller belongs to the cluster whose roots verify it, never to a
+//! trust domain that a peer merely claims.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,50 +15,50 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The roots that a proxy may need: ours, and those of the peers that it calls or that call it.
+/// The CA roots that a proxy may need: the local ones and those of the peers that it calls or
+/// accepts calls from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Trust {
-    /// Ours; its `PeerName` is empty.
+    /// The local bundle. Its `PeerName` is empty.
     pub own: Arc<TrustBundle>,
-    /// Those of peers, by our names for them.
+    /// Peer bundles by local peer name.
     pub peers: BTreeMap<Str, Arc<TrustBundle>>,
-    /// The peers whose services may be let in: those that the called service is exported to.
+    /// Peers whose services may connect: those that the service is exported to.
     pub callers: BTreeSet<Str>,
 }
 
-/// Why nobody knows whom a certificate's URI names.
+/// Reason that a certificate's URI does not identify a caller.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stranger {
-    /// Any other text, or the identity of an agent or a gateway.
+    /// The URI is invalid, or identifies an agent or a gateway.
     #[error("the certificate names no service")]
     NoService,
-    /// Neither ours, nor that of a peer that may call.
+    /// The trust domain is neither local nor that of a peer that may connect.
     #[error(
-        "trust domain {trust_domain:?}, partition {partition:?}, is neither ours nor that of a peer that the service is exported to"
+        "trust domain {trust_domain:?}, partition {partition:?}, belongs neither to this cluster nor to a peer that the service is exported to"
     )]
     Unknown {
-        /// The URI's host.
+        /// Host of the URI.
         trust_domain: Str,
-        /// The URI's partition.
+        /// Partition in the URI.
         partition: Str,
     },
-    /// Two peers claim it, and one of them lies.
+    /// Peers with unrelated roots claim the same trust domain.
     #[error("trust domain {trust_domain:?} is claimed by several peers: {}", peers.join(", "))]
     Contested {
-        /// The URI's host.
+        /// Host of the URI.
         trust_domain: Str,
-        /// Our names for them.
+        /// Local names of the claiming peers.
         peers: Vec<String>,
     },
 }
 
 impl Trust {
-    /// Whom a certificate's URI names: one service, which has a name for each peering with its
-    /// cluster.
+    /// Resolves a certificate's URI to a caller, with one name for each peering with its cluster.
     ///
     /// # Errors
-    /// When it names no service, or one of a cluster that is unknown here, or that two claim to be.
+    /// Fails if the URI is not a service identity, or if its trust domain is unknown or contested.
     pub fn callers(&self, uri: &str) -> Result<Vec<Caller>, Stranger> {
         let Some(SpiffeId::Service(id)) = SpiffeId::parse(uri) else {
             return Err(Stranger::NoService);
@@ -87,9 +87,11 @@ impl Trust {
         }
     }
 
-    /// The bundles by which callers are verified, each for its own trust domain only: ours, and
-    /// those of the peers that may call, but for those that claim what is another's. Several
-    /// peerings with one partition of a cluster have one, with the roots that all of them name.
+    /// Returns the bundles that verify inbound callers, each valid only for its own trust domain.
+    ///
+    /// These are the local bundle and those of the peers that may connect, except any that claim
+    /// the local or a contested trust domain. Several peerings with the same remote partition yield
+    /// one bundle with the roots common to all.
     pub fn of_callers(&self) -> Vec<TrustBundle> {
         let of_peers = self.may_call().filter(|bundle| {
             !self.is_ours(&bundle.trust_domain)
@@ -109,8 +111,8 @@ impl Trust {
         bundles
     }
 
-    /// The bundle by which services of `peer` are verified when they are called, or with an empty
-    /// name ours. `None` when there is none, or it claims our trust domain.
+    /// Returns the bundle that verifies upstreams in `peer`, or the local one if `peer` is empty.
+    /// Returns `None` if the peer has no bundle or claims the local trust domain.
     pub fn of_called(&self, peer: &str) -> Option<&TrustBundle> {
         if peer.is_empty() {
             return Some(&self.own);
@@ -131,13 +133,13 @@ impl Trust {
     }
 }
 
-/// The partition of a peer that its services are in.
+/// Returns the peer's partition that its services are exported from.
 fn exported(bundle: &TrustBundle) -> &str {
     if bundle.exported_partition.is_empty() { DEFAULT } else { &bundle.exported_partition }
 }
 
-/// Whether bundles of one trust domain are not those of one cluster with several peerings: those
-/// have roots in common, though one of them may hear of a new root first.
+/// Returns `true` if bundles that claim one trust domain share no root. Several peerings with the
+/// same cluster always share one, although a new root may arrive on one of them first.
 fn is_contested(claims: &[&TrustBundle]) -> bool {
     let Some((first, others)) = claims.split_first() else { return false };
     let is_common = |root: &String| others.iter().all(|other| other.root_pems.contains(root));
@@ -180,7 +182,7 @@ mod tests {
     const EAST_TEAM: &str = "spiffe://east.consul/ap/team/ns/default/dc/dc1/svc/web";
 
     #[test]
-    fn a_peer_cannot_speak_for_us() {
+    fn peer_cannot_claim_local_trust_domain() {
         let trust = trust(&[bundle("liar", "Home.consul", "", &["l"])]);
         assert_eq!(peer_of(&trust, HOME).as_deref(), Ok(""));
         assert_eq!(verified_by(&trust), [""]);
@@ -188,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trust_domain_that_two_clusters_claim_is_nobodys() {
+    fn contested_trust_domain_is_rejected() {
         for partition in ["", "team"] {
             let east = bundle("east", "east.consul", "", &["e"]);
             let trust = trust(&[east, bundle("liar", "east.consul", partition, &["l"])]);
@@ -207,16 +209,16 @@ mod tests {
     }
 
     #[test]
-    fn two_peerings_with_one_cluster_are_two_names_of_one_caller() {
+    fn two_peerings_with_one_cluster_give_caller_two_names() {
         let east = bundle("east", "east.consul", "", &["old", "new"]);
         let trust = trust(&[east, bundle("ost", "East.consul", "default", &["old", "liar's"])]);
         assert_eq!(peer_of(&trust, EAST).as_deref(), Ok("east ost"));
         assert_eq!(verified_by(&trust), ["", "east"]);
-        assert_eq!(trust.of_callers()[1].root_pems, ["old"], "only what both say");
+        assert_eq!(trust.of_callers()[1].root_pems, ["old"], "only the roots common to both");
     }
 
     #[test]
-    fn a_peer_that_sees_nothing_is_a_stranger() {
+    fn rejects_callers_from_peer_without_export() {
         let mut trust = trust(&[bundle("east", "east.consul", "", &["e"])]);
         assert!(matches!(peer_of(&trust, EAST_TEAM), Err(Stranger::Unknown { .. })));
         trust.callers.clear();

@@ -39,13 +39,14 @@ pub use settings::AclSettings;
 pub use template::{TEMPLATES, Template, TemplateVariables, TemplatedPolicy};
 pub use token::{MAX_TOKEN_NAME, REDACTED, SHORTEST_TOKEN_TTL, Token};
 
-/// An object that cannot be: the reason in the official words, which clients look for.
+/// A validation error for an ACL object. The message follows Consul's wording, which clients match
+/// on.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidObject(pub String);
 
 impl InvalidObject {
-    /// Refuses with this reason.
+    /// Returns `Err` with the given reason.
     pub fn because<T>(reason: impl Into<String>) -> Result<T, Self> {
         Err(Self(reason.into()))
     }

@@ -1,5 +1,9 @@
-//! What is registered with an agent, and what an agent answers about its own services and checks.
-//! Configuration files and the HTTP API speak the same language.
+//! Service and check definitions registered with an agent, and the agent API's views of them.
+//!
+//! Configuration files and HTTP request bodies decode into the same types, [`ServiceDefinition`]
+//! and [`CheckDefinition`]. A validated definition is converted into the catalog rows that the
+//! agent syncs, plus a sidecar definition if it requests one. [`AgentService`] and
+//! [`AgentServiceHealth`] are the response shapes of the `/v1/agent` endpoints.
 
 mod problems;
 mod row_id;

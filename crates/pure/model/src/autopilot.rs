@@ -1,39 +1,39 @@
-//! What operators say about the servers that look after themselves.
+//! Autopilot configuration.
 
 use serde::{Deserialize, Serialize};
 use syntax::duration::GoDuration;
 
 use crate::{Str, stored_times::duration_text};
 
-/// When a server counts as healthy, and what becomes of one that does not.
+/// Server health thresholds and automatic cleanup settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AutopilotConfig {
-    /// Remove failed servers when a new one has come.
+    /// Removes failed servers when a replacement joins.
     pub cleanup_dead_servers: bool,
-    /// For how long a healthy server may not have heard from the leader.
+    /// Maximum time without leader contact before a server is unhealthy.
     #[serde(with = "duration_text")]
     pub last_contact_threshold: GoDuration,
-    /// How many entries of the log a healthy server may be behind.
+    /// Maximum number of Raft log entries a healthy server may trail by.
     pub max_trailing_logs: u64,
-    /// The number of servers below which none is removed.
+    /// Minimum number of servers that cleanup must leave in place.
     pub min_quorum: u64,
-    /// For how long a new server must be healthy before its vote counts.
+    /// Time a new server must stay healthy before it becomes a voter.
     #[serde(with = "duration_text")]
     pub server_stabilization_time: GoDuration,
-    /// Key of the metadata with a server's zone; kept for clients of the Enterprise edition.
+    /// Node metadata key for the redundancy zone. Stored only for Enterprise clients.
     pub redundancy_zone_tag: Str,
-    /// The same: whether newer servers wait for an operator.
+    /// Disables automated upgrade migrations. Stored only for Enterprise clients.
     pub disable_upgrade_migration: bool,
-    /// The same: metadata with a server's version.
+    /// Node metadata key for the server version. Stored only for Enterprise clients.
     pub upgrade_version_tag: Str,
-    /// Index of its creation.
+    /// Raft index at creation.
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     pub modify_index: u64,
 }
 
-/// The official defaults.
+/// Consul's defaults.
 impl Default for AutopilotConfig {
     fn default() -> Self {
         Self {
@@ -51,7 +51,7 @@ impl Default for AutopilotConfig {
     }
 }
 
-/// How many of the healthy voters may fail before the cluster stops.
+/// Returns the number of healthy voters that can fail without losing quorum.
 pub const fn failure_tolerance(voters: usize, healthy: usize) -> usize {
     healthy.saturating_sub(voters / 2 + 1)
 }
@@ -61,14 +61,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_is_the_official_shape() {
+    fn json_matches_consul() {
         let json = serde_json::to_string(&AutopilotConfig::default()).unwrap();
         let expected = r#"{"CleanupDeadServers":true,"LastContactThreshold":"200ms","MaxTrailingLogs":250,"MinQuorum":0,"ServerStabilizationTime":"10s","RedundancyZoneTag":"","DisableUpgradeMigration":false,"UpgradeVersionTag":"","CreateIndex":0,"ModifyIndex":0}"#;
         assert_eq!(json, expected);
     }
 
     #[test]
-    fn a_majority_has_to_stay() {
+    fn failure_tolerance_preserves_quorum() {
         let tolerance = [(1, 1), (2, 2), (3, 3), (3, 2), (5, 5), (3, 0)]
             .map(|(voters, healthy)| failure_tolerance(voters, healthy));
         assert_eq!(tolerance, [0, 0, 1, 0, 2, 0]);

@@ -1,20 +1,20 @@
-//! Who asks. Every question, command and operation names its caller, so that what it may do can be
-//! decided in one place.
+//! The originator of a request. Every query, command and operation carries one, so that
+//! authorization is decided in one place.
 
 use serde::{Deserialize, Serialize};
 
 use crate::Secret;
 
-/// Whoever sends a request into the cluster.
+/// The originator of a cluster request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Caller {
-    /// A client of the HTTP API, of DNS or of gRPC, with its token if it sent one.
+    /// An HTTP, DNS or gRPC client, with its token if it sent one.
     Client(Option<Secret<String>>),
-    /// The operator of this agent, with its recovery token. Known without asking anybody.
+    /// A client using this agent's recovery token, which is resolved locally.
     Recovery,
-    /// An agent, for its own node, services, checks and files.
+    /// An agent acting on its own node, services, checks and configuration files.
     Agent,
-    /// A server of this cluster, in its duties.
+    /// A server of this cluster performing internal work, such as leader tasks.
     Server,
 }
 

@@ -1,4 +1,9 @@
-//! What the catalog holds: nodes, service instances and their checks.
+//! Catalog types: nodes, service instances and health checks.
+//!
+//! [`Node`], [`NodeService`] and [`HealthCheck`] are the stored rows, for both local and imported
+//! data. They are written through [`Registration`] and [`Deregistration`], and joined for readers
+//! into [`CheckServiceNode`] and [`ServiceNode`]. All rows serialize to the JSON of Consul's HTTP
+//! API.
 
 mod check;
 mod locality;

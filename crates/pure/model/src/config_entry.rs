@@ -1,4 +1,16 @@
-//! Config entries: settings of the whole cluster, written by operators.
+//! Config entries: cluster-wide configuration written by operators.
+//!
+//! [`ConfigEntry`] has one variant per kind. An incoming entry goes through three steps:
+//!
+//! 1. [`ConfigEntry::decode`] reads its JSON or HCL value, accepting every key spelling that Consul
+//!    accepts, and reports all unknown keys and type mismatches together.
+//! 2. [`ConfigEntry::set_tenancy`] assigns the partition and namespace of the request.
+//! 3. [`ConfigEntry::normalise`] applies defaults and validates the entry, using Consul's error
+//!    messages.
+//!
+//! Code that depends on several entries, such as the discovery chain compiler, reads them through
+//! the [`Entries`] trait. Some settings are stored for compatibility but have no effect; these
+//! produce warnings.
 
 mod kinds;
 mod newer_fields;
@@ -105,25 +117,23 @@ use syntax::decoder::{Fields, Problems, is_spelling_of, read_object};
 
 use crate::{Str, Tenancy, shown};
 
-/// Why an entry is not accepted as written.
+/// An error decoding a config entry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// No `Kind`.
     #[error("Payload does not contain a kind/Kind key at the top level")]
     NoKind,
-    /// A `Kind` that is a number or the like.
+    /// `Kind` is not a string.
     #[error("Kind value in payload is not a string")]
     KindIsNoText,
-    /// A kind that nobody knows.
     #[error("invalid config entry kind: {}{}{}", shown(.0), syntax::whitespace::note(.0), proposal(.0, known_kinds()))]
     UnknownKind(String),
-    /// A kind of a newer Consul release.
+    /// A kind introduced by a newer Consul release.
     #[error("config entries of kind {0:?} are not supported")]
     UnsupportedKind(String),
-    /// A kind that is known and that nobody can write.
+    /// A known kind that cannot be written.
     #[error(transparent)]
     Unwritable(#[from] UnwritableKind),
-    /// Unknown keys or values of the wrong kind.
+    /// Unknown keys or type mismatches.
     #[error(transparent)]
     Problems(#[from] Problems),
 }
@@ -133,10 +143,11 @@ fn known_kinds() -> impl Iterator<Item = &'static str> {
 }
 
 impl ConfigEntry {
-    /// Reads an entry from the value of its JSON or HCL text, in any official spelling of the keys.
+    /// Decodes an entry from its JSON or HCL value, in any key spelling that Consul accepts.
     ///
     /// # Errors
-    /// See [`DecodeError`]; all problems of the text are listed.
+    /// Fails if the kind is missing or unsupported. Otherwise reports all unknown keys and type
+    /// mismatches.
     pub fn decode(value: &Value) -> Result<Self, DecodeError> {
         let object = match value {
             Value::Array(items) if items.len() == 1 => items[0].as_object(),
@@ -162,18 +173,17 @@ impl ConfigEntry {
         if problems.is_empty() { Ok(entry) } else { Err(Problems(problems).into()) }
     }
 
-    /// Fills what may be left out and checks the rest. [`Self::set_tenancy`] comes first; without
-    /// it an entry is in the default partition and namespace.
+    /// Applies defaults and validates the entry. Call [`Self::set_tenancy`] first; otherwise the
+    /// entry is in the default partition and namespace.
     ///
     /// # Errors
-    /// The rules that are broken, in the official words: one of them, or for some kinds a list.
+    /// Returns Consul's message for the first violation, or a list of violations for some kinds.
     pub fn normalise(&mut self) -> Result<(), InvalidEntry> {
         self.tenancy_mut().fill();
         self.normalise_kind()
     }
 
-    /// Puts the entry where the request says. What a whole partition shares is in its default
-    /// namespace.
+    /// Assigns the request's tenancy. Partition-wide kinds go in the partition's default namespace.
     pub fn set_tenancy(&mut self, tenancy: &Tenancy) {
         let place = match Self::is_shared_kind(self.kind()) {
             true => EntryTenancy::of(&Tenancy::of_partition(&tenancy.partition)),
@@ -183,8 +193,7 @@ impl ConfigEntry {
     }
 }
 
-/// What every entry ends with; indexes in the body are read and ignored, as clients send back what
-/// they read.
+/// Reads `Meta`, and ignores the indexes and hash that clients may echo back.
 fn read_tail(fields: &mut Fields<'_, '_>) -> BTreeMap<Str, Str> {
     fields.ignore(&["CreateIndex", "ModifyIndex", "Hash"]);
     fields.text_map("Meta")

@@ -1,4 +1,4 @@
-//! The service mesh's certificate authority as others see it: roots and the trust domain.
+//! Types of the Connect certificate authority: roots, stored state, settings and SPIFFE IDs.
 
 mod ca_settings;
 mod server_name;
@@ -22,39 +22,35 @@ pub struct CaRoot {
     /// SHA-1 of the DER, lower-case hex pairs joined by colons.
     #[serde(rename = "ID")]
     pub id: String,
-    /// A label for people.
     pub name: String,
-    /// The certificate's serial number.
     pub serial_number: u64,
     /// The subject key identifier, hex pairs joined by colons.
     #[serde(rename = "SigningKeyID")]
     pub signing_key_id: String,
     /// The cluster's trust domain without `.consul`.
     pub external_trust_domain: String,
-    /// Start of validity.
     pub not_before: Timestamp,
-    /// End of validity.
     pub not_after: Timestamp,
     /// PEM, newline-terminated.
     pub root_cert: String,
-    /// PEMs that must accompany a leaf; `null` when there are none.
+    /// PEM intermediates that must accompany a leaf certificate. Serialized as `null` when empty.
     #[serde(default, with = "shape::null_when_empty_list")]
     pub intermediate_certs: Vec<String>,
-    /// Whether new leaves are signed by this root.
+    /// Set on the root that signs new leaf certificates.
     pub active: bool,
     /// `ec` or `rsa`.
     pub private_key_type: String,
     /// Key size in bits.
     pub private_key_bits: u32,
-    /// Index of the root's creation.
+    /// Raft index at creation.
     #[serde(default)]
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     #[serde(default)]
     pub modify_index: u64,
 }
 
-/// The answer of `/v1/connect/ca/roots`.
+/// Response of `/v1/connect/ca/roots`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CaRoots {
@@ -67,56 +63,54 @@ pub struct CaRoots {
     pub roots: Vec<CaRoot>,
 }
 
-/// What the log keeps of the built-in CA: the public roots, the active root's key and the settings.
+/// Replicated state of the built-in CA: the public roots, the active root's key and the settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaState {
     /// The cluster's UUID, the first label of the trust domain.
     pub cluster_id: String,
-    /// Public part.
     pub roots: Vec<CaRoot>,
     /// PEM of the active root's private key.
     pub private_key: Secret<String>,
-    /// [`CaSettings::config`]
+    /// The stored [`CaSettings::config`].
     #[serde(default = "ca_settings::default_config")]
     pub config: BTreeMap<Str, Value>,
-    /// When the inactive roots stopped signing, by [`CaRoot::id`].
+    /// Time at which each inactive root stopped signing, keyed by [`CaRoot::id`].
     #[serde(default)]
     pub retired: BTreeMap<String, Timestamp>,
-    /// Index of its initialisation.
+    /// Raft index at initialization.
     #[serde(default)]
     pub create_index: u64,
 }
 
-/// The CA's settings as they are shown.
+/// The CA configuration as returned by the API.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaConfiguration {
-    /// [`CaState::config`]
     pub config: BTreeMap<Str, Value>,
-    /// Index of the CA's initialisation.
+    /// Raft index at the CA's initialization.
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     pub modify_index: u64,
 }
 
 impl CaState {
-    /// `<cluster id>.consul`, lower-case.
+    /// Returns `<cluster id>.consul`, in lowercase.
     pub fn trust_domain(&self) -> String {
         trust_domain(&self.cluster_id)
     }
 
-    /// The root that signs.
+    /// Returns the signing root.
     pub fn active(&self) -> Option<&CaRoot> {
         self.roots.iter().find(|root| root.active)
     }
 
-    /// What the operator set.
+    /// Parses the stored configuration.
     pub fn settings(&self) -> CaSettings {
         let config = self.config.iter().map(|(name, value)| (name.to_string(), value.clone()));
-        // Only what could be read was stored; a newer release may have stored more.
+        // The configuration was validated when stored, but a newer release may have added keys.
         CaSettings::read("", &Value::Object(config.collect())).unwrap_or_default()
     }
 
-    /// What the API shows.
+    /// Returns the public roots, as served by the API.
     pub fn public(&self) -> CaRoots {
         CaRoots {
             active_root_id: self.active().map(|root| root.id.clone()).unwrap_or_default(),
@@ -126,8 +120,8 @@ impl CaState {
     }
 }
 
-/// The trust domain of a cluster id. Names of servers and URIs in certificates are made of it, so
-/// it is in lower case.
+/// Returns the trust domain for a cluster ID. It is lowercased because SNI names and certificate
+/// URIs contain it.
 pub fn trust_domain(cluster_id: &str) -> String {
     format!("{}.consul", cluster_id.to_ascii_lowercase())
 }
@@ -136,9 +130,9 @@ pub fn trust_domain(cluster_id: &str) -> String {
 mod tests {
     use super::*;
 
-    /// As it was stored before its settings could be changed.
+    /// Uses the stored format from before the CA was configurable.
     #[test]
-    fn a_ca_without_settings_has_the_official_ones() {
+    fn state_without_config_uses_default_settings() {
         #[derive(Serialize)]
         struct Earlier {
             cluster_id: &'static str,

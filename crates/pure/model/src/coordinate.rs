@@ -1,5 +1,5 @@
-//! Network coordinates: numbers from which the round trip between two nodes is estimated (Vivaldi).
-//! All are in seconds, but for the error.
+//! Vivaldi network coordinates, used to estimate the round-trip time between nodes. All components
+//! except the error are in seconds.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,25 +10,25 @@ use crate::{Str, shape, tenancy::default_name};
 /// Number of dimensions of every coordinate.
 pub const DIMENSIONS: usize = 8;
 
-/// A place in the space in which distances are times.
+/// A network coordinate. The distance between two estimates their round-trip time.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Coordinate {
-    /// Its Euclidean part.
+    /// Euclidean component.
     #[serde(serialize_with = "numbers")]
     pub vec: Vec<f64>,
-    /// How little it is trusted.
+    /// Error estimate. Lower values mean higher confidence.
     #[serde(serialize_with = "number")]
     pub error: f64,
-    /// Corrects distances by what was measured.
+    /// Distance offset derived from recent measurements.
     #[serde(serialize_with = "number")]
     pub adjustment: f64,
-    /// What each packet takes, wherever it goes.
+    /// Latency of the node's access link, added to every distance.
     #[serde(serialize_with = "number")]
     pub height: f64,
 }
 
-/// A number as Go writes it in JSON: `0`, not `0.0`.
+/// Serializes whole numbers as Go does in JSON: `0`, not `0.0`.
 struct Number(f64);
 
 impl Serialize for Number {
@@ -50,13 +50,13 @@ fn numbers<S: Serializer>(numbers: &[f64], serializer: S) -> Result<S::Ok, S::Er
 }
 
 impl Default for Coordinate {
-    /// That of a node that has not measured anything yet.
+    /// Returns the coordinate of a node without any measurements.
     fn default() -> Self {
         Self { vec: vec![0.0; DIMENSIONS], error: 1.5, adjustment: 0.0, height: 1e-5 }
     }
 }
 
-/// Equal bit by bit, so that every value is equal to itself.
+/// Compares bitwise, so that NaN equals itself.
 impl PartialEq for Coordinate {
     fn eq(&self, other: &Self) -> bool {
         self.numbers().map(f64::to_bits).eq(other.numbers().map(f64::to_bits))
@@ -65,13 +65,13 @@ impl PartialEq for Coordinate {
 
 impl Eq for Coordinate {}
 
-/// A coordinate that nobody can calculate with. The texts are the official ones.
+/// An unusable coordinate. The messages match Consul's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidCoordinate {
-    /// Infinite, or no number.
+    /// A component is infinite or NaN.
     #[error("invalid coordinate")]
     NotFinite,
-    /// Other dimensions than [`DIMENSIONS`].
+    /// The vector's length is not [`DIMENSIONS`].
     #[error("incompatible coordinate")]
     Dimensions,
 }
@@ -81,10 +81,7 @@ impl Coordinate {
         self.vec.iter().copied().chain([self.error, self.adjustment, self.height])
     }
 
-    /// Checks a coordinate that somebody sent.
-    ///
-    /// # Errors
-    /// See [`InvalidCoordinate`].
+    /// Validates a coordinate from untrusted input.
     pub fn validate(&self) -> Result<(), InvalidCoordinate> {
         if !self.numbers().all(f64::is_finite) {
             return Err(InvalidCoordinate::NotFinite);
@@ -95,7 +92,7 @@ impl Coordinate {
         Ok(())
     }
 
-    /// The estimated round trip, in seconds.
+    /// Returns the estimated round-trip time, in seconds.
     pub fn distance_to(&self, other: &Self) -> f64 {
         let square = |(a, b): (&f64, &f64)| (a - b) * (a - b);
         let apart = self.vec.iter().zip(&other.vec).map(square).sum::<f64>().sqrt();
@@ -109,25 +106,22 @@ impl Coordinate {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct NodeCoordinate {
-    /// The node's name.
     pub node: Str,
-    /// The network segment in which it was measured; empty where there is only one.
+    /// Network segment in which it was measured. Empty for the default segment.
     #[serde(default)]
     pub segment: Str,
-    /// The node's partition; printed when not `default`.
+    /// Omitted when `default`.
     #[serde(default = "default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
-    /// Where it is.
     pub coord: Coordinate,
 }
 
-/// How far nodes are from one of them.
+/// Estimated round-trip times from one node to the others.
 #[derive(Clone, Debug, Default)]
 pub struct Distances(BTreeMap<String, f64>);
 
 impl Distances {
-    /// The distances from the node `from`. `None` if nobody knows where it is: then no order means
-    /// anything.
+    /// Computes the distances from the node `from`. Returns `None` if it has no coordinate.
     pub fn new(from: &str, all: &[Arc<NodeCoordinate>]) -> Option<Self> {
         let mut nodes: BTreeMap<String, BTreeMap<&str, &Coordinate>> = BTreeMap::new();
         for row in all {
@@ -141,22 +135,21 @@ impl Distances {
         Some(Self(nodes.iter().filter_map(distance).collect()))
     }
 
-    /// Puts the nearest first and those of which nothing is known last. Rows that are equally far
-    /// keep their order. `node` says on which node a row is.
+    /// Stably sorts `rows` by distance, with unknown nodes last. `node` returns a row's node name.
     pub fn sort<T>(&self, rows: &mut [T], node: impl Fn(&T) -> &str) {
-        // Less than a nanosecond makes no difference.
+        // Differences below one nanosecond are ignored.
         let nanos = |row: &T| self.to(node(row)).map_or(u64::MAX, |seconds| (seconds * 1e9) as u64);
         rows.sort_by_cached_key(nanos);
     }
 
-    /// The distance to a node in seconds, if it is known.
+    /// Returns the distance to `node` in seconds, if known.
     pub fn to(&self, node: &str) -> Option<f64> {
         self.0.get(&node.to_lowercase()).copied()
     }
 }
 
-/// The coordinates of two nodes in a segment that both are in. A node in one segment only is a
-/// client of it; servers are in all.
+/// Returns the coordinates of two nodes in a common segment. Clients are in one segment and servers
+/// are in all.
 fn in_one_segment<'c>(
     one: &BTreeMap<&str, &'c Coordinate>,
     other: &BTreeMap<&str, &'c Coordinate>,
@@ -189,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_distance_is_the_way_and_both_heights_and_adjustments_unless_these_eat_it_up() {
+    fn distance_adds_heights_and_adjustments_unless_negative() {
         let near = |distance: f64, expected: f64| assert!((distance - expected).abs() < 1e-9);
         let mut one = Coordinate { height: 0.25, ..at(1.0) };
         let other = Coordinate { adjustment: 0.5, ..at(4.0) };
@@ -199,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_that_of_go() {
+    fn json_matches_go() {
         let json = r#"{"Vec":[0.5,0,0,0,0,0,0,0],"Error":1.5,"Adjustment":0,"Height":0}"#;
         assert_eq!(serde_json::to_string(&at(0.5)).unwrap(), json);
         assert_eq!(serde_json::from_str::<Coordinate>(json).unwrap(), at(0.5));
@@ -208,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn coordinates_that_nobody_can_calculate_with_are_refused() {
+    fn rejects_non_finite_and_wrong_dimension_coordinates() {
         assert_eq!(at(f64::NAN).validate(), Err(InvalidCoordinate::NotFinite));
         let flat = Coordinate { vec: vec![0.0], ..at(0.0) };
         assert_eq!(flat.validate(), Err(InvalidCoordinate::Dimensions));
@@ -217,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nearest_come_first_unknown_ones_last_and_equal_ones_stay() {
+    fn sort_is_stable_with_unknown_nodes_last() {
         let all = [node("a", "", 0.0), node("b", "", 2.0), node("C", "", -1.0), node("d", "", 2.0)];
         let mut rows = ["x", "d", "b", "y", "c", "A"];
         Distances::new("a", &all).unwrap().sort(&mut rows, |row| row);

@@ -1,8 +1,8 @@
-//! How long something has lasted, as people say it.
+//! Human-readable durations.
 
 use std::fmt;
 
-/// A span in milliseconds. Its text has two units at most: `4 s`, `2 min 31 s`, `3 h 5 min`,
+/// A duration in milliseconds, displayed with at most two units: `4 s`, `2 min 31 s`, `3 h 5 min`,
 /// `2 days`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Elapsed(pub u64);
@@ -31,7 +31,7 @@ mod tests {
     use super::Elapsed;
 
     #[test]
-    fn a_span_has_two_units_at_most() {
+    fn displays_at_most_two_units() {
         for (seconds, text) in [
             (0, "0 s"),
             (59, "59 s"),

@@ -1,85 +1,82 @@
-//! Events that users fire: a name, a few bytes, and who is meant.
+//! User events: a name, a small payload, and filters that select the receiving agents.
 
 use serde::{Deserialize, Serialize};
 use syntax::pattern::{Budget, Compiler, Dialect, Pattern, PatternError, TooCostly};
 
 use crate::{Str, shape};
 
-/// Number of events that an agent remembers.
+/// Number of recent events that an agent retains.
 pub const REMEMBERED: usize = 256;
-/// The name of events by which `consul exec` asks agents to run something.
+/// Name of the events used by `consul exec`.
 pub const REMOTE_EXEC: &str = "_rexec";
 
-/// The newest form of events that this release knows.
+/// Latest supported event format version.
 const VERSION: u8 = 1;
-/// Size of the largest event with all that belongs to it, in bytes: gossip carries no more.
+/// Maximum encoded size of an event, in bytes. This is a gossip limit.
 const LARGEST: usize = 512;
-/// What stands before the name of an event on its way.
+/// Prefix of an event's name in gossip messages.
 const PREFIX: &str = "consul:event:";
 
-/// One event.
+/// A user event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct UserEvent {
     /// A UUID.
     #[serde(rename = "ID")]
     pub id: Str,
-    /// What happened, in the words of whoever fires it.
     pub name: Str,
-    /// Any bytes; base64 in JSON.
+    /// Arbitrary bytes, base64-encoded in JSON.
     #[serde(default, with = "shape::base64_bytes")]
     pub payload: Vec<u8>,
-    /// Only for nodes whose name this regular expression matches.
+    /// Regular expression that the node name must match.
     #[serde(default)]
     pub node_filter: Str,
-    /// Only for agents with a service whose name this one matches.
+    /// Regular expression that one of the agent's services must match.
     #[serde(default)]
     pub service_filter: Str,
-    /// Only if that service has a tag which this one matches.
+    /// Regular expression that a tag of that service must match.
     #[serde(default)]
     pub tag_filter: Str,
-    /// The form of the event.
+    /// Event format version.
     pub version: u8,
-    /// The number of the event by the clock of gossip; 0 until it is on its way.
+    /// Lamport time of the event. 0 until it is broadcast.
     #[serde(rename = "LTime", default)]
     pub l_time: u64,
 }
 
-/// An event that cannot be fired. The texts are the official ones.
+/// An invalid user event. The messages match Consul's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EventError {
-    /// It has no name.
     #[error("User event missing name")]
     Nameless,
-    /// A tag is wanted, but of no service.
+    /// A tag filter without a service filter.
     #[error("Cannot provide tag filter without service filter")]
     TagOfNothing,
-    /// A filter that is no regular expression.
+    /// A filter is not a valid regular expression.
     #[error("Invalid {filter} filter: error parsing regexp: {cause}")]
     Filter {
         /// `node`, `service` or `tag`.
         filter: &'static str,
-        /// What is wrong with it.
         cause: PatternError,
     },
-    /// More than gossip carries.
+    /// The name and payload exceed the gossip size limit.
     #[error(
         "error broadcasting event: user event exceeds configured limit of {LARGEST} bytes before encoding"
     )]
     TooLarge,
-    /// The same, with what gossip adds to it.
+    /// The event exceeds the limit once gossip framing is added.
     #[error(
         "error broadcasting event: encoded user event exceeds configured limit of {LARGEST} bytes after encoding"
     )]
     TooLargeEncoded,
 }
 
-/// Memory for compiling the three filters of an event, in bytes.
+/// Memory limit for compiling the three filters of an event, in bytes.
 const MAX_PATTERN_BYTES: usize = 1 << 20;
-/// Maximum work of matching them against the services of an agent, in steps.
+/// Maximum work for matching the filters against an agent's services, in steps.
 const MAX_STEPS: u64 = 10_000_000;
 
-/// For whom an event is.
+/// The compiled filters of an event.
 #[derive(Clone, Debug)]
 pub struct Audience {
     node: Option<Pattern>,
@@ -88,15 +85,12 @@ pub struct Audience {
 }
 
 impl UserEvent {
-    /// An event for everybody. Its id is drawn by whoever fires it.
+    /// Creates an event without filters. The caller generates the ID.
     pub fn new(id: Str, name: Str, payload: Vec<u8>) -> Self {
         Self { id, name, payload, version: VERSION, ..Self::default() }
     }
 
-    /// For whom it is.
-    ///
-    /// # Errors
-    /// Why it cannot be fired.
+    /// Validates the event and compiles its filters.
     pub fn audience(&self) -> Result<Audience, EventError> {
         if self.name.is_empty() {
             return Err(EventError::Nameless);
@@ -124,8 +118,7 @@ impl UserEvent {
         }
     }
 
-    /// The event's index: what readers give back to wait for the next one. It does not rise, it
-    /// only differs.
+    /// Returns the index for blocking queries. It is a hash of the ID, so it is not monotonic.
     pub fn index(&self) -> u64 {
         let digits = self.id.bytes().filter(u8::is_ascii_hexdigit);
         let number = digits.fold(0_u128, |number, digit| {
@@ -135,8 +128,8 @@ impl UserEvent {
         (number >> 64) as u64 ^ number as u64
     }
 
-    /// Number of bytes that the event takes on its way, as official agents count them: its name and
-    /// the rest as msgpack; and the message around both.
+    /// Returns the event's size in bytes as Consul computes it: the name plus the MessagePack body,
+    /// and the full gossip message.
     fn sizes(&self) -> (usize, usize) {
         let text = |text: &str| match text.len() {
             short @ 0..32 => 1 + short,
@@ -154,17 +147,18 @@ impl UserEvent {
         // A map of `ID`, `n`, `p`, `nf`, `sf`, `tf` and `v`.
         let packed = 1 + 3 + text(&self.id) + 2 + text(&self.name) + payload + filters + 3;
         let name = PREFIX.len() + self.name.len();
-        // A type, and a map of `LTime`, `Name`, `Payload` and `CC`.
+        // A type byte, and a map of `LTime`, `Name`, `Payload` and `CC`.
         let raw = |length: usize| if length < 32 { 1 + length } else { 3 + length };
         (name + packed, 1 + 1 + 7 + 5 + raw(name) + 8 + raw(packed) + 4)
     }
 }
 
 impl Audience {
-    /// Whether the agent of a node with these services is meant, each with its name and its tags.
+    /// Returns `true` if the filters select an agent on `node` with `services`, given as name and
+    /// tags.
     ///
     /// # Errors
-    /// When matching is too much work.
+    /// Fails if matching exceeds the work limit.
     pub fn includes<'s>(
         &self,
         node: &str,
@@ -215,12 +209,12 @@ mod tests {
     }
 
     #[test]
-    fn the_index_is_the_folded_id() {
+    fn index_is_xor_of_id_halves() {
         assert_eq!(event([""; 3]).index(), 16_120_024_856_643_556_895);
     }
 
     #[test]
-    fn json_is_the_official_shape() {
+    fn json_matches_consul() {
         let json = serde_json::to_string(&event(["^s", "", ""])).unwrap();
         let expected = r#"{"ID":"2fbaf803-1c06-ef08-f00f-2d300ab23917","Name":"deploy","Payload":"Nw==","NodeFilter":"^s","ServiceFilter":"","TagFilter":"","Version":1,"LTime":0}"#;
         assert_eq!(json, expected);
@@ -228,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_choose_the_agents() {
+    fn filters_select_agents() {
         let tags: [Str; 2] = ["v1".into(), "blue".into()];
         let has = |filters| {
             event(filters)
@@ -242,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_fired_is_refused_in_the_official_words() {
+    fn validation_errors_match_consul() {
         let error = |event: UserEvent| event.audience().unwrap_err().to_string();
         assert_eq!(error(UserEvent::default()), "User event missing name");
         assert!(error(event(["", "", "x"])).starts_with("Cannot provide tag filter"));
@@ -255,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_are_read_as_in_go_and_share_their_limits() {
+    fn filters_use_go_syntax_and_share_limits() {
         let audience = event([r"^[\w-.]+$", "", ""]).audience().unwrap();
         assert_eq!(audience.includes("web-1.a", []), Ok(true));
         assert!(event([r"\pL{15}", "", ""]).audience().is_ok());

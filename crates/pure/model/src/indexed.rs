@@ -1,4 +1,4 @@
-//! Rows that say when they were made and when they last changed, as indexes of the log.
+//! Rows that record the Raft indexes of their creation and last modification.
 
 use crate::{
     AutopilotConfig, HealthCheck, KvEntry, Namespace, Node, NodeService, Partition, PreparedQuery,
@@ -11,13 +11,12 @@ use crate::{
 
 /// A row with a `CreateIndex` and a `ModifyIndex`.
 pub trait Indexed: Clone + PartialEq {
-    /// The index of the row's creation, and that of its last change.
+    /// Returns the create and modify indexes.
     fn indexes(&self) -> (u64, u64);
 
-    /// Sets both indexes.
     fn set_indexes(&mut self, create: u64, modify: u64);
 
-    /// Whether writing `other` over this row would change nothing but its indexes.
+    /// Returns `true` if the rows are equal apart from their indexes.
     fn same_content(&self, other: &Self) -> bool {
         let (create, modify) = self.indexes();
         let mut other = other.clone();
@@ -27,8 +26,8 @@ pub trait Indexed: Clone + PartialEq {
 }
 
 impl Node {
-    /// Whether registering `other` leaves this node as it is. As in Consul, replacing an absent map
-    /// by an empty one, or the reverse, is no change.
+    /// Returns `true` if registering `other` would leave this node unchanged. As in Consul, an
+    /// absent map equals an empty one.
     pub fn is_unchanged_by(&self, other: &Self) -> bool {
         let (tagged_addresses, meta) = (self.tagged_addresses.clone(), self.meta.clone());
         *tagged_addresses == *other.tagged_addresses

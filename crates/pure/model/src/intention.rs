@@ -1,4 +1,8 @@
-//! Which intention decides about a call: the most exact one.
+//! Intention matching.
+//!
+//! An [`Intention`] is a view of one source in a `service-intentions` entry. Among the intentions
+//! that match a connection, the one with the highest precedence decides; exact names rank above
+//! wildcards. If none matches, the default policy applies.
 
 mod admitted;
 mod change;
@@ -16,44 +20,38 @@ pub use admitted::Admitted;
 pub use change::{IntentionChange, IntentionRefusal, normalised};
 use serde::{Deserialize, Serialize};
 
-/// Stands for every name.
 const ANY: &str = "*";
 
-/// Who may or may not call whom: one source of one entry.
+/// One source of a `service-intentions` entry, paired with its destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Intention<'e> {
-    /// The entry of the called service.
     pub entry: &'e ServiceIntentions,
-    /// The caller, and what happens to its calls.
     pub source: &'e Source,
 }
 
-/// A service of this cluster, or a pattern of some: `*` may stand for each name but the
-/// partition's.
+/// A local service or a pattern. The name and namespace may be `*`, but not the partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Service {
-    /// Its name.
     pub name: Str,
-    /// Where it is.
     pub tenancy: Tenancy,
 }
 
-/// A service that calls.
+/// The source of an intention.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Caller {
-    /// The peer that it lives in; empty for this cluster.
+    /// Empty for the local cluster.
     pub peer: Str,
-    /// The service; in a peer its partition is `default`, as the peer stands for one.
+    /// For a peer's service the partition is `default`, because the peer already implies one.
     pub service: Service,
 }
 
 impl Service {
-    /// A service of the default partition and namespace.
+    /// Creates a service in the default partition and namespace.
     pub fn plain(name: &str) -> Self {
         Self { name: name.into(), tenancy: Tenancy::default() }
     }
 
-    /// Whether `other` lives where this pattern says.
+    /// Returns `true` if the tenancy of `other` matches this pattern.
     pub fn tenancy_fits(&self, other: &Self) -> bool {
         let (own, others) = (&self.tenancy, &other.tenancy);
         own.partition == others.partition && fits(&own.namespace, &others.namespace)
@@ -61,7 +59,7 @@ impl Service {
 }
 
 impl Caller {
-    /// Whom a source of an entry in `place` is about.
+    /// Resolves a source, taking omitted tenancy from the entry.
     pub fn of(source: &Source, place: &EntryTenancy) -> Self {
         #[cfg(test)]
         callers_made::add();
@@ -77,13 +75,13 @@ impl Caller {
         Self { peer: peer.clone(), service: Service { name: name.clone(), tenancy } }
     }
 
-    /// Whether a source of an entry in `place` is about this caller and no other.
+    /// Returns `true` if `source` resolves to exactly this caller.
     fn is_exactly(&self, source: &Source, place: &EntryTenancy) -> bool {
         source.name == self.service.name && Self::of(source, place) == *self
     }
 }
 
-/// The intentions of all entries that have any, as they are stored.
+/// Iterates over the intentions in `entries`, in stored order.
 pub fn unsorted<'e>(
     entries: impl IntoIterator<Item = &'e ConfigEntry>,
 ) -> impl Iterator<Item = Intention<'e>> {
@@ -91,7 +89,7 @@ pub fn unsorted<'e>(
     entries.flat_map(|entry| entry.sources.iter().map(move |source| Intention { entry, source }))
 }
 
-/// These intentions, the one that decides first: by precedence, then by names.
+/// Sorts intentions by descending precedence, then by source and destination.
 pub fn sorted<'e>(intentions: impl IntoIterator<Item = Intention<'e>>) -> Vec<Intention<'e>> {
     let mut intentions: Vec<Intention<'e>> = intentions.into_iter().collect();
     intentions.sort_by_cached_key(|one| {
@@ -100,14 +98,14 @@ pub fn sorted<'e>(intentions: impl IntoIterator<Item = Intention<'e>>) -> Vec<In
     intentions
 }
 
-/// All intentions of the entries, [`sorted`]. Who wants only some chooses among the [`unsorted`]
-/// first: sorting is what costs.
+/// Returns all intentions in `entries`, [`sorted`]. Sorting dominates the cost, so filter
+/// [`unsorted`] first if only some are needed.
 pub fn by_precedence<'e>(entries: impl IntoIterator<Item = &'e ConfigEntry>) -> Vec<Intention<'e>> {
     sorted(unsorted(entries))
 }
 
-/// The one of [`by_precedence`] that decides about calls between two services of this cluster;
-/// without any the default policy does.
+/// Returns the intention that decides between two local services, or `None` if the default policy
+/// applies. `intentions` must be sorted as by [`by_precedence`].
 pub fn deciding<'e>(
     intentions: &[Intention<'e>],
     source: &Service,
@@ -116,53 +114,51 @@ pub fn deciding<'e>(
     let decides = |one: &&Intention<'e>| one.is_from(source) && one.is_to(destination);
     let mut matching = intentions.iter().filter(decides);
     let first = matching.next()?;
-    // A tie means two spellings of one name, of which the stricter decides.
+    // A tie means two spellings of one name. The stricter one wins.
     let mut tied = matching.take_while(|other| other.source.precedence == first.source.precedence);
     Some(*tied.find(|other| first.allows() && !other.allows()).unwrap_or(first))
 }
 
 impl Intention<'_> {
-    /// Who calls.
     pub fn caller(&self) -> Caller {
         Caller::of(self.source, &self.entry.tenancy)
     }
 
-    /// What is called.
     pub fn destination(&self) -> Service {
         let place = &self.entry.tenancy;
         let (partition, namespace) = (place.partition().clone(), place.namespace().clone());
         Service { name: self.entry.name.clone(), tenancy: Tenancy { partition, namespace } }
     }
 
-    /// Whether it is the one of exactly these names.
+    /// Returns `true` if the source and destination are exactly these, without wildcard matching.
     pub fn is_between(&self, caller: &Caller, destination: &Service) -> bool {
         caller.is_exactly(self.source, &self.entry.tenancy) && self.destination() == *destination
     }
 
-    /// Whether it has this UUID, which those of the old API have.
+    /// Returns `true` if this is the legacy intention with the given UUID.
     pub fn has_id(&self, id: &str) -> bool {
         self.source.legacy_id.eq_ignore_ascii_case(id)
     }
 
-    /// Whether it is about calls from that service of this cluster.
+    /// Returns `true` if the source matches the local `service`.
     pub fn is_from(&self, service: &Service) -> bool {
         self.source.peer.is_empty()
             && names(&self.source.name, &service.name)
             && self.caller().service.tenancy_fits(service)
     }
 
-    /// Whether it is about calls to that service.
+    /// Returns `true` if the destination matches `service`.
     pub fn is_to(&self, service: &Service) -> bool {
         names(&self.entry.name, &service.name) && self.destination().tenancy_fits(service)
     }
 
-    /// Whether it lets all calls through. One with permissions decides request by
-    /// request, so the answer is no.
+    /// Returns `true` if the intention allows all traffic. An L7 intention decides per request, so
+    /// it returns `false`.
     pub fn allows(&self) -> bool {
         self.source.action == Some(Action::Allow)
     }
 
-    /// Whether it names both ends.
+    /// Returns `true` if neither name is a wildcard.
     pub fn is_exact(&self) -> bool {
         &*self.source.name != ANY && &*self.entry.name != ANY
     }
@@ -172,12 +168,12 @@ fn fits(pattern: &str, name: &str) -> bool {
     pattern == ANY || pattern == name
 }
 
-/// Whether a name in an intention, which may be `*`, means this service.
+/// Returns `true` if `pattern`, which may be `*`, matches `service`.
 pub fn names(pattern: &str, service: &str) -> bool {
     pattern == ANY || is_same_service(pattern, service)
 }
 
-/// Counts comparisons of callers: each makes some. So tests see how the cost of a change grows.
+/// Counts `Caller` constructions, so that tests can measure how the cost of a change scales.
 #[cfg(test)]
 mod callers_made {
     use std::cell::Cell;
@@ -223,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_exact_intention_decides() {
+    fn highest_precedence_intention_decides() {
         let entries = [
             entry("*", &json!([{"Name": "*", "Action": "deny"}])),
             entry(
@@ -246,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn intentions_are_found_from_both_ends() {
+    fn matches_by_source_and_by_destination() {
         let entries = [
             entry(
                 "db",
@@ -273,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_without_a_namespace_is_in_the_destinations() {
+    fn source_namespace_defaults_to_destination_namespace() {
         let service = |namespace: &str, name: &str| Service {
             name: name.into(),
             tenancy: Tenancy { namespace: namespace.into(), ..Tenancy::default() },

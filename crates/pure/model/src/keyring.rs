@@ -1,5 +1,4 @@
-//! The keys that protect gossip between agents: all of them open messages, the first one closes
-//! them.
+//! Gossip encryption keys. Any installed key can decrypt a message, and the primary key encrypts.
 
 use base64::{DecodeError, Engine, engine::general_purpose::STANDARD};
 
@@ -9,29 +8,25 @@ use crate::Secret;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GossipKey(Secret<Vec<u8>>);
 
-/// Why a key, or what is to be done with it, is refused. The texts are the official ones; none
-/// repeats a key.
+/// An invalid key or keyring operation. The messages match Consul's and never include a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// The text is no base64 from this place on.
+    /// Invalid base64 at this byte offset.
     #[error("illegal base64 data at input byte {0}")]
     Encoding(usize),
-    /// No cipher has keys of this length.
+    /// Unsupported key length.
     #[error("key size must be 16, 24 or 32 bytes")]
     Size,
-    /// Only installed keys can be used.
+    /// The key is not installed.
     #[error("Requested key is not in the keyring")]
     Unknown,
-    /// Another key has to be used first.
+    /// The primary key cannot be removed.
     #[error("Removing the primary key is not allowed")]
     Primary,
 }
 
 impl GossipKey {
-    /// Reads a key in base64.
-    ///
-    /// # Errors
-    /// [`KeyError::Encoding`] or [`KeyError::Size`].
+    /// Parses a base64-encoded key.
     pub fn parse(text: &str) -> Result<Self, KeyError> {
         let bytes = STANDARD.decode(text).map_err(|error| {
             KeyError::Encoding(match error {
@@ -49,52 +44,52 @@ impl GossipKey {
         }
     }
 
-    /// The key in base64, for those who may read it.
+    /// Returns the unredacted key in base64.
     pub fn expose(&self) -> String {
         STANDARD.encode(self.0.expose())
     }
 }
 
-/// The keys of a pool; the first one is in use.
+/// The keys of a gossip pool. The first is the primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Keyring {
     keys: Vec<GossipKey>,
 }
 
 impl Keyring {
-    /// These keys, the first one in use.
+    /// Creates a keyring whose primary is the first key.
     pub fn new(keys: impl IntoIterator<Item = GossipKey>) -> Self {
         let mut keyring = Self::default();
         keys.into_iter().for_each(|key| keyring.install(key));
         keyring
     }
 
-    /// All keys, the one in use first.
+    /// Returns all keys, primary first.
     pub fn keys(&self) -> &[GossipKey] {
         &self.keys
     }
 
-    /// Adds a key; one that is there stays where it is.
+    /// Adds a key, unless it is already installed.
     pub fn install(&mut self, key: GossipKey) {
         if !self.keys.contains(&key) {
             self.keys.push(key);
         }
     }
 
-    /// Puts a key into use.
+    /// Makes `key` the primary.
     ///
     /// # Errors
-    /// [`KeyError::Unknown`]
+    /// Returns [`KeyError::Unknown`] if it is not installed.
     pub fn put_to_use(&mut self, key: &GossipKey) -> Result<(), KeyError> {
         let place = self.keys.iter().position(|known| known == key).ok_or(KeyError::Unknown)?;
         self.keys[..=place].rotate_right(1);
         Ok(())
     }
 
-    /// Forgets a key that is not in use. One that is not there is no error.
+    /// Removes `key`, if it is installed.
     ///
     /// # Errors
-    /// [`KeyError::Primary`]
+    /// Returns [`KeyError::Primary`] if it is the primary.
     pub fn remove(&mut self, key: &GossipKey) -> Result<(), KeyError> {
         if self.keys.first() == Some(key) {
             return Err(KeyError::Primary);
@@ -113,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_changed_in_three_steps() {
+    fn rotates_key_by_install_use_and_remove() {
         let (old, new) = (key(1), key(2));
         let mut keyring = Keyring::new([old.clone()]);
         assert_eq!(keyring.put_to_use(&new), Err(KeyError::Unknown));
@@ -127,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_refused_and_no_key_is_printed() {
+    fn rejects_invalid_keys_and_redacts_debug() {
         assert_eq!(GossipKey::parse("short"), Err(KeyError::Encoding(4)));
         assert_eq!(GossipKey::parse("ab!d"), Err(KeyError::Encoding(2)));
         assert_eq!(GossipKey::parse("YWJj"), Err(KeyError::Size));

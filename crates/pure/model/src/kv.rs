@@ -1,52 +1,48 @@
-//! A key and its value.
+//! Entries of the KV store.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
 
 use crate::{Str, Tenancy, shape};
 
-/// One key. `Value` is base64 in JSON (`null` when empty), raw bytes in the log.
+/// A KV entry. `Value` is base64 in JSON (`null` when empty) and raw bytes in the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct KvEntry {
-    /// How often the key was locked by a session.
+    /// Number of times the key has been acquired by a session.
     #[serde(default)]
     pub lock_index: u64,
-    /// The key: any UTF-8 text but the empty one.
+    /// Any non-empty UTF-8 string.
     pub key: Str,
-    /// An opaque number of the client's.
+    /// Opaque value for the client's use.
     #[serde(default)]
     pub flags: u64,
     /// The value, at most `limits.kv_max_value_size` bytes.
     #[serde(default, with = "shape::base64_bytes")]
     pub value: Vec<u8>,
-    /// Id of the session that has locked the key; empty if none has.
+    /// ID of the session holding the lock. Empty if unlocked.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub session: Str,
-    /// Printed when not `default`.
+    /// Omitted when `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape_is_default")]
     pub partition: Str,
-    /// Printed when not `default`.
+    /// Omitted when `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape_is_default")]
     pub namespace: Str,
-    /// Index of the entry's creation.
+    /// Raft index at creation.
     #[serde(default)]
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     #[serde(default)]
     pub modify_index: u64,
 }
 
 impl KvEntry {
-    /// Where it is.
     pub fn tenancy(&self) -> Tenancy {
         Tenancy { partition: self.partition.clone(), namespace: self.namespace.clone() }
     }
 
-    /// The bytes of a value as it stands in JSON.
-    ///
-    /// # Errors
-    /// What is wrong with the text.
+    /// Decodes a value from its base64 JSON form.
     pub fn decode_value(text: &str) -> Result<Vec<u8>, base64::DecodeError> {
         STANDARD.decode(text)
     }
@@ -75,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_the_official_shape() {
+    fn json_matches_consul() {
         let json = serde_json::to_string(&entry(b"hi")).unwrap();
         assert_eq!(
             json,

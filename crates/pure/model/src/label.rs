@@ -1,6 +1,6 @@
-//! DNS labels in lower case: what names of peerings, partitions and namespaces are made of.
+//! Lowercase DNS labels, as required for peering, partition and namespace names.
 
-/// Whether `name` matches `^[a-z0-9]([a-z0-9\-]{0,61}[a-z0-9])?$`.
+/// Returns `true` if `name` matches `^[a-z0-9]([a-z0-9\-]{0,61}[a-z0-9])?$`.
 pub(crate) fn is_label(name: &str) -> bool {
     let allowed = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit();
     let bytes = name.as_bytes();

@@ -1,9 +1,24 @@
-//! Every noun of the cluster, once: the struct that the log stores is the struct HTTP prints and
-//! the CLI reads. Beside each noun stand its validation and the laws that need only values.
+//! The cluster's data model: shared types, their validation, and logic that needs no I/O.
 //!
-//! JSON is the official shape; the log and the snapshots hold the same structs as named
-//! msgpack. Fields are only ever added, with defaults.
-#![warn(missing_docs)]
+//! Each type is defined once. The same struct is stored in the Raft log and snapshots, returned by
+//! the HTTP API, and read by the CLI.
+//!
+//! # Layout
+//!
+//! - [`catalog`], [`kv`], [`session`], [`prepared_query`], [`txn`]: stored rows and their
+//!   operations.
+//! - [`agent`]: service and check definitions registered with an agent.
+//! - [`acl`], [`rights`]: ACL objects, login logic and permissions.
+//! - [`config_entry`], [`config_graph`], [`discovery_chain`], [`intention`], [`connect`]: service
+//!   mesh configuration and the invariants between entries.
+//! - [`peering`], [`service_export`]: cluster peering.
+//! - [`tolerant`]: the decoder for user input, which accepts the key spellings that Consul accepts.
+//!
+//! # Compatibility
+//!
+//! JSON follows Consul's format, and validation errors follow its wording. The log and snapshots
+//! use named MessagePack, so fields may only be added, and must have defaults. A [`Secret`] is
+//! redacted in `Debug` and cannot be serialized as JSON.
 
 mod indexed;
 mod label;

@@ -1,19 +1,20 @@
-//! A list or map that is printed as it was written: `null` if absent, `[]` or `{}` if empty.
+//! A collection that serializes as it was written: `null` if absent, `[]` or `{}` if empty.
 
 use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use syntax::decoder::Fields;
 
-/// A list or map that, like Go's, tells `null` from empty when it is printed or stored. For every
-/// other purpose it is the collection itself.
+/// A list or map that distinguishes `null` from empty when serialized, as Go does. It otherwise
+/// dereferences to the collection.
 ///
-/// Two values are equal if they print alike, so a row's index rises when its JSON changes. The
-/// stored form is the printed one; earlier releases stored every empty value as `null`.
+/// Two values are equal if they serialize identically, so a row's index advances whenever its JSON
+/// changes. The stored form keeps the distinction; earlier releases stored every empty value as
+/// `null`.
 #[derive(Clone, Debug, Default)]
 pub struct Nullable<C> {
     items: C,
-    /// Whether a client wrote `[]` or `{}`. It has no effect while there are items.
+    /// Set if the client wrote `[]` or `{}`. Has no effect while there are items.
     is_written_empty: bool,
 }
 
@@ -28,7 +29,7 @@ impl<C: Default + PartialEq> Nullable<C> {
         Self { items: read(fields, name), is_written_empty }
     }
 
-    /// The collection, or `None` where `null` is printed.
+    /// Returns the collection, or `None` if it serializes as `null`.
     fn printed(&self) -> Option<&C> {
         (self.is_written_empty || self.items != C::default()).then_some(&self.items)
     }
@@ -90,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_printed_and_stored_as_it_was_written() {
+    fn preserves_null_and_empty_in_json_and_msgpack() {
         for written in [Value::Null, json!([]), json!(["a"])] {
             let read = tags(&json!({ "tags": written }));
             assert_eq!(json!(read), written);
@@ -101,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_equal_if_they_print_alike() {
+    fn equality_follows_serialized_form() {
         let (absent, mut empty) = (tags(&json!({})), tags(&json!({"Tags": []})));
         assert_eq!(absent, Nullable::from(Vec::new()));
         assert_ne!(absent, empty);

@@ -1,4 +1,4 @@
-//! Partitions and namespaces as things that are created, read and deleted.
+//! Admin partition and namespace objects.
 
 use std::collections::BTreeMap;
 
@@ -12,61 +12,57 @@ use crate::{
     tenancy::{DEFAULT, Str, default_name},
 };
 
-/// A part of the cluster with nodes, services, keys, settings and peerings of its own. The fields
-/// are those of the official client's type.
+/// An admin partition, with its own nodes, services, keys, config entries and peerings. The fields
+/// match Consul's Go client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Partition {
-    /// A DNS label in lower case.
+    /// A lowercase DNS label.
     pub name: Str,
-    /// For people.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub description: Str,
-    /// Kept for clients that set it; partitions have no gossip of their own.
+    /// Stored for client compatibility. Partitions have no separate gossip pools.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub disable_gossip: bool,
-    /// Since when it is being deleted: nothing more is accepted into it.
+    /// Time at which deletion began. No further writes are accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_at: Option<Timestamp>,
-    /// Index of its creation.
+    /// Raft index at creation.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     #[serde(default)]
     pub modify_index: u64,
 }
 
-/// A part of a partition in which names of services, keys and entries are its own. The fields are
-/// those of the official client's type.
+/// A namespace, which scopes service, key and entry names within a partition. The fields match
+/// Consul's Go client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Namespace {
-    /// A DNS label in lower case.
+    /// A lowercase DNS label.
     pub name: Str,
-    /// For people.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub description: Str,
-    /// Free pairs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub meta: BTreeMap<Str, Str>,
-    /// The policies and roles that all tokens in it have besides their own.
+    /// Default policies and roles, added to every token in the namespace.
     #[serde(rename = "ACLs", default, skip_serializing_if = "Map::is_empty")]
     pub acls: Map<String, Value>,
-    /// Since when it is being deleted: nothing more is accepted into it.
+    /// Time at which deletion began. No further writes are accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_at: Option<Timestamp>,
-    /// The partition that it is a part of.
     #[serde(default = "default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
-    /// Index of its creation.
+    /// Raft index at creation.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     #[serde(default)]
     pub modify_index: u64,
 }
 
-/// A name that no partition and no namespace can have.
+/// An invalid partition or namespace name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "invalid {noun} name \"{}\": use 1 to 63 lower-case letters, digits and '-', beginning and ending with a letter or digit",
@@ -75,7 +71,6 @@ pub struct Namespace {
 pub struct InvalidTenancyName {
     /// `partition` or `namespace`.
     pub noun: &'static str,
-    /// What was given.
     pub name: String,
 }
 
@@ -87,7 +82,7 @@ fn check(noun: &'static str, name: &str) -> Result<(), InvalidTenancyName> {
 }
 
 impl Partition {
-    /// The partition that every cluster has and nobody can delete.
+    /// Returns the default partition, which always exists and cannot be deleted.
     pub fn builtin() -> Self {
         Self {
             name: default_name(),
@@ -99,22 +94,19 @@ impl Partition {
         }
     }
 
-    /// Checks the name.
-    ///
-    /// # Errors
-    /// Unless it is a lower-case DNS label.
+    /// Checks that the name is a lowercase DNS label.
     pub fn validate(&self) -> Result<(), InvalidTenancyName> {
         check("partition", &self.name)
     }
 
-    /// Whether this is [`Self::builtin`]'s name.
+    /// Returns `true` if `name` is the default partition's.
     pub fn is_builtin(name: &str) -> bool {
         name == DEFAULT
     }
 }
 
 impl Namespace {
-    /// The namespace that every partition has and nobody can delete.
+    /// Returns the default namespace of `partition`, which always exists and cannot be deleted.
     pub fn builtin(partition: &str) -> Self {
         Self {
             name: default_name(),
@@ -128,16 +120,17 @@ impl Namespace {
         }
     }
 
-    /// What all tokens in it link to: `PolicyDefaults` or `RoleDefaults`.
+    /// Returns the links in `field`, which is `PolicyDefaults` or `RoleDefaults`.
     pub fn acl_defaults(&self, field: &str) -> Vec<Link> {
         let named = self.acls.iter().filter(|(name, _)| name.eq_ignore_ascii_case(field));
         let links = named.filter_map(|(_, links)| links.as_array()).flatten();
         let links = links.filter_map(|link| Link::deserialize(link).ok());
-        // An empty link would lead to whatever has no name.
+        // An empty link would match any object without a name.
         links.filter(|link| !link.id.is_empty() || !link.name.is_empty()).collect()
     }
 
-    /// Why part of `ACLs` would be ignored, so that a default which denies would deny nothing.
+    /// Returns an error message if part of `ACLs` would be ignored, which could silently drop a
+    /// deny policy.
     pub fn acl_problem(&self) -> Option<String> {
         let is_link = |link: &Value| {
             Link::deserialize(link).is_ok_and(|link| !link.id.is_empty() || !link.name.is_empty())
@@ -156,10 +149,7 @@ impl Namespace {
         })
     }
 
-    /// Checks the name.
-    ///
-    /// # Errors
-    /// Unless it is a lower-case DNS label.
+    /// Checks that the name is a lowercase DNS label.
     pub fn validate(&self) -> Result<(), InvalidTenancyName> {
         check("namespace", &self.name)
     }
@@ -172,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn printed_as_the_official_client_reads_them() {
+    fn json_matches_consul_client() {
         let partition = serde_json::to_value(Partition::builtin()).unwrap();
         let expected = json!({"Name": "default", "Description": "Builtin Default Partition",
                               "CreateIndex": 1, "ModifyIndex": 1});
@@ -184,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_labels() {
+    fn names_must_be_dns_labels() {
         let named = |name: &str| Partition { name: name.into(), ..Partition::builtin() };
         assert!(named("team-1").validate().is_ok());
         for bad in ["", "*", "Team", "a.b", "a/b", "-a"] {

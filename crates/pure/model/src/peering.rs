@@ -1,4 +1,12 @@
-//! A peering: this cluster's end of the connection with another cluster.
+//! Cluster peering types.
+//!
+//! Each cluster stores its own side of a peering. The acceptor generates a [`PeeringToken`]; the
+//! dialer decodes it, exchanges its establishment secret for a stream secret ([`PeeringSecrets`])
+//! and opens the replication stream.
+//!
+//! The Raft log holds a [`StoredPeering`]. The stream's status is never stored: the leader overlays
+//! [`StreamStatus`] and [`Live`], and computes the `ACTIVE` and `FAILING` states, when a peering is
+//! read.
 
 mod diagnosis;
 mod farewell;
@@ -23,27 +31,27 @@ pub use token::{PeeringToken, Remote, TokenError, is_server_address};
 
 use crate::{Secret, Str, Timestamp, shape};
 
-/// How a peering stands. The log holds the names, not the numbers that official builds use.
+/// State of a peering. The log stores the names, not Consul's numeric values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum PeeringState {
-    /// Token generated; the other side has not connected.
+    /// A token was generated, but the peer has not connected yet.
     #[default]
     Pending,
-    /// This side dials; no stream yet.
+    /// This side is dialing and has no stream yet.
     Establishing,
-    /// Computed on read: a stream is up and its peer was heard in the last three heartbeats.
+    /// Computed on read: a stream is up and a message arrived within the last three heartbeats.
     Active,
-    /// Computed on read: there was a stream and it broke or fell silent.
+    /// Computed on read: the stream broke or stopped receiving messages.
     Failing,
-    /// An operator deleted the peering here; its data is being removed.
+    /// Deleted locally. Its data is being removed.
     Deleting,
-    /// The other side deleted the peering.
+    /// Deleted by the peer.
     Terminated,
 }
 
 impl PeeringState {
-    /// The word used in JSON.
+    /// Returns the string used in JSON.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Pending => "PENDING",
@@ -55,7 +63,7 @@ impl PeeringState {
         }
     }
 
-    /// Whether the peering still lives: neither deleted here nor terminated by the peer.
+    /// Returns `true` unless the peering was deleted by either side.
     pub const fn is_live(self) -> bool {
         !matches!(self, Self::Deleting | Self::Terminated)
     }
@@ -67,109 +75,104 @@ impl fmt::Display for PeeringState {
     }
 }
 
-/// A peering as the API prints it. In the store `state` is one of the stored states and
-/// `stream_status` is empty; the leader lays the live values over both when it answers.
+/// A peering as returned by the API. In the store, `state` is never a computed state and
+/// `stream_status` is empty; the leader overlays live values on read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Peering {
-    /// This side's UUID of the peering.
+    /// Local UUID of the peering.
     #[serde(rename = "ID")]
     pub id: Str,
-    /// This side's name for the other cluster.
+    /// Local name of the peer.
     pub name: Str,
-    /// Printed when not `default`.
+    /// Omitted when `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
-    /// When an operator deleted it.
+    /// Time of local deletion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_at: Option<Timestamp>,
-    /// Free pairs; limits in [`crate::catalog::validate_meta`].
+    /// User metadata, limited by [`crate::catalog::validate_meta`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub meta: BTreeMap<Str, Str>,
-    /// How it stands.
     #[serde(default)]
     pub state: PeeringState,
-    /// The other side's UUID; only the dialer knows it.
+    /// The peer's UUID of the peering. Set only on the dialer.
     #[serde(rename = "PeerID", default, skip_serializing_if = "str::is_empty")]
     pub peer_id: Str,
-    /// The other side's CA roots.
+    /// The peer's CA roots.
     #[serde(rename = "PeerCAPems", default, skip_serializing_if = "Vec::is_empty")]
     pub peer_ca_pems: Vec<String>,
-    /// TLS server name of the other side; only the dialer has it.
+    /// The peer's TLS server name. Set only on the dialer.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub peer_server_name: Str,
-    /// Where to dial; only the dialer has it.
+    /// The peer's server addresses. Set only on the dialer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub peer_server_addresses: Vec<Str>,
-    /// What the leader knows of the live stream.
+    /// Status of the replication stream, as seen by the leader.
     #[serde(default)]
     pub stream_status: StreamStatus,
-    /// Index of the row's creation.
+    /// Raft index at creation.
     #[serde(default)]
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     #[serde(default)]
     pub modify_index: u64,
-    /// What the other side says of itself.
     #[serde(default)]
     pub remote: RemoteInfo,
 }
 
-/// Where the other end lives, in its own words.
+/// Partition and datacenter reported by the peer.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct RemoteInfo {
-    /// Its partition; empty from community builds.
+    /// Empty for Consul Community Edition.
     #[serde(default)]
     pub partition: Str,
-    /// Its datacenter.
     #[serde(default)]
     pub datacenter: Str,
 }
 
-/// The live stream as a reader sees it. Times are those of the leader's clock.
+/// Status of the replication stream. Times are from the leader's clock.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct StreamStatus {
-    /// Names on the peer's list; `null` before any.
+    /// Services that the peer exports to this cluster. Serialized as `null` when empty.
     #[serde(default, with = "shape::null_when_empty_list")]
     pub imported_services: Vec<Str>,
-    /// Names on our list; `null` before any.
+    /// Services that this cluster exports to the peer. Serialized as `null` when empty.
     #[serde(default, with = "shape::null_when_empty_list")]
     pub exported_services: Vec<Str>,
-    /// When the last heartbeat came.
+    /// Time at which the last heartbeat was received.
     #[serde(default)]
     pub last_heartbeat: Option<Timestamp>,
-    /// When the last resource came.
+    /// Time at which the last resource was received.
     #[serde(default)]
     pub last_receive: Option<Timestamp>,
-    /// When the last resource was sent.
+    /// Time at which the last resource was sent.
     #[serde(default)]
     pub last_send: Option<Timestamp>,
 }
 
-/// What the log keeps of a peering: the public row, and addresses that an operator gave with the
-/// token.
+/// A peering as stored in the Raft log: the public row plus any operator-supplied addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredPeering {
-    /// The public row.
     pub peering: Peering,
-    /// `ManualServerAddresses` of the token: when not empty, only these are dialed, since an
-    /// operator gives them where the acceptor's own addresses cannot be reached.
+    /// The token's `ManualServerAddresses`. If set, only these are dialed, since operators supply
+    /// them when the acceptor's own addresses are unreachable.
     #[serde(default)]
     pub manual_addresses: Vec<Str>,
-    /// Laid over by the leader when the row is read; never stored.
+    /// Overlaid by the leader on read. Never stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub live: Option<Live>,
 }
 
 impl StoredPeering {
-    /// Whether this side dials: only the dialer has addresses.
+    /// Returns `true` if this side is the dialer, the only side that has addresses.
     pub fn is_dialer(&self) -> bool {
         !self.peering.peer_server_addresses.is_empty() || !self.manual_addresses.is_empty()
     }
 
-    /// The addresses to dial, in order: those of the operator if there are any.
+    /// Returns the addresses to dial, in order. Manual addresses replace the others.
     pub fn dial_addresses(&self) -> &[Str] {
         if self.manual_addresses.is_empty() {
             &self.peering.peer_server_addresses
@@ -182,13 +185,13 @@ impl StoredPeering {
 /// The secrets of one peering. The dialer holds only `active`.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct PeeringSecrets {
-    /// In the last token; good for one exchange.
+    /// Single-use secret embedded in the latest token.
     #[serde(default)]
     pub establishment: Option<Secret<String>>,
-    /// Handed out by an exchange; becomes active when a stream first presents it.
+    /// Issued by a secret exchange. Becomes active when a stream first presents it.
     #[serde(default)]
     pub pending: Option<Secret<String>>,
-    /// Opens streams.
+    /// Authenticates streams.
     #[serde(default)]
     pub active: Option<Secret<String>>,
 }
@@ -199,9 +202,9 @@ pub struct PeeringSecrets {
 pub struct TrustBundle {
     /// `<cluster id>.consul` of the peer.
     pub trust_domain: Str,
-    /// This side's name for the peer.
+    /// Local name of the peer.
     pub peer_name: Str,
-    /// This side's partition.
+    /// The local partition.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub partition: Str,
     /// All roots, active and inactive.
@@ -210,10 +213,10 @@ pub struct TrustBundle {
     /// The peer's partition.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub exported_partition: Str,
-    /// Index of the row's creation.
+    /// Raft index at creation.
     #[serde(default)]
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     #[serde(default)]
     pub modify_index: u64,
 }

@@ -1,5 +1,5 @@
-//! Prepared queries: what to look for when somebody asks for a name, and where else if there is
-//! nothing. The JSON of a whole query is made by whoever knows that its token may be seen.
+//! Prepared queries: named service lookups with filters and failover. A query is not serializable
+//! as JSON, because the caller must decide whether to expose its token.
 
 mod limits;
 mod template;
@@ -19,93 +19,88 @@ use crate::{
     tenancy::{DEFAULT, default_name},
 };
 
-/// In place of a node's name: the agent that is asked.
+/// `Near` value that selects the queried agent's node.
 pub const NEAR_AGENT: &str = "_agent";
 
-/// In place of a node's name: the node that has the client's address.
+/// `Near` value that selects the node with the client's IP address.
 pub const NEAR_ADDRESS: &str = "_ip";
 
-/// One prepared query.
+/// A prepared query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct PreparedQuery {
-    /// A UUID.
     #[serde(rename = "ID")]
     pub id: Str,
-    /// Its name in DNS, or that of a template; may be empty.
+    /// Name used in DNS, or the name prefix of a template. May be empty.
     #[serde(default)]
     pub name: Str,
-    /// The session with which it ends; empty for none.
+    /// Session that the query's lifetime is bound to, or empty.
     #[serde(default)]
     pub session: Str,
-    /// Whose rights an execution has; empty for those of whoever asks.
+    /// ACL token used for execution. If empty, the caller's token is used.
     #[serde(default)]
     pub token: Secret<String>,
-    /// Whether it stands for many names.
     #[serde(default)]
     pub template: QueryTemplate,
-    /// What is looked for.
     pub service: WantedService,
-    /// How DNS answers it.
     #[serde(rename = "DNS", default)]
     pub dns: QueryDns,
-    /// Its partition; printed when not `default`.
+    /// Omitted when `default`.
     #[serde(default = "default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
-    /// JSON names of the lists and maps of `service` that were written empty instead of absent. The
-    /// API prints these as `[]` or `{}`, and the others as `null`; they have no other effect.
+    /// JSON names of the lists and maps in `service` that were written empty rather than omitted.
+    /// The API returns these as `[]` or `{}` instead of `null`; they have no other effect.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub empty_fields: Vec<Str>,
-    /// Index of its creation.
+    /// Raft index at creation.
     #[serde(default)]
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     #[serde(default)]
     pub modify_index: u64,
 }
 
-/// What makes a query answer all names that begin with its own.
+/// Template settings, which make a query match every name that starts with its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct QueryTemplate {
-    /// `name_prefix_match`, or empty for a query that is no template.
+    /// `name_prefix_match`, or empty if the query is not a template.
     #[serde(rename = "Type")]
     pub kind: Str,
-    /// Takes the name apart, for `${match(N)}`.
+    /// Pattern whose capture groups are available as `${match(N)}`.
     pub regexp: LazyPattern,
-    /// Whether tags that turn out empty are left out.
+    /// Drops tags that are empty after interpolation.
     pub remove_empty_tags: bool,
 }
 
-/// The instances that are looked for.
+/// Selects the service instances that a prepared query returns.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct WantedService {
-    /// The service's name.
     pub service: Str,
-    /// Not supported; kept as it comes from official archives.
+    /// Not supported. Preserved when restored from a Consul snapshot.
     pub sameness_group: Str,
-    /// Where to look if there is none here.
+    /// Used when there are no healthy local instances.
     pub failover: Failover,
-    /// Whether instances with a warning are left out, too.
+    /// Also excludes instances with a check in the `warning` state.
     pub only_passing: bool,
-    /// Checks that do not count.
+    /// Checks to ignore when filtering by health.
     #[serde(rename = "IgnoreCheckIDs", with = "shape::null_when_empty_list")]
     pub ignore_check_ids: Vec<Str>,
-    /// The node to which the nearest instances come first; see [`NEAR_AGENT`] and [`NEAR_ADDRESS`].
+    /// Sorts results by distance from this node. See [`NEAR_AGENT`] and [`NEAR_ADDRESS`].
     pub near: Str,
-    /// Tags that instances must have, or after `!` must not have.
+    /// Required tags. A `!` prefix excludes a tag instead.
     #[serde(with = "shape::null_when_empty_list")]
     pub tags: Vec<Str>,
-    /// Pairs that nodes must have.
+    /// Required node metadata.
     #[serde(with = "shape::null_when_empty")]
     pub node_meta: BTreeMap<Str, Str>,
-    /// Pairs that instances must have.
+    /// Required service metadata.
     #[serde(with = "shape::null_when_empty")]
     pub service_meta: BTreeMap<Str, Str>,
-    /// Whether instances are meant that accept calls through the mesh for the service.
+    /// Returns the service's mesh-capable instances: proxies and Connect-native instances.
     pub connect: bool,
-    /// The peer from which the service was imported; empty for our own.
+    /// Peer that the service is imported from. Empty for a local service.
     pub peer: Str,
     /// The service's namespace; `""` means `default`.
     #[serde(skip_serializing_if = "shape::is_default_name")]
@@ -115,56 +110,54 @@ pub struct WantedService {
     pub partition: Str,
 }
 
-/// Where else to look.
+/// Failover policy of a prepared query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Failover {
-    /// Number of other datacenters to try, the nearest first.
+    /// Number of other datacenters to try, nearest first.
     pub nearest_n: i64,
-    /// Other datacenters, in this order.
+    /// Datacenters to try, in order.
     #[serde(with = "shape::null_when_empty_list")]
     pub datacenters: Vec<Str>,
-    /// Peers and other datacenters, in this order.
+    /// Peers and datacenters to try, in order.
     #[serde(with = "shape::null_when_empty_list")]
     pub targets: Vec<FailoverTarget>,
 }
 
-/// One place to look.
+/// A peer or datacenter to fail over to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FailoverTarget {
-    /// Our name for a peer.
+    /// Local name of a peer.
     pub peer: Str,
-    /// Another datacenter.
     pub datacenter: Str,
-    /// The partition there; `""` means that of the query.
+    /// Empty means the query's partition.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub partition: Str,
-    /// The namespace there; `""` means `default`.
+    /// Empty means `default`.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub namespace: Str,
 }
 
-/// How DNS answers a query.
+/// DNS settings of a prepared query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryDns {
-    /// How long the records may be kept, as a Go duration; empty: as long as those of the service.
+    /// Record TTL, as a Go duration. If empty, the service's TTL applies.
     #[serde(rename = "TTL", default)]
     pub ttl: Str,
 }
 
 impl PreparedQuery {
-    /// Whether it answers all names that begin with its own.
     pub fn is_template(&self) -> bool {
         !self.template.kind.is_empty()
     }
 
-    /// Whether rules of access control speak about it: they do by name.
+    /// Returns `true` if ACL query rules apply, which match by name.
     pub fn is_named(&self) -> bool {
         !self.name.is_empty() || self.is_template()
     }
 
-    /// The same for those who may not see its token.
+    /// Returns a copy with the token redacted.
     #[must_use]
     pub fn redacted(&self) -> Self {
         let token = match self.token.expose().is_empty() {
@@ -176,14 +169,14 @@ impl PreparedQuery {
 }
 
 impl WantedService {
-    /// The namespace in which the service is looked up.
+    /// Returns the namespace in which the service is looked up.
     pub fn namespace(&self) -> Str {
         or_default(&self.namespace)
     }
 }
 
 impl FailoverTarget {
-    /// The namespace in which the service is looked up there.
+    /// Returns the namespace in which the service is looked up at the target.
     pub fn namespace(&self) -> Str {
         or_default(&self.namespace)
     }

@@ -1,9 +1,9 @@
-//! The official release that this one stands in for. Clients decide by its version what a server
-//! can do.
+//! Version and build information. Clients use the reported Consul version to detect server
+//! capabilities.
 
 use std::sync::OnceLock;
 
-/// The version that clients are told, in the form that they parse.
+/// The Consul version reported to clients.
 pub const COMPATIBLE_VERSION: &str = "1.22.0";
 
 /// The commit that a binary was built from. Its date is the commit's, so builds are reproducible.
@@ -21,13 +21,13 @@ impl Build {
     /// Consul's defaults for a build without version control information.
     pub const UNKNOWN: Self = Self { revision: "", date: "1970-01-01T00:00:01Z" };
 
-    /// Called by `main`. The commit is compiled into the binary crate alone, so that a new commit
-    /// rebuilds no library.
+    /// Sets the process-wide value; called by `main`. The commit is compiled into the binary crate
+    /// only, so that a new commit rebuilds no library.
     pub fn install(self) {
         BUILD.get_or_init(|| self);
     }
 
-    /// The installed value, or [`Self::UNKNOWN`].
+    /// Returns the installed value, or [`Self::UNKNOWN`].
     pub fn current() -> Self {
         BUILD.get().copied().unwrap_or(Self::UNKNOWN)
     }

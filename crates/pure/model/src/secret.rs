@@ -1,28 +1,27 @@
-//! A value that neither `Debug` nor JSON can print: peering secrets, tokens, CA keys.
+//! A wrapper that keeps peering secrets, tokens and CA keys out of `Debug` output and JSON.
 
 use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::Error};
 
-/// Wraps a secret. It reaches the log and the snapshots (msgpack) and nothing that a person reads:
-/// `Debug` prints a placeholder and a human-readable serializer gets an error.
+/// A secret value. It can be serialized as MessagePack for the Raft log and snapshots, but `Debug`
+/// prints a placeholder and human-readable serializers fail.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Secret<T>(T);
 
 impl<T> Secret<T> {
-    /// Takes charge of `value`.
     pub const fn new(value: T) -> Self {
         Self(value)
     }
 
-    /// The secret itself; the name makes its uses easy to find.
+    /// Returns the secret. The distinctive name makes uses easy to audit.
     pub const fn expose(&self) -> &T {
         &self.0
     }
 }
 
 impl Secret<String> {
-    /// Equality in a time that does not tell how much of the text was right.
+    /// Compares in constant time with respect to the contents.
     pub fn matches(&self, other: &Self) -> bool {
         let (ours, theirs) = (self.0.as_bytes(), other.0.as_bytes());
         let difference = ours.iter().zip(theirs).fold(0, |all, (a, b)| all | (a ^ b));
@@ -39,7 +38,9 @@ impl<T> fmt::Debug for Secret<T> {
 impl<T: Serialize> Serialize for Secret<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
-            return Err(S::Error::custom("a secret is never written in readable form"));
+            return Err(S::Error::custom(
+                "a secret cannot be serialized in a human-readable format",
+            ));
         }
         self.0.serialize(serializer)
     }
@@ -56,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neither_debug_nor_json_prints_it() {
+    fn is_hidden_from_debug_and_json() {
         let secret = Secret::new("hunter2".to_owned());
         assert!(!format!("{secret:?}").contains("hunter2"));
         assert!(serde_json::to_string(&secret).is_err());

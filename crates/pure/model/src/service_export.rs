@@ -1,5 +1,5 @@
-//! `ExportedServices` of the v2 API: some services of a namespace, and who sees them. There may be
-//! many of them; where nobody has written the `exported-services` entry, it is made of them.
+//! The v2 `ExportedServices` resource, which exports services of one namespace. Unless an operator
+//! has written the `exported-services` config entry, it is generated from these resources.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,40 +12,37 @@ use crate::{
     shape,
 };
 
-/// The pair in `Meta` of an entry that is made of these. Whoever writes it into an entry of his own
-/// hands that one over.
+/// `Meta` pair that marks a generated entry. Adding it to a hand-written entry hands that entry
+/// over to the generator.
 const MANAGED: (&str, &str) = ("managed-by-controller", "consul.io/exported-services-v1-compat");
 
-/// Services, and who sees them.
+/// A set of services and their consumers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceExport {
-    /// Unique in its namespace.
+    /// Unique within the namespace.
     pub name: Str,
-    /// Where it is.
     #[serde(default = "shape::default_name")]
     pub partition: Str,
     /// The namespace of the services.
     #[serde(default = "shape::default_name")]
     pub namespace: Str,
-    /// The services; at least one.
+    /// Service names. At least one is required.
     pub services: Vec<Str>,
-    /// Who sees them.
     #[serde(default)]
     pub consumers: Vec<Consumer>,
-    /// Free pairs.
     #[serde(default)]
     pub metadata: BTreeMap<Str, Str>,
-    /// Tells it from others that had the name before.
+    /// Distinguishes this resource from earlier ones with the same name.
     #[serde(default)]
     pub uid: Str,
-    /// Another one after each write.
+    /// Changes on every write.
     #[serde(default)]
     pub generation: Str,
-    /// Index of the row's creation.
+    /// Raft index at creation.
     #[serde(default)]
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     #[serde(default)]
     pub modify_index: u64,
 }
@@ -61,7 +58,7 @@ impl Indexed for ServiceExport {
 }
 
 impl ServiceExport {
-    /// Reads the body of a write; what only the cluster sets is ignored.
+    /// Decodes the body of a write, ignoring server-assigned fields.
     pub fn read(fields: &mut Fields<'_, '_>, tenancy: &Tenancy, name: Str) -> Self {
         fields.ignore(&["id", "owner", "status", "version", "generation"]);
         let data = fields.nested("data", |fields| {
@@ -87,12 +84,11 @@ impl ServiceExport {
         }
     }
 
-    /// Where it is.
     pub fn tenancy(&self) -> Tenancy {
         Tenancy { partition: self.partition.clone(), namespace: self.namespace.clone() }
     }
 
-    /// What is wrong with it.
+    /// Returns the first validation error, if any.
     pub fn problem(&self) -> Option<String> {
         if self.name.is_empty() {
             return Some("resource.id.name is required".to_owned());
@@ -113,12 +109,12 @@ impl ServiceExport {
         })
     }
 
-    /// Whether an `exported-services` entry is made of these, rather than by people.
+    /// Returns `true` if an `exported-services` entry is generated from these resources.
     pub fn is_managed(entry: &ExportedServices) -> bool {
         entry.meta.get(MANAGED.0).is_some_and(|by| &**by == MANAGED.1)
     }
 
-    /// The entry of a partition that says the same as all of these together.
+    /// Builds the partition's `exported-services` entry as the union of `exports`.
     pub fn entry_of<'e>(
         partition: &Str,
         exports: impl IntoIterator<Item = &'e Self>,
@@ -131,7 +127,7 @@ impl ServiceExport {
                 seen.extend(export.consumers.iter().map(names));
             }
         }
-        // An entry names no service that nobody sees.
+        // An entry must not list a service without consumers.
         let services = consumers.into_iter().filter(|(_, seen)| !seen.is_empty());
         let services = services.map(|((namespace, name), seen)| {
             let consumer = |(peer, partition): (&Str, &Str)| Consumer {

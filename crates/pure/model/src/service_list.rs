@@ -1,20 +1,20 @@
-//! The list of services that a peer exports, and which stored services it keeps: for the
-//! whole lists that logs of earlier releases hold. Streams follow theirs in the crate `peering`.
+//! A peer's list of exported services, used to prune imported ones when replaying the full lists in
+//! logs of earlier releases. Live streams track their lists in the `peering` crate.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{QualifiedName, Str, catalog::SIDECAR_SUFFIX};
 
 impl QualifiedName {
-    /// The same service in the spelling by which services are compared: the catalog ignores the
-    /// case of a service's name. A namespace has one spelling only, in lower case.
+    /// Returns the canonical form for comparison. The catalog ignores the case of service names,
+    /// and namespaces are already lowercase.
     #[must_use]
     pub fn folded(&self) -> Self {
         Self { namespace: self.namespace.clone(), name: self.name.to_lowercase().into() }
     }
 }
 
-/// Whether two names mean one service, whose case the catalog ignores.
+/// Compares service names case-insensitively, as the catalog does.
 pub fn is_same_service(a: &str, b: &str) -> bool {
     match a.is_ascii() && b.is_ascii() {
         true => a.eq_ignore_ascii_case(b),
@@ -22,21 +22,21 @@ pub fn is_same_service(a: &str, b: &str) -> bool {
     }
 }
 
-/// Names of services, each once, however often and in whatever case it was written.
+/// A case-insensitive set of service names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceList {
-    /// Names in lower case, by namespace.
+    /// Lowercased names, by namespace.
     names: BTreeMap<Str, BTreeSet<Str>>,
 }
 
 impl ServiceList {
-    /// Whether the service itself is on the list.
+    /// Returns `true` if the service itself is listed.
     pub fn contains(&self, namespace: &str, name: &str) -> bool {
         self.contains_folded(namespace, &name.to_lowercase())
     }
 
-    /// Whether a stored service outlives this list: it is on the list, or it is the sidecar proxy
-    /// of a service that is. Lists never name the proxies.
+    /// Returns `true` if a stored service should be retained: it is listed, or is the sidecar proxy
+    /// of a listed service. Lists never name the proxies.
     pub fn keeps(&self, namespace: &str, name: &str) -> bool {
         let name = name.to_lowercase();
         self.contains_folded(namespace, &name)
@@ -66,8 +66,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_the_same_in_any_case_of_any_alphabet() {
-        // The last one begins with the Kelvin sign, whose lower case is ASCII.
+    fn name_comparison_ignores_unicode_case() {
+        // The last pair starts with the Kelvin sign, whose lowercase form is ASCII.
         for (a, b) in [("web", "WEB"), ("süd", "SÜD"), ("kv", "\u{212a}V")] {
             assert!(is_same_service(a, b) && is_same_service(b, a), "{a} {b}");
         }
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_keeps_its_services_and_their_proxies_in_any_case() {
+    fn retains_listed_services_and_proxies_ignoring_case() {
         let list = list(&[("default", "Web")]);
         for kept in ["web", "WEB", "web-sidecar-proxy", "Web-Sidecar-Proxy"] {
             assert!(list.keeps("default", kept), "{kept}");
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_keeps_nothing_of_another_namespace() {
+    fn does_not_retain_services_of_other_namespaces() {
         let list = list(&[("team", "web")]);
         assert!(list.keeps("team", "web") && list.keeps("team", "web-sidecar-proxy"));
         assert!(!list.keeps("default", "web") && !list.keeps("default", "web-sidecar-proxy"));
@@ -105,14 +105,14 @@ mod tests {
     }
 
     #[test]
-    fn a_listed_proxy_does_not_bring_its_service_along() {
+    fn listed_proxy_does_not_retain_its_service() {
         let list = list(&[("default", "web-sidecar-proxy")]);
         assert!(list.keeps("default", "web-sidecar-proxy"));
         assert!(!list.keeps("default", "web"));
     }
 
     #[test]
-    fn a_proxy_is_kept_and_not_contained() {
+    fn contains_does_not_match_proxies() {
         let list = list(&[("default", "web")]);
         assert!(list.contains("default", "WEB"));
         assert!(!list.contains("default", "web-sidecar-proxy"));

@@ -1,5 +1,5 @@
-//! Sessions: what holds locks. A session lives as long as its node and its checks do, and, if it
-//! has a time to live, as long as somebody renews it.
+//! Sessions, which hold KV locks. A session is invalidated when its node or one of its checks
+//! fails, or when its TTL expires without renewal.
 
 use std::time::Duration;
 
@@ -8,26 +8,26 @@ use syntax::duration::{DurationError, GoDuration};
 
 use crate::{Nullable, Str, Tenancy, shape, tenancy::default_name};
 
-/// Time for which keys stay locked after their session has ended, unless it says another.
+/// Default time for which keys cannot be reacquired after their session is invalidated.
 pub const LOCK_DELAY: Duration = Duration::from_secs(15);
-/// The longest such time that has an effect.
+/// Maximum effective lock delay.
 const LONGEST_LOCK_DELAY: Duration = Duration::from_secs(60);
-/// The longest time to live.
+/// Maximum session TTL.
 const LONGEST_TTL: GoDuration = GoDuration::from_secs(24 * 60 * 60);
 
-/// What becomes of the keys that a session holds when it ends.
+/// The action applied to a session's keys when it is invalidated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Behavior {
-    /// They stay, unlocked.
+    /// Releases the locks and keeps the keys.
     #[default]
     Release,
-    /// They are deleted.
+    /// Deletes the keys.
     Delete,
 }
 
 impl Behavior {
-    /// Reads the word; none means the default.
+    /// Parses a behavior name. The empty string selects the default.
     pub fn parse(word: &str) -> Option<Self> {
         match word {
             "" | "release" => Some(Self::Release),
@@ -37,99 +37,85 @@ impl Behavior {
     }
 }
 
-/// One session.
+/// A session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Session {
-    /// A UUID.
     #[serde(rename = "ID")]
     pub id: Str,
-    /// A label for people.
     #[serde(default)]
     pub name: Str,
-    /// The node whose end is the session's end.
+    /// The node that the session is bound to.
     pub node: Str,
-    /// How long its keys stay locked when it ends, in nanoseconds; see [`Self::lock_delay`].
+    /// Requested lock delay, in nanoseconds. See [`Self::lock_delay`].
     #[serde(default)]
     pub lock_delay: u64,
-    /// What becomes of its keys then.
     #[serde(default)]
     pub behavior: Behavior,
-    /// A Go duration as its maker wrote it; empty for none. See [`Self::ttl`].
+    /// The TTL as a Go duration string, or empty for none. See [`Self::ttl`].
     #[serde(rename = "TTL", default)]
     pub ttl: Str,
-    /// Ids of checks of the node.
+    /// IDs of node checks.
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub node_checks: Vec<Str>,
-    /// Checks of instances on the node.
+    /// Checks of service instances on the node.
     #[serde(default)]
     pub service_checks: Nullable<Vec<ServiceCheck>>,
-    /// Checks of the node, as clients name them that were made for releases before 1.7.
+    /// IDs of node checks, as sent by clients for Consul releases before 1.7.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<Str>,
-    /// Printed when not `default`.
+    /// Omitted when `default`.
     #[serde(default = "default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
-    /// Printed when not `default`.
+    /// Omitted when `default`.
     #[serde(default = "default_name", skip_serializing_if = "shape::is_default_name")]
     pub namespace: Str,
-    /// Index of its creation.
+    /// Raft index at creation.
     #[serde(default)]
     pub create_index: u64,
-    /// The same: a session never changes.
+    /// Equals `create_index`, because sessions are immutable.
     #[serde(default)]
     pub modify_index: u64,
 }
 
-/// A check of an instance that a session depends on.
+/// A service check that a session depends on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceCheck {
-    /// The check's id.
     #[serde(rename = "ID")]
     pub id: Str,
-    /// The instance's namespace; empty for that of the session.
+    /// Defaults to the session's namespace.
     #[serde(default)]
     pub namespace: Str,
 }
 
-/// A time to live that no session may have. The texts are the official ones.
+/// An invalid session TTL. The messages match Consul's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TtlError {
-    /// No duration.
+    /// The TTL is not a valid duration.
     #[error("Session TTL '{text}' invalid: {cause}")]
-    Unreadable {
-        /// As it was written.
-        text: Str,
-        /// What is wrong with it.
-        cause: DurationError,
-    },
-    /// Too short or too long.
+    Unreadable { text: Str, cause: DurationError },
+    /// The TTL is too short or too long.
     #[error("Invalid Session TTL '{}', must be between [{shortest}={LONGEST_TTL}]", .ttl.0)]
     OutOfRange {
-        /// As it was meant.
         ttl: GoDuration,
-        /// `session_ttl_min`
+        /// The configured `session_ttl_min`.
         shortest: GoDuration,
     },
 }
 
 impl Session {
-    /// Where it is.
     pub fn tenancy(&self) -> Tenancy {
         Tenancy { partition: self.partition.clone(), namespace: self.namespace.clone() }
     }
 
-    /// How long it lives without being renewed; `None` if it need not be.
+    /// Returns the TTL, or `None` if the session needs no renewal.
     pub fn ttl(&self) -> Option<Duration> {
         let ttl: GoDuration = self.ttl.parse().ok()?;
         ttl.to_std().filter(|ttl| !ttl.is_zero())
     }
 
-    /// Checks the time to live, for a session that is to be made.
-    ///
-    /// # Errors
-    /// See [`TtlError`].
+    /// Validates the TTL of a new session.
     pub fn check_ttl(&self, shortest: Duration) -> Result<(), TtlError> {
         if self.ttl.is_empty() {
             return Ok(());
@@ -143,13 +129,13 @@ impl Session {
         Err(TtlError::OutOfRange { ttl, shortest })
     }
 
-    /// How long nobody may lock its keys after its end, in which a holder that does not know yet
-    /// can finish.
+    /// Returns the time for which the keys cannot be reacquired after invalidation, which lets the
+    /// former holder notice and stop.
     pub fn lock_delay(&self) -> Duration {
         Duration::from_nanos(self.lock_delay).min(LONGEST_LOCK_DELAY)
     }
 
-    /// The checks that it depends on: the namespace of each, and its id.
+    /// Iterates over all checks the session depends on, as namespace and ID.
     pub fn all_checks(&self) -> impl Iterator<Item = (Str, &Str)> {
         let of_node = self.node_checks.iter().chain(&self.checks);
         let of_services = self.service_checks.iter().map(|check| {
@@ -169,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_the_official_shape() {
+    fn json_matches_consul() {
         let json = r#"{"ID":"1","Name":"","Node":"n","LockDelay":15000000000,"Behavior":"release","TTL":"","NodeChecks":["serfHealth"],"ServiceChecks":null,"CreateIndex":7,"ModifyIndex":7}"#;
         assert_eq!(serde_json::to_string(&session(json)).unwrap(), json);
         let none = serde_json::to_string(&session(r#"{"ID":"1","Node":"n"}"#)).unwrap();
@@ -177,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_to_live_has_bounds_and_zero_means_none() {
+    fn ttl_is_bounded_and_zero_means_none() {
         let shortest = Duration::from_secs(10);
         let checked = |ttl: &str| {
             let session = Session { ttl: ttl.into(), ..session(r#"{"ID":"1","Node":"n"}"#) };
@@ -193,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn locks_are_kept_for_a_minute_at_most() {
+    fn lock_delay_is_capped_at_one_minute() {
         let delay = |nanoseconds| {
             let session = session(r#"{"ID":"1","Node":"n"}"#);
             Session { lock_delay: nanoseconds, ..session }.lock_delay().as_secs()
@@ -202,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn checks_of_services_are_in_the_sessions_namespace_unless_they_say_another() {
+    fn service_checks_default_to_session_namespace() {
         let session = session(
             r#"{"ID":"1","Node":"n","Namespace":"blue","NodeChecks":["a"],"Checks":["b"],
                 "ServiceChecks":[{"ID":"c"},{"ID":"d","Namespace":"red"}]}"#,

@@ -1,4 +1,5 @@
-//! Serde pieces for the official JSON's habits: `null` for empty maps, base64 bytes, omitted zeros.
+//! Serde helpers for Consul's JSON conventions: `null` for empty collections, base64 bytes and
+//! omitted zero values.
 
 use std::collections::BTreeMap;
 
@@ -6,23 +7,23 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::Str;
 
-/// For `skip_serializing_if` on numbers that the official JSON leaves out when zero.
+/// `skip_serializing_if` predicate for fields that Consul omits when zero.
 pub(crate) fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// For `skip_serializing_if` on tenancy names, which are printed only when not `default`: community
-/// builds print none.
+/// `skip_serializing_if` predicate that omits `default` tenancy names, since Consul Community
+/// Edition emits none.
 pub(crate) fn is_default_name(value: &str) -> bool {
     value.is_empty() || value == crate::tenancy::DEFAULT
 }
 
-/// The name that an absent tenancy field means.
+/// Returns the default for an absent tenancy field.
 pub(crate) fn default_name() -> Str {
     crate::tenancy::default_name()
 }
 
-/// A list or map that may arrive as `null`.
+/// Deserializes `null` as an empty list or map.
 pub(crate) fn null_is_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
@@ -31,7 +32,7 @@ where
     Ok(Option::<T>::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// Maps that the official JSON prints as `null` when empty, such as `Meta` in the catalog.
+/// Serializes an empty map as `null`, as Consul does for catalog `Meta`.
 pub(crate) mod null_when_empty {
     use super::*;
 
@@ -52,7 +53,7 @@ pub(crate) mod null_when_empty {
     }
 }
 
-/// Lists that the official JSON prints as `null` when empty.
+/// Serializes an empty list as `null`.
 pub(crate) mod null_when_empty_list {
     use super::*;
 
@@ -73,7 +74,7 @@ pub(crate) mod null_when_empty_list {
     }
 }
 
-/// Bytes: standard base64 (or `null` when empty) in JSON, raw bytes in msgpack.
+/// Serializes bytes as standard base64 in JSON (`null` when empty) and as raw bytes in MessagePack.
 pub(crate) mod base64_bytes {
     use base64::{Engine, engine::general_purpose::STANDARD};
     use serde::de::Error;

@@ -1,11 +1,10 @@
-//! Drawing an order from a seed, so that the same question with the same seed has the same answer.
+//! Deterministic shuffling, so that the same query and seed give the same order.
 
-/// SplitMix64: every seed, 0 included, gives a good sequence.
+/// A SplitMix64 generator. Every seed, including 0, gives a good sequence.
 #[derive(Clone, Debug)]
 pub struct Sequence(u64);
 
 impl Sequence {
-    /// The sequence that begins with this seed.
     pub const fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -18,13 +17,13 @@ impl Sequence {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound`, which is not 0.
+    /// Returns a number below `bound`, which must not be 0.
     const fn below(&mut self, bound: usize) -> usize {
-        // The upper half of the product: uniform but for a bias of bound / 2^64.
+        // The upper half of the product is uniform up to a bias of bound / 2^64.
         ((self.next() as u128 * bound as u128) >> 64) as usize
     }
 
-    /// Puts the items into a random order (Fisher and Yates).
+    /// Shuffles `items` (Fisher-Yates).
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             items.swap(last, self.below(last + 1));
@@ -39,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_order_comes_about_equally_often() {
+    fn permutations_are_roughly_uniform() {
         let mut seen: BTreeMap<[u8; 3], u32> = BTreeMap::new();
         for seed in 0..6_000 {
             let mut items = [1, 2, 3];
@@ -51,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_gives_the_same_order() {
+    fn same_seed_gives_same_order() {
         let order = |seed| {
             let mut items: Vec<u32> = (0..50).collect();
             Sequence::new(seed).shuffle(&mut items);

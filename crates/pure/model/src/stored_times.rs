@@ -1,7 +1,8 @@
-//! Durations and instants whose stored form is the same in JSON and in msgpack.
+//! Serde adapters for durations and timestamps that use the same representation in JSON and
+//! MessagePack.
 //!
-//! [`crate::ConfigEntry`] is an internally tagged enum: serde buffers such a value and then claims
-//! to be human-readable whatever the bytes were. So nothing in an entry may write by
+//! [`crate::ConfigEntry`] is an internally tagged enum. Serde buffers such values and then reports
+//! them as human-readable regardless of the format, so no field of an entry may depend on
 //! `is_human_readable`.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
@@ -9,7 +10,7 @@ use syntax::{duration::GoDuration, gotime};
 
 use crate::Timestamp;
 
-/// A Go duration text such as `15s`.
+/// A Go duration string such as `15s`.
 pub(crate) mod duration_text {
     use super::*;
 
@@ -45,7 +46,7 @@ pub(super) mod nanoseconds {
     }
 }
 
-/// A number of nanoseconds that may be absent.
+/// An optional number of nanoseconds.
 pub(super) mod optional_nanoseconds {
     use super::*;
 
@@ -63,7 +64,7 @@ pub(super) mod optional_nanoseconds {
     }
 }
 
-/// An RFC 3339 text that may be absent.
+/// An optional RFC 3339 string.
 pub(super) mod optional_time_text {
     use super::*;
 

@@ -1,5 +1,5 @@
-//! The hash that official builds make of their API's structs: FNV-1 over names and values, XORed so
-//! that the order of fields and of map entries does not matter. Clients compare such hashes.
+//! Reimplements the hash that Consul computes over its API structs, which clients compare: FNV-1 of
+//! names and values, XORed so that field and map order do not matter.
 
 use serde_json::{Map, Value};
 
@@ -10,7 +10,7 @@ pub(crate) struct Struct {
 }
 
 impl Struct {
-    /// A struct of this name; empty for one without.
+    /// Starts the hash of a struct. `name` is empty for an anonymous one.
     pub(crate) fn named(name: &str) -> Self {
         Self { hash: text(name) }
     }

@@ -1,22 +1,23 @@
-//! Instants as values: nanoseconds since the Unix epoch, given by whoever has a clock.
+//! Timestamps as plain values. This crate never reads a clock; callers supply the time.
 
 use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 use syntax::gotime;
 
-/// An instant in UTC, in nanoseconds since the Unix epoch. RFC 3339 in JSON, a number in msgpack.
+/// A UTC instant in nanoseconds since the Unix epoch. Serialized as RFC 3339 in JSON and as an
+/// integer in MessagePack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Timestamp(pub i64);
 
 impl Timestamp {
-    /// The instant that lies `milliseconds` after the Unix epoch.
+    /// Creates a timestamp from milliseconds since the Unix epoch.
     pub const fn from_millis(milliseconds: u64) -> Self {
         Self((milliseconds as i64).saturating_mul(1_000_000))
     }
 }
 
-/// RFC 3339, in UTC.
+/// Formats as RFC 3339, in UTC.
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&gotime::format_rfc3339(self.0))

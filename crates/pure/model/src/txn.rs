@@ -1,4 +1,4 @@
-//! Transactions: operations that are carried out together or not at all, and what they yield.
+//! Operations and results of atomic transactions.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{HealthCheck, KvEntry, Node, NodeService, Str, Tenancy};
 
-/// Number of operations that one transaction may have.
+/// Maximum number of operations per transaction.
 pub const MAX_OPERATIONS: usize = 128;
 
 macro_rules! verbs {
@@ -18,7 +18,7 @@ macro_rules! verbs {
         }
 
         impl $name {
-            /// Reads the official word for it.
+            /// Parses the verb's API name.
             pub fn parse(word: &str) -> Option<Self> {
                 match word {
                     $($word => Some(Self::$verb),)*
@@ -30,76 +30,71 @@ macro_rules! verbs {
 }
 
 verbs! {
-    /// What is done with a key.
+    /// A KV operation in a transaction.
     KvVerb:
-    /// Writes it; whoever has locked it keeps the lock.
+    /// Writes the key, keeping any existing lock.
     Set = "set",
-    /// Writes it if its `ModifyIndex` is the given one, 0 for "not there".
+    /// Writes the key if its `ModifyIndex` matches. 0 means it must not exist.
     Cas = "cas",
-    /// Writes and locks it.
+    /// Writes the key and acquires its lock.
     Lock = "lock",
-    /// Writes and unlocks it.
+    /// Writes the key and releases its lock.
     Unlock = "unlock",
-    /// Reads it.
+    /// Reads the key.
     Get = "get",
-    /// Reads it; one that is not there is empty.
+    /// Reads the key, returning an empty entry if it does not exist.
     GetOrEmpty = "get-or-empty",
-    /// Reads all that begin with it.
+    /// Reads all keys with the prefix.
     GetTree = "get-tree",
-    /// Fails unless it has the given `ModifyIndex`.
+    /// Fails unless the key's `ModifyIndex` matches.
     CheckIndex = "check-index",
-    /// Fails unless the given session holds it.
+    /// Fails unless the given session holds the lock.
     CheckSession = "check-session",
-    /// Fails if it is there.
+    /// Fails if the key exists.
     CheckNotExists = "check-not-exists",
-    /// Deletes it.
+    /// Deletes the key.
     Delete = "delete",
-    /// Deletes all that begin with it.
+    /// Deletes all keys with the prefix.
     DeleteTree = "delete-tree",
-    /// Deletes it if its `ModifyIndex` is the given one.
+    /// Deletes the key if its `ModifyIndex` matches.
     DeleteCas = "delete-cas",
 }
 
 verbs! {
-    /// What is done with a node, an instance or a check.
+    /// A node, service or check operation in a transaction.
     CatalogVerb:
-    /// Reads it.
     Get = "get",
-    /// Writes it.
     Set = "set",
-    /// Writes it if its `ModifyIndex` is the given one, 0 for "not there".
+    /// Writes the row if its `ModifyIndex` matches. 0 means it must not exist.
     Cas = "cas",
-    /// Deletes it.
     Delete = "delete",
-    /// Deletes it if its `ModifyIndex` is the given one.
+    /// Deletes the row if its `ModifyIndex` matches.
     DeleteCas = "delete-cas",
 }
 
 impl KvVerb {
-    /// Whether it may change something.
+    /// Returns `true` if the verb can modify state.
     pub const fn is_write(self) -> bool {
         use KvVerb::{Cas, Delete, DeleteCas, DeleteTree, Lock, Set, Unlock};
         matches!(self, Set | Cas | Lock | Unlock | Delete | DeleteTree | DeleteCas)
     }
 }
 
-/// One operation. The `ModifyIndex` of a row is the one that the operation compares with.
+/// A transaction operation. The row's `ModifyIndex` is the expected index for CAS verbs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TxnOperation {
-    /// About a key. The session in it is that of the operation.
+    /// A KV operation. The entry's session is the one that the operation acts as.
     Kv(KvVerb, KvEntry),
-    /// About a node.
     Node(CatalogVerb, Box<Node>),
-    /// About an instance on the node of this name.
+    /// An operation on a service instance of the named node.
     Service(CatalogVerb, Str, Box<NodeService>),
-    /// About a check.
     Check(CatalogVerb, Box<HealthCheck>),
-    /// Ends the session with this id.
+    /// Destroys the session with this ID.
     EndSession(Tenancy, Str),
 }
 
 impl TxnOperation {
-    /// Whether it may change something.
+    /// Returns `true` if the operation can modify state.
     pub fn is_write(&self) -> bool {
         match self {
             Self::Kv(verb, _) => verb.is_write(),
@@ -111,9 +106,8 @@ impl TxnOperation {
     }
 }
 
-/// A row that an operation yields. Keys have their values only if they were asked for.
+/// A row returned by an operation. KV entries include their value only for reads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "each is a row of the noun of its name")]
 pub enum TxnResult {
     #[serde(rename = "KV")]
     Kv(Arc<KvEntry>),
@@ -122,18 +116,17 @@ pub enum TxnResult {
     Check(Arc<HealthCheck>),
 }
 
-/// Why an operation, and with it the transaction, was not carried out.
+/// The failure of an operation, which aborts its transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct TxnError {
-    /// Which operation, from 0.
+    /// Zero-based index of the operation.
     pub op_index: u32,
-    /// What was wrong.
     pub what: String,
 }
 
 impl TxnError {
-    /// The error of the operation at this place.
+    /// Creates an error for the operation at `index`.
     pub fn new(place: usize, what: impl ToString) -> Self {
         Self { op_index: u32::try_from(place).unwrap_or(u32::MAX), what: what.to_string() }
     }

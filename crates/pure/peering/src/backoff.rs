@@ -1,33 +1,34 @@
-//! How long a dialer waits after a failure (docs/internals/peering-protocol.md, "Connections").
+//! Reconnect backoff of the dialer (docs/internals/peering-protocol.md, "Connections").
 
 /// gRPC code 9: the server that was dialed is not the leader.
 const FAILED_PRECONDITION: i32 = 9;
-/// gRPC code 8: a message or a rate was over a limit.
+/// gRPC code 8: a message size or rate limit was exceeded.
 const RESOURCE_EXHAUSTED: i32 = 8;
 
-/// Failures in a row at which a follower is retried at once, the next address each time.
+/// Number of consecutive failures for which a follower is retried without backing off, rotating
+/// through the addresses.
 const FAST_RETRIES: u32 = 5;
-/// Wait before the first retries of a follower, in milliseconds.
+/// Initial delay after reaching a follower, in milliseconds.
 const FAST_MS: u64 = 8;
-/// Longest wait before a follower is retried, in milliseconds.
+/// Maximum delay after reaching a follower, in milliseconds.
 const FAST_MAX_MS: u64 = 8_192;
-/// Wait after a limit was exceeded, in milliseconds.
+/// Delay after a limit was exceeded, in milliseconds.
 const EXHAUSTED_MS: u64 = 8_192;
-/// Half of the wait after a first ordinary failure, in milliseconds.
+/// Base delay for other failures, in milliseconds. The first delay is twice this value.
 const SLOW_UNIT_MS: u64 = 1_000;
-/// Longest wait after ordinary failures, in milliseconds.
+/// Maximum delay for other failures, in milliseconds.
 const SLOW_MAX_MS: u64 = 64_000;
 
-/// Counts the failures of one dial loop. Waits grow to a ceiling and stay there; the official
-/// dialer's overflow to zero after some sixty failures.
+/// Exponential backoff for one dial loop. Delays saturate at a maximum, whereas Consul's overflow
+/// to zero after about sixty failures.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Backoff {
     failures: u32,
 }
 
 impl Backoff {
-    /// Counts a failure with this gRPC code (`None` when the connection failed before gRPC) and
-    /// returns the wait in milliseconds before the next attempt.
+    /// Records a failure and returns the delay before the next attempt, in milliseconds. `code` is
+    /// the gRPC status code, or `None` if the connection failed below gRPC.
     pub fn failed(&mut self, code: Option<i32>) -> u64 {
         self.failures = self.failures.saturating_add(1);
         match code {
@@ -39,13 +40,13 @@ impl Backoff {
         }
     }
 
-    /// The peer accepted a stream and spoke: the next failure is a first one again.
+    /// Resets the backoff once the peer has accepted a stream and sent a message.
     pub const fn succeeded(&mut self) {
         self.failures = 0;
     }
 }
 
-/// `unit * 2^times`, at most `max`.
+/// Returns `unit * 2^times`, capped at `max`.
 fn doubled(unit: u64, times: u32, max: u64) -> u64 {
     2u64.checked_pow(times).and_then(|factor| unit.checked_mul(factor)).unwrap_or(max).min(max)
 }
@@ -68,20 +69,20 @@ mod tests {
 
     /// peering/T-6
     #[test]
-    fn followers_are_left_quickly() {
+    fn retries_quickly_after_reaching_follower() {
         let expected = [8, 8, 8, 8, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096, 8192, 8192];
         assert_eq!(waits(Some(FAILED_PRECONDITION), 16), expected);
     }
 
     /// peering/I-39
     #[test]
-    fn exhaustion_waits_evenly() {
+    fn resource_exhausted_uses_constant_delay() {
         assert_eq!(waits(Some(RESOURCE_EXHAUSTED), 3), [8192, 8192, 8192]);
     }
 
     /// peering/I-32
     #[test]
-    fn waits_never_overflow() {
+    fn delays_never_overflow() {
         for (code, ceiling) in [(None, SLOW_MAX_MS), (Some(FAILED_PRECONDITION), FAST_MAX_MS)] {
             assert!(waits(code, 5_000).iter().skip(40).all(|wait| *wait == ceiling));
         }
@@ -90,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn success_starts_over() {
+    fn success_resets_backoff() {
         let mut backoff = Backoff::default();
         for _ in 0..10 {
             backoff.failed(None);

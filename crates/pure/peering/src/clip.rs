@@ -1,9 +1,9 @@
-//! Strangers' text in our own messages, at a bounded length.
+//! Truncation of untrusted text for use in error messages.
 
-/// Longest piece of a stranger's text in a message of ours, in bytes.
+/// Maximum length of untrusted text quoted in a message, in bytes.
 const LIMIT: usize = 256;
 
-/// The beginning of `text`, at most 256 bytes, cut between characters.
+/// Truncates `text` to at most 256 bytes, at a character boundary.
 pub(crate) fn clip(text: &str) -> &str {
     if text.len() <= LIMIT {
         return text;
@@ -17,7 +17,7 @@ mod tests {
     use super::{LIMIT, clip};
 
     #[test]
-    fn cuts_between_characters() {
+    fn truncates_at_char_boundary() {
         assert_eq!(clip("web"), "web");
         let long = "é".repeat(LIMIT);
         assert_eq!(clip(&long).len(), LIMIT);

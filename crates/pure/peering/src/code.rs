@@ -1,24 +1,24 @@
-//! The gRPC status codes that end a stream or refuse a resource.
+//! gRPC status codes used to end a stream or reject a resource.
 
-/// A gRPC status code; only those that the stream uses.
+/// The subset of gRPC status codes that the peering stream uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Code {
-    /// 2: no better code, as the official build ends a stream after a timeout.
+    /// Unclassified error. Consul also uses it to end a stream after a timeout.
     Unknown = 2,
-    /// 3: the peer broke a rule of the protocol.
+    /// The peer violated the protocol.
     InvalidArgument = 3,
-    /// 8: the peer sent more than was asked for.
+    /// The peer sent more than was requested.
     ResourceExhausted = 8,
-    /// 10: another stream of the peering has taken this one's place.
+    /// The stream was superseded by a newer stream of the same peering.
     Aborted = 10,
-    /// 13: the import failed here.
+    /// The import failed locally.
     Internal = 13,
-    /// 14: this server cannot write now.
+    /// This server cannot currently accept writes.
     Unavailable = 14,
 }
 
 impl Code {
-    /// The number on the wire.
+    /// Returns the numeric wire value.
     pub const fn number(self) -> i32 {
         self as i32
     }

@@ -1,5 +1,9 @@
-//! Why a peering is not well: facts in, findings out, with their words. Whoever asks has dialed the
-//! peer before, so that the answer is about now.
+//! Diagnosis of a peering, as shown by `consul peering doctor`.
+//!
+//! The caller probes the peer first, so that the result is current, and passes the outcome in as
+//! [`Facts`]. [`examine`] checks the connection and, only if that is healthy, the imported and
+//! exported services. The resulting findings determine the verdict and are rendered as a summary,
+//! detail lines and suggested commands. This module does no I/O.
 
 mod refusal;
 mod services;
@@ -17,41 +21,40 @@ pub use words::peering_command;
 
 use words::Told;
 
-/// What is known of one peering when it is examined.
+/// Inputs for diagnosing one peering.
 #[derive(Clone, Debug)]
 pub struct Facts<'a> {
-    /// The cluster as it is.
     pub store: &'a Store,
-    /// The peering as readers see it, with what is known of its stream.
+    /// The peering as returned by reads, including its stream status.
     pub row: &'a StoredPeering,
-    /// What became of the connection when it was looked at.
+    /// Result of probing the connection.
     pub line: Line,
-    /// What is wrong with the addresses that tokens of this cluster name.
+    /// Problems with the server addresses that this cluster puts in its peering tokens.
     pub own_addresses: Vec<String>,
-    /// What the other cluster may call this one in a new token: our datacenter.
+    /// Name to suggest to the peer for this cluster in a new token: the local datacenter.
     pub own_name: &'a str,
-    /// The domain of DNS here, without a dot at its end.
+    /// Local DNS domain, without a trailing dot.
     pub domain: &'a str,
-    /// Whether calls are allowed that no intention speaks of.
+    /// `true` if mesh traffic that matches no intention is allowed.
     pub calls_are_open: bool,
-    /// The time, by the clock of the streams.
+    /// Current time, from the same clock as the stream timestamps.
     pub now: Timestamp,
 }
 
-/// The connection with a peer, as it was found.
+/// Observed state of the connection to a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Line {
-    /// The peer has answered on its stream.
+    /// The peer responded on its stream.
     Answers,
-    /// There is a stream, and the peer has not answered on it.
+    /// A stream is open, but the peer did not respond on it.
     Silent,
-    /// This side dials, and was stopped: for each address, by what.
+    /// This cluster is the dialer and could not connect. Holds the cause for each address.
     Stopped(Vec<Finding>),
-    /// The other side dials, and there is no stream.
+    /// The peer is the dialer and has no open stream.
     Awaited,
 }
 
-/// Examines a peering.
+/// Diagnoses a peering.
 pub fn examine(facts: &Facts<'_>) -> Diagnosis {
     let peering = &facts.row.peering;
     let reader = Reader::new(facts.store);
@@ -99,12 +102,12 @@ pub fn examine(facts: &Facts<'_>) -> Diagnosis {
     }
 }
 
-/// What the words are made of, besides the findings.
+/// Context needed to render findings as text.
 struct Known<'a> {
     store: &'a Store,
     peer: &'a str,
     partition: &'a str,
-    /// The peering's partition at the peer, as the peer names it; empty while unknown.
+    /// The peer's name for its own partition of this peering; empty if not yet known.
     remote_partition: &'a str,
     own_name: &'a str,
     dials: bool,
@@ -115,7 +118,7 @@ struct Known<'a> {
     exported: &'a [ServiceHealth],
 }
 
-/// A name that services are exported to, though no peering has it.
+/// Diagnoses a peer name that matches no peering, listing any services exported to it.
 pub fn unused_name(store: &Store, partition: &Str, name: &Str, peerings: &[Str]) -> Diagnosis {
     let exported = Reader::new(store).exports_to(partition, name);
     let exported = exported.iter().map(|service| service.to_string().into()).collect();
@@ -151,7 +154,7 @@ pub fn unused_name(store: &Store, partition: &Str, name: &Str, peerings: &[Str])
     }
 }
 
-/// What is wrong with the connection itself.
+/// Returns the findings about the connection itself.
 fn link(facts: &Facts<'_>) -> Vec<Finding> {
     let own_addresses = || {
         let found = facts.own_addresses.iter();
@@ -171,7 +174,7 @@ fn link(facts: &Facts<'_>) -> Vec<Finding> {
     }
 }
 
-/// What findings about the connection amount to; `None` if it stands.
+/// Returns the verdict implied by the connection findings, or `None` if the connection is healthy.
 fn verdict_of(link: &[Finding]) -> Option<Verdict> {
     Some(match link.first()? {
         Finding::DeletedHere | Finding::DeletedThere | Finding::Forgotten { .. } => Verdict::Ended,
@@ -180,7 +183,7 @@ fn verdict_of(link: &[Finding]) -> Option<Verdict> {
     })
 }
 
-/// Whether this may be as it should be.
+/// Returns `true` if the finding may be intentional and so does not affect the verdict.
 const fn is_a_remark(finding: &Finding) -> bool {
     matches!(finding, Finding::NobodyMayCall { .. })
 }

@@ -1,9 +1,9 @@
-//! Rows of our catalog to payloads of the stream
-//! (docs/internals/peering-protocol.md, "What an exporter sends").
+//! Converts catalog rows to stream payloads (docs/internals/peering-protocol.md, "What an exporter
+//! sends").
 //!
-//! What is written here never breaks an official importer: rows without a node name are left out,
-//! ids default to names, metadata that its store refuses is dropped. That one node name has one set
-//! of node data, and one node id one name, is the catalog's own law.
+//! Payloads are always safe for a Consul importer: rows without a node name are omitted, IDs
+//! default to names, and metadata that Consul's store would reject is dropped. The catalog itself
+//! guarantees that each node name has one set of node data and each node ID one name.
 
 mod check;
 mod flatten;
@@ -25,8 +25,8 @@ use wire::service::{
 use crate::identity::{ClusterIdentity, ServiceName, bare_name, proxy_name, sent_name};
 use crate::source::ChainTarget;
 
-/// All instances of one service, in a fixed order, each with at most one check. Rows that are not
-/// typical local instances (imported ones, proxies, gateways) are left out.
+/// Builds the payload of a service: its instances in a deterministic order, each with at most one
+/// check. Imported instances, proxies and gateways are omitted.
 pub fn service_payload(instances: &[CheckServiceNode]) -> ExportedService {
     let nodes = in_order(instances)
         .into_iter()
@@ -40,23 +40,24 @@ pub fn service_payload(instances: &[CheckServiceNode]) -> ExportedService {
     ExportedService { nodes }
 }
 
-/// A synthetic proxy: how to reach a service through our mesh gateways, or its own sidecars.
+/// Parameters of a synthetic proxy, which lets the importer reach a service through local mesh
+/// gateways or the service's own sidecars.
 #[derive(Clone, Debug)]
 pub struct ProxyPlan<'a> {
-    /// The exported name.
+    /// Exported service name.
     pub service: &'a str,
-    /// Who we are.
+    /// Identity of the exporting cluster.
     pub identity: &'a ClusterIdentity,
-    /// Our name for the importer.
+    /// Local name of the importing peer.
     pub peer_name: &'a str,
-    /// The protocol of the service's chain; empty means `tcp`.
+    /// Protocol of the service's discovery chain; empty means `tcp`.
     pub protocol: &'a str,
-    /// The chain's targets besides the service itself.
+    /// Discovery chain targets other than the service itself.
     pub other_targets: &'a [ChainTarget],
 }
 
-/// The instances of `<service>-sidecar-proxy`: one for each gateway, numbered in the gateways'
-/// fixed order (`peering/T-27`), or where there are none for each sidecar.
+/// Builds the payload of `<service>-sidecar-proxy`: one instance per gateway, numbered in sorted
+/// order (`peering/T-27`), or one per sidecar if there are no gateways.
 pub fn proxy_payload(plan: &ProxyPlan<'_>, through: &[CheckServiceNode]) -> ExportedService {
     let nodes = in_order(through)
         .into_iter()
@@ -71,8 +72,8 @@ impl ProxyPlan<'_> {
         ServiceName::parse(self.service, &self.identity.partition)
     }
 
-    /// The service as the certificate of the one that answers names it: sidecars find their service
-    /// by its name in any case.
+    /// Returns the service name as it appears in the responder's certificate. It can differ in case
+    /// from the exported name, because sidecars match their service case-insensitively.
     fn answering(&self, through: &CheckServiceNode) -> ServiceName {
         let service = &through.service;
         let name = match &*service.kind {
@@ -89,7 +90,8 @@ impl ProxyPlan<'_> {
         let answering = self.answering(through);
         let main = self.identity.service_spiffe_id(&answering, &self.identity.datacenter);
         let mut ids = vec![main, self.identity.gateway_spiffe_id()];
-        // What our gateway terminates is known by the gateway's identity alone.
+        // The gateway terminates HTTP-like traffic, so the importer sees only the gateway's
+        // identity.
         if !is_http_like(protocol) {
             ids.extend(self.other_spiffe_ids(&name));
         }
@@ -100,8 +102,9 @@ impl ProxyPlan<'_> {
         }
     }
 
-    /// Without them the importer's sidecars would refuse failover targets (`peering/T-26`). Targets
-    /// in other peers have no datacenter and no identity of ours.
+    /// Returns the SPIFFE IDs of the other chain targets, without which the importer's sidecars
+    /// would reject failover targets (`peering/T-26`). Targets in other peers have no datacenter or
+    /// local identity and are skipped.
     fn other_spiffe_ids(&self, main: &ServiceName) -> Vec<String> {
         let mut targets: Vec<&ChainTarget> = self
             .other_targets
@@ -121,7 +124,7 @@ impl ProxyPlan<'_> {
     fn instance(&self, index: usize, through: &CheckServiceNode) -> WireInstance {
         let bare = bare_name(self.service);
         let proxy = proxy_name(bare);
-        // One without an id gives no instance number.
+        // An instance without an ID gets no instance number.
         let numbered = |name: &str| match through.service.id.is_empty() {
             true => name.to_owned(),
             false => format!("{name}-instance-{index}"),
@@ -155,7 +158,7 @@ fn is_typical(instance: &CheckServiceNode) -> bool {
     instance.service.kind.is_empty() && !instance.service.service.ends_with(SIDECAR_SUFFIX)
 }
 
-/// Local rows that can be sent, by partition, node, namespace and id.
+/// Returns the exportable local rows, sorted by partition, node, namespace and ID.
 fn in_order(instances: &[CheckServiceNode]) -> Vec<&CheckServiceNode> {
     let mut rows: Vec<&CheckServiceNode> = instances
         .iter()

@@ -1,4 +1,4 @@
-//! Names by which the other cluster reaches our services: service names on the wire, SNI, SPIFFE
+//! Names by which a peer addresses local services: wire names, SNI and SPIFFE IDs
 //! (docs/internals/peering-protocol.md, "Resources" and "What an exporter sends").
 
 use std::fmt;
@@ -8,31 +8,30 @@ use model::connect::peered_sni;
 use model::tenancy::{DEFAULT, default_name};
 use model::{QualifiedName, Str, Tenancy};
 
-/// The resource of the synthetic proxy of `service`.
+/// Returns the resource name of the synthetic proxy of `service`.
 pub fn proxy_name(service: &str) -> String {
     format!("{service}{SIDECAR_SUFFIX}")
 }
 
-/// The synthetic proxy of an imported service.
+/// Returns the name of the synthetic proxy of an imported service.
 pub(crate) fn proxy_of(service: &QualifiedName) -> QualifiedName {
     QualifiedName { namespace: service.namespace.clone(), name: proxy_name(&service.name).into() }
 }
 
-/// A service's name with its tenancy.
+/// A service name qualified by partition and namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ServiceName {
-    /// Partition of the exporter.
+    /// Partition in the exporting cluster.
     pub partition: Str,
-    /// Namespace of the exporter.
+    /// Namespace in the exporting cluster.
     pub namespace: Str,
-    /// The name alone.
     pub name: Str,
 }
 
 impl ServiceName {
-    /// Reads a name as it stands in resource ids and lists: `web`, or
-    /// `<partition>/<namespace>/<name>` from builds with tenancy. A plain name is in `partition`
-    /// and the default namespace.
+    /// Parses a name from a resource ID or service list: `web`, or `<partition>/<namespace>/<name>`
+    /// from builds with tenancy. An unqualified name is placed in `partition` and the default
+    /// namespace.
     pub fn parse(text: &str, partition: &str) -> Self {
         match split(text) {
             Some([partition, namespace, name]) => {
@@ -47,7 +46,7 @@ impl ServiceName {
 }
 
 impl fmt::Display for ServiceName {
-    /// As names stand in resource ids and lists: [`Self::parse`] reads it.
+    /// Formats the name as used in resource IDs and service lists; the inverse of [`Self::parse`].
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if &*self.namespace != DEFAULT {
             write!(f, "{}/{}/", self.partition, self.namespace)?;
@@ -56,44 +55,45 @@ impl fmt::Display for ServiceName {
     }
 }
 
-/// The name alone: the last segment of a name of three parts, else the whole text (`peering/T-24`).
+/// Returns the last segment of a three-part name, or else the whole text (`peering/T-24`).
 pub fn bare_name(text: &str) -> &str {
     split(text).map_or(text, |[_, _, name]| name)
 }
 
-/// Whether a name has no tenancy in it.
+/// Returns `true` if the name has no partition and namespace prefix.
 pub(crate) fn is_plain(text: &str) -> bool {
     split(text).is_none()
 }
 
-/// The three parts of `<partition>/<namespace>/<name>`, none of them empty.
+/// Splits `<partition>/<namespace>/<name>`. Returns `None` unless there are exactly three non-empty
+/// parts.
 fn split(text: &str) -> Option<[&str; 3]> {
     let mut parts = text.split('/');
     let split = [parts.next()?, parts.next()?, parts.next()?];
     (parts.next().is_none() && split.iter().all(|part| !part.is_empty())).then_some(split)
 }
 
-/// Who we are to the other cluster.
+/// Identity of the local cluster as presented to a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterIdentity {
-    /// `<cluster id>.consul`, lower-case.
+    /// Trust domain, `<cluster id>.consul`, in lowercase.
     pub trust_domain: Str,
-    /// Our datacenter.
     pub datacenter: Str,
-    /// The partition that the peering belongs to; `default` or empty in the community edition.
+    /// Partition of the peering; `default` or empty in the community edition.
     pub partition: Str,
 }
 
 impl ClusterIdentity {
-    /// The SNI by which our mesh gateway tells the service:
-    /// `<svc>.<ns>.<ap>.<peer>.external.<trust domain>`. `peer` is *our* name for the importer.
+    /// Returns the SNI on which the local mesh gateway routes to the service:
+    /// `<svc>.<ns>.<ap>.<peer>.external.<trust domain>`. `peer` is the *local* name of the
+    /// importer.
     pub fn sni(&self, service: &ServiceName, peer: &str) -> String {
         let ServiceName { partition, namespace, name } = service;
         let tenancy = Tenancy { partition: partition.clone(), namespace: namespace.clone() };
         peered_sni(name, &tenancy, peer, &self.trust_domain)
     }
 
-    /// The SPIFFE ID of a service's instances in `datacenter`.
+    /// Returns the SPIFFE ID of a service's instances in `datacenter`.
     pub fn service_spiffe_id(&self, service: &ServiceName, datacenter: &str) -> String {
         let ServiceName { partition, namespace, name } = service;
         let domain = &self.trust_domain;
@@ -101,7 +101,7 @@ impl ClusterIdentity {
         format!("spiffe://{domain}{partition}/ns/{namespace}/dc/{datacenter}/svc/{name}")
     }
 
-    /// The SPIFFE ID of our mesh gateways.
+    /// Returns the SPIFFE ID of the local mesh gateways.
     pub fn gateway_spiffe_id(&self) -> String {
         let Self { trust_domain, datacenter, partition } = self;
         let partition = partition_segment(partition);
@@ -109,7 +109,7 @@ impl ClusterIdentity {
     }
 }
 
-/// `/ap/<partition>`, nothing for the default one.
+/// Returns `/ap/<partition>`, or an empty string for the default partition.
 fn partition_segment(partition: &str) -> String {
     match partition {
         "" | DEFAULT => String::new(),
@@ -117,8 +117,8 @@ fn partition_segment(partition: &str) -> String {
     }
 }
 
-/// A partition or a namespace as it is sent: the default one is left out, as official community
-/// builds do.
+/// Returns the wire form of a partition or namespace. `default` is sent as an empty string, as in
+/// Consul's community edition.
 pub fn sent_name(name: &str) -> String {
     if name == DEFAULT { String::new() } else { name.to_owned() }
 }
@@ -137,7 +137,7 @@ mod tests {
 
     /// peering/T-24
     #[test]
-    fn names_of_three_parts_are_split() {
+    fn splits_only_three_part_names() {
         assert_eq!(bare_name("web"), "web");
         assert_eq!(bare_name("default/default/web"), "web");
         assert_eq!(bare_name("a/b"), "a/b");
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn strings_of_the_default_tenancy() {
+    fn sni_and_spiffe_ids_in_default_partition() {
         let web = ServiceName::parse("web", "");
         let cluster = cluster("default");
         assert_eq!(
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn strings_of_another_partition() {
+    fn sni_and_spiffe_ids_in_other_partition() {
         let web = ServiceName::parse("web", "team");
         let cluster = cluster("team");
         assert_eq!(

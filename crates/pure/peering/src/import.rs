@@ -1,4 +1,8 @@
-//! Payloads of the stream to rows of our catalog, and why one is refused.
+//! Validates stream payloads and converts them to catalog rows.
+//!
+//! Payloads are untrusted. They are decoded one entry at a time against size limits, so a small
+//! message cannot expand into unbounded memory. Peer name and partition are always overwritten with
+//! local values.
 
 mod error;
 mod instance;
@@ -21,57 +25,56 @@ use crate::{PeerList, Resource, resource::ENTRIES};
 pub use error::ImportError;
 pub use list::ListReader;
 
-/// Most bytes of memory that the rows of a service may take besides their texts, roughly. No
-/// message of an official peer, whose limit is 8 MiB, comes near it.
+/// Approximate maximum memory for the rows of one service, excluding their strings, in bytes.
+/// Messages from Consul, which are limited to 8 MiB, stay well below it.
 const MAX_ROWS_BYTES: usize = 100 * 1024 * 1024;
-/// What an instance and its node count for among them.
+/// Bytes charged against [`MAX_ROWS_BYTES`] for an instance and its node.
 const INSTANCE_BYTES: usize = 1024;
-/// What a check counts for among them.
+/// Bytes charged against [`MAX_ROWS_BYTES`] for a check.
 const CHECK_BYTES: usize = 512;
 
-/// Most bytes of the name of a service, a node, an instance or a check.
+/// Maximum length of a service, node, instance or check name, in bytes.
 const MAX_NAME: usize = 1024;
 
-/// Most names on a list.
+/// Maximum number of names in a service list.
 const MAX_NAMES: usize = 500_000;
 
-/// Under which names imported rows are stored.
+/// Peer name and partition under which imported rows are stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalNames {
-    /// Our name for the exporter.
+    /// Local name of the exporting peer.
     pub peer_name: Str,
-    /// The partition of the peering.
+    /// Partition of the peering.
     pub partition: Str,
 }
 
-/// What a response asks the server to write.
+/// A write to the local store, derived from a peer's response.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ImportRequest {
-    /// Replace all rows of one service of this peer. It is complete, and every instance carries its
-    /// name and the exporter's namespace. Instances are sorted by node and id in lower case; those
-    /// of one node share its row.
+    /// Replaces all rows of one imported service. The instance set is complete, and every instance
+    /// carries the service's name and the exporter's namespace. Instances are sorted by lowercase
+    /// node name and ID; instances on the same node share one node row.
     Service(ImportedService),
-    /// Remove all rows of this peer but those of the listed names and of their
+    /// Removes all of this peer's rows except those of the listed services and their
     /// `<name>-sidecar-proxy`.
     List(PeerList),
-    /// Remove what an earlier stream left of synthetic proxies: the peer has none for these
-    /// services. No response asks for it; it follows from the first list of a stream.
+    /// Removes synthetic proxies left by an earlier stream for services that no longer have one.
+    /// Derived from the first service list of a stream; no response requests it directly.
     Unproxied(Vec<QualifiedName>),
-    /// Replace the peer's roots, also those that the next dial trusts.
+    /// Replaces the peer's CA roots, including those trusted by the next dial.
     TrustBundle(TrustBundle),
-    /// Replace the addresses that the next dial tries; never empty.
+    /// Replaces the addresses used by the next dial. Never empty.
     ServerAddresses(Vec<Str>),
 }
 
-/// The name and the namespace of a service.
 pub(crate) fn qualified_name(service: &ImportedService) -> QualifiedName {
     QualifiedName { namespace: service.namespace.clone(), name: service.name.clone() }
 }
 
-/// Reads the payload of an upsert.
+/// Decodes and validates the payload of an upsert.
 ///
 /// # Errors
-/// The first thing that is wrong with it; the text is sent back to the exporter.
+/// Returns the first validation failure. Its text is sent back to the exporter.
 pub fn read(
     resource: Resource,
     id: &str,
@@ -94,7 +97,8 @@ pub fn read(
     })
 }
 
-/// A message that is stored as one entry of the log: one that is larger is not even decoded.
+/// Decodes a message that is stored as a single Raft log entry. Oversized input is rejected before
+/// decoding.
 fn decoded<M: Message + Default>(bytes: &[u8]) -> Result<M, ImportError> {
     if bytes.len() > MAX_IMPORT_BYTES {
         return Err(ImportError::LargePayload { limit: MAX_IMPORT_BYTES });
@@ -102,18 +106,17 @@ fn decoded<M: Message + Default>(bytes: &[u8]) -> Result<M, ImportError> {
     Ok(M::decode(bytes)?)
 }
 
-/// About what the rows of an instance cost in memory beside their texts: more than their bytes on
-/// the wire.
+/// Estimates the memory used by an instance's rows, excluding their strings, in bytes. This exceeds
+/// their size on the wire.
 pub(crate) fn instance_cost(instance: &CheckServiceNode) -> usize {
     INSTANCE_BYTES + instance.checks.len() * CHECK_BYTES
 }
 
-/// The rows of one service, from an encoded ExportedService, of which one entry at a time is
-/// decoded. Of two entries for one instance, and of two sets of data for one node, the first wins,
-/// as at official importers.
+/// Converts an encoded ExportedService to catalog rows, decoding one entry at a time. For duplicate
+/// instances or conflicting node data the first entry wins, as in Consul.
 ///
 /// # Errors
-/// Names the entry and the field.
+/// The error names the offending entry and field.
 pub fn service(
     id: &str,
     payload: &[u8],
@@ -133,7 +136,7 @@ pub fn service(
         let mut row =
             instance::InstanceReader { entry, name: &name, local }.read(instance?, room)?;
         room = room.saturating_sub(instance_cost(&row));
-        // The store knows no case in names of nodes and ids.
+        // Node names and IDs are case-insensitive in the store.
         let node = row.node.node.to_lowercase();
         row.node = nodes.entry(node.clone()).or_insert(row.node).clone();
         let key = (node, row.service.id.to_lowercase());
@@ -144,7 +147,7 @@ pub fn service(
     Ok(ImportedService { namespace, name, instances, from: None, until: None })
 }
 
-/// The contents of a message's first field.
+/// Iterates over the values of a message's repeated field 1.
 fn entries(payload: &[u8]) -> impl Iterator<Item = Result<&[u8], ImportError>> {
     fields(payload).filter_map(|field| match field {
         Ok((ENTRIES, content)) => Some(Ok(content)),
@@ -153,18 +156,19 @@ fn entries(payload: &[u8]) -> impl Iterator<Item = Result<&[u8], ImportError>> {
     })
 }
 
-/// The exporter's partition is its own business: what it sends is in the partition of the peering.
-/// Its namespace is in lower case here, as in every request that asks for it.
+/// Maps a wire name to its local name. The exporter's partition is dropped, because imports belong
+/// to the peering's partition. The namespace is lowercased, as it is in read requests.
 pub(crate) fn imported_name(text: &str) -> QualifiedName {
     let ServiceName { namespace, name, .. } = ServiceName::parse(text, "");
     QualifiedName { namespace: namespace.to_lowercase().into(), name }
 }
 
-/// The peer's roots under our names, each PEM with a final newline. Whether they parse is for the
-/// server to check.
+/// Converts the peer's trust bundle, applying local names and terminating each PEM with a newline.
+/// The server checks that the PEMs parse.
 ///
 /// # Errors
-/// An empty trust domain; no roots: stored, they would turn the next dial to plaintext.
+/// Fails if the trust domain is empty or there are no roots. Storing no roots would make the next
+/// dial use plaintext.
 pub fn trust_bundle(
     payload: PeeringTrustBundle,
     local: &LocalNames,
@@ -191,10 +195,10 @@ pub fn trust_bundle(
     })
 }
 
-/// The addresses at which the peer can be dialed.
+/// Returns the addresses at which the peer can be dialed.
 ///
 /// # Errors
-/// No address, or an empty one: stored, either would turn a dialer into an acceptor.
+/// Fails if the list or any address is empty. Storing either would turn a dialer into an acceptor.
 pub fn server_addresses(payload: &PeeringServerAddresses) -> Result<Vec<Str>, ImportError> {
     if payload.addresses.is_empty() || payload.addresses.iter().any(String::is_empty) {
         return Err(ImportError::NoAddresses);

@@ -1,15 +1,17 @@
-//! What of a peer's data is written next, and what follows from each attempt.
+//! Sans-I/O state machine that turns a peer's imports into Raft commands.
 //!
 //! ```text
-//!   what the link wants written ─ take ─────▶ ImportWriter ─ next_step ─▶ commit this command,
-//!   how the last command fared ── written ──▶                             tell the link, or
-//!                                                                         end the stream
+//!   import requests from the link ─ take ─▶ ImportWriter ─ next_step ─▶ commit a command,
+//!   result of the last command ─ written ─▶                             notify the link, or
+//!                                                                       end the stream
 //! ```
 //!
-//! One command is on its way at a time: a peer's resources are written in its order. What is
-//! written for a resource is decided by the files below: [`batch`] packs services into entries,
-//! [`list`] removes what a list does not name, [`narrowing`] leaves out what has not changed.
-//! [`rival`] finds roots that are to speak for another cluster, which are refused.
+//! At most one command is in flight, so a peer's resources are written in the order received.
+//! Transient failures are retried; rejections are reported to the link, which NACKs them.
+//!
+//! Submodules plan the commands: [`batch`] packs services into log entries, [`list`] removes
+//! unlisted services, and [`narrowing`] omits unchanged nodes. [`rival`] detects trust bundles that
+//! claim another cluster's trust domain, which are rejected.
 
 mod batch;
 mod entries;
@@ -30,63 +32,58 @@ use crate::{Code, Event, ImportRequest, Ticket, WriteAttempt, WriteError};
 
 use narrowing::Narrowing;
 
-/// Whose data are written, and for which stream.
+/// The peering and stream that an [`ImportWriter`] writes for.
 #[derive(Clone, Debug)]
 pub struct ImportWriterOptions {
-    /// Our id of the peering.
+    /// Local ID of the peering.
     pub id: Str,
-    /// The epoch of the stream's imports: the store refuses those of an earlier stream.
+    /// Import epoch of the stream. The store rejects imports from earlier epochs.
     pub epoch: u64,
-    /// The partition of the peering.
+    /// Partition of the peering.
     pub partition: Str,
-    /// Our name for the peer.
+    /// Local name of the peer.
     pub peer_name: Str,
-    /// Whether a peer's roots can be used; the text says why not.
+    /// Validates a peer's CA roots, returning the reason if they are unusable.
     pub check_roots: fn(&[String]) -> Result<(), String>,
 }
 
-/// Something that the caller must do.
+/// An action for the caller to perform.
 #[derive(Clone, Debug)]
 pub enum ImportStep {
-    /// Commit this, and report with [`ImportWriter::written`].
+    /// Commit this command and report the result to [`ImportWriter::written`].
     Write(Box<WriteAttempt>),
-    /// Hand this to the link.
+    /// Pass this event to the link.
     Tell(Event),
-    /// End the stream; the next one brings everything anew.
-    End {
-        /// The status code.
-        code: Code,
-        /// The status text.
-        message: String,
-    },
+    /// End the stream. The next stream resends all resources.
+    End { code: Code, message: String },
 }
 
-/// Writes what comes on one stream; see the module.
+/// Plans the writes for one stream's imports. See the module documentation.
 #[derive(Debug)]
 pub struct ImportWriter {
     options: ImportWriterOptions,
-    /// What the link wants written, in its order.
+    /// Pending import requests, in the order received.
     requests: VecDeque<(Ticket, ImportRequest)>,
-    /// What was made of the first requests. There are several only after a batch was taken apart.
+    /// Planned batches. There is more than one only after a batch was split.
     batches: VecDeque<Batch>,
-    /// The first command of the first batch is on its way.
+    /// `true` while the first command of the first batch is in flight.
     is_writing: bool,
-    /// Failed attempts to write it, one after the other.
+    /// Number of consecutive failed attempts to write that command.
     failures: usize,
     narrowing: Narrowing,
     pruning: Pruning,
-    /// What follows from the last outcomes, and was not asked for yet.
+    /// Steps not yet returned by `next_step`.
     steps: VecDeque<ImportStep>,
 }
 
-/// Commands that together fulfil some tickets.
+/// Commands that together complete a set of tickets.
 #[derive(Debug)]
 struct Batch {
     tickets: Vec<Ticket>,
     commands: VecDeque<Planned>,
 }
 
-/// A command, and a shorter one with the same effect if there is one. That is tried first.
+/// A command and, if available, a smaller equivalent that is tried first.
 #[derive(Debug)]
 struct Planned {
     narrowed: Option<Command>,
@@ -94,7 +91,7 @@ struct Planned {
 }
 
 impl ImportWriter {
-    /// For a stream that begins.
+    /// Creates the writer for a new stream.
     pub fn new(options: ImportWriterOptions) -> Self {
         let narrowing = Narrowing::new(&options.partition, &options.peer_name);
         Self {
@@ -109,8 +106,8 @@ impl ImportWriter {
         }
     }
 
-    /// Takes what the link wants written. Roots that cannot be used are refused: stored, they would
-    /// lock the next dial out.
+    /// Queues an import request. Unusable CA roots are rejected, because storing them would make
+    /// the next dial fail.
     pub fn take(&mut self, ticket: Ticket, request: ImportRequest) {
         if let ImportRequest::TrustBundle(bundle) = &request
             && let Err(error) = (self.options.check_roots)(&bundle.root_pems)
@@ -120,8 +117,8 @@ impl ImportWriter {
         self.requests.push_back((ticket, request));
     }
 
-    /// The next thing to do; `None` while a command is on its way or nothing waits. `store` is the
-    /// newest version.
+    /// Returns the next step, or `None` if a command is in flight or nothing is queued. `store`
+    /// must be the latest state.
     pub fn next_step(&mut self, store: &Store) -> Option<ImportStep> {
         loop {
             if let Some(step) = self.steps.pop_front() {
@@ -143,12 +140,12 @@ impl ImportWriter {
                 let attempt = WriteAttempt::after(self.failures, command.clone());
                 return Some(ImportStep::Write(Box::new(attempt)));
             }
-            // All of it is written, or there was nothing to write.
+            // The batch is fully written, or was empty.
             self.settle(&Ok(()));
         }
     }
 
-    /// Takes the outcome of the last [`ImportStep::Write`]. `store` is the newest version.
+    /// Handles the result of the last [`ImportStep::Write`]. `store` must be the latest state.
     pub fn written(&mut self, result: Result<(), WriteError>, store: &Store) {
         self.is_writing = false;
         let failures = std::mem::take(&mut self.failures);
@@ -157,8 +154,8 @@ impl ImportWriter {
             Ok(()) => {
                 batch.commands.pop_front();
             }
-            // The peer sends a resource only once: what may work a little later is tried again
-            // before the stream is given up.
+            // The peer sends each resource only once, so retry transient failures before ending the
+            // stream.
             Err(WriteError::Unable(_)) if failures + 1 < ATTEMPT_WAITS_MS.len() => {
                 self.failures = failures + 1;
             }
@@ -166,22 +163,24 @@ impl ImportWriter {
             Err(WriteError::Refused(Refusal::StaleEpoch | Refusal::UnknownPeering(_))) => {
                 self.outdated(store);
             }
-            // What a narrowed command replaces still counts in the peer's budget: the whole service
-            // may fit where it did not.
+            // Rows replaced by a narrowed command still count against the peer's budget, so the
+            // full service may fit where the narrowed one did not.
             Err(WriteError::Refused(Refusal::PeerTooLarge { .. })) if batch.is_narrowed() => {
                 batch.widen();
             }
             Err(WriteError::Refused(Refusal::PeerTooLarge { .. })) if batch.tickets.len() > 1 => {
                 self.take_apart();
             }
-            // Our rules would refuse it again: the peer is told, and sends it when it changes.
+            // A retry would be rejected too. NACK it; the peer resends the resource when it
+            // changes.
             Err(refused @ (WriteError::Refused(_) | WriteError::TooLarge(_))) => {
                 self.settle(&Err(refused.to_string()));
             }
         }
     }
 
-    /// Refuses the next request if its roots are to speak for a cluster that is somebody else.
+    /// Rejects the next request if it is a trust bundle that claims another cluster's trust domain.
+    /// Returns `true` if it did.
     fn refuse_rival(&mut self, store: &Store) -> bool {
         let Some((ticket, ImportRequest::TrustBundle(bundle))) = self.requests.front() else {
             return false;
@@ -193,7 +192,7 @@ impl ImportWriter {
         true
     }
 
-    /// Makes commands of the next requests, as `store` needs them.
+    /// Plans the commands for the next requests against the current `store`.
     fn plan(&mut self, store: &Store) -> Option<Batch> {
         let (ticket, request) = self.requests.pop_front()?;
         let (id, epoch) = (self.options.id.clone(), self.options.epoch);
@@ -226,7 +225,7 @@ impl ImportWriter {
         Some(Batch { tickets, commands })
     }
 
-    /// The first batch is decided: the link hears of each of its tickets.
+    /// Completes the first batch and reports `result` to the link for each of its tickets.
     fn settle(&mut self, result: &Result<(), String>) {
         let Some(batch) = self.batches.pop_front() else { return };
         if result.is_err() {
@@ -237,8 +236,8 @@ impl ImportWriter {
         }
     }
 
-    /// One service of several is more than the peer may still have here; the others must not suffer
-    /// for it. Each becomes a batch of its own.
+    /// Splits the first batch into one batch per service, so that a service that exceeds the peer's
+    /// budget does not fail the others.
     fn take_apart(&mut self) {
         self.forget_what_is_stored();
         let Some(Batch { tickets, commands }) = self.batches.pop_front() else { return };
@@ -253,12 +252,12 @@ impl ImportWriter {
             .collect();
     }
 
-    /// The store takes nothing of this stream any more: its peering was deleted, or another stream
-    /// has its place.
+    /// Handles the store rejecting this stream's epoch: the peering was deleted, or a newer stream
+    /// superseded this one.
     fn outdated(&mut self, store: &Store) {
         let row = store.peering_with_id(&self.options.id);
         if row.is_some_and(|row| row.peering.state.is_live()) {
-            return self.end(Code::Aborted, "another stream took this one's place".to_owned());
+            return self.end(Code::Aborted, "superseded by a newer stream".to_owned());
         }
         self.clear();
         self.steps.push_back(ImportStep::Tell(Event::LocalDelete));
@@ -274,9 +273,8 @@ impl ImportWriter {
         self.batches.clear();
     }
 
-    /// Narrowing and pruning build on what was written before. After a failure nobody knows that
-    /// here: every service is written as a whole once more, and the next list is compared with all
-    /// that is stored.
+    /// Resets narrowing and pruning, which depend on earlier writes having succeeded. Each service
+    /// is then written in full again, and the next list is compared with everything stored.
     fn forget_what_is_stored(&mut self) {
         self.pruning = Pruning::default();
         self.narrowing = Narrowing::new(&self.options.partition, &self.options.peer_name);
@@ -288,12 +286,12 @@ impl ImportWriter {
 }
 
 impl Batch {
-    /// Whether a narrowed command is next.
+    /// Returns `true` if the next command is a narrowed one.
     fn is_narrowed(&self) -> bool {
         self.commands.front().is_some_and(|planned| planned.narrowed.is_some())
     }
 
-    /// Has the whole written instead of the narrowed command.
+    /// Falls back from the narrowed command to the full one.
     fn widen(&mut self) {
         if let Some(planned) = self.commands.front_mut() {
             planned.narrowed = None;
@@ -301,7 +299,7 @@ impl Batch {
     }
 }
 
-/// A command for each service of this one.
+/// Splits an import command into one command per service.
 fn single_services(command: Command) -> Vec<Command> {
     let Command::ReplaceImported { id, epoch, services } = command else { return Vec::new() };
     let alone =

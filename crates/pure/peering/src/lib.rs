@@ -1,15 +1,23 @@
-//! Two clusters talking: the stream between peers as a state machine, what we export, how we
-//! import.
+//! The cluster peering replication protocol, as sans-I/O state machines.
 //!
-//! [`Link`] is one stream. Frames, changes of what is exported, results of imports and the time go
-//! in; frames and effects come out. It knows no socket, clock or store: a gRPC task pumps frames,
-//! the server carries out effects and answers reads of an [`ExportSource`]. What the store has to
-//! do with it is beside it: [`StoreExports`] reads it, [`ImportWriter`] decides what is written to
-//! it.
+//! Two peered clusters share one bidirectional gRPC stream, on which each side exports its services
+//! and imports the other's. This crate has no sockets, clocks or Raft. The server's gRPC task moves
+//! frames, supplies the time and carries out the effects.
 //!
-//! What crosses the wire is described in docs/internals/peering-protocol.md, "Messages" and after
-//! it.
-#![warn(missing_docs)]
+//! - [`Link`] is one stream. It consumes frames, export changes, import results and timer events,
+//!   and produces frames and [`Effect`]s.
+//! - Export: the link reads current data through an [`ExportSource`], which [`StoreExports`]
+//!   implements on the state store, and [`export`] builds the payloads.
+//! - Import: [`import`] validates untrusted payloads into [`ImportRequest`]s, and [`ImportWriter`]
+//!   plans the Raft commands for them. A resource is acknowledged only after it is committed.
+//! - Lifecycle: [`Backoff`] schedules redials, [`Termination`] tells a peer about a deletion, and
+//!   [`reported_state()`] derives the state shown by the API.
+//! - [`examine`] diagnoses a peering for `consul peering doctor`.
+//!
+//! The stream is compatible with Consul. Between two Proconsul clusters, heartbeats also carry
+//! proofs: digests with which the importer verifies that its copy is complete.
+//!
+//! The wire format is described in docs/internals/peering-protocol.md, from "Messages" onwards.
 
 mod clip;
 mod code;

@@ -1,17 +1,21 @@
-//! One stream with a peer, from its first frame to its end.
+//! Sans-I/O state machine for one replication stream with a peer.
 //!
 //! ```text
 //!   frames, changes, results, time                   effects (poll_effect)
-//!        ── handle(event, now) ──▶  Link  ──────────▶ import this, the stream is over, …
-//!   room to send                    │
+//!        ── handle(event, now) ──▶  Link  ──────────▶ import a resource, end the stream, …
+//!   send capacity                   │
 //!        ── poll_transmit(now, src) ┴───────────────▶ one frame
 //! ```
 //!
-//! After every `handle` the caller takes the effects; whenever its send half is free it polls for a
-//! frame; at [`Link::next_timeout`] it hands in [`Event::Timer`]. It reads frames from the peer
-//! while [`Link::is_ready`] says so: that is all the flow control there is.
+//! The caller must:
 //!
-//! Times are milliseconds of any clock that does not run backwards.
+//! - drain [`Link::poll_effect`] after every [`Link::handle`];
+//! - call [`Link::poll_transmit`] whenever it can send;
+//! - deliver [`Event::Timer`] at [`Link::next_timeout`];
+//! - read frames from the peer only while [`Link::is_ready`] returns `true`. This is the only
+//!   inbound flow control.
+//!
+//! Times are in milliseconds on any monotonic clock.
 
 mod event;
 mod export_list;
@@ -41,46 +45,45 @@ use intake::Intake;
 use outlet::Outlet;
 use timers::Timers;
 
-/// How long we wait for the peer's end of the stream after a Terminated. Leaving earlier could
-/// lose the message (`peering/T-18`).
+/// Time to wait for the peer to close the stream after a Terminated, in milliseconds. Closing
+/// earlier could lose the message (`peering/T-18`).
 pub const DRAIN_MS: u64 = 30_000;
 
-/// Which end of the stream we are.
+/// The local end of the stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// We opened the stream; the first frame is our Open.
+    /// This cluster opened the stream and sends Open as its first frame.
     Dialer {
-        /// The acceptor's id of the peering, from the token.
+        /// The acceptor's ID of the peering, from the peering token.
         remote_id: Str,
-        /// The stream's secret, from the exchange.
+        /// Stream secret obtained in the secret exchange.
         secret: Secret<String>,
-        /// Our datacenter, for the acceptor to show.
+        /// Local datacenter, which the acceptor displays.
         datacenter: Str,
     },
     /// The peer opened the stream, and the server has accepted its Open.
     Acceptor,
 }
 
-/// What a link needs to know at its start.
+/// Parameters for creating a [`Link`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkOptions {
-    /// Which end we are.
     pub role: Role,
-    /// Our name for the peer.
+    /// Local name of the peer.
     pub peer_name: Str,
-    /// The partition of the peering.
+    /// Partition of the peering.
     pub partition: Str,
 }
 
-/// One stream with a peer; see the module.
+/// State of one replication stream. See the module documentation.
 #[derive(Debug)]
 pub struct Link {
-    /// The id that the dialer expects in subscriptions; `None` at an acceptor.
+    /// Peer ID that the dialer expects in subscriptions; `None` on an acceptor.
     remote_id: Option<Str>,
     peer_name: Str,
     phase: Phase,
     timers: Timers,
-    /// Open, subscriptions and Terminated: sent before anything else.
+    /// Control frames (Open, subscriptions, proof requests, Terminated), sent before all others.
     control: VecDeque<ReplicationMessage>,
     intake: Intake,
     outlet: Outlet,
@@ -91,8 +94,8 @@ pub struct Link {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Running,
-    /// A Terminated was sent, or is about to be, or came: what arrives is thrown away until the
-    /// peer ends the stream, at most until this time.
+    /// A Terminated was queued, sent or received. Incoming frames are discarded until the peer
+    /// closes the stream or `until` is reached.
     Draining {
         until: u64,
     },
@@ -100,7 +103,7 @@ enum Phase {
 }
 
 impl Link {
-    /// A stream that starts at `now`. A dialer's Open and the subscriptions wait to be polled.
+    /// Creates a link at time `now`, with the subscriptions and a dialer's Open queued for sending.
     pub fn new(options: LinkOptions, now: u64) -> Self {
         let LinkOptions { role, peer_name, partition } = options;
         let control = frame::first_frames(&role, &partition);
@@ -122,7 +125,7 @@ impl Link {
         }
     }
 
-    /// Takes one event. What follows from it waits in [`Self::poll_effect`] and
+    /// Processes one event. Its output is available from [`Self::poll_effect`] and
     /// [`Self::poll_transmit`].
     pub fn handle(&mut self, event: Event, now: u64) {
         if self.phase == Phase::Over {
@@ -143,12 +146,12 @@ impl Link {
         self.outlet.count(&mut self.status);
     }
 
-    /// The next thing that the caller must do.
+    /// Returns the next action for the caller to perform.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 
-    /// The next frame to send, if there is one. Answers and heartbeats go before exports.
+    /// Returns the next frame to send. Heartbeats and acknowledgements take priority over exports.
     pub fn poll_transmit(
         &mut self,
         now: u64,
@@ -184,7 +187,7 @@ impl Link {
             .then(|| frame::heartbeat(proof, self.outlet.report(&self.status)))
     }
 
-    /// When [`Event::Timer`] is due, in the clock of `now`; `None` when the stream is over.
+    /// Returns the time at which [`Event::Timer`] is due, or `None` once the stream has ended.
     pub fn next_timeout(&self) -> Option<u64> {
         match self.phase {
             Phase::Running => Some(self.timers.next()),
@@ -193,18 +196,19 @@ impl Link {
         }
     }
 
-    /// Whether the caller may read the next frame from the peer. False while imports wait for their
-    /// commit or answers for a free send half: the peer is then held by HTTP/2's flow control.
+    /// Returns `true` if the caller may read the next frame. Returns `false` while too many imports
+    /// await commit or too many acknowledgements are unsent; HTTP/2 flow control then applies
+    /// backpressure to the peer.
     pub fn is_ready(&self) -> bool {
         self.phase != Phase::Running || self.intake.is_ready()
     }
 
-    /// What a reader may know of the stream.
+    /// Returns the stream's status for reporting.
     pub const fn status(&self) -> &LinkStatus {
         &self.status
     }
 
-    /// Bytes that this link holds on the peer's behalf: imports and answers that wait.
+    /// Returns the size of pending imports and acknowledgements, in bytes.
     pub fn backlog_bytes(&self) -> usize {
         self.intake.backlog_bytes()
     }
@@ -227,7 +231,7 @@ impl Link {
                 }
                 match heartbeat.proof {
                     Some(proof) => self.on_proof(&proof, now),
-                    // A question of its own says nothing of what it has for us.
+                    // A proof request does not imply that the peer has unsent data.
                     None => self.status.withheld |= heartbeat.ask == 0,
                 }
             }
@@ -237,7 +241,7 @@ impl Link {
         }
     }
 
-    /// One question is enough, however many wait for the answer while nothing can be sent.
+    /// Queues a proof request, replacing any unsent one: the latest covers all waiters.
     fn ask_for_proof(&mut self, number: u64) {
         if self.phase != Phase::Running {
             return;
@@ -276,19 +280,19 @@ impl Link {
         self.intake.answer(now, &mut self.status);
     }
 
-    /// The peer speaks of what we have acknowledged, so nothing of it can still wait here. A number
-    /// that differs means that data are missing, or are too many: a new stream brings everything
-    /// anew.
+    /// Verifies the peer's proof. It covers only acknowledged resources, so none of them can still
+    /// be pending here. A mismatch means that data is missing or extra; the stream is then failed,
+    /// because a new one resends everything.
     fn on_proof(&mut self, proof: &Proof, now: u64) {
         if self.intake.agrees_with(proof) {
             let Proof { index, answers, .. } = *proof;
             self.status.withheld = false;
-            // The proof is over everything: what was refused has come since, or is exported no
-            // more.
+            // The proof covers all resources, so any rejected one has since been imported or
+            // unexported.
             self.status.last_refusal = None;
             self.status.verified = Some(Verified { at: now, index, answers });
         } else {
-            let message = "what was imported is not what the peer exports; starting over";
+            let message = "imported data does not match the peer's exports; resynchronizing";
             self.fail(Code::Unknown, message.to_owned());
         }
     }
@@ -303,7 +307,7 @@ impl Link {
         if self.phase != Phase::Running {
             return;
         }
-        // An Open that still waits goes first: without it nobody would listen.
+        // An unsent Open must go first, or the acceptor would reject the stream.
         let unsent = std::mem::take(&mut self.control);
         self.drain(now);
         self.control = unsent;
@@ -328,14 +332,14 @@ impl Link {
         }
     }
 
-    /// Only a dialer can: the acceptor's half ends with the call's status.
+    /// Half-closes the stream on a dialer. An acceptor's side closes with the gRPC status.
     fn half_close(&mut self) {
         if self.remote_id.is_some() {
             self.effects.push_back(Effect::HalfClose);
         }
     }
 
-    /// Stops importing and exporting. Imports that the caller has not taken yet are dropped.
+    /// Stops importing and exporting. Import effects that the caller has not polled are dropped.
     fn drain(&mut self, now: u64) {
         self.forget();
         self.phase = Phase::Draining { until: now.saturating_add(DRAIN_MS) };
@@ -366,7 +370,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_question_that_waits_is_not_asked_again() {
+    fn coalesces_unsent_proof_requests() {
         let options = LinkOptions {
             role: Role::Acceptor,
             peer_name: "east".into(),

@@ -1,22 +1,22 @@
-//! The list of services that a peer exports. Its versions share what they have in common: a copy
-//! costs nothing, and comparing two costs what differs.
+//! Persistent list of the services that a peer exports. Versions share structure, so cloning is
+//! O(1) and diffing is proportional to the differences.
 
 use imbl::{OrdMap, ordmap::DiffItem};
 use model::{QualifiedName, Str, catalog::SIDECAR_SUFFIX, tenancy::DEFAULT};
 
-/// One version of a peer's list. The catalog ignores the case of names, so services are asked for
-/// by their [folded](QualifiedName::folded) names.
+/// One version of a peer's service list. The catalog is case-insensitive, so lookups take
+/// [folded](QualifiedName::folded) names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerList {
-    /// How often the peer wrote each entry: a name stays until its last entry goes.
+    /// Occurrence count of each entry. A name stays listed until its last occurrence is removed.
     entries: OrdMap<Entry, u32>,
 }
 
-/// A listed name. Spellings of one service sort together.
+/// A listed name. Case variants of one service sort together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Entry {
     folded: QualifiedName,
-    /// The name as the peer wrote it, unless that is the folded one.
+    /// The peer's spelling, if it differs from the folded name.
     spelling: Option<Str>,
 }
 
@@ -28,7 +28,8 @@ impl From<QualifiedName> for Entry {
 }
 
 impl PeerList {
-    /// The names as the peer spells them, `web` or `team/web`; sorted by namespace and name.
+    /// Returns the names in the peer's spelling (`web` or `team/web`), sorted by namespace and
+    /// name.
     pub fn texts(&self) -> Vec<Str> {
         let mut names: Vec<(&Str, &Str)> = self
             .entries
@@ -45,19 +46,19 @@ impl PeerList {
         names.into_iter().map(text).collect()
     }
 
-    /// The listed services, folded; one that has several spellings comes once for each.
+    /// Iterates over the folded names, once per spelling.
     pub(crate) fn names(&self) -> impl Iterator<Item = &QualifiedName> {
         self.entries.keys().map(|entry| &entry.folded)
     }
 
-    /// Whether the service itself is on the list.
+    /// Returns `true` if the service itself is listed.
     pub(crate) fn contains(&self, folded: &QualifiedName) -> bool {
         let first = Entry { folded: folded.clone(), spelling: None };
         self.entries.get_next(&first).is_some_and(|(entry, _)| entry.folded == *folded)
     }
 
-    /// Whether a stored service outlives this list: it is on the list, or it is the sidecar proxy
-    /// of a service that is. Lists never name the proxies.
+    /// Returns `true` if a stored service survives this list: it is listed, or is the sidecar proxy
+    /// of a listed service. Lists never name proxies.
     pub(crate) fn keeps(&self, folded: &QualifiedName) -> bool {
         let service =
             |name: &str| QualifiedName { namespace: folded.namespace.clone(), name: name.into() };
@@ -65,7 +66,7 @@ impl PeerList {
         self.contains(folded) || proxied().is_some_and(|service| self.contains(&service))
     }
 
-    /// The services of which a spelling is on only one of the two lists, folded.
+    /// Iterates over the folded names of the entries that are in only one of the two lists.
     pub(crate) fn difference<'a>(
         &'a self,
         other: &'a Self,
@@ -76,7 +77,7 @@ impl PeerList {
         })
     }
 
-    /// Adds one entry, as the peer spells it.
+    /// Adds one occurrence of `name`, preserving its case.
     pub(crate) fn insert(&mut self, name: QualifiedName) {
         let entry = Entry::from(name);
         if let Some(count) = self.entries.insert(entry.clone(), 1) {
@@ -84,7 +85,7 @@ impl PeerList {
         }
     }
 
-    /// Removes one entry, as the peer spells it.
+    /// Removes one occurrence of `name` with exactly this case.
     pub(crate) fn remove(&mut self, name: QualifiedName) {
         let entry = Entry::from(name);
         if let Some(count @ 2..) = self.entries.remove(&entry) {
@@ -117,9 +118,9 @@ mod tests {
     }
 
     proptest! {
-        /// `ServiceList` is the rule by which logs of earlier releases are replayed.
+        /// `ServiceList` defines the semantics with which logs from earlier releases are replayed.
         #[test]
-        fn it_keeps_what_a_whole_list_kept(names in collection::vec(name(), 0..8), asked in name()) {
+        fn agrees_with_service_list(names in collection::vec(name(), 0..8), asked in name()) {
             let whole: ServiceList = names.iter().collect();
             let list: PeerList = names.into_iter().collect();
             let QualifiedName { namespace, name } = &asked;
@@ -128,7 +129,7 @@ mod tests {
         }
 
         #[test]
-        fn no_difference_hides_behind_what_versions_share(
+        fn difference_finds_all_changes_despite_sharing(
             toggled in collection::btree_set(0..1_200_u32, 0..40),
         ) {
             let name = |number: u32| QualifiedName::plain(&format!("{number:04}"));

@@ -1,6 +1,7 @@
-//! Proof that what a peer holds is what we export: one number over everything, made by both sides
-//! from the bytes that crossed the wire. Equal numbers prove that nothing was lost, added or left
-//! behind.
+//! Proofs that an importer's copy matches the exports.
+//!
+//! Both sides hash each resource as it crossed the wire and XOR the digests together. Equal results
+//! show that no resource is missing, extra or outdated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,18 +11,18 @@ use wire::peerstream::replication_message::Proof;
 
 use crate::{PeerList, Resource, pruning::Pruning};
 
-/// Most services without instances that are remembered. Nothing is stored for them, so nothing else
-/// bounds how many of them a peer may name.
+/// Maximum number of tracked services without instances. They use no storage, so no other limit
+/// bounds how many a peer can send.
 const MAX_EMPTY: usize = 65_536;
 
-/// The digest of one resource, or the exclusive or of the digests of several.
+/// Digest of one resource, or the XOR of several.
 pub(crate) type Digest = u128;
 
-/// The digest of a service without instances: whether it was sent or not makes no difference to
-/// what the peer holds.
+/// Digest of a service without instances. Zero, because sending it or not leaves the peer with the
+/// same data.
 const NOTHING: Digest = 0;
 
-/// The digest of one resource in its newest form.
+/// Computes the digest of one resource.
 pub(crate) fn digest(resource: Resource, id: &str, payload: &[u8]) -> Digest {
     if resource == Resource::ExportedService && payload.is_empty() {
         return NOTHING;
@@ -36,10 +37,10 @@ pub(crate) fn digest(resource: Resource, id: &str, payload: &[u8]) -> Digest {
     hash.first_chunk().map_or(NOTHING, |bytes| Digest::from_be_bytes(*bytes))
 }
 
-/// Digests by resource, and one number over all of them, kept up to date.
+/// Per-resource digests with an incrementally maintained XOR of all of them.
 #[derive(Debug)]
 pub(crate) struct Ledger<K> {
-    /// `None`: what the peer holds is not known, as after a refusal.
+    /// A `None` value means that the peer's copy is unknown, as after a NACK.
     rows: BTreeMap<K, Option<Digest>>,
     sum: Digest,
     unknown: usize,
@@ -71,7 +72,7 @@ impl<K: Ord> Ledger<K> {
         }
     }
 
-    /// Whether it was there.
+    /// Removes `key` and returns `true` if it was present.
     pub(crate) fn remove(&mut self, key: &K) -> bool {
         let old = self.rows.remove(key);
         if let Some(old) = old {
@@ -80,7 +81,7 @@ impl<K: Ord> Ledger<K> {
         old.is_some()
     }
 
-    /// One number over all digests, whatever their order; `None` while one is unknown.
+    /// Returns the XOR of all digests, or `None` if any is unknown.
     pub(crate) const fn sum(&self) -> Option<Digest> {
         if self.unknown == 0 { Some(self.sum) } else { None }
     }
@@ -94,33 +95,32 @@ impl<K: Ord> Ledger<K> {
     }
 }
 
-/// The message.
 pub(crate) fn message(index: u64, digest: Digest, answers: u64) -> Proof {
     Proof { index, digest: digest.to_be_bytes().to_vec(), answers }
 }
 
-/// A resource as proofs count it: in whatever case its name was sent.
+/// Case-insensitive key of a resource in a proof.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Held {
-    /// A service or a synthetic proxy, [folded](QualifiedName::folded).
+    /// A service or synthetic proxy, by [folded](QualifiedName::folded) name.
     Service(QualifiedName),
-    /// The only resource of its type.
+    /// A resource type that has a single instance.
     Only(Resource),
 }
 
-/// What was imported on a stream: the digest of each resource as it last came.
+/// Digests of the latest version of each resource imported on a stream.
 #[derive(Debug, Default)]
 pub(crate) struct Imported {
     digests: Ledger<Held>,
-    /// Services that came without instances.
+    /// Services received without instances.
     empty: BTreeSet<QualifiedName>,
     pruning: Pruning,
-    /// Names on the peer's list whose service has not come.
+    /// Listed services that have not been imported.
     missing: BTreeSet<QualifiedName>,
 }
 
 impl Imported {
-    /// A resource was committed.
+    /// Records a committed resource.
     pub(crate) fn put(&mut self, resource: Held, digest: Digest) {
         let Held::Service(name) = &resource else {
             return self.digests.put(resource, Some(digest));
@@ -139,7 +139,7 @@ impl Imported {
         }
     }
 
-    /// The newest form of a resource was refused: what is held of it, if anything, is older.
+    /// Records that the latest version of a resource was rejected, so any stored copy is outdated.
     pub(crate) fn forget(&mut self, resource: &Held) {
         self.digests.remove(resource);
         match resource {
@@ -154,7 +154,7 @@ impl Imported {
         }
     }
 
-    /// A list was committed: what it does not keep has gone.
+    /// Records a committed list, dropping the services that it does not keep.
     pub(crate) fn retain(&mut self, list: &PeerList) {
         for name in self.pruning.advance(list).unwrap_or_else(|| self.all_names(list)) {
             let held = Held::Service(name.clone());
@@ -171,7 +171,7 @@ impl Imported {
         }
     }
 
-    /// Every name that is known here or is on `list`.
+    /// Returns every name that is tracked or on `list`.
     fn all_names(&self, list: &PeerList) -> BTreeSet<QualifiedName> {
         let held = self.digests.keys().filter_map(|resource| match resource {
             Held::Service(name) => Some(name),
@@ -180,12 +180,12 @@ impl Imported {
         held.chain(&self.empty).chain(&self.missing).chain(list.names()).cloned().collect()
     }
 
-    /// Whether the peer's list came, and every service on it.
+    /// Returns `true` if the peer's list and every service on it have been imported.
     pub(crate) fn is_complete(&self) -> bool {
         self.pruning.list().is_some() && self.missing.is_empty()
     }
 
-    /// Whether this is what the peer says that we hold.
+    /// Returns `true` if the proof's digest equals that of the imported resources.
     pub(crate) fn agrees_with(&self, proof: &Proof) -> bool {
         self.digests.sum().is_some_and(|held| proof.digest == held.to_be_bytes())
     }
@@ -193,7 +193,7 @@ impl Imported {
 
 #[cfg(test)]
 impl Imported {
-    /// How many names are remembered.
+    /// Returns the number of tracked names.
     pub(crate) fn names(&self) -> usize {
         self.digests.keys().count() + self.empty.len()
     }
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn any_difference_shows_and_order_does_not() {
+    fn digest_detects_differences_and_ignores_order() {
         let all = [service("web", b"1"), service("api", b"2")];
         let proof = message(7, all[1] ^ all[0], 0);
         assert!(holding(&[("web", b"1"), ("api", b"2")]).agrees_with(&proof));
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_without_instances_counts_for_nothing_but_is_complete() {
+    fn empty_service_has_zero_digest_but_counts_as_received() {
         let mut imported = holding(&[("web", b"")]);
         assert!(imported.agrees_with(&message(1, NOTHING, 0)));
         assert!(!imported.is_complete(), "no list yet");
@@ -248,11 +248,11 @@ mod tests {
         imported.retain(&list(&["web", "api"]));
         assert!(!imported.is_complete());
         imported.retain(&list(&["Web"]));
-        assert!(imported.is_complete(), "what was missing has left the list");
+        assert!(imported.is_complete(), "the missing service is no longer listed");
     }
 
     #[test]
-    fn names_without_instances_do_not_pile_up() {
+    fn tracking_of_empty_services_is_bounded() {
         let mut imported = holding(&[("web", b"1")]);
         let empty = |imported: &mut Imported, name: String| {
             imported.put(held(&name), NOTHING);
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_lost_their_instances_do_not_pile_up_either() {
+    fn tracking_of_emptied_services_is_bounded() {
         let mut imported = Imported::default();
         for number in 0..2 * MAX_EMPTY {
             let name = number.to_string();
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leaves_the_list_takes_its_proxy_along() {
+    fn unlisting_a_service_drops_its_proxy() {
         let mut imported = holding(&[("web", b"1"), ("web-sidecar-proxy", b"2"), ("api", b"3")]);
         imported.retain(&list(&["api"]));
         assert!(imported.agrees_with(&message(1, service("api", b"3"), 0)));

@@ -1,5 +1,7 @@
-//! Which imported services a new list may remove. After one list only what it keeps is held, so the
-//! next one decides just about the names that differ, and about those that came unlisted between.
+//! Computes which imported services a new list can affect.
+//!
+//! After a list is applied, only the services that it keeps remain. The next list can therefore
+//! affect only the names that differ, and services received unlisted in between.
 
 use std::collections::BTreeSet;
 
@@ -7,32 +9,33 @@ use model::QualifiedName;
 
 use crate::{PeerList, identity::proxy_of};
 
-/// Most names that are followed one by one. Beyond it the next list is compared with everything.
+/// Maximum number of individually tracked names. Beyond this, the next list is compared with
+/// everything.
 const MAX_NAMES: usize = 4_096;
 
-/// Follows the lists of one stream, for somebody who holds services by their
-/// [folded](QualifiedName::folded) names. After a removal has failed, a new `Pruning` is needed.
+/// Tracks the successive lists of one stream, by [folded](QualifiedName::folded) name. Must be
+/// replaced with a new `Pruning` after a removal fails.
 #[derive(Debug, Default)]
 pub(crate) struct Pruning {
     list: Option<PeerList>,
-    /// Services that came since and that the list does not keep.
+    /// Services received since the last list that it does not keep.
     unlisted: BTreeSet<QualifiedName>,
 }
 
 impl Pruning {
-    /// The last list.
     pub(crate) const fn list(&self) -> Option<&PeerList> {
         self.list.as_ref()
     }
 
-    /// A service has come.
+    /// Records that a service was received.
     pub(crate) fn hold(&mut self, folded: &QualifiedName) {
         if self.unlisted.len() <= MAX_NAMES && self.list().is_some_and(|list| !list.keeps(folded)) {
             self.unlisted.insert(folded.clone());
         }
     }
 
-    /// Takes the next list. Returns the names that it may add or remove; `None` if that may be any.
+    /// Switches to the next list and returns the names that it may add or remove, or `None` if any
+    /// name may be affected.
     pub(crate) fn advance(&mut self, list: &PeerList) -> Option<BTreeSet<QualifiedName>> {
         let mut names = std::mem::take(&mut self.unlisted);
         let before = self.list.replace(list.clone())?;
@@ -55,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_list_is_about_everything() {
+    fn only_first_list_requires_full_comparison() {
         let mut pruning = Pruning::default();
         assert_eq!(pruning.advance(&numbered(1_000).collect()), None);
         for name in ["7", "7-sidecar-proxy", "unlisted"] {
@@ -68,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn instead_of_very_many_names_everything_is_looked_at() {
+    fn falls_back_to_full_comparison_above_limit() {
         let (mut pruning, empty) = (Pruning::default(), PeerList::default());
         pruning.advance(&empty);
         numbered(2 * MAX_NAMES).for_each(|name| pruning.hold(&name));

@@ -1,48 +1,48 @@
-//! The state of a peering as a reader sees it (docs/internals/peering-protocol.md, "States").
+//! Derives the peering state reported by the API (docs/internals/peering-protocol.md, "States").
 
 use model::PeeringState;
 
 use crate::{LinkStatus, Verified};
 
-/// A peer that was heard within this time is active: three heartbeats.
+/// Time since the last frame within which a peer counts as active (three heartbeats), in
+/// milliseconds.
 pub const FRESH_MS: u64 = 45_000;
 
-/// What the leader remembers of the streams of one peering, in memory only.
+/// The leader's in-memory record of one peering's streams.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamRecord {
-    /// Whether there is a stream now.
+    /// `true` if a stream is open.
     pub connected: bool,
-    /// The status of the stream, or of the last one.
+    /// Status of the current stream, or else the last one.
     pub link: Option<LinkStatus>,
-    /// The last proof of the peer that its imported rows are current, on this stream or an earlier
-    /// one.
+    /// The latest proof that the imported rows are current, from this or an earlier stream.
     pub verified: Option<Verified>,
-    /// The one before it: what holds of rows that were read before the last one came.
+    /// The previous proof, which applies to rows read before the latest one arrived.
     pub verified_before: Option<Verified>,
-    /// Why the last stream broke; `None` before any, and after one that ended well. A new stream
-    /// keeps it until the peer is heard.
+    /// Error that ended the last stream; `None` initially and after a clean end. Retained on a new
+    /// stream until the peer's first frame.
     pub broken: Option<String>,
-    /// Since when the peer is missed, in milliseconds: when it was last heard before its stream
-    /// broke, or when dialing it first failed. `None` while it is there.
+    /// Start of the current outage, in milliseconds: the last frame before the stream broke, or the
+    /// first failed dial. `None` while connected.
     pub missed_since: Option<u64>,
-    /// On how many streams the peer was heard.
+    /// Number of streams on which the peer has sent a frame.
     pub streams_heard: u64,
 }
 
-/// What the first word of a peer on a new stream means.
+/// Connection event raised by the peer's first frame on a new stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arrival {
-    /// It was not missed.
+    /// The peer connected with no preceding outage.
     Connected,
-    /// It is back.
+    /// The peer reconnected after an outage.
     Back {
-        /// For how long it was missed, in milliseconds.
+        /// Duration of the outage, in milliseconds.
         after: u64,
     },
 }
 
 impl StreamRecord {
-    /// A stream has started or changed. Says so when the peer is heard on it for the first time.
+    /// Records the status of a new or changed stream. Returns an event on the peer's first frame.
     pub fn update(&mut self, status: &LinkStatus) -> Option<Arrival> {
         let is_known = |link: &LinkStatus| {
             link.connected_at == status.connected_at && link.last_heard_any.is_some()
@@ -67,7 +67,7 @@ impl StreamRecord {
         arrival
     }
 
-    /// The stream has ended: well, or with this error.
+    /// Records the end of the stream; `error` is `None` for a clean end.
     pub fn ended(&mut self, error: Option<String>, now: u64) {
         self.connected = false;
         if error.is_some() {
@@ -77,25 +77,25 @@ impl StreamRecord {
         self.broken = error;
     }
 
-    /// There is no stream, though there should be one.
+    /// Records the start of an outage, unless one is already recorded.
     pub fn missed(&mut self, since: u64) {
         self.missed_since.get_or_insert(since);
     }
 }
 
-/// The state that a read reports, from the stored one and what the leader knows.
+/// Returns the state to report, given the stored state and the leader's stream record.
 ///
 /// | stream | reported |
 /// | --- | --- |
-/// | row deleted here or by the peer | as stored |
-/// | up, a frame heard within 45 s | ACTIVE |
-/// | up, nothing heard for 45 s | FAILING |
-/// | up, nothing heard yet | FAILING if the stream before it broke, else as stored |
+/// | peering deleted locally or by the peer | as stored |
+/// | open, frame received within 45 s | ACTIVE |
+/// | open, no frame for 45 s | FAILING |
+/// | open, no frame yet | FAILING if the previous stream broke, else as stored |
 /// | none, the last one broke | FAILING |
-/// | none, but there was one before this server started | FAILING |
-/// | none yet, or the last one ended well | as stored |
+/// | none, but one existed before this server started | FAILING |
+/// | none yet, or the last one ended cleanly | as stored |
 ///
-/// `had_stream`: the store knows of a stream, of this leader or an earlier one.
+/// `had_stream` is `true` if the store records a stream under this or an earlier leader.
 pub fn reported_state(
     stored: PeeringState,
     record: &StreamRecord,
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_stream_the_stored_state_shows() {
+    fn reports_stored_state_without_stream() {
         let record = StreamRecord::default();
         assert_eq!(reported_state(STORED, &record, false, 5_000_000), STORED);
         assert_eq!(
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_frame_makes_it_active() {
+    fn first_frame_makes_peering_active() {
         assert_eq!(reported_state(STORED, &stream(1_000, None), false, 1_500), STORED);
         assert_eq!(
             reported_state(STORED, &stream(1_000, Some(1_500)), false, 1_500),
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_of_three_heartbeats_fails_though_the_stream_is_up() {
+    fn open_stream_is_failing_after_three_missed_heartbeats() {
         let record = stream(1_000, Some(10_000));
         assert_eq!(reported_state(STORED, &record, false, 55_000), PeeringState::Active);
         assert_eq!(reported_state(STORED, &record, false, 55_001), PeeringState::Failing);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_stream_fails_at_once_until_the_peer_is_heard_again() {
+    fn broken_stream_is_failing_until_next_frame() {
         let mut record = stream(1_000, Some(2_000));
         record.ended(Some("heartbeat timeout".into()), 2_001);
         assert_eq!(reported_state(STORED, &record, false, 2_001), PeeringState::Failing);
@@ -178,14 +178,14 @@ mod tests {
     }
 
     #[test]
-    fn a_good_end_shows_the_stored_state() {
+    fn reports_stored_state_after_clean_end() {
         let mut record = stream(1_000, Some(2_000));
         record.ended(None, 2_001);
         assert_eq!(reported_state(STORED, &record, false, 2_001), STORED);
     }
 
     #[test]
-    fn a_deleted_row_shows_as_it_is_stored() {
+    fn reports_stored_state_for_deleted_peering() {
         let record = stream(1_000, Some(2_000));
         for stored in [PeeringState::Deleting, PeeringState::Terminated] {
             assert_eq!(reported_state(stored, &record, false, 2_001), stored);
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_restart_a_peer_that_was_here_before_is_missed() {
+    fn previously_connected_peer_is_failing_after_restart() {
         let record = StreamRecord::default();
         for stored in [PeeringState::Pending, PeeringState::Establishing] {
             assert_eq!(reported_state(stored, &record, true, 2_001), PeeringState::Failing);
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_arrives_once_on_each_stream_and_is_missed_since_it_was_last_heard() {
+    fn reports_one_event_per_stream_with_outage_duration() {
         let mut record = StreamRecord::default();
         let at = |connected_at, heard| LinkStatus {
             connected_at,

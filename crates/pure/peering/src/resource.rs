@@ -1,11 +1,11 @@
-//! The four types of resource on the stream (docs/internals/peering-protocol.md, "Resources").
+//! The four resource types on the stream (docs/internals/peering-protocol.md, "Resources").
 
 use wire::type_url;
 
-/// Number of the field `Nodes` of an ExportedService, and of `Services` of an ExportedServiceList.
+/// Protobuf field number of `ExportedService.Nodes` and `ExportedServiceList.Services`.
 pub(crate) const ENTRIES: u32 = 1;
 
-/// A type of resource.
+/// Type of a replicated resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Resource {
     /// A service with its instances, or a synthetic proxy.
@@ -14,12 +14,12 @@ pub enum Resource {
     ExportedServiceList,
     /// The CA roots.
     TrustBundle,
-    /// Where to dial the cluster's servers.
+    /// The dial addresses of the cluster's servers.
     ServerAddresses,
 }
 
 impl Resource {
-    /// The type URL: `ResourceURL` of frames and type of their payload.
+    /// Returns the type URL, used both as a frame's `ResourceURL` and as its payload type.
     pub const fn url(self) -> &'static str {
         match self {
             Self::ExportedService => type_url::EXPORTED_SERVICE,
@@ -29,7 +29,7 @@ impl Resource {
         }
     }
 
-    /// The type that a URL names.
+    /// Parses a type URL.
     pub fn from_url(url: &str) -> Option<Self> {
         [Self::ExportedService, Self::ExportedServiceList, Self::TrustBundle, Self::ServerAddresses]
             .into_iter()

@@ -1,4 +1,4 @@
-//! What a link asks of the store when it has room to send.
+//! The interface through which a link reads the data to export.
 
 use std::collections::BTreeSet;
 
@@ -6,68 +6,73 @@ use model::{CheckServiceNode, Str};
 
 use crate::identity::{ClusterIdentity, ServiceName};
 
-/// One version of the store as one peer may see it. A link asks only inside `poll_transmit`, and
-/// builds a payload from the newest answer: nothing is kept for services that wait.
+/// A snapshot of the data exported to one peer.
 ///
-/// Every change must be told by [`crate::ExportsChanged`], else it is sent late or never.
+/// A link reads it only inside `poll_transmit` and builds each payload from the latest data;
+/// nothing is cached for queued services. Every change must be reported through
+/// [`crate::ExportsChanged`], or it is sent late or never.
 pub trait ExportSource {
-    /// The exported names, sorted, without `consul`: the list that the peer is sent. It must hold
-    /// every name that has a proxy, also names that have only a discovery chain: official
-    /// importers remove the proxy of a name that is not listed.
+    /// Returns the exported service names, sorted and excluding `consul`. Must include every name
+    /// that has a proxy, even if it has only a discovery chain, because Consul removes the proxy of
+    /// an unlisted name.
     fn services(&self) -> Vec<Str>;
 
-    /// Those of [`Self::services`] whose lower-case form is among `wanted`, in the same order.
+    /// Returns the subset of [`Self::services`] whose lowercase form is in `wanted`, in the same
+    /// order.
     fn services_among(&self, wanted: &BTreeSet<Str>) -> Vec<Str>;
 
-    /// Whether `service`, which is exported, gets a synthetic proxy. None does without Connect.
+    /// Returns `true` if the exported `service` gets a synthetic proxy. Always `false` if Connect
+    /// is disabled.
     fn is_proxied(&self, service: &str) -> bool;
 
-    /// The local instances of `service` with all checks of instance and node.
+    /// Returns the local instances of `service` with their service and node checks.
     fn instances(&self, service: &str) -> Vec<CheckServiceNode>;
 
-    /// The mesh gateways of our partition; `None` while they are not known, which holds back
-    /// synthetic proxies. No gateways are known gateways too.
+    /// Returns the partition's mesh gateways, which may be an empty list. `None` means not known
+    /// yet, and holds back synthetic proxies.
     fn gateways(&self) -> Option<Vec<CheckServiceNode>>;
 
-    /// What takes calls to `service` itself: the peer is shown it while there are no gateways.
+    /// Returns the instances that accept mesh connections for `service`. They are exported when
+    /// there are no gateways.
     fn sidecars(&self, service: &str) -> Vec<CheckServiceNode> {
         let _ = service;
         Vec::new()
     }
 
-    /// The protocol of the service's discovery chain; empty means `tcp`.
+    /// Returns the protocol of the service's discovery chain; empty means `tcp`.
     fn protocol(&self, service: &str) -> String;
 
-    /// The targets of the service's discovery chain besides the service itself; matters for
-    /// protocols below HTTP only: there the importer meets the target's own identity.
+    /// Returns the discovery chain's targets other than the service itself. Relevant only for
+    /// non-HTTP protocols, where the importer sees each target's own identity.
     fn other_targets(&self, service: &str) -> Vec<ChainTarget> {
         let _ = service;
         Vec::new()
     }
 
-    /// Who we are.
+    /// Returns the identity of the local cluster.
     fn identity(&self) -> ClusterIdentity;
 
-    /// PEMs of all our CA roots, active and inactive; empty without Connect, and then not sent.
+    /// Returns the PEMs of all local CA roots, active or not. Empty if Connect is disabled, in
+    /// which case no bundle is sent.
     fn roots(&self) -> Vec<String>;
 
-    /// `host:port` of our servers; when empty nothing is sent.
+    /// Returns the `host:port` addresses of the local servers. An empty list is not sent.
     fn server_addresses(&self) -> Vec<String>;
 }
 
 /// A target of a discovery chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChainTarget {
-    /// The subset of the resolver; empty for none.
+    /// Resolver subset; empty if none.
     pub subset: Str,
-    /// The service.
     pub service: ServiceName,
-    /// Its datacenter; empty for targets in another peer, which are left out.
+    /// Datacenter of the target; empty for targets in another peer, which are skipped.
     pub datacenter: Str,
 }
 
 impl ChainTarget {
-    /// By this the identities of a proxy are ordered: `[<subset>.]<svc>.<ns>.<ap>.<dc>`.
+    /// Returns the target ID, `[<subset>.]<svc>.<ns>.<ap>.<dc>`, by which a proxy's SPIFFE IDs are
+    /// sorted.
     pub fn id(&self) -> String {
         let ServiceName { partition, namespace, name } = &self.service;
         let target = format!("{name}.{namespace}.{partition}.{}", self.datacenter);

@@ -1,4 +1,4 @@
-//! One version of the store as one peer may see it.
+//! Export source backed by a snapshot of the state store.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -7,39 +7,37 @@ use state::{Reader, Store, exports::Affected};
 
 use crate::{ClusterIdentity, ExportSource, ExportsChanged, ServiceName};
 
-/// The answers that a [`crate::Link`] asks for when it has room to send.
+/// The data exported to one peer, as read by a [`crate::Link`] when it can send.
 #[derive(Clone, Debug)]
 pub struct StoreExports<'s> {
-    /// The version that is read.
+    /// Store snapshot to read from.
     pub store: Arc<Store>,
-    /// Our datacenter.
     pub datacenter: &'s Str,
-    /// The partition of the peering.
+    /// Partition of the peering.
     pub partition: &'s str,
-    /// Our name for the peer.
+    /// Local name of the peer.
     pub peer_name: &'s str,
-    /// Whether the service mesh runs; without it nothing has a synthetic proxy.
+    /// `true` if the service mesh is enabled. Otherwise there are no synthetic proxies.
     pub connect: bool,
-    /// Nothing is exported, whatever the store says.
+    /// If `true`, no services are exported, regardless of the store.
     pub held_back: bool,
-    /// `host:port` of our servers, read from the store.
+    /// Reads the `host:port` addresses of the local servers from the store.
     pub server_addresses: fn(&Store) -> Vec<String>,
 }
 
 impl StoreExports<'_> {
-    /// A name as the store spells it.
+    /// Converts a wire name to a store name.
     fn stored(&self, name: &str) -> QualifiedName {
         let ServiceName { namespace, name, .. } = ServiceName::parse(name, self.partition);
         QualifiedName { namespace, name }
     }
 
-    /// Exported names as the stream spells them.
+    /// Converts exported names to their wire form.
     fn listed(&self, names: Vec<QualifiedName>) -> Vec<Str> {
         if self.held_back {
             return Vec::new();
         }
-        // A name with slashes may be read as that of a service of another namespace, which nobody
-        // exported.
+        // Skip names with slashes that would parse as an unexported service in another namespace.
         let unambiguous = |name: QualifiedName| {
             let text = sent(self.partition, name.clone());
             (!text.contains('/') || self.stored(&text) == name).then_some(text)
@@ -57,7 +55,7 @@ impl ExportSource for StoreExports<'_> {
         let stored = wanted.iter().map(|name| self.stored(name)).collect();
         let found = Reader::new(&self.store).exports_among(self.partition, self.peer_name, &stored);
         let mut names = self.listed(found);
-        // A wanted name with slashes may have led to another service.
+        // A requested name with slashes may have resolved to a different service.
         names.retain(|name| wanted.contains(name.to_lowercase().as_str()));
         names
     }
@@ -103,8 +101,8 @@ impl ExportSource for StoreExports<'_> {
 }
 
 impl ExportsChanged {
-    /// What a batch of changes, which led to the version `index`, may have changed, in the
-    /// vocabulary of the stream.
+    /// Translates the exports affected by a batch of store changes, ending at `index`, into wire
+    /// names.
     pub fn of(partition: &str, index: u64, affected: Affected) -> Self {
         let all_sent =
             |names: BTreeSet<_>| names.into_iter().map(|name| sent(partition, name)).collect();
@@ -120,7 +118,8 @@ impl ExportsChanged {
         }
     }
 
-    /// Everything that `store` exports: for a stream that lost track of the changes.
+    /// Marks everything that `store` exports as changed, for a stream that has missed change
+    /// notifications.
     pub fn everything(store: &Store, partition: &str, peer_name: &str) -> Self {
         let names = Reader::new(store).exports_to(partition, peer_name);
         let folded = names.iter().map(QualifiedName::folded).collect();
@@ -128,7 +127,7 @@ impl ExportsChanged {
     }
 }
 
-/// A name as the stream spells it.
+/// Converts a store name to its wire form.
 fn sent(partition: &str, QualifiedName { namespace, name }: QualifiedName) -> Str {
     if &*namespace == DEFAULT {
         return name;
@@ -171,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_with_slashes_leads_into_no_other_namespace() {
+    fn name_with_slashes_cannot_reach_another_namespace() {
         let team = Namespace { name: "team".into(), ..Namespace::builtin("default") };
         let mut entry = ConfigEntry::decode(&serde_json::json!({
             "Kind": "exported-services", "Name": "default",

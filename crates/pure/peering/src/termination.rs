@@ -1,12 +1,14 @@
-//! Writing down that the peer has deleted the peering.
+//! Persists that the peer has deleted the peering.
 
 use model::Str;
 use state::Command;
 
 use crate::{WriteAttempt, WriteError};
 
-/// The peer forgets the peering and says so once. Until that is written here, its data would be
-/// served for ever, so it is tried for as long as the server is merely unable to.
+/// Retry state for committing a termination.
+///
+/// The peer announces the deletion only once, and its data is served until the termination is
+/// committed. Transient failures are therefore retried indefinitely.
 #[derive(Debug)]
 pub struct Termination {
     command: Command,
@@ -14,20 +16,20 @@ pub struct Termination {
 }
 
 impl Termination {
-    /// `id` is our id of the peering, `epoch` that of the stream's imports.
+    /// Creates the state for local peering `id` and the stream's import `epoch`.
     pub const fn new(id: Str, epoch: u64) -> Self {
         Self { command: Command::PeeringTerminate { id, epoch: Some(epoch) }, failures: 0 }
     }
 
-    /// The next attempt. One without a wait begins a new round of them.
+    /// Returns the next attempt. A zero delay marks the start of a new round of retries.
     pub fn next_write(&self) -> WriteAttempt {
         WriteAttempt::after(self.failures, self.command.clone())
     }
 
-    /// Takes the outcome of an attempt: whether the end of the peering is written.
+    /// Handles the result of an attempt. Returns `true` once the termination is committed.
     ///
     /// # Errors
-    /// When the command is refused: the stream ends with this text.
+    /// Fails if the command was rejected. The stream ends with this message.
     pub fn written(&mut self, result: Result<(), WriteError>) -> Result<bool, String> {
         match result {
             Ok(()) => Ok(true),
@@ -47,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_peering_is_tried_until_it_is_written() {
+    fn retries_termination_until_committed() {
         let mut termination = Termination::new("id".into(), 7);
         let mut waits = Vec::new();
         for _ in 0..8 {
@@ -62,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_end_is_not_tried_again() {
+    fn does_not_retry_rejected_termination() {
         let mut termination = Termination::new("id".into(), 7);
         let stale = termination.written(Err(Refusal::StaleEpoch.into()));
         assert_eq!(stale, Err(Refusal::StaleEpoch.to_string()));

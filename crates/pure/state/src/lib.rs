@@ -3,7 +3,6 @@
 //!
 //! **Deterministic**: the same commands give the same bytes on every server. There is no clock, no
 //! chance and no map with random order here; the leader's `now` comes with each command.
-#![warn(missing_docs)]
 
 mod config_index;
 mod import_state;

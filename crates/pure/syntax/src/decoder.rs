@@ -26,58 +26,59 @@ use crate::{duration::GoDuration, spelling, strconv::parse_bool};
 
 type Str = Arc<str>;
 
-/// Which values stand for which kind. `null` is always the same as nothing.
+/// Type coercion mode. `null` is always treated as absent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Typing {
-    /// A string is a string, and a list a list.
+    /// No coercion.
     Strict,
-    /// Strings, numbers and booleans stand for each other, and a list of one for what is in it, as
-    /// in HCL1.
+    /// Strings, numbers and booleans convert to each other, and a one-element list to its element,
+    /// as in HCL1.
     Weak,
 }
 
-/// A cursor over the keys of one object. Each reader takes the official CamelCase name; a key
-/// matches when it is equal without regard to case and underscores.
+/// A cursor over the keys of one object. Each reader takes Consul's CamelCase name, and matches
+/// keys ignoring case and underscores.
 #[derive(Debug)]
 pub struct Fields<'a, 'p> {
     path: String,
     typing: Typing,
     left: Vec<(&'a str, &'a Value)>,
-    /// The names that were asked for while a key was left: what such a key may have meant.
+    /// Names requested while keys remained, used to suggest corrections for unknown keys.
     asked: Vec<&'static str>,
     problems: &'p mut Vec<Problem>,
 }
 
-/// Number of keys that most objects may have.
+/// Initial capacity that fits the keys of most objects.
 const USUAL_KEYS: usize = 16;
 
-/// How many problems of one text get a proposal: a stranger may send a hundred thousand.
+/// Maximum number of problems that get a spelling suggestion. Untrusted input may contain a huge
+/// number of unknown keys.
 const MOST_PROPOSALS: usize = 20;
 
 fn plain(key: &str) -> impl Iterator<Item = char> + '_ {
     key.chars().filter(|c| *c != '_').map(|c| c.to_ascii_lowercase())
 }
 
-/// Whether `written` is a spelling of the official key `name`.
+/// Returns `true` if `written` equals `name`, ignoring case and underscores.
 pub fn is_spelling_of(written: &str, name: &str) -> bool {
     written == name || plain(written).eq(plain(name))
 }
 
-/// The official name that `written` is nearly a spelling of.
+/// Returns the name that `written` is most likely a typo of.
 fn closest_key(written: &str, names: &[&'static str]) -> Option<&'static str> {
-    // A stranger's key may be long.
+    // Bound the work for long untrusted keys.
     let written: String = plain(written).take(100).collect();
     spelling::closest(&written, names.iter().copied())
 }
 
-/// The path of a key below the object at `path`.
+/// Joins an object's path and a key.
 fn below(path: &str, key: &str) -> String {
     if path.is_empty() { key.to_owned() } else { [path, ".", key].concat() }
 }
 
 impl<'a, 'p> Fields<'a, 'p> {
-    /// A weakly typed cursor over `value`, which stands at `path` (`""` at the top). Anything but
-    /// an object (or a list of one) is a problem.
+    /// Creates a weakly typed cursor over `value` at `path` (`""` for the root). Records a problem
+    /// unless it is an object or a list of one.
     pub fn of(path: &str, value: &'a Value, problems: &'p mut Vec<Problem>) -> Self {
         Self::typed(Typing::Weak, path, value, problems)
     }
@@ -92,12 +93,13 @@ impl<'a, 'p> Fields<'a, 'p> {
         Self { path: path.to_owned(), typing, left, asked: Vec::new(), problems }
     }
 
-    /// The path of a key below this object.
+    /// Returns the full path of `key`.
     pub fn path_of(&self, key: &str) -> String {
         below(&self.path, key)
     }
 
-    /// Whether `name` is `[]` or `{}`, which the readers take for absent. Call it before them.
+    /// Returns `true` if `name` is `[]` or `{}`, which the readers treat as absent. Call it before
+    /// reading the key.
     pub fn is_empty_collection(&self, name: &str) -> bool {
         self.left.iter().any(|(key, value)| {
             let is_empty = value.as_array().is_some_and(Vec::is_empty)
@@ -106,7 +108,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         })
     }
 
-    /// Takes the raw value of `name`, if it is there and not `null`.
+    /// Consumes `name` and returns its path and raw value, unless it is absent or `null`.
     pub fn take(&mut self, name: &'static str) -> Option<(String, &'a Value)> {
         if self.left.is_empty() {
             return None;
@@ -117,7 +119,8 @@ impl<'a, 'p> Fields<'a, 'p> {
         self.asked.push(name);
         let mut found: Option<(&'a str, &'a Value)> = None;
         let (path, problems) = (&self.path, &mut *self.problems);
-        // In one pass: a stranger may spell one key in a hundred thousand ways.
+        // Use a single pass, because untrusted input may repeat one key in a huge number of
+        // spellings.
         self.left.retain(|&(key, value)| {
             if !is_spelling_of(key, name) {
                 return true;
@@ -133,19 +136,20 @@ impl<'a, 'p> Fields<'a, 'p> {
         Some((self.path_of(key), value))
     }
 
-    /// Whether `name` is given as `null`, which the readers take for absent. Call it before them.
+    /// Returns `true` if `name` is an explicit `null`, which the readers treat as absent. Call it
+    /// before reading the key.
     pub fn is_null(&self, name: &str) -> bool {
         self.left.iter().any(|(key, value)| value.is_null() && is_spelling_of(key, name))
     }
 
-    /// Takes a value that is no list.
+    /// Consumes a scalar value, unwrapping a one-element list under weak typing.
     fn single(&mut self, name: &'static str) -> Option<(String, &'a Value)> {
         let (path, value) = self.take(name)?;
         let value = only_one(self.typing, value);
         (!value.is_null()).then_some((path, value))
     }
 
-    /// What was made of the value at `path`; if nothing, that is a problem.
+    /// Passes `read` through, recording a type mismatch at `path` if it is `None`.
     fn expect<T>(
         &mut self,
         expected: &'static str,
@@ -159,7 +163,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         read
     }
 
-    /// A string, `""` when absent.
+    /// Reads a string, defaulting to `""`.
     pub fn text(&mut self, name: &'static str) -> Str {
         self.take(name).map_or_else(Str::default, |(path, value)| self.text_at(&path, value))
     }
@@ -175,18 +179,18 @@ impl<'a, 'p> Fields<'a, 'p> {
         self.expect("a string", path, value, text).unwrap_or_else(|| Arc::from(""))
     }
 
-    /// A number, zero when absent.
+    /// Reads a number, defaulting to zero.
     pub fn number<N: FromStr + Default>(&mut self, name: &'static str) -> N {
         self.number_if_any(name).unwrap_or_default()
     }
 
-    /// The same, `None` when absent.
+    /// Reads an optional number.
     pub fn number_if_any<N: FromStr + Default>(&mut self, name: &'static str) -> Option<N> {
         let (path, value) = self.single(name)?;
         Some(self.number_at(&path, value))
     }
 
-    /// A list of numbers.
+    /// Reads a list of numbers.
     pub fn numbers<N: FromStr + Default>(&mut self, name: &'static str) -> Vec<N> {
         let Some((path, value)) = self.take(name) else { return Vec::new() };
         let items = self.items(&path, value);
@@ -211,7 +215,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         number.unwrap_or_default()
     }
 
-    /// A boolean, `None` when absent.
+    /// Reads an optional boolean.
     pub fn flag(&mut self, name: &'static str) -> Option<bool> {
         let (path, value) = self.single(name)?;
         let flag = match (self.typing, value) {
@@ -224,12 +228,11 @@ impl<'a, 'p> Fields<'a, 'p> {
         self.expect("a boolean", &path, value, flag)
     }
 
-    /// A duration, `None` when absent: a Go duration text or a number of nanoseconds.
+    /// Reads an optional duration, given as a Go duration string or a number of nanoseconds.
     pub fn duration(&mut self, name: &'static str) -> Option<GoDuration> {
         let (path, value) = self.single(name)?;
         let duration = match value {
-            // Go would refuse the empty text; Go clients leave the key out, other clients send it
-            // empty.
+            // Go rejects an empty string. Go clients omit the key, but others send it empty.
             Value::String(text) if text.is_empty() => return None,
             Value::String(text) => match text.parse() {
                 Ok(duration) => Some(duration),
@@ -247,7 +250,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         self.expect("a duration such as \"10s\"", &path, value, duration)
     }
 
-    /// The items of the list at `path`, each with its own path.
+    /// Returns the items of the list at `path`, each with its own path.
     fn items(&mut self, path: &str, value: &'a Value) -> Vec<(String, &'a Value)> {
         let items = match (self.typing, value) {
             (_, Value::Array(items)) => items.as_slice(),
@@ -262,12 +265,12 @@ impl<'a, 'p> Fields<'a, 'p> {
         items.iter().enumerate().map(|(i, item)| (format!("{path}[{i}]"), item)).collect()
     }
 
-    /// A list of strings.
+    /// Reads a list of strings.
     pub fn texts(&mut self, name: &'static str) -> Vec<Str> {
         self.take(name).map_or_else(Vec::new, |(path, value)| self.texts_at(&path, value))
     }
 
-    /// The same, `None` when absent.
+    /// Reads an optional list of strings.
     pub fn texts_if_any(&mut self, name: &'static str) -> Option<Vec<Str>> {
         self.take(name).map(|(path, value)| self.texts_at(&path, value))
     }
@@ -277,8 +280,8 @@ impl<'a, 'p> Fields<'a, 'p> {
         items.into_iter().map(|(path, value)| self.text_at(&path, value)).collect()
     }
 
-    /// The pairs of an object whose keys are the user's own, each with its path. HCL1 blocks of one
-    /// name are merged.
+    /// Returns the entries of an object with user-defined keys, each with its path. Repeated HCL1
+    /// blocks are merged.
     fn pairs(&mut self, name: &'static str) -> Vec<(&'a str, String, &'a Value)> {
         let Some((path, value)) = self.take(name) else { return Vec::new() };
         let maps = match (self.typing, value) {
@@ -292,13 +295,13 @@ impl<'a, 'p> Fields<'a, 'p> {
         pairs.map(|(key, value)| (key.as_str(), below(&path, key), value)).collect()
     }
 
-    /// A map of strings.
+    /// Reads a map of strings.
     pub fn text_map(&mut self, name: &'static str) -> BTreeMap<Str, Str> {
         let pairs = self.pairs(name).into_iter();
         pairs.map(|(key, path, value)| (Arc::from(key), self.text_at(&path, value))).collect()
     }
 
-    /// A map of lists of strings.
+    /// Reads a map of string lists.
     pub fn text_lists(&mut self, name: &'static str) -> BTreeMap<String, Vec<String>> {
         let owned = |texts: Vec<Str>| texts.iter().map(ToString::to_string).collect();
         let pairs = self.pairs(name).into_iter();
@@ -307,7 +310,7 @@ impl<'a, 'p> Fields<'a, 'p> {
             .collect()
     }
 
-    /// A map of objects.
+    /// Reads a map of objects.
     pub fn members<T>(
         &mut self,
         name: &'static str,
@@ -319,13 +322,13 @@ impl<'a, 'p> Fields<'a, 'p> {
             .collect()
     }
 
-    /// An opaque object, kept as it is.
+    /// Reads an opaque object unchanged.
     pub fn object(&mut self, name: &'static str) -> Map<String, Value> {
         let pairs = self.pairs(name).into_iter();
         pairs.map(|(key, _, value)| (key.to_owned(), value.clone())).collect()
     }
 
-    /// Reads the object at `path` with its own cursor, to its end.
+    /// Reads the object at `path` with a new cursor and reports its unknown keys.
     fn read<T>(
         &mut self,
         path: &str,
@@ -341,7 +344,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         result
     }
 
-    /// Reads the object at `name` with its own cursor; `None` when it is absent.
+    /// Reads an optional nested object.
     pub fn nested<T>(
         &mut self,
         name: &'static str,
@@ -362,7 +365,8 @@ impl<'a, 'p> Fields<'a, 'p> {
         items.into_iter().map(|(path, value)| self.read(&path, value, &mut read)).collect()
     }
 
-    /// Rejects `""` for a limit, which the readers take for "no limit". Call it before them.
+    /// Rejects `""` for a limit, which the readers would treat as unlimited. Call it before reading
+    /// the key.
     pub fn reject_empty(&mut self, name: &str) {
         for (key, value) in &self.left {
             if value.as_str() == Some("") && is_spelling_of(key, name) {
@@ -372,25 +376,25 @@ impl<'a, 'p> Fields<'a, 'p> {
         }
     }
 
-    /// Two keys of this object contradict each other.
+    /// Records that two keys of this object conflict.
     pub fn conflict(&mut self, first: &str, second: &str) {
         let (first, second) = (self.path_of(first), self.path_of(second));
         self.problems.push(Problem::Twice { first, second });
     }
 
-    /// Skips keys that belong to somebody else.
+    /// Consumes the given keys without reading them.
     pub fn ignore(&mut self, names: &[&'static str]) {
         for name in names {
             self.take(name);
         }
     }
 
-    /// Takes no offence at keys that nobody has asked for so far.
+    /// Discards all remaining keys instead of reporting them as unknown.
     pub fn ignore_others(&mut self) {
         self.left.clear();
     }
 
-    /// Every key that nobody asked for is a problem.
+    /// Reports every remaining key as unknown.
     pub fn finish(&mut self) {
         for (key, _) in std::mem::take(&mut self.left) {
             let path = self.path_of(key);
@@ -403,11 +407,11 @@ impl<'a, 'p> Fields<'a, 'p> {
     }
 }
 
-/// Reads an object as Go's JSON decoder does: the body of a request, and the definition of a
-/// service or check wherever it is written.
+/// Decodes an object with strict typing, like Go's JSON decoder. Used for request bodies and for
+/// service and check definitions.
 ///
 /// # Errors
-/// The first key that is unknown, or has a value of the wrong kind.
+/// Returns the first unknown key or type mismatch.
 pub fn decode<'a, T>(
     value: &'a Value,
     read: impl FnOnce(&mut Fields<'a, '_>) -> T,
@@ -417,7 +421,7 @@ pub fn decode<'a, T>(
     problems.into_iter().next().map_or(Ok(result), Err)
 }
 
-/// All that [`decode`] would refuse in an object, not only the first.
+/// Like [`decode`], but returns all problems instead of the first.
 pub fn problems<'a, T>(
     value: &'a Value,
     read: impl FnOnce(&mut Fields<'a, '_>) -> T,
@@ -427,8 +431,8 @@ pub fn problems<'a, T>(
     problems
 }
 
-/// Reads an object as the official build reads configuration entries, which is weakly typed. Keys
-/// that `read` does not take are problems.
+/// Decodes an object with weak typing, as Consul does for config entries. Keys that `read` does not
+/// consume are reported as problems.
 pub fn read_object<'a, T>(
     path: &str,
     value: &'a Value,
@@ -438,7 +442,7 @@ pub fn read_object<'a, T>(
     Fields::of(path, value, problems).read_whole(read)
 }
 
-/// Where no list is asked for, a list of one stands for its element if `typing` is weak.
+/// Unwraps a one-element list if `typing` is weak.
 fn only_one(typing: Typing, value: &Value) -> &Value {
     match value {
         Value::Array(items) if typing == Typing::Weak && items.len() == 1 => &items[0],

@@ -1,4 +1,4 @@
-//! Durations as Go writes and reads them: `1h15m30.918s`, in nanoseconds.
+//! Go-compatible parsing and formatting of durations such as `1h15m30.918s`.
 
 mod read;
 
@@ -25,47 +25,42 @@ const HOUR: u64 = 60 * MINUTE;
 pub struct GoDuration(pub i64);
 
 impl GoDuration {
-    /// No time at all; printed as `0s`.
+    /// The zero duration, formatted as `0s`.
     pub const ZERO: Self = Self(0);
 
-    /// A span of whole seconds; those that do not fit become the largest that does.
+    /// Creates a duration from seconds, saturating on overflow.
     pub const fn from_secs(seconds: i64) -> Self {
         Self(seconds.saturating_mul(SECOND as i64))
     }
 
-    /// A span of whole milliseconds; those that do not fit become the largest that does.
+    /// Creates a duration from milliseconds, saturating on overflow.
     pub const fn from_millis(milliseconds: i64) -> Self {
         Self(milliseconds.saturating_mul(MILLISECOND as i64))
     }
 
-    /// The span as an unsigned one; `None` when it is negative.
+    /// Converts to a standard duration. Returns `None` if negative.
     pub fn to_std(self) -> Option<Duration> {
         u64::try_from(self.0).ok().map(Duration::from_nanos)
     }
 
-    /// An unsigned span; those beyond 292 years become the largest that fits.
+    /// Converts from a standard duration, saturating at about 292 years.
     pub fn from_std(span: Duration) -> Self {
         Self(i64::try_from(span.as_nanos()).unwrap_or(i64::MAX))
     }
 }
 
-/// Why a text is no duration. Worded as Go words it, because clients print and match these texts.
+/// A duration parse error. Messages match Go's, because clients print and match on them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DurationError {
-    /// Not of the shape *number unit number unit …*, or larger than 292 years.
+    /// Malformed input, or a value that exceeds about 292 years.
     #[error("time: invalid duration {0:?}")]
     Invalid(String),
-    /// A number with nothing after it: `10` instead of `10s`.
+    /// A number without a unit, such as `10`.
     #[error("time: missing unit in duration {0:?}")]
     MissingUnit(String),
     /// A unit other than `ns`, `us`, `µs`, `ms`, `s`, `m` and `h`.
     #[error("time: unknown unit {unit:?} in duration {text:?}")]
-    UnknownUnit {
-        /// The letters in the unit's place.
-        unit: String,
-        /// The whole text.
-        text: String,
-    },
+    UnknownUnit { unit: String, text: String },
 }
 
 impl FromStr for GoDuration {

@@ -1,17 +1,17 @@
-//! Backslash escapes as Go's string literals have them; HCL and filter expressions share these.
+//! Go string literal escapes, shared by the HCL and filter parsers.
 
-/// What an escape stands for.
+/// A decoded escape sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Escaped {
-    /// One byte, which need not be UTF-8 by itself: `\x41`, `\101`, `\n`.
+    /// A single byte, not necessarily valid UTF-8: `\x41`, `\101`, `\n`.
     Byte(u8),
-    /// A number in Unicode, which need not be a character: `\u00e9`, `\U0001F600`.
+    /// A code point, not necessarily a valid `char`: `\u00e9`, `\U0001F600`.
     CodePoint(u32),
 }
 
-/// Reads what follows a backslash: the meaning, and how many (ASCII) characters it took.
+/// Decodes the escape after a backslash and returns it with its length in (ASCII) characters.
 ///
-/// The error is the number of characters before the one that does not belong.
+/// On error, returns the offset of the first invalid character.
 pub(crate) fn read(text: &str) -> Result<(Escaped, usize), usize> {
     let simple = |byte| Ok((Escaped::Byte(byte), 1));
     match text.as_bytes().first().ok_or(0usize)? {
@@ -41,7 +41,7 @@ fn byte(value: u32) -> Result<Escaped, usize> {
     u8::try_from(value).map(Escaped::Byte).map_err(|_| 0)
 }
 
-/// The value of exactly `count` digits, after `skip` bytes.
+/// Parses exactly `count` digits, starting at offset `skip`.
 fn digits(text: &str, skip: usize, count: usize, radix: u32) -> Result<u32, usize> {
     let mut characters = text.chars().skip(skip);
     (0..count).try_fold(0, |value, index| {

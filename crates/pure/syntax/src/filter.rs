@@ -1,5 +1,9 @@
-//! Filter expressions, as go-bexpr 0.1.2 reads them:
-//! `Node == "web-1" and Checks.Status != passing`.
+//! Filter expressions compatible with go-bexpr 0.1.2: `Node == "web-1" and Checks.Status !=
+//! passing`.
+//!
+//! An expression is parsed into a syntax tree, type-checked against a row schema ([`Field`]), and
+//! then evaluated against each row's JSON form. Expressions are untrusted input, so their length,
+//! nesting depth, pattern memory and evaluation steps are all bounded.
 
 mod compile;
 mod error;
@@ -18,18 +22,18 @@ use compile::Test;
 pub use error::{FilterError, Problem};
 pub use schema::{Field, Kind};
 
-/// The longest expression that is read, in bytes.
+/// Maximum length of an expression, in bytes.
 pub const MAX_LENGTH: usize = 64 * 1024;
-/// How deep parentheses and `not` may nest.
+/// Maximum nesting depth of parentheses and `not`.
 pub const MAX_DEPTH: usize = 100;
-/// How many `matches` an expression may hold.
+/// Maximum number of `matches` operators in an expression.
 pub const MAX_PATTERNS: usize = 32;
-/// Memory for compiling all patterns of an expression, in bytes.
+/// Memory budget for compiling all patterns of an expression, in bytes.
 pub const MAX_PATTERN_BYTES: usize = 2 << 20;
 /// Maximum work of [`Filter::matches`], in steps (see [`Budget`]).
 pub const MAX_SELECTOR_STEPS: u64 = 5_000_000;
 
-/// An expression checked against the fields of a kind of row, ready to be asked about each row.
+/// A compiled filter expression, type-checked against a row schema.
 ///
 /// ```
 /// use serde_json::json;
@@ -53,21 +57,20 @@ pub const MAX_SELECTOR_STEPS: u64 = 5_000_000;
 /// ```
 #[derive(Clone, Debug)]
 pub struct Filter {
-    /// `None` keeps every row.
+    /// `None` matches every row.
     test: Option<Test>,
 }
 
 impl Filter {
-    /// Reads an expression about rows that have these fields. The empty text keeps every row.
+    /// Compiles an expression against the schema `row`. An empty expression matches every row.
     ///
-    /// Everything that can be wrong with an expression is found here: its syntax, a field or
-    /// operator that does not exist, a value that is none of the field's type.
+    /// Syntax errors, unknown fields, invalid operators and mistyped values are all detected here.
     /// Patterns must be valid in Go, so that a binding selector grants no more than in Consul.
     pub fn new(text: &str, row: &'static [Field]) -> Result<Self, FilterError> {
         Self::compile(text, row, Compiler::new(Dialect::Go, MAX_PATTERN_BYTES))
     }
 
-    /// Like [`Self::new`], for filters that decide nothing about access: patterns may also use
+    /// Like [`Self::new`], for filters that make no access decisions: patterns may also use
     /// [`Dialect::GoOrRust`], and share `pattern_bytes` of memory.
     pub fn for_listing(
         text: &str,
@@ -85,19 +88,19 @@ impl Filter {
         Ok(Self { test: Some(compile::compile(expression, row, patterns)?) })
     }
 
-    /// Whether the expression is true of that row, given in its JSON form. False if finding out
-    /// takes more than [`MAX_SELECTOR_STEPS`], also when the costly part is negated.
+    /// Returns `true` if the row, in its JSON form, matches. Returns `false` if evaluation exceeds
+    /// [`MAX_SELECTOR_STEPS`], even if the expensive part is negated.
     ///
-    /// A field that the row lacks, or that has another type than the description says, counts as
-    /// the zero value of its type: `""`, `0`, `false`, an empty list or map.
+    /// A field that is missing, or whose type differs from the schema, is treated as its type's
+    /// zero value: `""`, `0`, `false`, or an empty list or map.
     pub fn matches(&self, row: &Value) -> bool {
         self.evaluate(row, MAX_SELECTOR_STEPS).unwrap_or(false)
     }
 
-    /// Like [`Self::matches`], in at most `max_steps`.
+    /// Like [`Self::matches`], with a budget of `max_steps`.
     ///
     /// # Errors
-    /// When the row needs more steps. The comparison that would exceed them is not started.
+    /// Fails before starting a comparison that would exceed the budget.
     pub fn evaluate(&self, row: &Value, max_steps: u64) -> Result<bool, TooCostly> {
         let Some(test) = &self.test else { return Ok(true) };
         test.is_true_of(row, &mut Budget::new(max_steps))

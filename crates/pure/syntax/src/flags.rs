@@ -1,4 +1,4 @@
-//! Command lines by the rules of Go's `flag` package, which every official command follows.
+//! Command-line parsing with the rules of Go's `flag` package, which all Consul commands use.
 
 mod error;
 mod page;
@@ -6,20 +6,20 @@ mod page;
 pub use error::FlagError;
 pub use page::{entry, paragraph};
 
-/// The words of a command line, taken flag by flag.
+/// A cursor over command-line arguments that yields one flag at a time.
 ///
-/// `-x v`, `-x=v` and `--x` are the same; a switch takes a value only after `=`; any
-/// other flag eats the next word, even one that begins with `-`. The flags end at the
-/// first other word or after `--`.
+/// `-x v`, `-x=v` and `--x` are equivalent forms. A boolean flag takes a value only after `=`; any
+/// other flag consumes the next argument, even if it starts with `-`. Parsing stops at the first
+/// positional argument or after `--`.
 ///
 /// ```
 /// use syntax::flags::CommandLine;
 /// let mut line = CommandLine::new(&["-name", "west", "--cas", "key"]);
-/// let mut typed = Vec::new();
+/// let mut flags = Vec::new();
 /// while let Some(flag) = line.next_flag()? {
-///     typed.push((flag.name, line.value_of(&flag, flag.name == "cas")?));
+///     flags.push((flag.name, line.value_of(&flag, flag.name == "cas")?));
 /// }
-/// assert_eq!(typed, [("name", "west"), ("cas", "true")]);
+/// assert_eq!(flags, [("name", "west"), ("cas", "true")]);
 /// assert_eq!(line.rest(), ["key"]);
 /// # Ok::<(), syntax::flags::FlagError>(())
 /// ```
@@ -28,25 +28,25 @@ pub struct CommandLine<'a, S> {
     rest: &'a [S],
 }
 
-/// A flag as it was typed.
+/// A flag parsed from the command line.
 #[derive(Debug)]
 pub struct Flag<'a> {
-    /// The name without its dashes.
+    /// Flag name without leading dashes.
     pub name: &'a str,
-    /// What follows the `=`.
+    /// The value after `=`, if any.
     inline: Option<&'a str>,
 }
 
 impl<'a, S: AsRef<str>> CommandLine<'a, S> {
-    /// A command line without the command's name.
+    /// Creates a cursor over arguments that exclude the command name.
     pub const fn new(words: &'a [S]) -> Self {
         Self { rest: words }
     }
 
-    /// Takes the next flag; `None` when there are no more.
+    /// Returns the next flag, or `None` after the last one.
     ///
     /// # Errors
-    /// A word such as `---x` or `-=x`.
+    /// Fails on a malformed flag such as `---x` or `-=x`.
     pub fn next_flag(&mut self) -> Result<Option<Flag<'a>>, FlagError> {
         let Some((word, rest)) = self.rest.split_first() else { return Ok(None) };
         let word = word.as_ref();
@@ -67,11 +67,11 @@ impl<'a, S: AsRef<str>> CommandLine<'a, S> {
         }))
     }
 
-    /// The value of the flag that was just taken: after its `=`, `true`
-    /// for a switch, or the next word.
+    /// Returns the value of the flag just parsed: the part after `=`, `true` for a boolean flag, or
+    /// the next argument.
     ///
     /// # Errors
-    /// A flag without a value at the end of the line.
+    /// Fails if a value is required and no arguments remain.
     pub fn value_of(&mut self, flag: &Flag<'a>, is_switch: bool) -> Result<&'a str, FlagError> {
         if let Some(value) = flag.inline {
             return Ok(value);
@@ -86,7 +86,7 @@ impl<'a, S: AsRef<str>> CommandLine<'a, S> {
         Ok(value.as_ref())
     }
 
-    /// The words after the flags.
+    /// Returns the arguments not yet consumed.
     pub const fn rest(&self) -> &'a [S] {
         self.rest
     }

@@ -11,10 +11,10 @@ use calendar::SECONDS_PER_DAY;
 
 const NANOSECONDS: i64 = 1_000_000_000;
 
-/// An instant in UTC within the years 0 to 9999, exact to the nanosecond (RFC 3339's range).
+/// A UTC timestamp with nanosecond precision, in the years 0 to 9999 (the range of RFC 3339).
 ///
-/// The default is Go's zero time, the first instant of year 1, which official JSON prints for
-/// "never". `Display` is Go's `time.Time.String()`, `FromStr` reads RFC 3339.
+/// The default is Go's zero time, the start of year 1, which Consul's JSON uses for "never".
+/// `Display` matches Go's `time.Time.String()`, and `FromStr` parses RFC 3339.
 ///
 /// ```
 /// use syntax::gotime::GoTime;
@@ -33,16 +33,17 @@ impl GoTime {
     /// Go's zero time, `0001-01-01T00:00:00Z`.
     pub const ZERO: Self = Self { seconds: -62_135_596_800, nanoseconds: 0 };
 
-    /// The instant so many seconds after (or before) the Unix epoch, plus nanoseconds below 10^9.
+    /// Creates an instant from seconds since the Unix epoch and a nanosecond part.
     ///
-    /// `None` outside the years 0 to 9999 or when the nanoseconds make a whole second.
+    /// Returns `None` outside the years 0 to 9999, or if `nanoseconds` is 10^9 or more.
     pub fn new(seconds: i64, nanoseconds: u32) -> Option<Self> {
         let in_range = (calendar::FIRST_SECOND..=calendar::LAST_SECOND).contains(&seconds);
         let whole = i64::from(nanoseconds) >= NANOSECONDS;
         (in_range && !whole).then_some(Self { seconds, nanoseconds })
     }
 
-    /// The instant so many nanoseconds after (or before) the Unix epoch: the years 1677 to 2262.
+    /// Creates an instant from nanoseconds since the Unix epoch, which covers the years 1677 to
+    /// 2262.
     pub const fn from_unix_nanos(nanoseconds: i64) -> Self {
         Self {
             seconds: nanoseconds.div_euclid(NANOSECONDS),
@@ -62,12 +63,12 @@ impl GoTime {
         self.seconds
     }
 
-    /// Nanoseconds since the last whole second.
+    /// Returns the fractional part, in nanoseconds.
     pub const fn subsecond_nanos(self) -> u32 {
         self.nanoseconds
     }
 
-    /// RFC 3339 in UTC with the decimals that it needs: `2026-11-22T21:06:24.5Z`.
+    /// Formats as RFC 3339 in UTC, without trailing fractional zeros: `2026-11-22T21:06:24.5Z`.
     pub fn rfc3339(self) -> String {
         let (date, clock) = self.date_and_clock();
         format!("{date}T{clock}Z")
@@ -107,31 +108,30 @@ impl FromStr for GoTime {
     }
 }
 
-/// Why a text is no instant.
+/// A timestamp parse error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimeError {
     /// Not RFC 3339.
     #[error("invalid time {0:?}: write it as 2026-11-22T21:06:24Z")]
     Syntax(String),
-    /// A month, day, hour, minute, second or offset that does not exist.
+    /// A date, time or offset component is out of range.
     #[error("invalid time {text:?}: {part} out of range")]
     OutOfRange {
-        /// What does not exist: `month`, `day`, …
+        /// Name of the component, such as `month` or `day`.
         part: &'static str,
-        /// The whole text.
         text: String,
     },
 }
 
-/// RFC 3339 in UTC from nanoseconds since the Unix epoch: `2026-11-22T21:06:24.558750372Z`.
+/// Formats nanoseconds since the Unix epoch as RFC 3339 in UTC: `2026-11-22T21:06:24.558750372Z`.
 pub fn format_rfc3339(unix_nanos: i64) -> String {
     GoTime::from_unix_nanos(unix_nanos).rfc3339()
 }
 
-/// Reads RFC 3339 into nanoseconds since the Unix epoch.
+/// Parses RFC 3339 into nanoseconds since the Unix epoch.
 ///
-/// Years outside 1678 to 2261 are out of range, Go's zero time among them: whoever may meet
-/// that one parses a [`GoTime`].
+/// Years outside 1678 to 2261 are out of range. That includes Go's zero time; parse a [`GoTime`] if
+/// the input may contain it.
 pub fn parse_rfc3339(text: &str) -> Result<i64, TimeError> {
     text.parse::<GoTime>()?
         .unix_nanos()

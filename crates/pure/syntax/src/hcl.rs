@@ -1,4 +1,8 @@
-//! HCL version 1, and JSON in its place, into one shape of value.
+//! Parser for HCL version 1 and its JSON syntax.
+//!
+//! Both produce a JSON value of the same shape, in which blocks are lists of objects (see
+//! [`parse`]). Key positions are recorded separately for error messages. [`items`] provides an
+//! order-preserving form for ACL policies.
 
 mod blocks;
 mod cursor;
@@ -24,15 +28,15 @@ pub use json::parse as parse_json;
 pub use places::{Places, Position};
 pub use repeated_json::parse as parse_repeated_json;
 
-/// How deep blocks, labels and lists may nest. Deeper texts are refused, so that neither this
-/// parser nor whoever walks its values can exhaust the stack. Real files stay below 15.
+/// Maximum nesting depth of blocks, labels and lists. Protects the parser and consumers of its
+/// values from stack overflow. Real files stay below 15.
 pub const MAX_DEPTH: usize = 100;
 
-/// Reads a configuration text: JSON when its first character is `{`, HCL version 1 otherwise.
+/// Parses a document as JSON if it starts with `{`, and as HCL version 1 otherwise.
 ///
-/// The result is always an object. Blocks may repeat in HCL, hence an object under a key is a *list
-/// of objects*, with one element when it stands there once; JSON gets the same wrapping. Objects
-/// that are elements of a list are not wrapped. [`as_object`] and [`as_list`] undo it:
+/// The result is always an object. Because HCL blocks may repeat, an object under a key becomes a
+/// *list of objects*, even if it occurs once; JSON input is wrapped in the same way. Objects that
+/// are list elements are not wrapped. [`as_object`] and [`as_list`] undo the wrapping:
 ///
 /// ```
 /// use serde_json::json;
@@ -51,13 +55,13 @@ pub const MAX_DEPTH: usize = 100;
 /// # Ok::<(), syntax::hcl::HclError>(())
 /// ```
 ///
-/// A key given twice: of single values the last one counts, lists and blocks add up, and a mixture
-/// of both is an error. Line ends may be those of Windows.
+/// For a repeated key, the last scalar wins, lists and blocks are concatenated, and mixing the two
+/// is an error. CRLF line endings are accepted.
 pub fn parse(text: &str) -> Result<Value, HclError> {
     parse_placed(text).map(|(value, _)| value)
 }
 
-/// Reads a text as [`parse`] does, and tells where its keys stand.
+/// Like [`parse`], but also returns the position of each key.
 pub fn parse_placed(text: &str) -> Result<(Value, Places), HclError> {
     if text.trim_start().starts_with('{') {
         return parse_json(text).map(|(value, places)| (json::in_the_shape_of_hcl(value), places));

@@ -1,17 +1,14 @@
-//! Texts with expressions in them, as HashiCorp's HIL has them: `web-${match(1)}`.
+//! String interpolation compatible with HashiCorp's HIL: `web-${match(1)}`.
 
 mod parser;
 
 use std::fmt;
 
-/// What an expression yields.
+/// The result of an expression.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// A text.
     Text(String),
-    /// A whole number.
     Number(i64),
-    /// A boolean.
     Flag(bool),
 }
 
@@ -25,18 +22,17 @@ impl fmt::Display for Value {
     }
 }
 
-/// What expressions may speak of.
+/// The variables and functions available to expressions.
 pub trait Names {
-    /// The value of a variable such as `name.full`.
+    /// Returns the value of a variable such as `name.full`.
     fn variable(&self, name: &str) -> Option<String>;
 
-    /// What a function of one argument yields; `None` if there is none of this name.
+    /// Calls a one-argument function. Returns `None` if it is not defined.
     fn call(&self, function: &str, argument: &Value) -> Option<String>;
 }
 
-/// Why a text cannot be completed.
+/// An interpolation error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the texts say it")]
 pub enum Problem {
     #[error("unknown variable accessed: {0}")]
     Variable(String),
@@ -50,10 +46,7 @@ pub enum Problem {
     Depth,
 }
 
-/// The text with the values of its expressions in their places. `$${` stands for `${`.
-///
-/// # Errors
-/// The first [`Problem`].
+/// Replaces each `${…}` expression with its value. `$${` is a literal `${`.
 pub fn interpolated(text: &str, names: &dyn Names) -> Result<String, Problem> {
     parser::Parser::new(text, names).whole()
 }
@@ -84,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn values_stand_where_their_expressions_were() {
+    fn substitutes_expressions() {
         assert_eq!(done("a-${name.full}-${ match( 1 ) }"), "a-geo-web-web");
         assert_eq!(done("plain $ {text} \\"), "plain $ {text} \\");
         assert_eq!(done("$${name.full}"), "${name.full}");
@@ -92,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn expressions_choose_compare_and_calculate() {
+    fn evaluates_conditionals_comparisons_and_arithmetic() {
         assert_eq!(done(r#"${match(2) == "" ? "none" : match(2)}"#), "none");
         assert_eq!(done(r#"${match(1) != "" && !false ? match(1) : "none"}"#), "web");
         assert_eq!(done("${1 + 2 * 3 - (4 - 1) / 3 % 2}"), "6");
@@ -100,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_understood_is_named() {
+    fn reports_errors() {
         for (text, problem) in [
             ("${name.nope}", "unknown variable accessed: name.nope"),
             ("${nope(1)}", "unknown function called: nope"),
@@ -117,7 +110,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_completed_or_refused(text in r#"([$]?[$]\{|[}"()a-c.?:+*/%!<=>&|0-9 -]){0,40}"#) {
+        fn arbitrary_input_never_panics(text in r#"([$]?[$]\{|[}"()a-c.?:+*/%!<=>&|0-9 -]){0,40}"#) {
             let _ = interpolated(&text, &Known);
         }
     }

@@ -5,8 +5,8 @@ use std::borrow::Cow;
 /// Length of `\uXXXX`, in bytes.
 const ESCAPE: usize = 6;
 
-/// Replaces each escape of half a surrogate pair by `\ufffd`, as Go's decoder does. Programs that
-/// cut UTF-16 text produce them. All offsets stay the same, so errors name the right position.
+/// Replaces each escaped lone surrogate with `\ufffd`, as Go's decoder does. Programs that truncate
+/// UTF-16 strings produce them. Offsets are preserved, so error positions stay correct.
 pub fn without_lone_surrogates(json: &str) -> Cow<'_, str> {
     let (mut result, mut at) = (Cow::Borrowed(json), 0);
     while let Some(offset) = json.as_bytes().iter().skip(at).position(|byte| *byte == b'\\') {
@@ -24,7 +24,7 @@ pub fn without_lone_surrogates(json: &str) -> Cow<'_, str> {
     result
 }
 
-/// The value of the `\uXXXX` at this offset.
+/// Decodes the `\uXXXX` escape at the given offset.
 fn code_unit(json: &str, at: usize) -> Option<u16> {
     u16::from_str_radix(json.get(at..at + ESCAPE)?.strip_prefix(r"\u")?, 16).ok()
 }
@@ -40,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn only_halves_of_pairs_are_replaced() {
+    fn replaces_only_lone_surrogates() {
         assert_eq!(decoded(r"ok \ud83d"), "ok \u{fffd}");
         assert_eq!(decoded(r"\uDE00\uD83D\u0041"), "\u{fffd}\u{fffd}A");
         assert_eq!(decoded(r"\ud83d\ud83d\ude00"), "\u{fffd}😀");
@@ -55,7 +55,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_keeps_its_length(text in r#"(\\u|\\|d8|dc|00|é|"){0,12}"#) {
+        fn preserves_input_length(text in r#"(\\u|\\|d8|dc|00|é|"){0,12}"#) {
             prop_assert_eq!(without_lone_surrogates(&text).len(), text.len());
         }
     }

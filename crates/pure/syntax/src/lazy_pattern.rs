@@ -1,4 +1,4 @@
-//! Regular expressions that are kept as texts.
+//! Regular expressions that are stored as text and compiled on demand.
 
 use std::{
     fmt,
@@ -9,11 +9,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::pattern::{Budget, Pattern, PatternError};
 
-/// Maximum work of one match, in steps (see [`Budget`]). It runs on the thread that answers.
+/// Maximum work of one match, in steps (see [`Budget`]). Matching runs on the request thread.
 pub const MAX_STEPS: u64 = 1_000_000;
 
-/// A regular expression that is compiled when it is first used, and kept with its text from then
-/// on. It is equal to another one if the texts are.
+/// A regular expression that is compiled on first use and then cached. Equality compares the source
+/// text.
 #[derive(Clone, Default)]
 pub struct LazyPattern {
     text: Arc<str>,
@@ -21,21 +21,21 @@ pub struct LazyPattern {
 }
 
 impl LazyPattern {
-    /// The expression that a text stands for, whether or not it can be compiled.
+    /// Wraps a pattern without validating it.
     pub fn new(text: &str) -> Self {
         Self { text: text.into(), compiled: OnceLock::new() }
     }
 
-    /// As it was written.
+    /// Returns the source text.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// The text that matches, and after it what each group matches: `""` for a group that takes no
-    /// part. Nothing if the expression is empty or matches nowhere.
+    /// Returns the full match followed by each capture group, with `""` for a group that did not
+    /// participate. Empty if the pattern is empty or does not match.
     ///
     /// # Errors
-    /// Why the text is no regular expression, or that the match takes more than [`MAX_STEPS`].
+    /// Fails if the pattern is invalid or matching would exceed [`MAX_STEPS`].
     pub fn groups<'t>(&self, text: &'t str) -> Result<Vec<&'t str>, PatternError> {
         if self.text.is_empty() {
             return Ok(Vec::new());
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_are_told_in_their_order() {
+    fn returns_groups_in_order() {
         let pattern = LazyPattern::new("^geo-(.*?)-([^-]+)(x)?$");
         assert_eq!(pattern.groups("geo-web-v1").unwrap(), ["geo-web-v1", "web", "v1", ""]);
         assert!(pattern.groups("web").unwrap().is_empty());
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_expression_is_refused_in_one_line() {
+    fn rejects_invalid_pattern_with_one_line_error() {
         assert_eq!(LazyPattern::new("(").groups("").unwrap_err().to_string(), "unclosed group");
         let huge = LazyPattern::new(r"\pL{1000}").groups("").unwrap_err().to_string();
         assert!(huge.contains("size limit"), "{huge}");

@@ -1,5 +1,16 @@
-//! The languages that people type: HCL, Go durations and times, filter expressions, texts with
-//! expressions in them, flags. Text in, values out.
+//! Parsers for the text formats that Consul inherits from Go and HashiCorp libraries.
+//!
+//! - [`hcl`]: HCL version 1 and its JSON syntax.
+//! - [`filter`]: go-bexpr filter expressions.
+//! - [`pattern`] and [`lazy_pattern`]: Go (RE2) regular expressions.
+//! - [`interpolation`]: HIL `${…}` templates.
+//! - [`duration`], [`gotime`], [`strconv`] and [`flags`]: counterparts of Go's standard library.
+//! - [`text`], [`json_escapes`], [`shell`] and [`spelling`]: encoding detection, JSON escape
+//!   repair, shell quoting and "did you mean" suggestions.
+//!
+//! The parsers follow the Go originals, including error messages that clients match on. They do no
+//! I/O. Input is often untrusted, so recursion depth is limited, and filters and patterns also have
+//! memory and step budgets.
 
 pub mod decoder;
 pub mod duration;

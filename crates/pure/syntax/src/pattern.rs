@@ -1,5 +1,5 @@
-//! Regular expressions with the syntax and meaning of Go's `regexp`. Clients send them, so the
-//! memory of compiling and the work of matching are bounded.
+//! Regular expressions with the syntax and semantics of Go's `regexp`. Patterns come from clients,
+//! so compilation memory and matching work are bounded.
 
 mod budget;
 mod class;
@@ -30,22 +30,21 @@ const MAX_DEPTH: u32 = 64;
 /// The syntax that patterns may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
-    /// Only Go's.
+    /// Go's syntax only.
     Go,
-    /// Go's; a pattern that Go rejects is read with the syntax of Rust's `regex`, which earlier
-    /// releases accepted.
+    /// Go's syntax, falling back to that of Rust's `regex`, which earlier releases accepted.
     GoOrRust,
 }
 
-/// Compiles the patterns of one request within one budget of memory.
+/// Compiles the patterns of one request under a shared memory budget.
 #[derive(Debug)]
 pub struct Compiler {
     dialect: Dialect,
-    /// Bytes that are left.
+    /// Remaining budget, in bytes.
     memory: Budget,
 }
 
-/// A regular expression. It matches a text that has a match anywhere.
+/// A compiled, unanchored regular expression.
 #[derive(Clone, Debug)]
 pub struct Pattern {
     regex: Regex,
@@ -65,16 +64,16 @@ struct Parsed {
 }
 
 impl Compiler {
-    /// A compiler whose patterns may take `max_bytes` together. The last one may exceed that by its
-    /// own size.
+    /// Creates a compiler whose patterns may use `max_bytes` in total. The last pattern may exceed
+    /// that by its own size.
     pub const fn new(dialect: Dialect, max_bytes: usize) -> Self {
         Self { dialect, memory: Budget::new(max_bytes as u64) }
     }
 
-    /// Compiles a pattern that is only tested for a match, and has no groups.
+    /// Compiles a pattern for match tests only, without capture groups.
     ///
     /// # Errors
-    /// When it is no regular expression, or too large for what is left of the budget.
+    /// Fails if the pattern is invalid or exceeds the remaining budget.
     pub fn compile(&mut self, text: &str) -> Result<Pattern, PatternError> {
         self.build(text, WhichCaptures::Implicit)
     }
@@ -106,16 +105,16 @@ impl Compiler {
 }
 
 impl Pattern {
-    /// Reads a single pattern in [`Dialect::GoOrRust`], with its groups.
+    /// Compiles a single pattern in [`Dialect::GoOrRust`], with capture groups.
     ///
     /// # Errors
-    /// When it is no regular expression, or too large.
+    /// Fails if the pattern is invalid or too large.
     pub fn new(text: &str) -> Result<Self, PatternError> {
         Compiler::new(Dialect::GoOrRust, 2 * MAX_SIZE).build(text, WhichCaptures::All)
     }
 
-    /// The text that matches, and after it what each group matches: `""` for a group that takes no
-    /// part. Nothing if there is no match.
+    /// Returns the full match followed by each capture group, with `""` for a group that did not
+    /// participate. Empty if there is no match.
     pub fn groups<'t>(&self, text: &'t str) -> Vec<&'t str> {
         let mut found = self.regex.create_captures();
         self.regex.captures(text, &mut found);
@@ -126,7 +125,7 @@ impl Pattern {
         (self.first_group..).take(self.groups).map(|at| group(at).unwrap_or_default()).collect()
     }
 
-    /// Whether the text has a match.
+    /// Returns `true` if the pattern matches anywhere in `text`.
     pub fn is_match(&self, text: &str) -> bool {
         self.regex.is_match(text)
     }
@@ -143,7 +142,7 @@ impl Pattern {
     }
 }
 
-/// See [`Pattern::width`]: the size of the pattern with its repetitions written out.
+/// Computes [`Pattern::width`]: the size of the pattern with its repetitions expanded.
 fn width(hir: &Hir) -> u64 {
     let inner = hir.kind().subs().iter().map(width).fold(1, u64::saturating_add);
     match hir.kind() {

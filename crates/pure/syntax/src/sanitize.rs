@@ -1,9 +1,9 @@
-//! Names that were refused, as an error shows them: one line, and not a megabyte of it.
+//! Escaping and truncation of untrusted input quoted in error messages.
 
-/// Number of characters that are shown of a longer name.
+/// Maximum number of characters kept from a name.
 const MOST: usize = 100;
 
-/// The name with its control characters escaped, cut after the first part if it is long.
+/// Escapes control characters in `name` and truncates it if it is long.
 pub fn shown(name: &str) -> String {
     let mut shown = String::new();
     for c in name.chars().take(MOST) {
@@ -15,7 +15,7 @@ pub fn shown(name: &str) -> String {
     shown
 }
 
-/// The text with its control characters escaped: what an error repeats stays on the error's line.
+/// Escapes control characters, so that quoted input stays on one line.
 pub fn escaped(text: &str) -> String {
     let escaped = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.into() };
     text.chars().map(escaped).collect()
@@ -26,14 +26,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_shown_on_one_line_and_cut() {
+    fn name_is_escaped_and_truncated() {
         assert_eq!(shown("Bad_Name!"), "Bad_Name!");
         assert_eq!(shown("a\nb\0"), "a\\nb\\u{0}");
         assert_eq!(shown(&"x".repeat(100)).len(), 100);
         assert_eq!(shown(&"ü".repeat(101)).chars().count(), 103);
     }
     #[test]
-    fn a_text_is_escaped_whole() {
+    fn escaping_does_not_truncate() {
         assert_eq!(escaped("a.b\r\nc"), "a.b\\r\\nc");
         assert_eq!(escaped(&"ü".repeat(500)).chars().count(), 500);
     }

@@ -1,9 +1,11 @@
-//! Words in commands: a shell reads back what was meant, whatever stands in a name.
+//! Shell quoting for commands that are printed for users to copy.
 
 use std::fmt::Write;
 
-/// A word as a POSIX shell reads it back. Control characters are written as text, for a terminal
-/// acts on them though they are quoted; the shell drops newlines at the end.
+/// Quotes a word for a POSIX shell.
+///
+/// Control characters are written as `printf` escapes, because a terminal interprets them even
+/// inside quotes. The shell drops trailing newlines.
 pub fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "@%+=:,./_-".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
@@ -29,7 +31,8 @@ pub fn quoted(word: &str) -> String {
     format!("\"$(printf %b '{text}')\"")
 }
 
-/// Words that follow the flags of a `consul` command. None of them is taken for a flag.
+/// Quotes the positional arguments of a `consul` command, prepending `--` if any could be mistaken
+/// for a flag.
 pub fn arguments(words: &[&str]) -> String {
     let end_of_flags = if words.iter().any(|word| word.starts_with('-')) { "-- " } else { "" };
     let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
@@ -41,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shell_reads_back_what_was_quoted() {
+    fn quotes_shell_metacharacters() {
         assert_eq!(quoted("cluster-02"), "cluster-02");
         assert_eq!(quoted(""), "''");
         assert_eq!(quoted("a b;$(c)"), "'a b;$(c)'");
@@ -49,13 +52,13 @@ mod tests {
     }
 
     #[test]
-    fn no_terminal_acts_on_a_name() {
+    fn escapes_control_characters() {
         assert_eq!(quoted("a\u{3}\nreboot"), r#""$(printf %b 'a\0003\0012reboot')""#);
         assert_eq!(quoted("\u{9f}\\'"), r#""$(printf %b '\0302\0237\\'\''')""#);
     }
 
     #[test]
-    fn no_name_is_a_flag() {
+    fn arguments_are_never_parsed_as_flags() {
         assert_eq!(arguments(&["web", "db"]), "web db");
         assert_eq!(arguments(&["-http-addr=x:80", "@value"]), "-- -http-addr=x:80 @value");
     }

@@ -1,11 +1,12 @@
-//! "Did you mean": the known name closest to one that is not known.
+//! "Did you mean" suggestions for unknown names.
 
-/// A name at a larger distance is another word, not a misspelling.
+/// Maximum edit distance that still counts as a misspelling.
 const FARTHEST: usize = 2;
 
-/// The candidate with the fewest slips of the finger from `typed`: at most two, and at most one in
-/// a word of up to four letters, whose every second letter would differ otherwise. Case does not
-/// count.
+/// Returns the candidate with the smallest case-insensitive edit distance from `typed`.
+///
+/// The distance may be at most two, or one for words of up to four letters, where two edits would
+/// change half the word.
 ///
 /// ```
 /// use syntax::spelling::closest;
@@ -30,13 +31,13 @@ pub fn closest<'a>(typed: &str, candidates: impl IntoIterator<Item = &'a str>) -
         .map(|(_, candidate)| candidate)
 }
 
-/// `; did you mean NAME?` if a candidate is close to `typed`, else nothing.
+/// Returns `; did you mean NAME?` if a candidate is close to `typed`, or else an empty string.
 pub fn proposal<'a>(typed: &str, candidates: impl IntoIterator<Item = &'a str>) -> String {
     closest(typed, candidates).map_or_else(String::new, |meant| format!("; did you mean {meant}?"))
 }
 
-/// How many slips lie between two words: a letter too many, one too few, a wrong one, or two
-/// neighbours that changed places.
+/// Computes the edit distance, counting insertions, deletions, substitutions and adjacent
+/// transpositions.
 fn distance(typed: &[char], meant: &[char]) -> usize {
     let mut before: Vec<usize> = Vec::new();
     let mut above: Vec<usize> = (0..=typed.len()).collect();
@@ -65,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn misspellings_are_recognised() {
+    fn suggests_for_misspellings() {
         assert_eq!(meant("htpp"), Some("http"));
         assert_eq!(meant("HTTPZ"), Some("http"));
         assert_eq!(meant("bootstrap-expct"), Some("bootstrap_expect"));
@@ -74,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn distances_count_slips() {
+    fn computes_edit_distance() {
         let between = |a: &str, b: &str| {
             distance(&a.chars().collect::<Vec<_>>(), &b.chars().collect::<Vec<_>>())
         };
@@ -87,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn other_words_are_not() {
+    fn does_not_suggest_for_unrelated_words() {
         assert_eq!(meant("dns"), None);
         assert_eq!(meant("xy"), None);
         assert_eq!(meant("Nope"), None);

@@ -1,8 +1,8 @@
-//! Texts that mean single values, as Go's package `strconv` reads and writes them.
+//! Scalar parsing and quoting compatible with Go's `strconv` package.
 
 use std::fmt::Write;
 
-/// A boolean in one of Go's spellings.
+/// Parses a boolean like Go's `strconv.ParseBool`.
 pub fn parse_bool(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
@@ -11,12 +11,12 @@ pub fn parse_bool(text: &str) -> Option<bool> {
     }
 }
 
-/// A number that was written as a sign and a size.
+/// Combines a sign and a magnitude. Returns `None` on overflow.
 pub(crate) fn signed(is_negative: bool, size: u64) -> Option<i64> {
     if is_negative { 0i64.checked_sub_unsigned(size) } else { i64::try_from(size).ok() }
 }
 
-/// `text` between double quotes with Go's escapes: `\"`, `\\`, `\n`, `\x07`, `\u200b`.
+/// Double-quotes `text` with Go's escapes: `\"`, `\\`, `\n`, `\x07`, `\u0085`.
 pub fn quote(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');

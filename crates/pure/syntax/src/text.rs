@@ -1,5 +1,5 @@
-//! Text as people save it: UTF-8 with or without a byte order mark, and the UTF-16 of Windows.
-//! Another encoding is refused by its name, because guessing would store wrong letters.
+//! Decoding of text files: UTF-8 with or without a byte order mark, and UTF-16 as saved on Windows.
+//! Other encodings are rejected by name, because guessing could corrupt data.
 //!
 //! ```
 //! use syntax::text::decode;
@@ -11,24 +11,24 @@
 
 use std::fmt::{self, Display};
 
-/// Bytes that are no text.
+/// Input that is not valid in a supported encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EncodingError {
-    /// From 1.
+    /// One-based line number.
     pub line: usize,
-    /// In characters, from 1.
+    /// One-based column, in characters.
     pub column: usize,
-    /// What the bytes look like.
+    /// The likely encoding of the input.
     encoding: Encoding,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Encoding {
-    /// Letters with accents in one byte each.
+    /// A single-byte encoding such as Latin-1 or Windows-1252.
     Latin1,
     Utf16,
     Utf32,
-    /// Compressed or encrypted data, a program, an image.
+    /// Non-text data.
     Binary,
 }
 
@@ -38,7 +38,7 @@ impl Display for EncodingError {
             Encoding::Latin1 => {
                 "the bytes are not UTF-8 but look like Latin-1 or Windows-1252: save the text as UTF-8"
             }
-            Encoding::Utf16 => "the text is UTF-16 and damaged here: save it as UTF-8",
+            Encoding::Utf16 => "the text is invalid UTF-16 at this position: save it as UTF-8",
             Encoding::Utf32 => "the text is UTF-32: save it as UTF-8",
             Encoding::Binary => "the bytes are not UTF-8, nor any other text",
         })
@@ -47,13 +47,14 @@ impl Display for EncodingError {
 
 impl std::error::Error for EncodingError {}
 
-/// The text that these bytes stand for, without a byte order mark.
+/// Decodes bytes to a string, stripping any byte order mark.
 ///
 /// # Errors
-/// The first place that is no text.
+/// Reports the position of the first invalid sequence.
 pub fn decode(bytes: Vec<u8>) -> Result<String, EncodingError> {
     let text = letters(bytes)?;
-    // Lines that end as on the first Macs: a comment would swallow all that follows it.
+    // Convert classic Mac line endings; otherwise a line comment would extend to the end of the
+    // file.
     let is_old = text.contains('\r') && !text.contains('\n');
     Ok(if is_old { text.replace('\r', "\n") } else { text })
 }
@@ -65,7 +66,7 @@ fn letters(bytes: Vec<u8>) -> Result<String, EncodingError> {
         }
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        // The first character of what we read is ASCII, and none is zero.
+        // UTF-16 without a BOM: our formats start with an ASCII character and contain no NUL.
         [b' '..=b'~', 0, ..] => utf16(&bytes, u16::from_le_bytes),
         [0, b' '..=b'~', ..] => utf16(&bytes, u16::from_be_bytes),
         [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest.to_vec()),
@@ -115,25 +116,25 @@ mod tests {
     }
 
     #[test]
-    fn a_lone_carriage_return_ends_a_line_where_nothing_else_does() {
+    fn converts_cr_only_line_endings() {
         assert_eq!(decode(b"# a\rb = 1\r".to_vec()).unwrap(), "# a\nb = 1\n");
         assert_eq!(decode(b"a\r\nb\rc".to_vec()).unwrap(), "a\r\nb\rc");
     }
 
     #[test]
-    fn other_encodings_are_named_with_their_place() {
+    fn reports_unsupported_encoding_and_position() {
         let (line, column, text) = said(b"x\n\xc3\xbc \xfc");
         assert_eq!((line, column), (2, 3));
         assert!(text.contains("look like Latin-1 or Windows-1252"), "{text}");
         assert!(said(b"\x7fELF\x02\xff").2.contains("nor any other text"));
         assert!(said(b"\xff\xfe\0\0x\0\0\0").2.contains("UTF-32"));
         let (line, column, text) = said(b"\xff\xfea\0\n\0\x00\xd8");
-        assert!((line, column) == (2, 1) && text.contains("UTF-16 and damaged"), "{text}");
+        assert!((line, column) == (2, 1) && text.contains("invalid UTF-16"), "{text}");
         assert_eq!(said(b"\xfe\xff\0a\0").1, 2, "half a character");
     }
 
     #[test]
-    fn a_few_bytes_are_a_text_too() {
+    fn decodes_short_inputs() {
         for text in ["", "a", "é", "ab"] {
             assert_eq!(decode(text.as_bytes().to_vec()).unwrap(), text);
         }
@@ -141,7 +142,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_windows_saves_is_read(text in "[ -~]?[^\u{0}\u{feff}\r]{0,20}") {
+        fn decodes_utf8_and_utf16_with_or_without_bom(text in "[ -~]?[^\u{0}\u{feff}\r]{0,20}") {
             let units = || text.encode_utf16();
             let little: Vec<u8> = units().flat_map(u16::to_le_bytes).collect();
             let big: Vec<u8> = units().flat_map(u16::to_be_bytes).collect();
@@ -160,7 +161,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_it_panic(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
+        fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
             let _ = decode(bytes).map_err(|error| error.to_string());
         }
     }

@@ -1,22 +1,23 @@
-//! Spaces that slipped between the quotes of a value. They are kept, as by official builds, but
-//! nobody sees them unless they are named.
+//! Detects leading or trailing whitespace in values. As in Consul it is preserved, but it is hard
+//! to spot, so errors and warnings point it out.
 
 use serde_json::{Map, Value};
 
 use crate::{decoder::is_spelling_of, sanitize::shown};
 
-/// Keys whose values are compared or dialed, and are no secrets.
+/// Keys whose values are compared or dialed, and are not secret.
 const NAMES: [&str; 7] =
     ["Name", "ID", "Address", "Peer", "Service", "DestinationName", "DestinationPeer"];
-/// Keys of objects whose own keys mean nothing to us.
+/// Keys of opaque objects, whose contents are not inspected.
 const OPAQUE: [&str; 4] = ["Arguments", "Config", "Header", "Meta"];
 
-/// What an error adds to a value that it repeats without quotes; mostly nothing.
+/// Returns a hint to append to an error that quotes `value`, or an empty string if it has no stray
+/// whitespace.
 pub fn note(value: &str) -> &'static str {
     if value.trim() == value { "" } else { " (with a space at its beginning or end)" }
 }
 
-/// A warning about the first name or address in a definition that has such a space.
+/// Returns a warning for the first name or address in `definition` with stray whitespace.
 pub fn warning(definition: &Map<String, Value>) -> Option<String> {
     definition.iter().find_map(|(key, value)| below(key, value))
 }
@@ -42,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_addresses_are_looked_at_and_nothing_else() {
+    fn checks_only_names_and_addresses() {
         let of = |value: Value| warning(value.as_object().unwrap());
         assert_eq!(
             of(json!({"Name": "a b", "proxy": {"upstreams": [{"destination_peer": "b "}]}}))

@@ -1,5 +1,7 @@
-//! The style sheet, which stands in each page, and the script and the icon. Those two are packed
-//! once and have their content's hash in their address, so that a browser asks for them once only.
+//! Static assets: the inlined style sheet, the script and the icon.
+//!
+//! The script and the icon are compressed once and have a content hash in their URL, so browsers
+//! can cache them indefinitely.
 
 use std::{io::Write, sync::LazyLock};
 
@@ -7,23 +9,22 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use flate2::{Compression, write::GzEncoder};
 use sha2::{Digest, Sha256};
 
-/// A file of the UI.
+/// A static file embedded in the binary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Asset {
-    /// Its name without the hash: `live.js`.
+    /// File name without the hash, such as `live.js`.
     pub name: &'static str,
-    /// For the header `Content-Type`.
+    /// Value of the `Content-Type` header.
     pub content_type: &'static str,
-    /// Its bytes.
     pub bytes: &'static [u8],
-    /// The same for a reader that accepts `gzip`.
+    /// Compressed contents, for clients that accept `gzip`.
     pub gzip: Vec<u8>,
-    /// The beginning of its hash.
+    /// First 8 bytes of the SHA-256 of the contents, in hex.
     hash: String,
 }
 
-/// The style sheet as it stands in pages, without comments and indentation. It is in the page
-/// because a browser shows nothing before it has it.
+/// The style sheet without comments and indentation. It is inlined in every page because it blocks
+/// rendering.
 pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| {
     let sheet = concat!(
         include_str!("../assets/tokens.css"),
@@ -38,8 +39,7 @@ pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| {
     lines.collect::<Vec<_>>().join("\n")
 });
 
-/// The value of the header `Content-Security-Policy` for every page. Of all styles it allows just
-/// [`STYLE`].
+/// The `Content-Security-Policy` header of every page. The only style that it allows is [`STYLE`].
 pub static CONTENT_SECURITY_POLICY: LazyLock<String> = LazyLock::new(|| {
     let style = STANDARD.encode(Sha256::digest(STYLE.as_bytes()));
     format!(
@@ -47,7 +47,8 @@ pub static CONTENT_SECURITY_POLICY: LazyLock<String> = LazyLock::new(|| {
     )
 });
 
-/// The files of the script; none imports a later one, but for functions.
+/// The script's modules in concatenation order. A module may import only functions, which are
+/// hoisted, from a later one.
 const SCRIPTS: [&str; 11] = [
     include_str!("../assets/script/elements.js"),
     include_str!("../assets/script/clock.js"),
@@ -73,17 +74,18 @@ static ASSETS: LazyLock<[Asset; 2]> = LazyLock::new(|| {
     ]
 });
 
-/// A line of a module in the one file that browsers load: what it imports is in the same file.
+/// Converts a line of a module for the concatenated bundle by dropping `import` lines and `export`
+/// keywords.
 fn bundled(line: &str) -> Option<String> {
     let is_import = line.starts_with("import ");
     (!is_import).then(|| line.strip_prefix("export ").unwrap_or(line).to_owned() + "\n")
 }
 
-/// The file behind `assets/` in a page's links: `live.0f3c9a12b4d5e6f7.js`, or its plain name. An
-/// answer with a hash in its address may be kept for ever (`Cache-Control: max-age=31536000,
+/// Looks up an asset by its plain name or its hashed name, such as `live.0f3c9a12b4d5e6f7.js`.
+/// Responses for a hashed name may be cached indefinitely (`Cache-Control: max-age=31536000,
 /// immutable`).
 ///
-/// After an upgrade an open page may still ask for the old hash; it gets the new file.
+/// After an upgrade, an open page may still request the old hash; it gets the new file.
 pub fn asset(name: &str) -> Option<&'static Asset> {
     let plain = match name.split('.').collect::<Vec<_>>().as_slice() {
         [stem, _, ending] => format!("{stem}.{ending}"),
@@ -92,7 +94,7 @@ pub fn asset(name: &str) -> Option<&'static Asset> {
     ASSETS.iter().find(|asset| asset.name == plain)
 }
 
-/// The name with the hash.
+/// Returns the file name with the content hash inserted.
 pub(crate) fn address(name: &str) -> String {
     match (asset(name), name.split_once('.')) {
         (Some(asset), Some((stem, ending))) => format!("{stem}.{}.{ending}", asset.hash),
@@ -101,7 +103,7 @@ pub(crate) fn address(name: &str) -> String {
 }
 
 impl Asset {
-    /// Whether a name has the hash of just these bytes, so that what is behind it never changes.
+    /// Returns `true` if `name` contains the current content hash, so the response is immutable.
     pub fn is_named(&self, name: &str) -> bool {
         address(self.name) == name
     }
@@ -120,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_found_with_and_without_its_hash() {
+    fn finds_asset_with_and_without_hash() {
         let hashed = address("live.js");
         assert_ne!(hashed, "live.js");
         assert_eq!(asset(&hashed), asset("live.js"));
@@ -130,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn no_two_scripts_have_a_name_in_common() {
+    fn bundled_scripts_have_unique_top_level_names() {
         let mut names = std::collections::BTreeSet::new();
         for line in SCRIPT.lines() {
             let line = line.strip_prefix("async ").unwrap_or(line);
@@ -144,19 +146,19 @@ mod tests {
     }
 
     #[test]
-    fn files_are_small_and_ask_nobody_else() {
+    fn assets_are_small_and_self_contained() {
         let packed: usize = ASSETS.iter().map(|asset| asset.gzip.len()).sum();
         assert!(packed < 30_000, "{packed} bytes");
         for asset in ASSETS.iter() {
             assert!(!asset.gzip.is_empty());
             let text = std::str::from_utf8(asset.bytes).unwrap();
             let foreign = text.replace("http://www.w3.org/2000/svg", "").contains("://");
-            assert!(!foreign, "{} names another server", asset.name);
+            assert!(!foreign, "{} references an external URL", asset.name);
         }
     }
 
     #[test]
-    fn the_style_sheet_is_whole_without_its_comments() {
+    fn minified_style_sheet_is_well_formed() {
         let count = |mark| STYLE.matches(mark).count();
         assert!(count("{") > 100 && count("{") == count("}"), "{}", *STYLE);
         assert_eq!((count("/*"), count("*/"), count("</"), count("://")), (0, 0, 0, 0));

@@ -1,5 +1,7 @@
-//! What a page says, as values: read through one reader of the store, so that a page can be watched
-//! and shared like a stored row. Nothing here knows HTML.
+//! The data behind each page, independent of HTML.
+//!
+//! A page is read through a single store [`Reader`], so it can be watched and shared between
+//! clients like any other query result.
 
 mod acl;
 mod callers;
@@ -46,24 +48,22 @@ use crate::{
     place::Place,
 };
 
-/// The facts of one page at one moment.
+/// A snapshot of the data that one page displays.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Facts {
-    /// Which page.
     pub page: Page,
-    /// When they were read.
+    /// Time of the read.
     pub now: Timestamp,
-    /// All peers of the partition, by name: every page says how fresh what came from them is.
+    /// All peers of the partition, sorted by name. Every page needs them to show the age of
+    /// imported data.
     pub peers: Vec<PeerRow>,
-    /// The rest.
     pub body: Body,
-    /// What its reader may see and do there.
+    /// The caller's permissions on this page.
     pub rights: Rights,
 }
 
-/// What the pages do not share.
+/// Page-specific data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "each is the page of the same name")]
 pub enum Body {
     Peers,
     Peer(Box<Peer>),
@@ -75,18 +75,18 @@ pub enum Body {
     Exports(Exports),
     Keys(Keys),
     Acls(Box<Acls>),
-    /// With the providers that vouch for people.
+    /// The login page, with the available OIDC providers.
     Login(Vec<Provider>),
-    /// The page cannot be shown.
+    /// The request for the page failed.
     Refused {
-        /// Why, in the server's words.
+        /// The server's error message.
         said: Str,
     },
-    /// There is no such thing.
+    /// The requested object does not exist.
     Absent {
-        /// The kind of thing, such as `peer`.
+        /// Object type, such as `peer`.
         kind: Str,
-        /// How it was called.
+        /// The requested name.
         name: Str,
     },
 }
@@ -141,8 +141,8 @@ impl Query for Page {
 }
 
 impl Page {
-    /// Reads the page's facts. `live` is the leader's answer about its streams, and `now` its
-    /// clock.
+    /// Reads the page's data. `live` is the leader's peering stream state, and `now` the current
+    /// time.
     pub fn facts(&self, reader: &Reader<'_>, live: &Live, now: Timestamp) -> Facts {
         let partition = self.place.tenancy.partition.clone();
         let stored = reader.query(&query::PeeringList { partition });
@@ -194,7 +194,7 @@ impl Page {
 }
 
 impl Facts {
-    /// What is said about a path that names no page of this cluster.
+    /// Returns the "not found" page for a path that matches no page of this cluster.
     pub fn nowhere(datacenter: &Str, path: &str, now: Timestamp) -> Self {
         let place =
             Place { datacenter: datacenter.clone(), tenancy: Tenancy::default(), peer: "".into() };
@@ -203,18 +203,18 @@ impl Facts {
         Self { page, now, peers: Vec::new(), body, rights: Rights::default() }
     }
 
-    /// What is said in place of a page that cannot be shown, with the server's reason.
+    /// Returns an error page with the server's message in place of `page`.
     pub fn refused(page: Page, said: &str, now: Timestamp) -> Self {
         let body = Body::Refused { said: said.into() };
         Self { page, now, peers: Vec::new(), body, rights: Rights::default() }
     }
 
-    /// Whether the thing that the page is about exists; else the answer's status is 404.
+    /// Returns `false` if the page's object does not exist, which maps to status 404.
     pub const fn is_found(&self) -> bool {
         !matches!(self.body, Body::Absent { .. })
     }
 
-    /// The peer of this name.
+    /// Looks up a peer by name, ignoring case.
     pub(crate) fn peer(&self, name: &str) -> Option<&PeerRow> {
         self.peers.iter().find(|peer| peer.name.eq_ignore_ascii_case(name))
     }

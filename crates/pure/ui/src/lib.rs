@@ -35,7 +35,6 @@
 //!   the page's own if their [`Parts::mark`] is MARK, and none otherwise. After each change it
 //!   sends [`Part::event`] for each of [`Parts::since`]; every ten seconds, and at once in the
 //!   beginning, [`beat`].
-#![warn(missing_docs)]
 
 mod url;
 

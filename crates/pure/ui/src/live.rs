@@ -1,10 +1,10 @@
-//! What the leader knows of the streams to peers, which no store holds.
+//! Peering stream state, which exists only in the leader's memory.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use model::{Str, peering::StoredPeering};
 
-/// The rows of peerings as the leader answers them: with their live states and times.
+/// Peerings as reported by the leader, with their current stream state and timestamps.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Live {
     by_id: BTreeMap<Str, Arc<StoredPeering>>,
@@ -17,8 +17,8 @@ impl Live {
         Self { by_id: by_id.collect() }
     }
 
-    /// The stored row with what the leader knows beyond it. The store may be the newer of the two:
-    /// a peering that was deleted since is not called active.
+    /// Overlays the leader's stream state on a stored peering. The store may be newer, so a peering
+    /// that has since been deleted is not reported as active.
     pub(crate) fn over(&self, stored: &Arc<StoredPeering>) -> Arc<StoredPeering> {
         let Some(live) = self.by_id.get(&stored.peering.id) else { return stored.clone() };
         let mut row = StoredPeering::clone(stored);

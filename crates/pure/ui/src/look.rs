@@ -1,4 +1,4 @@
-//! What all templates need: addresses of pages, marks for states, and ages.
+//! Context shared by all templates: URLs, status badges and relative times.
 
 mod age;
 mod hidden;
@@ -20,13 +20,13 @@ use crate::{
     url,
 };
 
-/// One page as one reader sees it.
+/// The context for rendering one page for one user.
 #[derive(Clone, Debug)]
 pub(crate) struct Look<'a> {
     pub(crate) shell: &'a Shell,
     pub(crate) facts: &'a Facts,
-    /// `None` in updates: there the script writes ages, so that an update says only what has
-    /// changed.
+    /// `None` for live updates, where the script fills in ages so that the passage of time alone
+    /// changes nothing.
     pub(crate) now: Option<Timestamp>,
     /// The page's [`crate::Parts::mark`].
     pub(crate) mark: &'a str,
@@ -37,17 +37,18 @@ impl Look<'_> {
         &self.facts.page.place
     }
 
-    /// The right that something takes, if the reader lacks it: `peering:write`.
+    /// Returns the permission that an action requires, such as `peering:write`, if the user lacks
+    /// it.
     pub(crate) fn lacking(&self, act: Act) -> Option<String> {
         self.facts.rights.lacking.get(&act).map(ToString::to_string)
     }
 
-    /// The address of a page about our own rows.
+    /// Returns the URL of a page about the local cluster.
     pub(crate) fn to(&self, path: &str) -> String {
         self.to_rows_of("", path)
     }
 
-    /// The address of a page about a peer's rows.
+    /// Returns the URL of a page about data imported from `peer`.
     pub(crate) fn to_rows_of(&self, peer: &str, path: &str) -> String {
         format!("{}{}{path}", self.shell.base, self.place().prefix(peer))
     }
@@ -65,27 +66,27 @@ impl Look<'_> {
         self.to_rows_of(peer, &format!("nodes/{}", url::segment(name)))
     }
 
-    /// The page of a list with other filters.
+    /// Returns the URL of a list page with the given filters.
     pub(crate) fn to_list(&self, path: &str, list: &List) -> String {
         self.to(path) + &list.query()
     }
 
-    /// The style sheet.
     pub(crate) fn style(&self) -> Safe<&'static str> {
         Safe(&asset::STYLE)
     }
 
-    /// The address of the script and the like; it changes with the content.
+    /// Returns the URL of an asset, including its content hash.
     pub(crate) fn asset(&self, name: &str) -> String {
         format!("{}assets/{}", self.shell.base, asset::address(name))
     }
 
-    /// The path of a call of the public API about things of this page's namespace.
+    /// Adds the page's partition and namespace to an API path.
     pub(crate) fn call(&self, path: &str) -> String {
         self.with_parameters(path, Reach::Namespace)
     }
 
-    /// The same about things that a whole partition shares, or that are named with their namespace.
+    /// Adds only the page's partition to an API path, for objects that are partition-wide or named
+    /// with their namespace.
     pub(crate) fn call_partition(&self, path: &str) -> String {
         self.with_parameters(path, Reach::Partition)
     }
@@ -96,13 +97,13 @@ impl Look<'_> {
         if parameters.is_empty() { path.to_owned() } else { format!("{path}{mark}{parameters}") }
     }
 
-    /// A call with the agent's address, for commands.
+    /// Returns the absolute URL of an API path, for `curl` commands.
     pub(crate) fn url(&self, call: &str) -> String {
         format!("{}{call}", self.shell.address)
     }
 
-    /// The beginning of a `curl` with these options. Where tokens count it sends the one that
-    /// `consul` takes from the environment, too.
+    /// Starts a `curl` command. With ACLs enabled, it sends the token from `CONSUL_HTTP_TOKEN`, as
+    /// the CLI does.
     pub(crate) fn curl(&self, options: &str) -> String {
         let token = match self.shell.visitor {
             Visitor::Anybody => "",
@@ -111,28 +112,30 @@ impl Look<'_> {
         format!("curl {token}{options}")
     }
 
-    /// What a command about things of this page's namespace says of it.
+    /// Returns the CLI flags that select the page's partition and namespace.
     pub(crate) fn flags(&self) -> String {
         self.place().flags(Reach::Namespace)
     }
 
-    /// What a command says of this page's partition.
+    /// Returns the CLI flag that selects the page's partition.
     pub(crate) fn partition_flag(&self) -> String {
         self.place().flags(Reach::Partition)
     }
 
-    /// How long ago: `4 s`.
+    /// Formats the time since `at`: `4 s`.
     pub(crate) const fn age(&self, at: &Timestamp) -> Age {
         Age { at: *at, now: self.now, ago: false }
     }
 
-    /// The same in a sentence: `4 s ago`.
+    /// Formats the time since `at` for use in a sentence: `4 s ago`.
     pub(crate) const fn ago(&self, at: &Timestamp) -> Age {
         Age { at: *at, now: self.now, ago: true }
     }
 
-    /// Where the page's updates come from; nothing for one that was refused, nor for one that says
-    /// that a token has ended: the updates are those of nobody, and would take that away at once.
+    /// Returns the URL of the page's update stream.
+    ///
+    /// It is empty for an error page, and for a page that reports an invalid token, because
+    /// anonymous updates would immediately remove that notice.
     pub(crate) fn updates(&self) -> String {
         let is_former = self.shell.visitor == Visitor::Former;
         if is_former || matches!(self.facts.body, Body::Refused { .. }) {
@@ -142,7 +145,7 @@ impl Look<'_> {
         format!("{}live?page={page}&mark={}", self.shell.base, self.mark)
     }
 
-    /// Where the reader logs in, and comes back from.
+    /// Returns the URL of the login page, which redirects back to this page.
     pub(crate) fn to_login(&self) -> String {
         let login = self.to("login");
         match self.facts.page.topic {
@@ -151,12 +154,11 @@ impl Look<'_> {
         }
     }
 
-    /// Whether it matters who asks.
     pub(crate) fn has_access_control(&self) -> bool {
         self.shell.visitor != Visitor::Anybody
     }
 
-    /// What the script has to know of the reader's token.
+    /// Returns the user's authentication state, for the script.
     pub(crate) const fn visitor(&self) -> &'static str {
         match self.shell.visitor {
             Visitor::Anybody => "anybody",
@@ -166,7 +168,7 @@ impl Look<'_> {
         }
     }
 
-    /// The name and the accessor of the reader's token.
+    /// Returns the description and accessor ID of the user's token.
     pub(crate) const fn holder(&self) -> Option<(&Str, &Str)> {
         match &self.shell.visitor {
             Visitor::Holder { name, accessor } => Some((name, accessor)),
@@ -174,24 +176,25 @@ impl Look<'_> {
         }
     }
 
-    /// Whether the reader sees nothing of what the page is about. Then an empty list says nothing.
+    /// Returns `true` if the user can read none of the page's resources, so an empty list is
+    /// meaningless.
     pub(crate) const fn is_blind(&self) -> bool {
         !self.facts.rights.unseen.is_empty()
     }
 
-    /// What the reader does not see, and why.
+    /// Returns the notice about results hidden by ACLs.
     pub(crate) fn hidden(&self) -> Hidden {
         Hidden::of(self)
     }
 
-    /// The dialog that the address opens, for a reader who may do what it asks.
+    /// Returns the dialog that the URL opens, if the user may perform its action.
     pub(crate) fn dialog(&self) -> Option<&Dialog> {
         let act = self.facts.page.topic.acts().first();
         let is_refused = act.is_some_and(|act| self.lacking(*act).is_some());
         self.facts.page.dialog.as_ref().filter(|_| !is_refused)
     }
 
-    /// The part of the navigation that the page belongs to.
+    /// Returns the navigation section of the page.
     pub(crate) const fn section(&self) -> &'static str {
         match self.facts.page.topic {
             Topic::Peers | Topic::Peer { .. } | Topic::Exports { .. } => "peers",
@@ -204,23 +207,23 @@ impl Look<'_> {
         }
     }
 
-    /// Marks the link to the page's own part of the navigation.
+    /// Returns the `aria-current` attribute if `section` is the page's section.
     pub(crate) fn current(&self, section: &str) -> Safe<&'static str> {
         Safe(if section == self.section() { r#" aria-current="page""# } else { "" })
     }
 
-    /// How many peers are not connected that should be.
+    /// Returns the number of failing peers.
     pub(crate) fn failing(&self) -> usize {
         let is_failing = |peer: &&PeerRow| peer.state == PeeringState::Failing;
         self.facts.peers.iter().filter(is_failing).count()
     }
 
-    /// When the facts were read.
+    /// Returns the time at which the page's data was read.
     pub(crate) const fn clock(&self) -> Clock {
         Clock(self.facts.now)
     }
 
-    /// This cluster's name in a list of clusters.
+    /// Returns the display name of the local cluster, which is its datacenter.
     pub(crate) const fn here(&self) -> &Str {
         &self.shell.datacenter
     }

@@ -1,5 +1,4 @@
-//! Which page a path names. The paths are the official ones, so that bookmarks and documents stay
-//! right.
+//! Maps URLs to pages. Paths match those of Consul's UI, so bookmarks and links keep working.
 
 mod acl;
 mod dialog;
@@ -16,22 +15,19 @@ pub use list::{List, Sort};
 
 use crate::{place::Place, url};
 
-/// A page with everything that its address says.
+/// A parsed page URL.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Page {
-    /// Where it looks.
     pub place: Place,
-    /// What it is about.
     pub topic: Topic,
-    /// What of a list is shown.
+    /// Search, filters and sort order.
     pub list: List,
-    /// The dialog that is open over it.
+    /// The open dialog, if any.
     pub dialog: Option<Dialog>,
 }
 
-/// What a page is about.
+/// The subject of a page.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "each is the page of the same name")]
 pub enum Topic {
     Peers,
     Peer { name: Str, tab: Tab },
@@ -48,9 +44,8 @@ pub enum Topic {
     Login,
 }
 
-/// The part of a peer's page that is open.
+/// A tab of the peer page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "each is the tab of the same name")]
 pub enum Tab {
     Overview,
     Imported,
@@ -58,25 +53,23 @@ pub enum Tab {
     Addresses,
 }
 
-/// What the form for a new intention begins with.
+/// Initial values of the intention form.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Draft {
-    /// The caller's peer; empty for this cluster.
+    /// The source's peer; empty if local.
     pub peer: Str,
-    /// The caller.
     pub source: Str,
-    /// The called service.
     pub destination: Str,
 }
 
 impl Page {
-    /// The path of the first page.
+    /// Returns the path of the start page.
     pub fn home(datacenter: &str) -> String {
         format!("{}/services", url::segment(datacenter))
     }
 
-    /// Reads what follows [`crate::Shell::base`] in a request's path, still escaped, and its query.
-    /// `None`: there is no such page.
+    /// Parses the percent-encoded path after [`crate::Shell::base`] and the query. Returns `None`
+    /// if no page matches.
     pub fn parse(path: &str, query: &str) -> Option<Self> {
         let mut parts: Vec<String> = path.split('/').map(url::decode).collect();
         let place = Place::take(&mut parts)?;
@@ -111,7 +104,8 @@ impl Page {
     }
 }
 
-/// `a/b/` is a folder, `a/b/edit` the key `a/b`, `a/b/create` a new key in the folder `a/b/`.
+/// Parses a KV path: `a/b/` is a folder, `a/b/edit` the key `a/b`, and `a/b/create` a new key in
+/// `a/b/`.
 fn keys(parts: &[&str]) -> Topic {
     let joined = |parts: &[&str]| -> Str { parts.join("/").into() };
     match parts {
@@ -135,7 +129,7 @@ impl Tab {
             .unwrap_or(Self::Overview)
     }
 
-    /// The last part of its path.
+    /// Returns the tab's path segment.
     pub(crate) const fn path(self) -> &'static str {
         match self {
             Self::Overview => "",
@@ -155,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn official_paths_name_their_pages() {
+    fn parses_consul_ui_paths() {
         let peer = |tab| Some(Topic::Peer { name: "east".into(), tab });
         assert_eq!(topic("dc1/peers"), Some(Topic::Peers));
         assert_eq!(topic("dc1/peers/east"), peer(Tab::Overview));
@@ -175,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_and_folders_are_told_apart() {
+    fn distinguishes_keys_from_folders() {
         let folder = |folder: &str| Some(Topic::Keys { folder: folder.into() });
         assert_eq!(topic("dc1/kv"), folder(""));
         assert_eq!(topic("dc1/kv/"), folder(""));

@@ -1,6 +1,7 @@
-//! The parts of a page that change by themselves. A template puts `<!--[-->` before such an element
-//! and `<!--]-->` behind it; the element has an id, by which the script finds the one to replace.
-//! Parts may stand in parts.
+//! Page fragments that update live.
+//!
+//! A template wraps such an element in `<!--[-->` and `<!--]-->`. The element has an `id`, which
+//! the script uses to find the node to replace. Parts can nest.
 
 use std::{collections::BTreeMap, fmt::Write};
 
@@ -10,30 +11,30 @@ use sha2::{Digest, Sha256};
 const BEGIN: &str = "<!--[-->";
 const END: &str = "<!--]-->";
 
-/// One element that may change.
+/// An element that updates live.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
-    /// The element's id.
+    /// The element's `id` attribute.
     pub id: String,
-    /// The element.
+    /// The element's outer HTML.
     pub html: String,
-    /// The element without the parts in it: where they stand, and what is around them.
+    /// The element's HTML with each nested part replaced by a placeholder.
     frame: String,
-    /// The part that it stands in.
+    /// Index of the enclosing part.
     within: Option<usize>,
 }
 
-/// All parts of a page, each before those in it.
+/// All parts of a page, parents before their children.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Parts(Vec<Part>);
 
-/// The page without the marks.
+/// Removes the part markers from a page.
 pub(crate) fn unmarked(html: &str) -> String {
     html.replace(BEGIN, "").replace(END, "")
 }
 
 impl Parts {
-    /// Finds them in a page.
+    /// Extracts the parts of a rendered page.
     pub(crate) fn of(html: &str) -> Self {
         let (mut parts, mut open): (Vec<Part>, Vec<usize>) = (Vec::new(), Vec::new());
         let mut rest = html;
@@ -61,13 +62,12 @@ impl Parts {
         Self(parts)
     }
 
-    /// Each with its id.
     pub fn iter(&self) -> impl Iterator<Item = &Part> {
         self.0.iter()
     }
 
-    /// What has to be sent to a browser that shows the older state. A part that is new, gone or
-    /// elsewhere is sent with what is around it.
+    /// Returns the parts to send to a browser that shows `older`. If a part was added, removed or
+    /// moved, its parent is sent instead.
     pub fn since(&self, older: &Self) -> Vec<&Part> {
         let frames: BTreeMap<&str, &str> =
             older.0.iter().map(|part| (part.id.as_str(), part.frame.as_str())).collect();
@@ -82,7 +82,7 @@ impl Parts {
         changed
     }
 
-    /// Tells two states of a page apart in a few letters.
+    /// Returns a short hash that identifies this version of the page.
     pub fn mark(&self) -> String {
         let mut hash = Sha256::new();
         self.0.iter().for_each(|part| hash.update(&part.frame));
@@ -91,7 +91,7 @@ impl Parts {
 }
 
 impl Part {
-    /// The part as an event of `text/event-stream`.
+    /// Encodes the part as a server-sent event.
     pub fn event(&self) -> String {
         let mut event = "event: part\n".to_owned();
         for line in self.html.replace("\r\n", "\n").split(['\n', '\r']) {
@@ -101,7 +101,7 @@ impl Part {
     }
 }
 
-/// The event that says that the server is there, and what its clock shows.
+/// Encodes a heartbeat event, which carries the server's time.
 pub fn beat(now: Timestamp) -> String {
     format!("event: beat\ndata: {now}\n\n")
 }
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_changed_is_sent_alone() {
+    fn changed_row_is_sent_alone() {
         let (old, new) = (list(&[("a", "1"), ("b", "2")]), list(&[("a", "1"), ("b", "3")]));
         assert_eq!(sent(&new, &old), [r#"<li id="b">3</li>"#]);
         assert_eq!(sent(&new, &new), Vec::<String>::new());
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_came_or_went_is_sent_with_its_list() {
+    fn added_or_removed_row_resends_its_list() {
         let (old, new) = (list(&[("a", "1")]), list(&[("b", "2"), ("a", "1")]));
         let whole = r#"<ul id="list"><li id="b">2</li><li id="a">1</li></ul>"#;
         assert_eq!(sent(&new, &old), [whole]);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_has_no_line_that_is_not_data() {
+    fn event_prefixes_every_line_with_data() {
         let part = Parts::of("<!--[--><p id=\"a\">x\n\ny\r\nz</p><!--]-->").0.remove(0);
         assert_eq!(
             part.event(),

@@ -1,4 +1,4 @@
-//! Where a page looks: the datacenter, the partition and the namespace, and whose rows.
+//! The datacenter, partition, namespace and peer that a page refers to.
 
 use model::{Scope, Str, Tenancy, tenancy::DEFAULT};
 use serde::{Deserialize, Serialize};
@@ -6,20 +6,20 @@ use syntax::shell::quoted;
 
 use crate::url;
 
-/// The first parts of a page's path, in the official grammar:
+/// The leading segments of a page's path, as in Consul's UI:
 /// `[_PARTITION/][~NAMESPACE/][:PEER/]DATACENTER/`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Place {
-    /// The cluster's own datacenter; whoever serves the page refuses any other.
+    /// The datacenter. The HTTP handler rejects any but the cluster's own.
     pub datacenter: Str,
-    /// Partition and namespace.
     pub tenancy: Tenancy,
-    /// The peer whose rows are shown; empty for our own.
+    /// The peer whose imported data is shown; empty for local data.
     pub peer: Str,
 }
 
 impl Place {
-    /// Takes the place from the front of a path's parts; `None` when no datacenter is left.
+    /// Removes the location from the front of `parts`. Returns `None` if there is no datacenter
+    /// segment.
     pub(crate) fn take(parts: &mut Vec<String>) -> Option<Self> {
         let mut place =
             Self { datacenter: "".into(), tenancy: Tenancy::default(), peer: "".into() };
@@ -39,7 +39,7 @@ impl Place {
         None
     }
 
-    /// Whose rows are read.
+    /// Returns the catalog scope to read from.
     pub(crate) fn scope(&self) -> Scope {
         match &*self.peer {
             "" => Scope::local(&self.tenancy.partition),
@@ -47,7 +47,8 @@ impl Place {
         }
     }
 
-    /// The beginning of the paths of pages about this place, or about a peer's rows in it.
+    /// Returns the path prefix of pages in this location, for the data of `peer` if it is not
+    /// empty.
     pub(crate) fn prefix(&self, peer: &str) -> String {
         let mut path = String::new();
         for (mark, name) in [
@@ -64,13 +65,13 @@ impl Place {
         path + &url::segment(&self.datacenter) + "/"
     }
 
-    /// What a call of the public API says of this place: `ns=team&partition=lab`, mostly nothing.
+    /// Returns API query parameters such as `partition=lab` and `ns=team`, omitting defaults.
     pub(crate) fn parameters(&self, about: Reach) -> Vec<String> {
         let named = |(key, name): (&str, &str)| format!("{key}={}", url::segment(name));
         self.names(about, ["partition", "ns"]).map(named).collect()
     }
 
-    /// The same for a command: ` -partition lab`, mostly nothing.
+    /// Returns CLI flags such as ` -partition lab`, omitting defaults.
     pub(crate) fn flags(&self, about: Reach) -> String {
         let named = |(flag, name): (&str, &str)| format!(" -{flag} {}", quoted(name));
         self.names(about, ["partition", "namespace"]).map(named).collect()
@@ -88,12 +89,12 @@ impl Place {
     }
 }
 
-/// What a call or a command is about.
+/// The tenancy level that an API request or a command addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reach {
-    /// A thing that a whole partition shares, or one that is named with its namespace.
+    /// An object that is partition-wide or is named with its namespace.
     Partition,
-    /// A thing of one namespace.
+    /// An object in one namespace.
     Namespace,
 }
 
@@ -106,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_official_grammar_goes_both_ways() {
+    fn path_prefix_round_trips() {
         let mut parts = ["_lab", "~team", ":east", "dc1", "services"].map(str::to_owned).to_vec();
         let place = Place::take(&mut parts).unwrap();
         assert_eq!(place.scope(), Scope::peer("lab", "east"));

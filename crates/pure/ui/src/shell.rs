@@ -1,21 +1,18 @@
-//! What every page shows beside its own facts, and what its reader may do.
+//! Agent settings and user identity shared by every page.
 
 use model::Str;
 
-/// About the agent that serves the page and the person who reads it.
+/// Information about the agent that serves a page and the user who views it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shell {
-    /// This cluster's datacenter.
     pub datacenter: Str,
-    /// The product's version.
     pub version: Str,
-    /// Path below which the UI is served, with a slash at both ends: `ui_config.content_path`.
+    /// The UI's base path (`ui_config.content_path`), with leading and trailing slashes.
     pub base: Str,
-    /// Where the HTTP API answers, as commands name it: `http://127.0.0.1:8500`.
+    /// Base URL of the HTTP API for `curl` commands, such as `http://127.0.0.1:8500`.
     pub address: Str,
-    /// Whether this cluster may have peers.
+    /// The state of `peering.enabled`.
     pub peering: Switch,
-    /// Who reads the page.
     pub visitor: Visitor,
     /// The decision for calls that no intention matches.
     pub intention_policy: IntentionPolicy,
@@ -24,44 +21,42 @@ pub struct Shell {
 /// The agent's default intention policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IntentionPolicy {
-    /// Whether callers of this cluster are allowed.
+    /// `true` if local callers are allowed.
     pub allows_local: bool,
-    /// Whether callers are allowed from the peers that a service is exported to.
+    /// `true` if callers are allowed from the peers that a service is exported to.
     pub allows_peers: bool,
 }
 
-/// Who reads a page, as far as the cluster knows.
+/// The authentication state of the user who views a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Visitor {
-    /// Access control is off: nobody is told apart.
+    /// ACLs are disabled, so users are not identified.
     Anybody,
-    /// Somebody without a token.
+    /// The request has no token.
     Anonymous,
-    /// Somebody with a token.
+    /// The request has a valid token.
     Holder {
-        /// What the token is called: its description.
+        /// The token's description.
         name: Str,
-        /// Its public ID.
+        /// The token's accessor ID.
         accessor: Str,
     },
-    /// Somebody whose token is unknown by now: the page is the one for those without.
+    /// The token was deleted or has expired. The page is rendered as for an anonymous user.
     Former,
 }
 
-/// A capability that an operator turns on.
+/// A feature that the operator can enable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Switch {
-    /// It is on.
     On,
-    /// It is off.
     Off {
-        /// What to write into the configuration: `peering { enabled = true }`.
+        /// The configuration that enables it, such as `peering { enabled = true }`.
         setting: Str,
     },
 }
 
 impl Shell {
-    /// An agent with the usual paths, with peering, and without access control.
+    /// Creates a shell with default paths, peering enabled and ACLs disabled.
     pub fn new(datacenter: &str, version: &str) -> Self {
         Self {
             datacenter: datacenter.into(),
@@ -74,7 +69,7 @@ impl Shell {
         }
     }
 
-    /// The setting that would turn peering on; `None` when it is on.
+    /// Returns the configuration that would enable peering, or `None` if it is enabled.
     pub(crate) fn peering_setting(&self) -> Option<&str> {
         match &self.peering {
             Switch::On => None,

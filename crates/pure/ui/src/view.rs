@@ -1,5 +1,4 @@
-//! Facts become HTML. One file and one template for each page; parts that pages share are templates
-//! of their own.
+//! Renders page data as HTML. Each page and each shared component has one module and one template.
 
 mod absent;
 mod acl;
@@ -44,17 +43,17 @@ use crate::{
     shell::Shell,
 };
 
-/// The marks and signs that pages draw from.
+/// The SVG sprite that is inlined in every page.
 const ICONS: &str = include_str!("../assets/icons.svg");
 
 impl Facts {
-    /// The whole page.
+    /// Renders the complete page.
     pub fn html(&self, shell: &Shell) -> String {
         let mark = self.parts(shell).mark();
         unmarked(&self.render(&Look { shell, facts: self, now: Some(self.now), mark: &mark }))
     }
 
-    /// The parts of the page that change by themselves.
+    /// Renders the parts of the page that update live.
     pub fn parts(&self, shell: &Shell) -> Parts {
         Parts::of(&self.render(&Look { shell, facts: self, now: None, mark: "" }))
     }
@@ -84,12 +83,12 @@ impl Facts {
     }
 }
 
-/// Words with commas between them.
+/// Joins strings with commas.
 fn joined<'s>(words: impl IntoIterator<Item = &'s Str>) -> String {
     words.into_iter().map(|word| &**word).collect::<Vec<_>>().join(", ")
 }
 
-/// Only a value whose `Display` fails could fail here, and there is none.
+/// Renders a template. This can fail only if a `Display` implementation fails, and none does.
 fn drawn(template: &impl Template) -> String {
     template.render().unwrap_or_default()
 }

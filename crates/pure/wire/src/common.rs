@@ -1,5 +1,5 @@
-//! Small values that several packages share: `EnterpriseMeta`, `Locality`, `RaftIndex`.
-// Generated code: its documentation is that of `proto/common.proto`.
-#![allow(missing_docs, unreachable_pub, unused_qualifications, clippy::all)]
+//! Types shared by several packages: `EnterpriseMeta`, `Locality` and `RaftIndex`.
+// Generated code; see `proto/common.proto` for documentation.
+#![allow(unreachable_pub, unused_qualifications, clippy::all)]
 
 include!(concat!(env!("OUT_DIR"), "/hashicorp.consul.internal.common.rs"));

@@ -1,27 +1,28 @@
-//! The fields of an encoded message, one after the other. A message of strangers need not be
-//! decoded as a whole: two bytes on the wire may be an element of hundreds of bytes in memory.
+//! Iterates over the fields of an encoded message without decoding it.
+//!
+//! This lets callers apply limits to untrusted input one element at a time: two bytes on the wire
+//! can decode to hundreds of bytes in memory.
 
 use prost::encoding::{WireType, encode_key, encode_varint};
 
-/// The bytes are not those of a message: a field is cut off, or of a wire type that nobody uses any
-/// more.
+/// The input is not a valid message: a field is truncated or has a deprecated or unknown wire type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 
-/// Iterates over the fields that hold bytes, texts or messages: number and content. Numbers are
-/// passed over; the first error is the end.
+/// Iterates over the length-delimited fields (bytes, strings and messages), yielding their number
+/// and content. Numeric fields are skipped. Iteration ends after the first error.
 pub fn fields(message: &[u8]) -> Fields<'_> {
     Fields { rest: message }
 }
 
-/// Appends a field that holds bytes, a text or a message, for who has the content but no struct.
+/// Appends a length-delimited field with already encoded `content`.
 pub fn put_field(message: &mut Vec<u8>, number: u32, content: &[u8]) {
     encode_key(number, WireType::LengthDelimited, message);
     encode_varint(content.len() as u64, message);
     message.extend_from_slice(content);
 }
 
-/// See [`fields`].
+/// Iterator returned by [`fields`].
 #[derive(Clone, Debug)]
 pub struct Fields<'a> {
     rest: &'a [u8],
@@ -46,7 +47,7 @@ impl<'a> Iterator for Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// The next field, without content if it is a number.
+    /// Reads the next field. The content is `None` for a numeric field.
     fn field(&mut self) -> Option<(u32, Option<&'a [u8]>)> {
         let key = u32::try_from(self.varint()?).ok()?;
         let number = key >> 3;
@@ -84,7 +85,7 @@ impl<'a> Fields<'a> {
             let (byte, rest) = self.rest.split_first()?;
             self.rest = rest;
             let bits = u64::from(byte & 0x7f);
-            // The tenth byte has room for one bit.
+            // Only one bit of the tenth byte fits in a `u64`.
             if shift == 63 && bits > 1 {
                 return None;
             }
@@ -107,7 +108,7 @@ mod tests {
     use crate::peerstream::replication_message::Response;
 
     #[test]
-    fn numbers_are_passed_over_and_what_is_cut_off_is_an_error() {
+    fn skips_numeric_fields_and_rejects_truncated_input() {
         let response = Response {
             nonce: "1".into(),
             resource_id: "web".into(),
@@ -121,16 +122,16 @@ mod tests {
             let is_cut = fields(&bytes[..length]).any(|field| field.is_err());
             assert_eq!(is_cut, Response::decode(&bytes[..length]).is_err(), "{length}");
         }
-        // A field without a number, a group, and a length without end.
+        // Field number 0, a group, and an unterminated varint.
         for bad in [&[0x02, 0][..], &[0x0b, 0x0c], &[0xff; 11]] {
             assert_eq!(fields(bad).collect::<Vec<_>>(), [Err(Malformed)], "{bad:?}");
         }
     }
 
     proptest! {
-        /// What the library reads, this reads alike; what it refuses is not read past.
+        /// Whenever both accept the input, this reader and `prost` yield the same values.
         #[test]
-        fn the_library_reads_the_same(bytes in proptest::collection::vec(any::<u8>(), 0..60)) {
+        fn agrees_with_prost(bytes in proptest::collection::vec(any::<u8>(), 0..60)) {
             let read: Result<Vec<_>, _> = fields(&bytes).collect();
             if let (Ok(list), Ok(read)) = (ExportedServiceList::decode(&bytes[..]), read) {
                 let texts = read.iter().filter(|(number, _)| *number == 1);
@@ -141,7 +142,7 @@ mod tests {
         }
 
         #[test]
-        fn names_come_back(services in proptest::collection::vec("\\PC{0,8}", 0..20)) {
+        fn string_fields_round_trip(services in proptest::collection::vec("\\PC{0,8}", 0..20)) {
             let bytes = ExportedServiceList { services: services.clone() }.encode_to_vec();
             let read: Result<Vec<_>, _> = fields(&bytes).collect();
             let expected: Vec<_> = services.iter().map(|name| (1, name.as_bytes())).collect();

@@ -1,7 +1,11 @@
-//! Protobuf messages of the peer stream, without a transport.
+//! Protobuf messages of the peering stream, without a transport.
 //!
-//! The modules follow the packages `hashicorp.consul.internal.*` of the wire; the files are in
-//! `proto/`. Decoding ignores unknown fields. Encoding is deterministic: maps are ordered.
+//! The modules mirror Consul's `hashicorp.consul.internal.*` packages and are generated from
+//! `proto/`. Decoding ignores unknown fields. Encoding is deterministic, because maps are ordered.
+//!
+//! [`fields`] reads untrusted messages one field at a time, and [`type_url`] names the stream's
+//! resource types. `Debug` output never includes secrets. The gRPC service and client are in the
+//! `wire-grpc` crate.
 
 pub mod common;
 pub mod peering;

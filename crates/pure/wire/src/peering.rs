@@ -1,5 +1,6 @@
-//! What a cluster tells about itself: `PeeringTrustBundle`, `PeeringServerAddresses`, `RemoteInfo`.
-// Generated code: its documentation is that of `proto/peering.proto`.
-#![allow(missing_docs, unreachable_pub, unused_qualifications, clippy::all)]
+//! Messages that describe a cluster to its peer: `PeeringTrustBundle`, `PeeringServerAddresses` and
+//! `RemoteInfo`.
+// Generated code; see `proto/peering.proto` for documentation.
+#![allow(unreachable_pub, unused_qualifications, clippy::all)]
 
 include!(concat!(env!("OUT_DIR"), "/hashicorp.consul.internal.peering.rs"));

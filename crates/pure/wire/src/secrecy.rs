@@ -1,4 +1,4 @@
-//! `Debug` of the messages that hold a secret: it never prints one.
+//! `Debug` implementations that redact secrets.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use crate::peerstream::replication_message::Open;
 use crate::peerstream::{ExchangeSecretRequest, ExchangeSecretResponse};
 use crate::service::ServiceDefinition;
 
-/// Says only whether a secret is there.
+/// Formats only whether a secret is set, never its value.
 struct Hidden<'a>(&'a str);
 
 impl fmt::Debug for Hidden<'_> {

@@ -1,8 +1,9 @@
-//! Recordings of the peer stream between two official servers, for tests (feature `transcript`).
+//! Recordings of the peering stream between two Consul servers, for tests (feature `transcript`).
 //!
-//! A recording is text: phases `=== 4.024s title`, and in them HTTP/2 events such as
-//! `4.026s connection 1 acceptor -> dialer MESSAGE stream 1 StreamResources 842 bytes`, each ended
-//! by an empty line. A message is followed by its JSON and by a line `hex …` with its bytes.
+//! A recording is a text file of phases, each headed by `=== 4.024s title`. A phase contains HTTP/2
+//! events such as `4.026s connection 1 acceptor -> dialer MESSAGE stream 1 StreamResources 842
+//! bytes`, each ended by an empty line. A message is followed by its JSON and by a line `hex …`
+//! with its bytes.
 
 mod parse;
 
@@ -12,27 +13,28 @@ use crate::peerstream::ReplicationMessage;
 
 pub use parse::TranscriptError;
 
-/// Official 1.22 on both sides; at the end the side that made the token deletes the peering.
+/// Consul 1.22 on both sides; ends with the acceptor, which generated the token, deleting the
+/// peering.
 pub const GENERATOR_DELETES: &str = include_str!("../tests/data/1.22-generator-deletes.txt");
 
-/// Official 1.22 on both sides; at the end the side that used the token deletes the peering.
+/// Consul 1.22 on both sides; ends with the dialer deleting the peering.
 pub const DIALER_DELETES: &str = include_str!("../tests/data/1.22-dialer-deletes.txt");
 
-/// A recording.
+/// A parsed recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transcript {
-    /// In the order of the file.
+    /// Phases in chronological order.
     pub phases: Vec<Phase>,
 }
 
-/// What happened after one step of the recorded story.
+/// The events that followed one step of the recorded scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Phase {
-    /// Start, in milliseconds since the start of the recording.
+    /// Start time, in milliseconds since the start of the recording.
     pub start_ms: u64,
-    /// What was done, e.g. `exporter: un-export all`.
+    /// Description of the step, such as `exporter: un-export all`.
     pub title: String,
-    /// In the order of the file.
+    /// Events in chronological order.
     pub events: Vec<Event>,
 }
 
@@ -41,61 +43,59 @@ pub struct Phase {
 pub struct Event {
     /// Milliseconds since the start of the recording.
     pub time_ms: u64,
-    /// Number of the TCP connection, from 0.
+    /// Zero-based number of the TCP connection.
     pub connection: u32,
-    /// Who sent it.
     pub direction: Direction,
-    /// HTTP/2 stream; 0 for events of the connection.
+    /// HTTP/2 stream ID; 0 for connection-level events.
     pub stream: u32,
-    /// What was sent.
     pub kind: EventKind,
 }
 
-/// Who sent an event.
+/// Sender and receiver of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// The cluster that used the token sent it.
+    /// Sent by the dialer, which used the peering token.
     DialerToAcceptor,
-    /// The cluster that made the token sent it.
+    /// Sent by the acceptor, which generated the peering token.
     AcceptorToDialer,
 }
 
-/// What was sent.
+/// Type and content of an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EventKind {
-    /// Settings of the connection, not parsed.
+    /// A SETTINGS frame, whose content is not parsed.
     Settings,
-    /// The connection takes no new streams.
+    /// A GOAWAY frame.
     GoAway,
-    /// Headers, or trailers when `end`.
+    /// Headers, or trailers if `end` is set.
     Headers {
-        /// Name and value, in order.
+        /// Header names and values, in order.
         fields: Vec<(String, String)>,
-        /// The sender half-closed with it.
+        /// `true` if the frame also half-closed the stream.
         end: bool,
     },
     /// One gRPC message.
     Message {
         /// Last segment of the method's path, e.g. `StreamResources`.
         method: String,
-        /// The message as JSON text; an `Any` holds its message beside `@type`.
+        /// The message as JSON. The fields of an `Any` are inlined next to `@type`.
         json: String,
-        /// The message without gRPC's prefix of five bytes.
+        /// The encoded message, without gRPC's five-byte prefix.
         bytes: Vec<u8>,
     },
-    /// The sender half-closed.
+    /// The sender half-closed the stream.
     End,
 }
 
 impl Transcript {
-    /// Reads a recording; an error names the first line that does not fit.
+    /// Parses a recording. An error names the first invalid line.
     pub fn parse(text: &str) -> Result<Self, TranscriptError> {
         parse::transcript(text)
     }
 }
 
 impl Event {
-    /// The frame of the stream that this event is, if it is one.
+    /// Decodes the event's replication frame, or returns `None` if it has none.
     pub fn frame(&self) -> Option<Result<ReplicationMessage, DecodeError>> {
         match &self.kind {
             EventKind::Message { method, bytes, .. } if method == "StreamResources" => {

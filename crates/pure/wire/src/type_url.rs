@@ -1,12 +1,13 @@
-//! Type URLs of the four resources of the stream (docs/internals/peering-protocol.md, "Resources").
+//! Type URLs of the stream's four resource types (docs/internals/peering-protocol.md, "Resources").
 //!
-//! A type URL is at once the `ResourceURL` of requests and responses and the type of the `Any`.
+//! A type URL serves both as the `ResourceURL` of requests and responses and as the type of the
+//! `Any` payload.
 
 /// A service with all its instances, or a synthetic proxy of one.
 pub const EXPORTED_SERVICE: &str =
     "type.googleapis.com/hashicorp.consul.internal.peerstream.ExportedService";
 
-/// The names of all exported services. Since 1.14.
+/// The names of all exported services. Added in Consul 1.14.
 pub const EXPORTED_SERVICE_LIST: &str =
     "type.googleapis.com/hashicorp.consul.internal.peerstream.ExportedServiceList";
 

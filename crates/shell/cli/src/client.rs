@@ -1,5 +1,12 @@
-//! A small HTTP client for the agent's API: one connection, reused; errors in
-//! the words of the official client.
+//! A minimal HTTP/1.1 client for the agent's API.
+//!
+//! [`ClientOptions`] resolves flags and environment variables into an address, a token and TLS
+//! settings. A [`Client`] dials lazily, over TCP or a Unix socket, and reuses one connection for
+//! successive requests. [`Request`] is a builder; its send methods buffer the response, or stream
+//! it for logs and snapshots.
+//!
+//! Errors are worded like those of Consul's Go client, because scripts match on them. They never
+//! contain a token or password.
 
 mod address;
 mod dial;
@@ -27,20 +34,20 @@ use std::sync::Arc;
 use hyper::client::conn::http1::SendRequest;
 use rustls::ClientConfig;
 
-/// A client for one agent. Cheap to make: nothing is dialed before the first request.
+/// A client for one agent. It does not connect until the first request.
 pub(crate) struct Client {
     options: ClientOptions,
-    /// For https only.
+    /// Set only for HTTPS.
     tls: Option<Arc<ClientConfig>>,
-    /// The connection of the last request, when it can carry another.
+    /// The previous request's connection, if it can be reused.
     idle: RefCell<Option<SendRequest<upload::Outgoing>>>,
 }
 
 impl Client {
-    /// A client with these options.
+    /// Creates a client.
     ///
     /// # Errors
-    /// Certificates, keys or a trust store that cannot be used.
+    /// Fails if a certificate, key or trust store cannot be loaded.
     pub(crate) fn new(options: ClientOptions) -> Result<Self, ClientError> {
         let tls = if options.address.tls { Some(tls::config(&options.tls)?) } else { None };
         Ok(Self { options, tls: tls.map(Arc::new), idle: RefCell::new(None) })

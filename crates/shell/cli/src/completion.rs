@@ -1,5 +1,5 @@
-//! Completion of command lines by the shell. Everything is read from the registry of commands, so
-//! that a new command is complete by itself.
+//! Shell completion. Candidates come from the command registry, so new commands are covered
+//! automatically.
 
 mod install;
 
@@ -12,13 +12,13 @@ use crate::goflag::FlagDoc;
 use crate::registry;
 use crate::verb::Kind;
 
-/// Set by the shell: what has been typed, and where in it the cursor stands, in bytes.
+/// Variables set by the shell: the command line, and the cursor's byte offset in it.
 const LINE: &str = "COMP_LINE";
 const POINT: &str = "COMP_POINT";
 
 const GLOBAL: &[&str] = &["autocomplete-install", "autocomplete-uninstall", "help", "version"];
 
-/// What could stand at the cursor, if it is a shell that asks.
+/// Returns the completion candidates if the process was invoked by a shell for completion.
 pub(crate) fn asked(environment: &Environment) -> Option<Vec<String>> {
     let line = environment.variable(LINE)?;
     let point = environment.variable(POINT).and_then(|point| point.parse().ok());
@@ -26,8 +26,8 @@ pub(crate) fn asked(environment: &Environment) -> Option<Vec<String>> {
     Some(candidates(typed))
 }
 
-/// The words that can follow or complete `typed`, which begins with the name of the program. None
-/// where a text of the user's own is expected; shells propose names of files then.
+/// Returns the candidates for a partial command line that starts with the program name. Returns
+/// none for free-form arguments, so that the shell falls back to file names.
 fn candidates(typed: &str) -> Vec<String> {
     let mut words: Vec<String> = typed.split_whitespace().skip(1).map(str::to_owned).collect();
     let current = match typed.ends_with(char::is_whitespace) {
@@ -61,13 +61,13 @@ fn candidates(typed: &str) -> Vec<String> {
     Vec::new()
 }
 
-/// The flag that `word` names, if its value is the next word.
+/// Returns the flag named by `word`, if it takes the next word as its value.
 fn waiting<'a>(word: &str, flags: &'a [FlagDoc]) -> Option<&'a FlagDoc> {
     let name = word.strip_prefix("--").or_else(|| word.strip_prefix('-'))?;
     flags.iter().find(|flag| flag.name == name && !flag.hint.is_empty())
 }
 
-/// The values that a flag can have, where they are few.
+/// Returns the possible values of an enumerated flag.
 fn values(flag: &FlagDoc) -> Vec<&'static str> {
     match flag.name {
         "format" => vec!["json", "pretty"],
@@ -78,7 +78,7 @@ fn values(flag: &FlagDoc) -> Vec<&'static str> {
     }
 }
 
-/// The flags that begin as `current` does, with as many dashes.
+/// Returns the flags that start with `current`, using the same number of dashes.
 fn flags<'a>(current: &str, names: impl Iterator<Item = &'a str>) -> Vec<String> {
     let dashes = if current.starts_with("--") { "--" } else { "-" };
     let flags = names.map(|name| format!("{dashes}{name}"));
@@ -91,7 +91,7 @@ mod tests {
     use crate::registry::ENTRIES;
 
     #[test]
-    fn commands_flags_and_known_values_are_proposed() {
+    fn completes_commands_flags_and_known_values() {
         for (typed, expected) in [
             ("consul m", &["maint", "members", "monitor"][..]),
             ("/usr/bin/consul  tls c", &["ca", "cert"]),
@@ -102,7 +102,7 @@ mod tests {
             ("consul config read -kind exp", &["exported-services"]),
             ("consul agent -config-d", &["-config-dir"]),
             ("consul --v", &["--version"]),
-            // Names of files, and of services: for the shell, and for the user.
+            // File and service names are left to the shell and the user.
             ("consul config write ", &[]),
             ("consul peering read -name ", &[]),
             ("consul nosuch ", &[]),
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn every_command_is_found_from_its_beginning() {
+    fn every_registered_command_is_a_candidate() {
         for entry in ENTRIES {
             let path = entry.page.path;
             let last = path.rsplit(' ').next().unwrap();

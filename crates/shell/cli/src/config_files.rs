@@ -1,11 +1,11 @@
-//! Configuration files and directories as they are named on a command line, read from disk.
+//! Loads the configuration files and directories given on the command line.
 
 use config::{FileError, Format, SourceText, Warning};
 
 use crate::environment::Environment;
 use crate::input::reason;
 
-/// A file that was read.
+/// A loaded configuration file.
 pub(crate) struct ConfigFile {
     name: String,
     text: String,
@@ -13,17 +13,18 @@ pub(crate) struct ConfigFile {
 }
 
 impl ConfigFile {
-    /// As the merging wants it.
+    /// Borrows the file as input for the configuration merge.
     pub(crate) fn source(&self) -> SourceText<'_> {
         SourceText { name: &self.name, text: &self.text, format: self.format }
     }
 }
 
-/// Reads files, and the files of directories in alphabetical order; what has another extension in a
-/// directory is passed over with a warning. `forced` overrules extensions.
+/// Loads files, and the files in directories in alphabetical order. Directory entries with an
+/// unknown extension are skipped with a warning. `forced` overrides the format implied by the
+/// extension.
 ///
 /// # Errors
-/// The first file that cannot be read or has an unknown extension.
+/// Fails on the first file that is unreadable or has an unknown extension.
 pub(crate) fn read(
     environment: &Environment,
     paths: &[String],
@@ -46,7 +47,7 @@ pub(crate) fn read(
     Ok((files, warnings))
 }
 
-/// The names of a directory's files, sorted; subdirectories are left alone.
+/// Returns the sorted names of the files in a directory, ignoring subdirectories.
 fn names(environment: &Environment, path: &str) -> Result<Vec<String>, FileError> {
     let failed = |error: std::io::Error| FileError::NotOpened {
         path: path.to_owned(),

@@ -1,5 +1,4 @@
-//! What a command sees of the world around it, passed in so that
-//! tests need no process of their own.
+//! The process environment of a command, injected so that tests can run commands in-process.
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Read};
@@ -7,27 +6,25 @@ use std::path::{Path, PathBuf};
 
 use crate::report::Console;
 
-/// Environment variables, standard streams and the directory that relative paths start from.
+/// Environment variables, standard streams and working directory.
 pub struct Environment {
-    /// Environment variables by name.
     pub variables: BTreeMap<String, String>,
-    /// Standard input.
     pub stdin: Box<dyn Read>,
     /// Standard output and standard error.
     pub console: Console,
-    /// Where relative paths start; empty for the directory of the process.
+    /// Base directory for relative paths; empty for the process's working directory.
     pub directory: PathBuf,
 }
 
 impl std::fmt::Debug for Environment {
-    /// Without the values of variables: one of them is a token.
+    /// Omits the variables, which may contain a token.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Environment").field("directory", &self.directory).finish_non_exhaustive()
     }
 }
 
 impl Environment {
-    /// That of this process. Variables that are not UTF-8 are left out.
+    /// Captures the current process's environment, skipping variables that are not UTF-8.
     #[must_use]
     pub fn of_process() -> Self {
         let variables = std::env::vars_os()
@@ -40,12 +37,12 @@ impl Environment {
         Self { variables, stdin: Box::new(std::io::stdin()), console, directory: PathBuf::new() }
     }
 
-    /// The value of a variable; none when it is unset or empty.
+    /// Returns a variable's value, or `None` if it is unset or empty.
     pub(crate) fn variable(&self, name: &str) -> Option<&str> {
         self.variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// A path as typed, made relative to this environment's directory.
+    /// Resolves a path against this environment's working directory.
     pub(crate) fn path(&self, typed: &str) -> PathBuf {
         if self.directory.as_os_str().is_empty() {
             Path::new(typed).to_path_buf()

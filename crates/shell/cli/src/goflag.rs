@@ -1,6 +1,6 @@
-//! The flags of a command, each bound to a variable; the rules are those of [`syntax::flags`].
+//! Go-style command-line flags, parsed by the rules of [`syntax::flags`].
 //!
-//! A command binds each flag to one of its own fields and then parses:
+//! A command binds each flag to one of its fields and then parses:
 //!
 //! ```
 //! use cli::goflag::{FlagSet, Section};
@@ -26,27 +26,26 @@ use std::collections::BTreeMap;
 use syntax::duration::GoDuration;
 use syntax::flags::{CommandLine, FlagError};
 
-/// Under which heading of a help page a flag stands.
+/// The help page section that lists a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Section {
-    /// How to reach the agent: address, token, TLS, datacenter.
+    /// Connection flags: address, token, TLS and datacenter.
     Http,
-    /// What the command itself understands.
+    /// Command-specific flags.
     Command,
 }
 
-/// What a help page says about one flag.
+/// Help information for one flag.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FlagDoc {
-    /// The name without its dash.
+    /// Name without the leading dash.
     pub name: &'static str,
-    /// What stands between `<` and `>` after the name; empty for a switch.
+    /// Value placeholder shown between `<` and `>`; empty for a boolean flag.
     pub hint: &'static str,
-    /// One sentence or two.
+    /// Help text.
     pub doc: Cow<'static, str>,
-    /// The heading.
     pub section: Section,
-    /// The default as Go's usage dump prints it (strings quoted); none when it is the zero value.
+    /// Default value in Go's usage format (strings quoted); `None` for the zero value.
     pub default: Option<String>,
 }
 
@@ -65,17 +64,17 @@ struct Flag<'a> {
 }
 
 impl<'a> FlagSet<'a> {
-    /// The flags bound from here on stand under this heading (`Command` until told otherwise).
+    /// Sets the help section for flags bound from now on. The default is `Command`.
     pub fn section(&mut self, section: Section) {
         self.section = Some(section);
     }
 
-    /// A text.
+    /// Binds a string flag.
     pub fn string(&mut self, target: &'a mut String, name: &'static str, doc: &'static str) {
         self.bind(Target::Text(target), name, "string", doc);
     }
 
-    /// A text that may be absent; `hint` is the word for the value on the help page.
+    /// Binds an optional string flag. `hint` is the value placeholder on the help page.
     pub fn optional(
         &mut self,
         target: &'a mut Option<String>,
@@ -86,27 +85,27 @@ impl<'a> FlagSet<'a> {
         self.bind(Target::Optional(target), name, hint, doc);
     }
 
-    /// A switch: `-name` or `-name=false`.
+    /// Binds a boolean flag: `-name` or `-name=false`.
     pub fn switch(&mut self, target: &'a mut bool, name: &'static str, doc: &'static str) {
         self.bind(Target::Switch(target), name, "", doc);
     }
 
-    /// A signed number.
+    /// Binds a signed integer flag.
     pub fn int(&mut self, target: &'a mut i64, name: &'static str, doc: &'static str) {
         self.bind(Target::Int(target), name, "int", doc);
     }
 
-    /// A number that is never negative.
+    /// Binds an unsigned integer flag.
     pub fn uint(&mut self, target: &'a mut u64, name: &'static str, doc: &'static str) {
         self.bind(Target::Uint(target), name, "uint", doc);
     }
 
-    /// A Go duration such as `1m30s`.
+    /// Binds a Go duration flag, such as `1m30s`.
     pub fn duration(&mut self, target: &'a mut GoDuration, name: &'static str, doc: &'static str) {
         self.bind(Target::Duration(target), name, "duration", doc);
     }
 
-    /// A switch that may be absent.
+    /// Binds an optional boolean flag.
     pub fn optional_switch(
         &mut self,
         target: &'a mut Option<bool>,
@@ -116,7 +115,7 @@ impl<'a> FlagSet<'a> {
         self.bind(Target::OptionalSwitch(target), name, "", doc);
     }
 
-    /// A number that is never negative, and may be absent.
+    /// Binds an optional unsigned integer flag.
     pub fn optional_uint(
         &mut self,
         target: &'a mut Option<u64>,
@@ -126,7 +125,7 @@ impl<'a> FlagSet<'a> {
         self.bind(Target::OptionalUint(target), name, "uint", doc);
     }
 
-    /// A Go duration that may be absent.
+    /// Binds an optional Go duration flag.
     pub fn optional_duration(
         &mut self,
         target: &'a mut Option<GoDuration>,
@@ -136,7 +135,7 @@ impl<'a> FlagSet<'a> {
         self.bind(Target::OptionalDuration(target), name, "duration", doc);
     }
 
-    /// `key=value`, repeatable; a later value of the same key wins.
+    /// Binds a repeatable `key=value` flag. The last value for a key wins.
     pub fn pairs(
         &mut self,
         target: &'a mut BTreeMap<String, String>,
@@ -146,7 +145,7 @@ impl<'a> FlagSet<'a> {
         self.bind(Target::Pairs(target), name, "value", doc);
     }
 
-    /// A text that may be given several times.
+    /// Binds a repeatable string flag.
     pub fn list(&mut self, target: &'a mut Vec<String>, name: &'static str, doc: &'static str) {
         self.bind(Target::List(target), name, "value", doc);
     }
@@ -163,23 +162,23 @@ impl<'a> FlagSet<'a> {
         self.flags.insert(name, Flag { doc, target, is_given: false });
     }
 
-    /// What a help page says, by flag name.
+    /// Returns the help information of all flags, sorted by name.
     #[must_use]
     pub fn docs(&self) -> Vec<FlagDoc> {
         self.flags.values().map(|flag| flag.doc.clone()).collect()
     }
 
-    /// Whether the command has this flag, and nobody has given it.
+    /// Returns `true` if the flag is defined but was not given.
     #[must_use]
     pub fn lacks(&self, name: &str) -> bool {
         self.flags.get(name).is_some_and(|flag| !flag.is_given)
     }
 
-    /// Sets the bound variables from `argv` and returns the words after the flags.
+    /// Sets the bound variables from `argv` and returns the remaining positional arguments.
     ///
     /// # Errors
-    /// The first word that breaks a rule, in the words of Go's `flag` package.
-    /// Flags before it are already set.
+    /// Fails on the first invalid argument, in the wording of Go's `flag` package. Earlier flags
+    /// remain set.
     pub fn parse(&mut self, argv: Vec<String>) -> Result<Vec<String>, FlagError> {
         let mut line = CommandLine::new(&argv);
         while let Some(typed) = line.next_flag()? {

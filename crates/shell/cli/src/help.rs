@@ -1,24 +1,24 @@
-//! Help pages in the layout of the official ones: a usage line, prose,
-//! then the flags under two headings. The command's own come first: they are what one looks for.
+//! Renders help pages in Consul's layout: usage, description, then flags in two sections.
+//! Command-specific flags come first, because users look for those.
 
 use syntax::flags::{entry, paragraph};
 
 use crate::goflag::{FlagDoc, Section};
 
-/// The help of a command, flags apart.
+/// A command's help text, excluding its flags.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Page {
-    /// The words that select the command: `peering establish`.
+    /// Full command name, such as `peering establish`.
     pub(crate) path: &'static str,
-    /// One line for the list of its group.
+    /// One-line summary for the parent's command list.
     pub(crate) synopsis: &'static str,
-    /// What follows the path on the usage line, once per form of the command.
+    /// Arguments shown after the command name, one entry per usage line.
     pub(crate) usage: &'static [&'static str],
-    /// Paragraphs; one that begins with `$ ` is an example.
+    /// Description paragraphs; those starting with `$ ` are examples.
     pub(crate) about: &'static [&'static str],
 }
 
-/// The page of a verb.
+/// Renders the help page of a subcommand.
 pub(crate) fn verb(page: &Page, flags: &[FlagDoc]) -> String {
     let mut text = prose(page);
     for (section, title) in
@@ -33,14 +33,14 @@ pub(crate) fn verb(page: &Page, flags: &[FlagDoc]) -> String {
     text
 }
 
-/// The page of a group with its subcommands.
+/// Renders the help page of a command group, listing its subcommands.
 pub(crate) fn group<'a>(page: &Page, children: impl Iterator<Item = &'a Page>) -> String {
     let rows =
         children.map(|child| (child.path.rsplit(' ').next().unwrap_or_default(), child.synopsis));
     format!("{}\nSubcommands:\n{}", prose(page), listing(rows))
 }
 
-/// The page of `consul` itself.
+/// Renders the top-level help page.
 pub(crate) fn top<'a>(pages: impl Iterator<Item = &'a Page>) -> String {
     let rows = pages.map(|page| (page.path, page.synopsis));
     format!(
@@ -86,7 +86,7 @@ mod tests {
     };
 
     #[test]
-    fn a_page_has_usage_prose_and_two_sections_sorted_by_name() {
+    fn page_has_usage_description_and_sorted_flag_sections() {
         let (mut token, mut name, mut cas) = (None, String::new(), false);
         let mut set = FlagSet::default();
         set.switch(&mut cas, "cas", "Compare first.");

@@ -1,5 +1,5 @@
-//! Reading what a user points at: a file, standard input, or the word itself. Error texts are
-//! those of the official commands.
+//! Reads command input from a file, standard input or the argument itself. Error messages match
+//! Consul's.
 
 use std::io::{self, Read};
 
@@ -7,35 +7,32 @@ use syntax::text::{self, EncodingError};
 
 use crate::environment::Environment;
 
-/// A file or stdin that could not be read.
+/// An error reading command input.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub(crate) enum InputError {
-    /// The file cannot be opened or read.
     #[error("Failed to read file: open {path}: {reason}")]
     File {
-        /// As typed.
         path: String,
-        /// In the words of the operating system.
+        /// The operating system's error message.
         reason: String,
     },
-    /// Standard input broke.
     #[error("Failed to read stdin: {0}")]
     Stdin(String),
-    /// What was read is no text.
+    /// The input is not valid text.
     #[error("At {line}:{column}: {0}", line = .0.line, column = .0.column)]
     Encoding(EncodingError),
-    /// An empty word where a path was wanted.
+    /// The path argument is empty.
     #[error("Failed to load data: must specify a file path or '-' for stdin")]
     NoPath,
 }
 
-/// The bytes of a file.
+/// Reads a file.
 pub(crate) fn file(environment: &Environment, path: &str) -> Result<Vec<u8>, InputError> {
     std::fs::read(environment.path(path))
         .map_err(|error| InputError::File { path: path.to_owned(), reason: reason(&error) })
 }
 
-/// All of standard input.
+/// Reads standard input to the end.
 pub(crate) fn stdin(environment: &mut Environment) -> Result<Vec<u8>, InputError> {
     let mut bytes = Vec::new();
     match environment.stdin.read_to_end(&mut bytes) {
@@ -44,7 +41,7 @@ pub(crate) fn stdin(environment: &mut Environment) -> Result<Vec<u8>, InputError
     }
 }
 
-/// `@path` means that file, `-` means stdin, anything else means itself.
+/// Reads a file for `@path` and stdin for `-`; any other argument is the value itself.
 pub(crate) fn word(environment: &mut Environment, word: &str) -> Result<Vec<u8>, InputError> {
     match word.strip_prefix('@') {
         Some(path) => file(environment, path),
@@ -53,7 +50,7 @@ pub(crate) fn word(environment: &mut Environment, word: &str) -> Result<Vec<u8>,
     }
 }
 
-/// `-` means stdin, anything else is a path.
+/// Reads stdin for `-`, and otherwise the file at `path`.
 pub(crate) fn path(environment: &mut Environment, path: &str) -> Result<Vec<u8>, InputError> {
     match path {
         "" => Err(InputError::NoPath),
@@ -62,12 +59,12 @@ pub(crate) fn path(environment: &mut Environment, path: &str) -> Result<Vec<u8>,
     }
 }
 
-/// What was read as a text, in any encoding in which Windows saves one.
+/// Decodes input as text, accepting the encodings that Windows editors use.
 pub(crate) fn text(read: Result<Vec<u8>, InputError>) -> Result<String, InputError> {
     text::decode(read?).map_err(InputError::Encoding)
 }
 
-/// An operating-system error in the short lower-case form that the official binary prints.
+/// Formats an I/O error in the short lowercase form that Go prints.
 pub(crate) fn reason(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::NotFound => "no such file or directory".to_owned(),

@@ -21,7 +21,7 @@ mod system;
 mod unknown;
 mod verb;
 
-// The fuzz targets read command lines through it.
+// Public for the fuzz targets, which parse command lines with it.
 pub mod goflag;
 pub mod report;
 

@@ -1,5 +1,5 @@
-//! The manual page `consul(1)`, made of the registry of commands. `consul -manual` prints it, for
-//! whoever builds a package; `cargo xtask manual` writes it from the sources.
+//! Generates the `consul(1)` man page from the command registry. `consul -manual` prints it for
+//! packagers, and `cargo xtask manual` writes it from source.
 
 use std::fmt::Write;
 
@@ -11,46 +11,46 @@ use crate::verb::{Entry, Kind};
 
 const BEGINNING: &str = "\
 .SH NAME
-consul \\- find services, and connect clusters that keep their own
+consul \\- service discovery and service mesh across peered clusters
 .SH SYNOPSIS
 .B consul
 .I command
 .RI [ options ]
 .RI [ arguments ]
 .SH DESCRIPTION
-An agent keeps the services of its machine, checks their health, and answers who asks for them, by HTTP and DNS.
-Clusters that are peered see the services that each exports to the other.
-This is Proconsul, which stands in for the official binary of the same name.
+An agent registers the services on its node, runs their health checks, and serves discovery queries over HTTP and DNS.
+Peered clusters can discover the services that they export to each other.
+This is Proconsul, a drop\\-in replacement for the Consul binary.
 .PP
-Options begin with one dash or two, and come before other arguments:
+Options start with one or two dashes and must precede other arguments:
 .BR \\-name\\ west ,
 .BR \\-name=west .
-Every command has
+Every command accepts
 .BR \\-help .
 ";
 
 const END: &str = "\
 .SH ENVIRONMENT
-Each option above names the variable that is its default. Besides them:
+The options above list the variables that provide their defaults. In addition:
 .TP
 .B CONSUL_HTTP_AUTH
-User and password for a proxy before the agent, as user:password.
+HTTP basic authentication credentials for a proxy in front of the agent, as user:password.
 .TP
 .B CONSUL_HTTP_SSL
-true means https where the address does not say.
+Set to true to connect to the agent over HTTPS.
 .TP
 .B CONSUL_HTTP_SSL_VERIFY
-false means that the agent may show any certificate.
+Set to false to skip verification of the agent's certificate.
 .SH EXIT STATUS
-0 success, 1 error, 2 nothing found or not allowed where a command says so, 127 no such command.
+0 on success, 1 on error, 127 for an unknown command. Some commands exit with 2, as noted in their descriptions.
 .SH SHELL COMPLETION
 .B consul \\-autocomplete\\-install
-sets it up for bash, zsh and fish,
+installs completion for bash, zsh and fish, and
 .B consul \\-autocomplete\\-uninstall
-takes it back.
+removes it.
 ";
 
-/// The page in the language of man(7).
+/// Returns the page in man(7) format.
 pub(crate) fn page() -> String {
     let mut text =
         format!(".TH CONSUL 1 \"\" \"Proconsul {PROCONSUL_VERSION}\" \"User Commands\"\n");
@@ -61,7 +61,7 @@ pub(crate) fn page() -> String {
         command(&mut text, entry, &shared);
     }
     text.push_str(
-        ".SH CONNECTION OPTIONS\nCommands that ask an agent take these, as far as they apply; their help says which.\n",
+        ".SH CONNECTION OPTIONS\nCommands that contact an agent accept these options. Each command's help lists those that apply to it.\n",
     );
     for flag in &shared {
         option(&mut text, flag);
@@ -70,7 +70,7 @@ pub(crate) fn page() -> String {
     text
 }
 
-/// The flags that say which agent is asked, and for whom.
+/// Returns the connection flags shared by most commands.
 pub(crate) fn shared_flags() -> Vec<FlagDoc> {
     let mut flags = ClientFlags::default();
     let mut set = FlagSet::default();
@@ -109,7 +109,8 @@ fn option(text: &mut String, flag: &FlagDoc) {
     let _ = writeln!(text, ".TP\n.B {name}\n{}", escaped(&flag.doc));
 }
 
-/// A text that means itself: no escape, no request at the beginning, dashes that can be copied.
+/// Escapes text for roff: backslashes, a leading control character, and dashes, so that they can be
+/// copied.
 fn escaped(text: &str) -> String {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let text = text.replace('\\', "\\e").replace('-', "\\-").replace('…', "...");
@@ -122,7 +123,7 @@ mod tests {
     use crate::registry::ENTRIES;
 
     #[test]
-    fn every_command_and_option_is_in_it() {
+    fn lists_every_command_and_option() {
         let page = page();
         for entry in ENTRIES {
             let heading = format!("\n.SS consul {}\n", escaped(entry.page.path));
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn only_known_requests_begin_a_line() {
+    fn uses_only_known_roff_requests() {
         const KNOWN: &[&str] = &[
             ".TH", ".SH", ".SS", ".B", ".BR", ".I", ".RI", ".PP", ".TP", ".RS", ".RE", ".nf",
             ".fi", ".br",

@@ -1,4 +1,4 @@
-//! Every command, by its path.
+//! The registry of all commands.
 
 use crate::commands::acl;
 use crate::commands::catalog::{self, Datacenters, Nodes};
@@ -35,7 +35,7 @@ use crate::goflag::{FlagDoc, Section};
 use crate::help::Page;
 use crate::verb::{Action, Entry};
 
-/// In alphabetical order.
+/// All commands and groups, sorted by path.
 pub(crate) static ENTRIES: &[Entry] = &[
     Entry::group(acl::GROUP),
     Entry::group(acl::AUTH_METHOD),
@@ -178,9 +178,9 @@ pub(crate) static ENTRIES: &[Entry] = &[
 
 const AGENT: Page = Page {
     path: "agent",
-    synopsis: "Runs an agent",
+    synopsis: "Run an agent",
     usage: &["[options]"],
-    about: &["Runs an agent until it is told to stop."],
+    about: &["Start an agent and run it until it is interrupted."],
 };
 
 fn agent_flags() -> Vec<FlagDoc> {
@@ -194,14 +194,14 @@ fn agent_flags() -> Vec<FlagDoc> {
     config::flags().into_iter().map(shown).collect()
 }
 
-/// What runs for `consul -v`.
+/// The action for `consul -v`.
 pub(crate) const VERSION: Action = Entry::action_of::<Version>();
 
-/// Official commands that are to come, so that nobody takes them for a typing error.
+/// Consul commands that are not implemented yet, listed so that they are not reported as typos.
 const LATER: &[&str] =
     &["connect envoy", "connect expose", "connect redirect-traffic", "resource", "troubleshoot"];
 
-/// The entry whose path is the longest beginning of `words`.
+/// Returns the entry whose path is the longest prefix of `words`.
 pub(crate) fn longest(words: &[String]) -> Option<&'static Entry> {
     ENTRIES
         .iter()
@@ -209,17 +209,17 @@ pub(crate) fn longest(words: &[String]) -> Option<&'static Entry> {
         .max_by_key(|entry| entry.page.path.len())
 }
 
-/// The command among those to come that `words` begin with.
+/// Returns the unimplemented command that `words` starts with, if any.
 pub(crate) fn later(words: &[String]) -> Option<&'static str> {
     LATER.iter().copied().find(|path| begins(words, path))
 }
 
-/// The entries without a group above them.
+/// Returns the top-level commands and groups.
 pub(crate) fn top_level() -> impl Iterator<Item = &'static Entry> {
     ENTRIES.iter().filter(|entry| !entry.page.path.contains(' '))
 }
 
-/// The entries right below the group with this path.
+/// Returns the direct children of the group at `path`.
 pub(crate) fn children(path: &'static str) -> impl Iterator<Item = &'static Entry> {
     ENTRIES.iter().filter(move |entry| {
         entry
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_sorted_and_each_stands_once() {
+    fn paths_are_sorted_and_unique() {
         let paths: Vec<&str> = ENTRIES.iter().map(|entry| entry.page.path).collect();
         assert!(paths.is_sorted_by(|a, b| a < b), "{paths:?}");
         assert!(LATER.is_sorted());
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_have_children_and_others_have_none() {
+    fn only_groups_have_children() {
         for entry in ENTRIES {
             let is_group = matches!(entry.kind, Kind::Group);
             assert_eq!(children(entry.page.path).count() > 0, is_group, "{}", entry.page.path);
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_path_wins_and_words_count_whole() {
+    fn matches_longest_path_by_whole_words() {
         assert_eq!(path("operator raft list-peers x"), Some("operator raft list-peers"));
         assert_eq!(path("operator raft nosuch"), Some("operator raft"));
         assert_eq!(path("kvx"), None);

@@ -1,4 +1,6 @@
-//! What a command has to say, and the one place that says it: data on stdout, talk on stderr.
+//! Command output. Commands return a [`Report`] or a [`Failure`], and only [`Console`] prints them:
+//! data to stdout, diagnostics to stderr. Text is escaped so that untrusted names cannot inject
+//! terminal control sequences.
 
 use std::io::{self, Write};
 
@@ -8,7 +10,7 @@ use crate::output::go_json::{self, Layout};
 use crate::output::progress::Terminal;
 use crate::output::terminal;
 
-/// The outcome of a command: data for stdout, remarks for stderr, an exit code.
+/// The result of a command: data for stdout, notices for stderr, and an exit code.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct Report {
@@ -18,40 +20,40 @@ pub struct Report {
 }
 
 impl Report {
-    /// Nothing to print; exit code 0.
+    /// Returns an empty report with exit code 0.
     pub fn silent() -> Self {
         Self::default()
     }
 
-    /// One text and a line end. Tables and key-value blocks come as one text too. Control
-    /// characters are escaped, except line ends and tabs.
+    /// Outputs text, which may span several lines, and a newline. Control characters other than
+    /// newlines and tabs are escaped.
     pub fn text(text: impl AsRef<str>) -> Self {
         Self::bytes(terminal::block(text.as_ref()).as_bytes())
     }
 
-    /// A sentence that may contain names: line ends in it are escaped too.
+    /// Outputs one line that may contain untrusted names; embedded newlines are escaped too.
     pub(crate) fn line(text: impl AsRef<str>) -> Self {
         Self::lines([text])
     }
 
-    /// Bytes as they are, and a line end.
+    /// Outputs raw bytes and a newline.
     pub fn bytes(bytes: &[u8]) -> Self {
         let mut data = bytes.to_vec();
         data.push(b'\n');
         Self { data, ..Self::default() }
     }
 
-    /// One line per text, with control characters and line ends escaped; nothing for none.
+    /// Outputs one line per item, escaping control characters and newlines.
     pub fn lines<T: AsRef<str>>(lines: impl IntoIterator<Item = T>) -> Self {
         Self::raw_lines(lines.into_iter().map(|line| terminal::line(line.as_ref())))
     }
 
-    /// Like [`Self::text`] for each; nothing for none.
+    /// Outputs each item as [`Self::text`] does.
     pub(crate) fn blocks<T: AsRef<str>>(blocks: impl IntoIterator<Item = T>) -> Self {
         Self::raw_lines(blocks.into_iter().map(|block| terminal::block(block.as_ref())))
     }
 
-    /// Unescaped data, with a line end after each text.
+    /// Outputs one unescaped line per item.
     pub(crate) fn raw_lines<T: AsRef<str>>(lines: impl IntoIterator<Item = T>) -> Self {
         let mut report = Self::default();
         for line in lines {
@@ -61,30 +63,30 @@ impl Report {
         report
     }
 
-    /// JSON and a line end.
+    /// Outputs JSON and a newline.
     pub fn json(value: &Value, layout: Layout) -> Self {
         Self::text(go_json::to_text(value, layout))
     }
 
-    /// The same with a line on stderr.
+    /// Adds a line for stderr.
     pub fn remark(mut self, remark: impl Into<String>) -> Self {
         self.remarks.push(remark.into());
         self
     }
 
-    /// The same with a line on stderr for each warning.
+    /// Adds a line for stderr for each warning.
     pub(crate) fn warnings<'a>(self, warnings: impl Iterator<Item = &'a str>) -> Self {
         warnings.fold(self, |report, warning| report.remark(format!("Warning: {warning}")))
     }
 
-    /// The same with this exit code.
+    /// Sets the exit code.
     pub const fn exit(mut self, code: u8) -> Self {
         self.exit = code;
         self
     }
 }
 
-/// Why a command could not do what it was told: the text for stderr and the exit code.
+/// A command error: the message for stderr, and the exit code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Failure {
@@ -93,28 +95,28 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// A failure with exit code 1, that of nearly all of them.
+    /// Creates a failure with exit code 1.
     pub fn new(message: impl Into<String>) -> Self {
         Self { message: message.into(), exit: 1 }
     }
 
-    /// The same with this exit code.
+    /// Sets the exit code.
     #[must_use]
     pub const fn exit(mut self, code: u8) -> Self {
         self.exit = code;
         self
     }
 
-    /// The same with more text.
+    /// Appends text to the message.
     pub(crate) fn and(mut self, text: &str) -> Self {
         self.message.push_str(text);
         self
     }
 }
 
-/// Puts what a command was doing before the reason why it could not.
+/// Extension trait that converts an error into a [`Failure`] with context.
 pub(crate) trait Doing<T> {
-    /// `doing: reason`.
+    /// Formats the error as `context: error`.
     fn doing(self, doing: &str) -> Result<T, Failure>;
 }
 
@@ -124,13 +126,13 @@ impl<T, E: std::fmt::Display> Doing<T> for Result<T, E> {
     }
 }
 
-/// The two output streams.
+/// Standard output and standard error.
 pub struct Console {
     out: Box<dyn Write>,
     err: Box<dyn Write>,
-    /// Why stdout takes no more.
+    /// The error that ended writing to stdout, if any.
     broken: Option<io::ErrorKind>,
-    /// Where progress is shown.
+    /// Destination of progress output.
     pub(crate) terminal: Terminal,
 }
 
@@ -141,18 +143,19 @@ impl std::fmt::Debug for Console {
 }
 
 impl Console {
-    /// Data goes to `out`, talk to `err`.
+    /// Creates a console that writes data to `out` and diagnostics to `err`.
     pub fn new(out: Box<dyn Write>, err: Box<dyn Write>) -> Self {
         Self { out, err, broken: None, terminal: Terminal::default() }
     }
 
-    /// The same, with progress shown on `terminal`.
+    /// Enables progress output on `terminal`.
     #[must_use]
     pub fn with_terminal(self, terminal: Box<dyn Write + Send>) -> Self {
         Self { terminal: Terminal::new(terminal), ..self }
     }
 
-    /// Prints a report; its exit code. A reader that went away ends the output and is no failure.
+    /// Prints a report and returns its exit code. A broken pipe ends the output but is not a
+    /// failure.
     pub(crate) fn print(&mut self, report: &Report) -> i32 {
         if self.is_read()
             && let Err(error) = self.out.write_all(&report.data).and_then(|()| self.out.flush())
@@ -171,18 +174,18 @@ impl Console {
         }
     }
 
-    /// Whether stdout still takes something.
+    /// Returns `true` if stdout is still writable.
     pub(crate) const fn is_read(&self) -> bool {
         self.broken.is_none()
     }
 
-    /// Prints a failure; its exit code.
+    /// Prints a failure and returns its exit code.
     pub(crate) fn fail(&mut self, failure: &Failure) -> i32 {
         self.say(&failure.message);
         i32::from(failure.exit)
     }
 
-    /// A line on stderr. When that cannot be written there is nobody left to tell.
+    /// Writes a line to stderr, ignoring errors since there is nowhere to report them.
     pub(crate) fn say(&mut self, line: &str) {
         drop(writeln!(self.err, "{}", terminal::block(line)));
     }
@@ -209,20 +212,20 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_went_away_is_no_failure_but_a_full_disk_is() {
+    fn broken_pipe_succeeds_but_full_disk_fails() {
         assert_eq!(print_to(ErrorKind::BrokenPipe, &Report::text("x")), 0);
         assert_eq!(print_to(ErrorKind::BrokenPipe, &Report::text("x").exit(2)), 2);
         assert_eq!(print_to(ErrorKind::StorageFull, &Report::text("x")), 1);
     }
 
     #[test]
-    fn no_lines_are_nothing_at_all() {
+    fn empty_lines_produce_no_output() {
         assert_eq!(Report::lines(Vec::<String>::new()), Report::silent());
         assert_eq!(Report::lines(["a", "b"]), Report::text("a\nb"));
     }
 
     #[test]
-    fn a_failure_carries_its_exit_code() {
+    fn fail_returns_the_exit_code() {
         let mut console = Console::new(Box::new(std::io::sink()), Box::new(std::io::sink()));
         assert_eq!(console.fail(&Failure::new("no")), 1);
         assert_eq!(console.fail(&Failure::new("no").exit(2)), 2);

@@ -1,4 +1,4 @@
-//! From the words of a command line to an exit code.
+//! Parses a command line, dispatches it, and produces the exit code.
 
 use crate::completion;
 use crate::environment::Environment;
@@ -9,18 +9,17 @@ use crate::report::{Doing, Failure, Report};
 use crate::unknown::no_command;
 use crate::verb::{Action, Entry, Kind};
 
-/// Runs a command in the environment of this process and returns its exit code. `argv`
-/// is without the program's name.
+/// Runs a command in this process's environment and returns its exit code. `argv` excludes the
+/// program name.
 ///
-/// Every command but `agent`, which the binary runs itself (only its line in the list of
-/// commands is here). Exit codes are those of the official binary: 0 success, 1 error, 2
-/// special cases, 127 unknown command.
+/// Handles every command except `agent`, which the binary runs itself. Exit codes match Consul's: 0
+/// for success, 1 for an error, 2 for command-specific conditions, and 127 for an unknown command.
 #[must_use]
 pub fn run(argv: Vec<String>) -> i32 {
     run_in(argv, Environment::of_process())
 }
 
-/// Runs a command in another environment, which it uses up.
+/// Runs a command in the given environment.
 #[must_use]
 pub fn run_in(argv: Vec<String>, mut environment: Environment) -> i32 {
     if let Some(candidates) = completion::asked(&environment) {
@@ -61,12 +60,12 @@ pub fn run_in(argv: Vec<String>, mut environment: Environment) -> i32 {
     }
 }
 
-/// What the program does without any command, if `word` asks for it.
+/// Handles a top-level flag that needs no subcommand. Returns `None` if `word` is not one.
 fn own_flag(word: &str, environment: &Environment) -> Option<Result<Report, Failure>> {
     let name = word.strip_prefix("--").or_else(|| word.strip_prefix('-'))?;
     match name {
         "autocomplete-install" => {
-            let binary = std::env::current_exe().doing("Error finding this program");
+            let binary = std::env::current_exe().doing("Error locating the consul executable");
             Some(binary.and_then(|binary| completion::install(environment, &binary)))
         }
         "autocomplete-uninstall" => Some(completion::uninstall(environment)),
@@ -91,7 +90,7 @@ fn unknown(line: &CommandLine, environment: &mut Environment) -> i32 {
     console.fail(&Failure::new(top).exit(127))
 }
 
-/// Runs a verb on a runtime of its own.
+/// Runs a subcommand on a new single-threaded runtime.
 fn execute(action: Action, argv: Vec<String>, environment: &mut Environment) -> i32 {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -108,7 +107,7 @@ fn execute(action: Action, argv: Vec<String>, environment: &mut Environment) -> 
     }
 }
 
-/// The help page of a command or a group.
+/// Renders the help page of a command or group.
 fn help_of(entry: &Entry) -> String {
     match entry.kind {
         Kind::Verb(action) => help::verb(&entry.page, &(action.flags)()),
@@ -120,13 +119,12 @@ fn help_of(entry: &Entry) -> String {
     }
 }
 
-/// A command line taken apart as the official binary does it: help flags count
-/// wherever they stand before `--`.
+/// A command line, split as Consul does it: help flags apply anywhere before `--`.
 struct CommandLine {
     entry: Option<&'static Entry>,
-    /// The words that could name a command.
+    /// Leading arguments that could name a command.
     words: Vec<String>,
-    /// What follows the name.
+    /// Arguments after the command name.
     rest: Vec<String>,
     help: bool,
     version: bool,
@@ -149,7 +147,7 @@ impl CommandLine {
         }
         let words: Vec<String> =
             rest.iter().take_while(|word| !word.starts_with('-')).cloned().collect();
-        // A command that is to come must not be taken for a group with a stray word.
+        // Do not mistake an unimplemented command for its group plus a stray argument.
         let entry = match registry::later(&words) {
             Some(_) => None,
             None => registry::longest(&words),
@@ -161,7 +159,7 @@ impl CommandLine {
     }
 }
 
-/// Every command, for those who check that the list is complete.
+/// Returns the paths of all commands, for completeness checks.
 #[must_use]
 pub fn commands() -> Vec<&'static str> {
     ENTRIES.iter().map(|entry| entry.page.path).collect()

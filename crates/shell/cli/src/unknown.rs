@@ -1,10 +1,11 @@
-//! A command that is not there: one line that names it, and what may be meant.
+//! Error message for an unknown command, with a suggestion.
 
 use syntax::spelling::closest;
 
 use crate::registry;
 
-/// What is said about `words`, of which the first ones name the group `within` (empty at the top).
+/// Returns the error message for `words`, which start with the group `within` (empty at the top
+/// level).
 pub(crate) fn no_command(within: &'static str, words: &[String]) -> String {
     let depth = within.split(' ').filter(|word| !word.is_empty()).count();
     let typed = words.get(depth).map(String::as_str).unwrap_or_default();
@@ -19,12 +20,13 @@ pub(crate) fn no_command(within: &'static str, words: &[String]) -> String {
         .map_or_else(|| elsewhere(typed), str::to_owned);
     if meant.is_empty() {
         let group = if within.is_empty() { String::new() } else { format!("{within} ") };
-        return format!("there is no command \"{named}\"; `consul {group}-h` lists what there is");
+        return format!("unknown command \"{named}\"; run `consul {group}-h` for a list");
     }
-    format!("there is no command \"{named}\"; did you mean {meant}?")
+    format!("unknown command \"{named}\"; did you mean {meant}?")
 }
 
-/// The commands that have this name in some group: `kv export or services export`.
+/// Returns the subcommands of any group with this name, such as `kv export or services export`.
+/// Empty if there are more than three.
 fn elsewhere(typed: &str) -> String {
     let paths = registry::ENTRIES.iter().map(|entry| entry.page.path);
     let named: Vec<&str> =
@@ -46,26 +48,22 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_of_the_finger_is_answered_in_one_line() {
+    fn suggests_closest_command_for_typo() {
         for (within, line, expected) in [
-            ("", "perring list", "there is no command \"perring\"; did you mean peering?"),
+            ("", "perring list", "unknown command \"perring\"; did you mean peering?"),
             (
                 "peering",
                 "peering lst",
-                "there is no command \"peering lst\"; did you mean peering list?",
+                "unknown command \"peering lst\"; did you mean peering list?",
             ),
-            (
-                "",
-                "establish x",
-                "there is no command \"establish\"; did you mean peering establish?",
-            ),
+            ("", "establish x", "unknown command \"establish\"; did you mean peering establish?"),
             (
                 "",
                 "export",
-                "there is no command \"export\"; did you mean kv export or services export?",
+                "unknown command \"export\"; did you mean kv export or services export?",
             ),
-            ("", "list", "there is no command \"list\"; `consul -h` lists what there is"),
-            ("kv", "kv x\n", "there is no command \"kv x\\n\"; `consul kv -h` lists what there is"),
+            ("", "list", "unknown command \"list\"; run `consul -h` for a list"),
+            ("kv", "kv x\n", "unknown command \"kv x\\n\"; run `consul kv -h` for a list"),
         ] {
             assert_eq!(said(within, line), expected);
         }

@@ -1,4 +1,8 @@
-//! What a command is: its page of help, its flags, and what it does.
+//! The [`Verb`] trait that every subcommand implements, and its type-erased form for the registry.
+//!
+//! A subcommand is a struct whose fields hold its flags. Dispatch creates it with `Default`, binds
+//! and parses the flags, checks the positional arguments, and then calls [`Verb::run`]. The same
+//! flag bindings generate the help page, shell completion and the manual.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -11,93 +15,92 @@ use crate::help::{self, Page};
 use crate::report::{Failure, Report};
 use syntax::flags::FlagError;
 
-/// What a command makes of the words after its flags.
+/// A subcommand's handling of positional arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Arguments {
-    /// It has a use for them.
+    /// Passed to the subcommand.
     Taken,
-    /// It goes ahead without them, as the official one does; we say so on stderr.
+    /// Ignored as in Consul, but with a warning on stderr.
     Ignored,
-    /// It refuses them.
+    /// Rejected with an error.
     Refused,
 }
 
-/// A command that does something (groups do nothing).
+/// An executable command, as opposed to a command group.
 pub(crate) trait Verb: Default + 'static {
-    /// Its help.
+    /// Help text.
     const PAGE: Page;
-    /// What it makes of words after the flags.
+    /// Handling of positional arguments.
     const ARGUMENTS: Arguments = Arguments::Ignored;
-    /// The exit code after a wrong flag.
+    /// Exit code for a flag parsing error.
     const FLAG_ERROR_EXIT: u8 = 1;
 
-    /// Binds its flags to its fields.
+    /// Binds the flags to the command's fields.
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>);
 
     /// Runs the command.
     fn run(self, call: &mut Call<'_>) -> impl Future<Output = Result<Report, Failure>>;
 }
 
-/// One run of a command.
+/// The arguments and environment of one command invocation.
 pub(crate) struct Call<'a> {
-    /// The words after the flags.
+    /// Positional arguments.
     pub(crate) args: Vec<String>,
-    /// The world around it.
     pub(crate) environment: &'a mut Environment,
 }
 
 impl Call<'_> {
-    /// A client as flags and environment describe it.
+    /// Creates an API client from the flags and environment.
     pub(crate) fn client(&self, flags: &ClientFlags) -> Result<Client, Failure> {
         self.try_client(flags)
             .map_err(|error| Failure::new(format!("Error connecting to Consul agent: {error}")))
     }
 
-    /// The same, for commands that word the failure in their own way.
+    /// Like [`Self::client`], for commands that add their own error prefix.
     pub(crate) fn try_client(&self, flags: &ClientFlags) -> Result<Client, ClientError> {
         ClientOptions::resolve(flags, self.environment).and_then(Client::new)
     }
 
-    /// Prints a part of the output before the command is over. False when nobody reads it any more.
+    /// Prints output while the command is still running. Returns `false` once stdout is closed.
     pub(crate) fn print(&mut self, report: &Report) -> bool {
         self.environment.console.print(report);
         self.environment.console.is_read()
     }
 
-    /// A line on stderr before the command is over.
+    /// Writes a line to stderr while the command is still running.
     pub(crate) fn say(&mut self, line: &str) {
         self.environment.console.say(line);
     }
 }
 
-/// A line of the registry.
+/// An entry in the command registry.
 #[derive(Clone, Copy)]
 pub(crate) struct Entry {
     pub(crate) page: Page,
     pub(crate) kind: Kind,
 }
 
-/// What stands behind a path.
+/// The kind of a registry entry.
 #[derive(Clone, Copy)]
 pub(crate) enum Kind {
-    /// Only subcommands.
+    /// A group of subcommands.
     Group,
-    /// Something to do.
+    /// An executable subcommand.
     Verb(Action),
-    /// Something that the binary does itself: its help page, and its flags.
+    /// A command that the binary runs itself, with functions that return its help page and flags.
     Elsewhere(fn() -> String, fn() -> Vec<FlagDoc>),
 }
 
-/// A verb without its type.
+/// A type-erased subcommand.
 #[derive(Clone, Copy)]
 pub(crate) struct Action {
-    /// Its flags, for the help page.
+    /// Returns the flags, for the help page.
     pub(crate) flags: fn() -> Vec<FlagDoc>,
-    /// Parses the words after the path and runs the verb.
+    /// Parses the arguments after the command name and runs the subcommand.
     pub(crate) run: for<'a> fn(Vec<String>, &'a mut Environment) -> Running<'a>,
 }
 
-/// A verb at work.
+/// The future of a running subcommand.
 pub(crate) type Running<'a> = Pin<Box<dyn Future<Output = Result<Report, Failure>> + 'a>>;
 
 impl Entry {
@@ -113,7 +116,7 @@ impl Entry {
         Self { page, kind: Kind::Elsewhere(help, flags) }
     }
 
-    /// Its flags by name; none for a group.
+    /// Returns the flags, sorted by name; empty for a group.
     pub(crate) fn flags(&self) -> Vec<FlagDoc> {
         match self.kind {
             Kind::Group => Vec::new(),
@@ -131,7 +134,7 @@ impl Entry {
     }
 }
 
-/// The help page of a verb.
+/// Renders a subcommand's help page.
 pub(crate) fn page_of<V: Verb>() -> String {
     help::verb(&V::PAGE, &flag_docs::<V>())
 }
@@ -163,7 +166,7 @@ fn start<V: Verb>(argv: Vec<String>, environment: &mut Environment) -> Running<'
             (Arguments::Ignored, [name]) if nameless => Some(name.clone()),
             (Arguments::Ignored, words) => {
                 let words = words.join(" ");
-                call.say(&format!("Warning: ignored what follows the flags: {words}"));
+                call.say(&format!("Warning: ignoring the positional arguments: {words}"));
                 None
             }
             (Arguments::Refused, words) => {
@@ -173,7 +176,7 @@ fn start<V: Verb>(argv: Vec<String>, environment: &mut Environment) -> Running<'
         };
         let outcome = verb.run(&mut call).await;
         let Some(name) = ignored else { return outcome };
-        // Most commands go no further without the flag.
+        // The stray argument was probably meant for `-name`, which most commands require.
         match outcome {
             Ok(report) => {
                 Ok(report.remark(format!("Warning: ignored {name}; did you mean -name {name}?")))

@@ -7,7 +7,6 @@
 //! tolerate malformed headers and disable session resumption. Auth methods trust a CA of their own
 //! and refuse redirects away from HTTPS. The CLI reuses one connection, also over Unix sockets.
 //! Each caller also words its own errors, which are part of its output.
-#![warn(missing_docs)]
 
 mod once;
 mod tcp;

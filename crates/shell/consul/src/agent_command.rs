@@ -1,4 +1,4 @@
-//! `consul agent`: start, signals, end.
+//! `consul agent`: starts the agent, handles signals, and shuts it down.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -14,11 +14,11 @@ use crate::{
     service_manager::ServiceManager,
 };
 
-/// How the agent was told to end.
+/// The requested kind of shutdown.
 enum Stop {
-    /// Leave the cluster, then end well.
+    /// Leave the cluster gracefully, then exit with code 0.
     Leave,
-    /// End at once. Exit code 1, as official builds have it, but not below a service manager.
+    /// Exit without leaving. The exit code is 1, as in Consul, except under a service manager.
     AtOnce,
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn run(argv: &[String]) -> i32 {
         Err(error) => return banner::failure(&error.to_string()),
     };
     let code = runtime.block_on(serve(args, config, &warnings, log));
-    // What blocks still, such as a name that is being resolved, is left behind.
+    // Abandon tasks that are still blocking, such as DNS lookups.
     runtime.shutdown_timeout(Duration::from_secs(1));
     code
 }
@@ -65,8 +65,8 @@ async fn serve(
     for warning in warnings {
         tracing::warn!("{warning}");
     }
-    // Listening begins this early because an unheard SIGHUP, which asks
-    // for a reload, ends the process.
+    // Register the handler early, because an unhandled SIGHUP (a reload request) terminates the
+    // process.
     let hangup = signal(SignalKind::hangup());
     let manager = Arc::new(ServiceManager::find());
     let pid_file = config.pid_file.clone();
@@ -107,12 +107,12 @@ async fn serve(
     }
     match stop {
         Stop::Leave => 0,
-        // A service manager would call a service failed that it has stopped itself.
+        // A nonzero code would make the service manager mark its own stop as a failure.
         Stop::AtOnce => i32::from(!manager.is_there()),
     }
 }
 
-/// Says why the agent does not start, and returns the exit code.
+/// Reports a startup error and returns the exit code.
 fn cannot_start(error: &dyn std::error::Error, as_json: bool) -> i32 {
     if as_json {
         tracing::error!(%error, "Error starting agent");
@@ -121,8 +121,8 @@ fn cannot_start(error: &dyn std::error::Error, as_json: bool) -> i32 {
     banner::failure(&format!("Error starting agent: {error}"))
 }
 
-/// Tells the service manager once the leader has written the management token, the autopilot
-/// settings and the CA. The listeners answer already.
+/// Notifies the service manager once the leader has initialized the management token, the Autopilot
+/// configuration and the CA. The listeners are already serving by then.
 fn tell_when_ready(agent: &Agent, manager: Arc<ServiceManager>) {
     let (server, stopping) = (agent.server().clone(), agent.stopping().clone());
     agent.spawn(async move {
@@ -132,7 +132,7 @@ fn tell_when_ready(agent: &Agent, manager: Arc<ServiceManager>) {
     });
 }
 
-/// Applies the log level that a reload may bring.
+/// Applies log level changes from configuration reloads.
 fn follow_log_level(agent: &Agent, log: Log) {
     let (mut configs, stopping) = (agent.configs(), agent.stopping().clone());
     agent.spawn(async move {
@@ -147,7 +147,7 @@ async fn wait(agent: &Agent, hangup: io::Result<Signal>, manager: &ServiceManage
     let (Ok(mut hangup), [Ok(mut interrupt), Ok(mut terminate), Ok(mut user)]) =
         (hangup, kinds.map(signal))
     else {
-        tracing::warn!("signals cannot be caught; stop the agent with `consul leave`");
+        tracing::warn!("cannot install signal handlers; stop the agent with `consul leave`");
         agent.left().await;
         return Stop::Leave;
     };
@@ -158,7 +158,7 @@ async fn wait(agent: &Agent, hangup: io::Result<Signal>, manager: &ServiceManage
                 tracing::info!(signal = "hangup", "Caught");
                 manager.reloading();
                 if let Err(error) = agent.reload().await {
-                    tracing::error!(%error, "reload failed, the old configuration stays");
+                    tracing::error!(%error, "reload failed; keeping the previous configuration");
                 }
                 manager.reloaded();
             }
@@ -176,7 +176,7 @@ async fn wait(agent: &Agent, hangup: io::Result<Signal>, manager: &ServiceManage
     }
 }
 
-/// Waits for another signal: whoever signals twice does not want to wait.
+/// Waits for a second signal, which aborts the shutdown.
 async fn second_signal() {
     let kinds = [SignalKind::interrupt(), SignalKind::terminate()];
     let [Ok(mut interrupt), Ok(mut terminate)] = kinds.map(signal) else {

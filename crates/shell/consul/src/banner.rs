@@ -1,6 +1,7 @@
-//! What the agent prints besides its log, unless that is JSON: then nothing else may stand there.
+//! Agent output other than the log. The startup banner is omitted with JSON logging, so that stdout
+//! holds only JSON.
 //!
-//! Nobody may be reading: a closed pipe or a full disk behind standard output is no reason to end.
+//! Write errors are ignored: a closed pipe or a full disk must not stop the agent.
 
 use std::io::Write as _;
 
@@ -11,23 +12,23 @@ pub(crate) fn help() {
     let _ = write!(std::io::stdout(), "{}", config::usage());
 }
 
-/// Prints why the agent does not start, and returns the exit code.
+/// Prints a startup error and returns the exit code.
 pub(crate) fn failure(text: &str) -> i32 {
     let _ = writeln!(std::io::stderr(), "==> {text}");
     1
 }
 
-/// Prints the metrics that SIGUSR1 asks for.
+/// Prints the metrics dump requested by SIGUSR1.
 pub(crate) fn metrics(dump: &str) {
     let _ = std::io::stderr().write_all(dump.as_bytes());
 }
 
-/// The first line.
+/// Prints the first line of the banner.
 pub(crate) fn starting() {
     let _ = writeln!(std::io::stdout(), "==> Starting Consul agent...");
 }
 
-/// Who this agent is and where it listens.
+/// Prints the agent's identity and listen addresses.
 pub(crate) fn started(agent: &Agent) {
     let config = agent.config();
     let port = |port: Option<u16>| port.map_or_else(|| "-1".to_owned(), |port| port.to_string());

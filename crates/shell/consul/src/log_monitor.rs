@@ -1,5 +1,5 @@
-//! Hands the log to whoever follows it over the HTTP API, in as much detail as
-//! the most curious of them wants.
+//! Feeds log events to `/v1/agent/monitor` subscribers, at the most verbose level that any of them
+//! requests.
 
 use agent::LogFeed;
 use log_lines::line_of;
@@ -13,10 +13,10 @@ use tracing_subscriber::{
 
 use crate::noisy_crates::{QUIET, RAFT};
 
-/// Publishes events.
+/// A layer that publishes events to the log feed.
 pub(crate) struct Followers(pub(crate) LogFeed);
 
-/// Lets through what is wanted at the moment.
+/// A filter that follows the level currently requested by subscribers.
 pub(crate) struct Wanted(pub(crate) LogFeed);
 
 impl<S: Subscriber> Layer<S> for Followers {
@@ -31,7 +31,7 @@ impl<S> Filter<S> for Wanted {
     }
 
     fn callsite_enabled(&self, metadata: &'static Metadata<'static>) -> Interest {
-        // The feed has this asked again whenever its readers come or go.
+        // The feed rebuilds the interest cache whenever subscribers are added or removed.
         match is_wanted(metadata.target(), *metadata.level(), self.0.wanted()) {
             true => Interest::sometimes(),
             false => Interest::never(),
@@ -43,7 +43,8 @@ impl<S> Filter<S> for Wanted {
     }
 }
 
-/// The rules of the log itself hold for libraries that are too talkative.
+/// Returns `true` if an event passes the requested level. Noisy libraries are capped as in the main
+/// log.
 fn is_wanted(target: &str, level: Level, wanted: LevelFilter) -> bool {
     let name = target.split("::").next().unwrap_or(target);
     let most = if name == RAFT {
@@ -63,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn talkative_libraries_are_kept_quiet() {
+    fn caps_level_of_noisy_libraries() {
         assert!(is_wanted("agent::dns", Level::DEBUG, LevelFilter::DEBUG));
         assert!(!is_wanted("agent::dns", Level::DEBUG, LevelFilter::INFO));
         assert!(!is_wanted("h2::client", Level::INFO, LevelFilter::TRACE));
@@ -71,7 +72,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn followers_read_events_with_their_values() {
+    async fn subscribers_receive_events_with_fields() {
         let feed = LogFeed::default();
         let layer = Followers(feed.clone()).with_filter(Wanted(feed.clone()));
         let _guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));

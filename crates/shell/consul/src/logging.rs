@@ -1,5 +1,5 @@
-//! The log: standard output and, if wanted, a file, as text or JSON lines; and
-//! whoever follows it over the HTTP API.
+//! Logging setup: text or JSON lines to stdout and an optional file, plus the feed for
+//! `/v1/agent/monitor`.
 
 use std::io;
 
@@ -15,7 +15,7 @@ use tracing_subscriber::{
     Layer, Registry, filter::Targets, layer::SubscriberExt, reload, util::SubscriberInitExt,
 };
 
-/// The log cannot be written where it should.
+/// An error opening the log file.
 #[derive(Debug, thiserror::Error)]
 #[error("log_file {path}: {cause}")]
 pub(crate) struct LogError {
@@ -23,26 +23,26 @@ pub(crate) struct LogError {
     cause: io::Error,
 }
 
-/// The process's log.
+/// Handle to the process's logger.
 #[derive(Debug)]
 pub(crate) struct Log {
-    /// The log as those who follow it over the HTTP API get it.
+    /// Event feed for `/v1/agent/monitor` subscribers.
     pub(crate) feed: LogFeed,
     filter: reload::Handle<Targets, Registry>,
 }
 
 impl Log {
-    /// What is less important than `level` is left out from now on.
+    /// Sets the minimum level that is logged.
     pub(crate) fn set_level(&self, level: LogLevel) {
-        // It fails only when there is no log any more.
+        // Fails only if the subscriber has been dropped.
         let _ = self.filter.reload(filter(level));
     }
 }
 
-/// Starts logging for the whole process.
+/// Installs the global log subscriber.
 ///
 /// # Errors
-/// When the log file cannot be opened.
+/// Fails if the log file cannot be opened.
 pub(crate) fn start(config: &LogConfig) -> Result<Log, LogError> {
     let file = match &config.file {
         None => None,

@@ -1,4 +1,11 @@
-//! The binary: picks a command, wires the agent, drains it.
+//! The `consul` binary.
+//!
+//! `consul agent` runs here: it loads the configuration, sets up logging, starts the agent with its
+//! HTTP listeners, and handles signals until shutdown. Every other command is delegated to the
+//! `cli` crate.
+//!
+//! The binary also re-executes itself as a helper process, selected by `argv[0]`: the launcher of
+//! script checks, the supervisor of `consul lock`, and the profiler's observer.
 
 mod agent_command;
 mod banner;
@@ -11,8 +18,8 @@ mod signals;
 
 use std::process::ExitCode;
 
-/// The system's allocator leaves long-lived rows scattered over its memory,
-/// which it then cannot give back.
+/// jemalloc, because the system allocator fragments around long-lived state and cannot return
+/// memory to the OS.
 #[cfg(all(feature = "jemalloc", target_os = "linux", not(target_env = "musl")))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -34,13 +41,13 @@ fn main() -> ExitCode {
         model::release::Build { revision, date }.install();
     }
     signals::outlive_harmless();
-    // Both installs fail only if somebody was first, and nobody was.
+    // This fails only if a provider is already installed, and none is yet.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let argv: Vec<String> = words.map(|word| word.to_string_lossy().into_owned()).collect();
     let code = match argv.split_first() {
         Some((command, rest)) if command == "agent" => agent_command::run(rest),
         _ => {
-            // Each call takes two sockets.
+            // Each proxied connection uses two sockets.
             if argv.starts_with(&["connect".to_owned(), "proxy".to_owned()]) {
                 agent::allow_many_open_files();
             }

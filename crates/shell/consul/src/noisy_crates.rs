@@ -1,6 +1,7 @@
-//! Libraries that log more than an operator wants to read.
+//! Libraries whose log output is too verbose for operators.
 
-/// Crates whose own logs only help those who work on them.
+/// Crates that are capped at `WARN`, since their other messages matter only to their developers.
 pub(crate) const QUIET: [&str; 5] = ["h2", "hyper", "hyper_util", "tonic", "rustls"];
-/// It warns of every election, also of the one that makes a lone server the leader.
+/// The Raft library, capped at `ERROR` because it warns about every election, even that of a single
+/// server.
 pub(crate) const RAFT: &str = "openraft";

@@ -1,12 +1,12 @@
-//! `pid_file`: the number of this process in a file, for as long as it runs.
+//! The `pid_file` setting: a file that holds the process ID while the agent runs.
 
 use std::{fs, io, path::PathBuf};
 
-/// The file; dropping it removes it.
+/// A PID file, removed on drop.
 #[derive(Debug)]
 pub(crate) struct PidFile(PathBuf);
 
-/// The file cannot be written.
+/// An error writing the PID file.
 #[derive(Debug, thiserror::Error)]
 #[error("pid_file {path}: {cause}")]
 pub(crate) struct PidFileError {
@@ -15,7 +15,7 @@ pub(crate) struct PidFileError {
 }
 
 impl PidFile {
-    /// Writes the file, over whatever a crash left there.
+    /// Writes the file, overwriting any stale one left by a crash.
     pub(crate) fn write(path: PathBuf) -> Result<Self, PidFileError> {
         match fs::write(&path, std::process::id().to_string()) {
             Ok(()) => Ok(Self(path)),
@@ -26,7 +26,7 @@ impl PidFile {
 
 impl Drop for PidFile {
     fn drop(&mut self) {
-        // Whoever removed it wanted it gone.
+        // The file may already have been removed.
         let _ = fs::remove_file(&self.0);
     }
 }

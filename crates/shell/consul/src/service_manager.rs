@@ -1,5 +1,5 @@
-//! Telling the service manager how the agent is. A systemd unit with `Type=notify`, as packages
-//! install it, waits for that and ends an agent that says nothing.
+//! Service manager notifications (`sd_notify`). A systemd unit with `Type=notify`, as installed by
+//! the packages, kills an agent that never reports readiness.
 
 use std::{
     env,
@@ -15,20 +15,20 @@ use std::{
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// How long the service manager may take to accept a message.
+/// Timeout for sending a notification.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Whoever started this process and wants to hear of it, if there is somebody.
+/// Sends notifications to the service manager, if there is one.
 #[derive(Debug)]
 pub(crate) struct ServiceManager {
-    /// `NOTIFY_SOCKET`: a path, or `@` and the name of an abstract socket.
+    /// `NOTIFY_SOCKET`: a path, or `@` followed by the name of an abstract socket.
     socket: Option<OsString>,
-    /// Whether it knows that the agent is ready.
+    /// `true` once `READY=1` has been sent.
     told: AtomicBool,
 }
 
 impl ServiceManager {
-    /// The one that the environment names.
+    /// Reads the socket address from `NOTIFY_SOCKET`.
     pub(crate) fn find() -> Self {
         Self::at(env::var_os("NOTIFY_SOCKET"))
     }
@@ -38,18 +38,18 @@ impl ServiceManager {
         Self { socket, told: AtomicBool::new(false) }
     }
 
-    /// Whether somebody wants to hear of the agent.
+    /// Returns `true` if the process runs under a service manager.
     pub(crate) const fn is_there(&self) -> bool {
         self.socket.is_some()
     }
 
-    /// The agent answers.
+    /// Reports that the agent is ready to serve.
     pub(crate) fn ready(&self) {
         self.told.store(true, Ordering::Relaxed);
         self.tell("READY=1");
     }
 
-    /// The agent reads its configuration again. [`Self::reloaded`] says when it has done so.
+    /// Reports the start of a configuration reload; [`Self::reloaded`] reports its end.
     pub(crate) fn reloading(&self) {
         if self.told.load(Ordering::Relaxed) {
             let now = clock_gettime(ClockId::Monotonic);
@@ -58,14 +58,14 @@ impl ServiceManager {
         }
     }
 
-    /// The configuration was read. An agent that was not ready before is not ready for that reason.
+    /// Reports the end of a reload. Does nothing if the agent has not become ready yet.
     pub(crate) fn reloaded(&self) {
         if self.told.load(Ordering::Relaxed) {
             self.tell("READY=1");
         }
     }
 
-    /// The agent ends.
+    /// Reports that the agent is shutting down.
     pub(crate) fn stopping(&self) {
         self.tell("STOPPING=1");
     }
@@ -78,7 +78,7 @@ impl ServiceManager {
     }
 }
 
-/// Sends a message, which is one datagram.
+/// Sends one notification datagram.
 fn send(socket: &OsStr, message: &str) -> io::Result<()> {
     let sender = UnixDatagram::unbound()?;
     sender.set_write_timeout(Some(PATIENCE))?;
@@ -97,7 +97,7 @@ fn address(socket: &OsStr) -> io::Result<SocketAddr> {
 mod tests {
     use super::*;
 
-    /// All messages that `say` leads to.
+    /// Runs `say` and returns the notifications that it sent.
     fn heard(
         listener: &UnixDatagram,
         socket: &OsStr,
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reload_is_told_with_its_time_once_the_agent_is_ready() {
+    fn reports_reload_with_timestamp_only_after_ready() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("notify");
         let listener = UnixDatagram::bind(&path).unwrap();
@@ -132,7 +132,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn abstract_sockets_are_reached() {
+    fn supports_abstract_sockets() {
         let name = format!("proconsul-notify-{}", std::process::id());
         let address =
             <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(&name).unwrap();
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_told_where_nobody_listens() {
+    fn tolerates_missing_notify_socket() {
         ServiceManager::at(None).ready();
         ServiceManager::at(Some("".into())).stopping();
         assert!(send(OsStr::new("/no/such/socket"), "READY=1").is_err());

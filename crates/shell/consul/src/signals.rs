@@ -1,4 +1,4 @@
-//! Signals that end a program unless it hears them, though nobody who sends them wants that.
+//! Handles signals whose default action would needlessly terminate the process.
 
 use std::sync::{Arc, atomic::AtomicBool};
 
@@ -7,16 +7,16 @@ use signal_hook::{
     flag,
 };
 
-/// Programs written in Go go on after each of these, and so operators send them to any `consul`.
-/// SIGUSR1 makes an agent print its metrics. Without SIGXFSZ, writing beyond a limit on the size of
-/// files is an error that can be reported.
+/// Go programs survive these signals, so operators may send them to any `consul` process. SIGUSR1
+/// makes an agent dump its metrics. With SIGXFSZ handled, exceeding the file size limit becomes a
+/// reportable error.
 const HARMLESS: [i32; 8] = [SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGXCPU, SIGXFSZ];
 
-/// Has the process go on after harmless signals. Programs that it starts are not concerned.
+/// Installs no-op handlers for the harmless signals. Child processes are unaffected.
 pub(crate) fn outlive_harmless() {
     for signal in HARMLESS {
-        // Nobody looks at the flag: that the signal is heard is all. If the system refuses, it
-        // keeps its usual meaning.
+        // The flag is never read; only the handler matters. If registration fails, the default
+        // action remains.
         let _ = flag::register(signal, Arc::new(AtomicBool::new(false)));
     }
 }

@@ -1,7 +1,6 @@
 //! The HTTP API: requests become queries, commands and operations, and their answers JSON of the
 //! official shape. It decides nothing: what is allowed, what a name means and what is stored is the
 //! business of others.
-#![warn(missing_docs)]
 
 mod api;
 mod call;

@@ -1,4 +1,4 @@
-//! From an event of the program to its line.
+//! Converts `tracing` events to log lines.
 
 use std::{fmt, time::SystemTime};
 
@@ -10,7 +10,7 @@ use tracing::{
 
 use crate::{Line, module};
 
-/// The line of an event that happens now.
+/// Converts an event to a log line, timestamped now.
 pub fn line_of(event: &Event<'_>) -> Line {
     let metadata = event.metadata();
     let mut line = Line {
@@ -24,7 +24,7 @@ pub fn line_of(event: &Event<'_>) -> Line {
     line
 }
 
-/// Collects the values of an event.
+/// Visitor that records an event's fields into a line.
 struct Values<'a>(&'a mut Line);
 
 impl Values<'_> {
@@ -37,7 +37,7 @@ impl Visit for Values<'_> {
     fn record_str(&mut self, field: &Field, value: &str) {
         match field.name() {
             "message" => value.clone_into(&mut self.0.message),
-            // Libraries that log by way of the `log` crate say where they do so in values.
+            // Events bridged from the `log` crate carry their source location in `log.*` fields.
             "log.target" => self.0.module = module::name(value),
             name if name.starts_with("log.") => {}
             _ => self.put(field, value.into()),

@@ -1,7 +1,8 @@
-//! The lines of our logs, in the form that programs made for official builds read: on standard
-//! output, in files, and for those who follow a log over the HTTP API.
-
-#![warn(missing_docs)]
+//! Log formatting compatible with Consul's, so that existing log tooling keeps working.
+//!
+//! A `tracing` event becomes a [`Line`], with its Rust module path mapped to Consul's logger name.
+//! A line renders as text or JSON. [`Output`] is the layer that writes lines to stdout and log
+//! files; the HTTP monitor endpoint streams the same lines.
 
 mod line;
 mod module;

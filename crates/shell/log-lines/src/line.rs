@@ -1,4 +1,4 @@
-//! One event of a log, and the two forms in which it is written.
+//! A log record and its text and JSON formats.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -6,24 +6,21 @@ use serde_json::{Map, Value};
 use syntax::gotime::format_rfc3339;
 use tracing::Level;
 
-/// One event of a log.
+/// A log record.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Line {
-    /// When.
     pub at: SystemTime,
-    /// How important.
     pub level: Level,
-    /// The part of the program that it is about, such as `agent.dns`.
+    /// Logger name, such as `agent.dns`.
     pub module: String,
-    /// What it says.
     pub message: String,
-    /// Named values, in their order.
+    /// Structured fields, in recording order.
     pub fields: Vec<(&'static str, Value)>,
 }
 
 impl Line {
-    /// `2006-01-02T15:04:05.000Z [INFO]  agent.dns: message: key=value other="two words"`, with a
-    /// line end.
+    /// Formats the record as a newline-terminated line: `2006-01-02T15:04:05.000Z [INFO]
+    /// agent.dns: message: key=value other="two words"`.
     pub fn text(&self) -> String {
         let level = format!("[{}]", self.level);
         let time = time(self.at, 3);
@@ -38,11 +35,11 @@ impl Line {
                 value => text.push_str(&value.to_string()),
             }
         }
-        // An event stays on one line, even if its text has several.
+        // Keep each record on one line, even if its message has several.
         text.replace('\n', "\\n") + "\n"
     }
 
-    /// The same as one JSON object on a line.
+    /// Formats the record as a newline-terminated JSON object.
     pub fn json(&self) -> String {
         let mut object = Map::new();
         for (name, value) in [
@@ -60,12 +57,12 @@ impl Line {
     }
 }
 
-/// Whether a value can stand without quotes.
+/// Returns `true` if a value needs no quoting.
 fn is_plain(value: &str) -> bool {
     !value.is_empty() && value.chars().all(|c| ('-'..='~').contains(&c))
 }
 
-/// RFC 3339 in UTC with this many digits after the second, zeros included.
+/// Formats a time as RFC 3339 in UTC, with exactly `digits` fractional digits.
 fn time(at: SystemTime, digits: usize) -> String {
     let since = at.duration_since(UNIX_EPOCH).unwrap_or_default();
     let seconds = i64::try_from(since.as_secs()).unwrap_or(i64::MAX);
@@ -91,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn text_has_time_level_module_message_and_values() {
+    fn text_has_time_level_module_message_and_fields() {
         let expected = "1970-01-01T00:00:01.500Z [INFO]  agent.dns: started: port=53 zone=a.b why=\"a b\\n\"\n";
         assert_eq!(line().text(), expected);
         let bare =
@@ -100,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn json_has_the_official_names_and_numbers_stay_numbers() {
+    fn json_uses_consul_keys_and_keeps_numbers() {
         let expected = "{\"@level\":\"info\",\"@message\":\"started\",\"@module\":\"agent.dns\",\
             \"@timestamp\":\"1970-01-01T00:00:01.500000Z\",\"port\":53,\"zone\":\"a.b\",\"why\":\"a b\\n\"}\n";
         assert_eq!(line().json(), expected);

@@ -1,7 +1,6 @@
-//! What the parts of the program are called in the log: as in official builds, where people look
-//! for `agent.http`.
+//! Maps Rust module paths to Consul's logger names, such as `agent.http`.
 
-/// Beginnings of module paths with their names; the first that fits counts.
+/// Module path prefixes and their logger names. The first match wins.
 const NAMES: &[(&str, &str)] = &[
     ("agent::net::dns", "agent.dns"),
     ("agent::net::grpc", "agent.grpc-api"),
@@ -43,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn modules_have_the_names_that_people_look_for() {
+    fn maps_module_paths_to_consul_logger_names() {
         for (path, expected) in [
             ("agent", "agent"),
             ("agent::local::sync", "agent"),

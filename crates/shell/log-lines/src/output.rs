@@ -1,4 +1,4 @@
-//! Where lines are written to.
+//! The `tracing` layer that writes log lines.
 
 use std::{fmt, io::Write};
 
@@ -8,14 +8,14 @@ use tracing_subscriber::{Layer, layer::Context};
 
 use crate::line_of;
 
-/// Writes each event as a line to all its places.
+/// A layer that writes each event as one line to every writer.
 pub struct Output {
     json: bool,
     places: Mutex<Vec<Box<dyn Write + Send>>>,
 }
 
 impl Output {
-    /// Lines of text, or with `json` JSON objects.
+    /// Creates a layer that writes text lines, or JSON objects if `json` is set.
     pub fn new(json: bool, places: Vec<Box<dyn Write + Send>>) -> Self {
         Self { json, places: Mutex::new(places) }
     }
@@ -32,7 +32,8 @@ impl<S: Subscriber> Layer<S> for Output {
         let line = line_of(event);
         let line = if self.json { line.json() } else { line.text() };
         for place in self.places.lock().iter_mut() {
-            // A full disk or a closed pipe is no reason to end, and there is nobody else to tell.
+            // A full disk or closed pipe must not stop the process, and there is nowhere to report
+            // it.
             let _ = place.write_all(line.as_bytes()).and_then(|()| place.flush());
         }
     }
@@ -72,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn events_go_to_every_place_though_one_is_broken() {
+    fn broken_writer_does_not_block_other_writers() {
         let page = Page::default();
         let output = Output::new(true, vec![Box::new(Broken), Box::new(page.clone())]);
         tracing::subscriber::with_default(tracing_subscriber::registry().with(output), || {

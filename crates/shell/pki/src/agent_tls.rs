@@ -1,5 +1,5 @@
-//! Certificates for `consul tls`: an authority of the operator's own, and what it signs for the
-//! agents' HTTPS ports and their clients. The mesh has another authority, which servers keep.
+//! Certificates for `consul tls`: an operator-managed CA, and the certificates that it issues for
+//! agents and their clients. The service mesh has a separate CA, managed by the servers.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -16,47 +16,43 @@ use crate::{
     validity,
 };
 
-/// A certificate and its key, both PEM.
+/// A PEM-encoded certificate and its private key.
 #[derive(Clone, Debug)]
 pub struct AgentPair {
-    /// The certificate.
     pub certificate: String,
-    /// PKCS#8.
+    /// PKCS#8 PEM.
     pub private_key: Secret<String>,
 }
 
-/// What an authority says of itself.
+/// Parameters of a new agent CA.
 #[derive(Clone, Debug, Default)]
 pub struct AgentAuthority {
-    /// Its common name; empty for one with its serial number.
+    /// Common name; if empty, one is derived from the serial number.
     pub common_name: String,
-    /// How long it holds.
+    /// Validity period.
     pub lifetime: Duration,
-    /// The only domains that it may sign for; empty for all.
+    /// DNS name constraints; empty means unconstrained.
     pub permitted_domains: Vec<String>,
-    /// A URI that names the cluster, if it is to have one.
+    /// Optional URI SAN that identifies the cluster.
     pub uri: Option<String>,
 }
 
-/// What a certificate of an agent or a client says.
+/// Parameters of an agent or client certificate.
 #[derive(Clone, Debug, Default)]
 pub struct AgentCertificate {
-    /// Its common name.
     pub common_name: String,
-    /// Its DNS names.
     pub dns_names: Vec<String>,
-    /// Its addresses.
     pub addresses: Vec<IpAddr>,
-    /// How long it holds.
+    /// Validity period.
     pub lifetime: Duration,
-    /// Whether it says that agents may show it, as servers and as clients.
+    /// Adds the `serverAuth` and `clientAuth` extended key usages that agents need.
     pub for_agents: bool,
 }
 
-/// Makes an authority at `now`, in seconds since the Unix epoch.
+/// Creates a self-signed CA. `now` is in seconds since the Unix epoch.
 ///
 /// # Errors
-/// Names that cannot stand in a certificate, or a life that no date can express.
+/// Fails if a name is not valid in a certificate, or the validity period is not representable.
 pub fn new_agent_authority(wanted: &AgentAuthority, now: u64) -> Result<AgentPair, SignError> {
     let key = KeyPair::generate()?;
     let serial = fingerprint::random_serial(64).map_err(|_| SignError::Random)?;
@@ -86,11 +82,11 @@ pub fn new_agent_authority(wanted: &AgentAuthority, now: u64) -> Result<AgentPai
     Ok(AgentPair { certificate: certificate.pem(), private_key: Secret::new(key.serialize_pem()) })
 }
 
-/// Signs a certificate at `now`, in seconds since the Unix epoch. Both texts of the authority are
-/// PEM.
+/// Issues a certificate from a PEM-encoded CA certificate and key. `now` is in seconds since the
+/// Unix epoch.
 ///
 /// # Errors
-/// An authority that cannot sign, and those of [`new_agent_authority`].
+/// Fails if the CA cannot sign, or for the same reasons as [`new_agent_authority`].
 pub fn issue_agent_certificate(
     authority: &str,
     authority_key: &Secret<String>,
@@ -168,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_signs_holds_for_its_names_and_addresses() {
+    fn certificate_is_valid_for_its_names_and_addresses() {
         let wanted = AgentAuthority { lifetime: YEAR, ..AgentAuthority::default() };
         let authority = new_agent_authority(&wanted, NOW).unwrap();
         let wanted = certificate(&["server.dc1.consul", "localhost"]);
@@ -184,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_for_some_domains_vouches_for_no_others() {
+    fn name_constrained_ca_cannot_certify_other_domains() {
         let wanted = AgentAuthority {
             lifetime: YEAR,
             permitted_domains: vec!["consul".into(), "localhost".into()],

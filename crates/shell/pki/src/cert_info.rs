@@ -1,4 +1,4 @@
-//! What a certificate says about itself, in the API's forms.
+//! Certificate parsing, and extraction of the fields that the API reports.
 
 use model::Timestamp;
 use x509_parser::{
@@ -8,14 +8,13 @@ use x509_parser::{
 
 use crate::{fingerprint, pem};
 
-/// A text that holds no certificate, and why.
+/// An error parsing a PEM certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
     /// No well-formed PEM block.
     #[error("no PEM-encoded data found")]
     NoPem,
-    /// The first block is something else, a key for example; the text is its label, cut to 40
-    /// characters.
+    /// The first block is not a certificate. Holds its label, truncated to 40 characters.
     #[error("the first PEM block is {0:?}, it must be \"CERTIFICATE\"")]
     OtherBlock(String),
     /// The block's bytes are not the DER of an X.509 certificate.
@@ -26,7 +25,7 @@ pub enum CertificateError {
     TrailingBytes(usize),
 }
 
-/// The facts that `/v1/connect/ca/roots` and leaf answers print.
+/// Certificate fields reported by `/v1/connect/ca/roots` and the leaf endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateFacts {
     /// SHA-1 of the DER, lower-case hex pairs joined by colons: a root's `ID`.
@@ -38,17 +37,15 @@ pub struct CertificateFacts {
     /// The subject key identifier as hex pairs joined by colons; empty when the certificate has
     /// none.
     pub signing_key_id: String,
-    /// Start of validity.
     pub not_before: Timestamp,
-    /// End of validity.
     pub not_after: Timestamp,
-    /// `ec` or `rsa`; empty for other kinds of key.
+    /// `ec` or `rsa`; empty for other key types.
     pub private_key_type: &'static str,
-    /// Size of the key in bits; 0 for other kinds of key.
+    /// Key size in bits; 0 for other key types.
     pub private_key_bits: u32,
 }
 
-/// Reads the first certificate of a PEM text.
+/// Extracts the reported fields from the first certificate in `pem`.
 pub fn describe(pem: &str) -> Result<CertificateFacts, CertificateError> {
     let der = first_certificate(pem)?;
     let certificate = parse(&der)?;
@@ -66,14 +63,13 @@ pub fn describe(pem: &str) -> Result<CertificateFacts, CertificateError> {
     })
 }
 
-/// Whether the first certificate of a PEM text held for the last time before `now`, in seconds
-/// since the Unix epoch.
+/// Returns `true` if the first certificate in `pem` expired before `now` (Unix seconds).
 pub(crate) fn has_ended(pem: &str, now: u64) -> bool {
     let now = Timestamp::from_millis(now.saturating_mul(1_000));
     describe(pem).is_ok_and(|facts| facts.not_after < now)
 }
 
-/// The DER in the first PEM block of `pem`, which must be labelled as a certificate.
+/// Returns the DER of the first PEM block, which must be a certificate.
 pub(crate) fn first_certificate(pem: &str) -> Result<Vec<u8>, CertificateError> {
     let block = pem::blocks(pem).next().ok_or(CertificateError::NoPem)?;
     if block.label != pem::CERTIFICATE {
@@ -95,7 +91,7 @@ fn key_kind(certificate: &X509Certificate<'_>) -> (&'static str, u32) {
     let Ok(key) = certificate.public_key().parsed() else { return ("", 0) };
     let bits = u32::try_from(key.key_size()).unwrap_or_default();
     match key {
-        // The coordinates of P-521 take 66 whole bytes.
+        // P-521 coordinates are padded to 66 bytes.
         PublicKey::EC(_) => ("ec", if bits == 528 { 521 } else { bits }),
         PublicKey::RSA(_) => ("rsa", bits),
         _ => ("", 0),
@@ -112,7 +108,7 @@ fn subject_key_identifier<'a>(certificate: &'a X509Certificate<'_>) -> &'a [u8] 
         .unwrap_or_default()
 }
 
-/// DER puts a zero byte before a number whose first bit is set; it is no part of the number.
+/// Strips the zero byte that DER prepends to an integer whose high bit is set.
 fn significant(integer: &[u8]) -> &[u8] {
     match integer {
         [0, rest @ ..] if !rest.is_empty() => rest,
@@ -131,7 +127,7 @@ mod tests {
     const OFFICIAL_ROOT: &str = include_str!("../tests/data/official_root.pem");
 
     #[test]
-    fn an_official_root_is_described_as_its_own_api_does() {
+    fn describes_consul_root_like_consul_api() {
         let facts = describe(OFFICIAL_ROOT).unwrap();
         assert_eq!(facts.id, "a9:a3:d9:22:e7:b2:e4:b8:e1:c4:56:9a:c7:20:9d:b8:52:78:cc:b7");
         assert_eq!(facts.serial_number, 7);
@@ -147,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_wrong_text_has_its_own_error() {
+    fn distinguishes_parse_errors() {
         assert_eq!(describe("nope"), Err(CertificateError::NoPem));
         let key = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
         assert_eq!(describe(key), Err(CertificateError::OtherBlock("PRIVATE KEY".to_owned())));
@@ -156,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sign_byte_is_no_part_of_the_serial_number() {
+    fn strips_sign_byte_from_serial() {
         assert_eq!(significant(&[0, 0xff]), [0xff]);
         assert_eq!(significant(&[0]), [0]);
         assert_eq!(significant(&[7]), [7]);

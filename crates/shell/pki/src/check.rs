@@ -1,4 +1,4 @@
-//! Whether the CA list of a peering token can be trusted at all.
+//! Validation of the CA list in a peering token.
 
 use rustls::RootCertStore;
 
@@ -7,41 +7,33 @@ use crate::{
     pem,
 };
 
-/// An entry of a CA list that cannot serve. Entries count from 1.
+/// An invalid entry in a CA list. Entries are numbered from 1.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CaError {
-    /// The entry has no PEM block. The sentence is the official one.
+    /// The entry has no PEM block. The message matches Consul's.
     #[error("peering token invalid CA: no PEM-encoded data found")]
-    NoPem {
-        /// Which entry.
-        entry: usize,
-    },
+    NoPem { entry: usize },
     /// The entry does not begin with a certificate.
     #[error("peering token invalid CA: entry {entry}: {cause}")]
-    Certificate {
-        /// Which entry.
-        entry: usize,
-        /// What is wrong with it.
-        cause: CertificateError,
-    },
-    /// A certificate of the entry cannot be a root of trust.
+    Certificate { entry: usize, cause: CertificateError },
+    /// A certificate in the entry is not usable as a trust anchor.
     #[error("peering token invalid CA: entry {entry}: cannot serve as a root: {cause}")]
     Root {
-        /// Which entry.
         entry: usize,
-        /// Why, in one line.
+        /// Single-line cause.
         cause: String,
     },
 }
 
-/// Checks that every entry begins with a PEM certificate that parses, and that TLS can take every
-/// certificate of every entry as a root: what passes can be dialed with. The empty list passes; it
-/// means plaintext.
+/// Checks that each entry starts with a valid PEM certificate and that all of its certificates are
+/// usable as trust anchors, so an accepted list can always be dialed with.
+///
+/// An empty list is valid and means plaintext.
 pub fn check_ca_pems(ca_pems: &[String]) -> Result<(), CaError> {
     trust_roots(ca_pems).map(drop)
 }
 
-/// All certificates of all entries as roots of trust.
+/// Builds a root store from all certificates of all entries.
 pub(crate) fn trust_roots(ca_pems: &[String]) -> Result<RootCertStore, CaError> {
     let mut roots = RootCertStore::empty();
     for (entry, text) in (1..).zip(ca_pems) {
@@ -79,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn an_official_token_s_ca_and_an_empty_list_pass() {
+    fn accepts_consul_root_and_empty_list() {
         assert_eq!(check_ca_pems(&[]), Ok(()));
         assert_eq!(check_ca_pems(&[OFFICIAL_ROOT.to_owned()]), Ok(()));
         let padded = format!("from dc1\r\n{}\r\n", OFFICIAL_ROOT.replace('\n', "\r\n"));
@@ -87,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_without_pem_gets_the_official_sentence() {
+    fn entry_without_pem_yields_consul_message() {
         let sentence = "peering token invalid CA: no PEM-encoded data found";
         assert_eq!(refusal(&[""]), sentence);
         assert_eq!(refusal(&[OFFICIAL_ROOT, "not a certificate"]), sentence);
@@ -98,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn other_refusals_name_entry_and_cause_in_one_line() {
+    fn errors_name_entry_and_cause_on_one_line() {
         let key = "-----BEGIN EC PRIVATE KEY-----\nAAAA\n-----END EC PRIVATE KEY-----\n";
         assert_eq!(
             refusal(&[OFFICIAL_ROOT, key]),
@@ -113,8 +105,8 @@ mod tests {
     }
 
     #[test]
-    fn bytes_behind_the_certificate_are_refused() {
-        // The certificate's last line is a full quantum of base64, so four characters add three
+    fn rejects_trailing_bytes() {
+        // The certificate's last line is a complete base64 group, so four more characters add three
         // bytes.
         let longer = OFFICIAL_ROOT.replace("\n-----END", "\nAAAA\n-----END");
         assert_eq!(
@@ -136,7 +128,7 @@ mod tests {
         }
 
         #[test]
-        fn a_damaged_certificate_never_panics(position in 0..OFFICIAL_ROOT.len(), with in "[A-Za-z0-9+/=\n -]") {
+        fn corrupted_certificate_never_panics(position in 0..OFFICIAL_ROOT.len(), with in "[A-Za-z0-9+/=\n -]") {
             let mut text = OFFICIAL_ROOT.to_owned();
             text.replace_range(position..=position, &with);
             let _ = check_ca_pems(&[text]);

@@ -1,5 +1,7 @@
-//! Whom a listener lets in that was given a file of certificates: clients that they have signed,
-//! and a client that shows one of them, as with the one certificate of `openssl req -x509`.
+//! Client verification against a CA file.
+//!
+//! Accepts certificates issued by those in the file, and also a client that presents one of them
+//! directly, as with a single certificate from `openssl req -x509`.
 
 use std::sync::Arc;
 
@@ -15,7 +17,8 @@ use crate::{cert_info, server_verifier::valid_at};
 #[derive(Debug)]
 pub(crate) struct TrustedClients {
     pub(crate) signed: Arc<dyn ClientCertVerifier>,
-    /// May be shown by a client as they are. Whoever has such a key could sign a client's anyway.
+    /// Certificates that a client may present directly. The holder of such a key could issue a
+    /// client certificate anyway.
     pub(crate) shown: Vec<CertificateDer<'static>>,
 }
 
@@ -59,7 +62,8 @@ impl ClientCertVerifier for TrustedClients {
     }
 }
 
-/// Whether a certificate names no purposes, or that of a client among them.
+/// Returns `true` if the certificate has no extended key usage, or one that permits client
+/// authentication.
 fn is_for_clients(certificate: &CertificateDer<'_>) -> bool {
     let Ok(certificate) = cert_info::parse(certificate) else { return false };
     let usage = certificate.extended_key_usage();

@@ -1,4 +1,4 @@
-//! A new root as the old one vouches for it, for those who do not know the new one yet.
+//! Cross-signing of a new root by the old one, for peers that do not trust the new root yet.
 
 use std::time::Duration;
 
@@ -18,19 +18,21 @@ use crate::{
     name_constraints, validity,
 };
 
-/// Leaves of the old root are gone by then, unless an operator lets them live longer.
+/// Validity of a cross-signed certificate. Leaves of the old root expire sooner, unless the
+/// operator raised their TTL.
 const LIFETIME: Duration = Duration::from_secs(7 * 86_400);
 
 /// Maximum number of cross-signed certificates that accompany a leaf. rustls-webpki builds no
 /// longer paths, so older ones would only take space.
 const MAX_CHAIN: usize = 6;
 
-/// Lets `old` vouch for `new`, and with it whoever vouches for `old`: leaves of `new` are accepted
-/// by all who know one of the last six roots. `old_key` is the key of `old`; `now` is in
-/// seconds since the Unix epoch.
+/// Cross-signs `new` with `old`, and appends the unexpired cross-signed certificates of `old`.
+///
+/// Leaves of `new` then verify against any of the last six roots. `now` is in seconds since the
+/// Unix epoch.
 ///
 /// # Errors
-/// `new` is as it was.
+/// On failure, `new` is left unchanged.
 pub fn vouch(
     old: &CaRoot,
     old_key: &Secret<String>,
@@ -44,8 +46,9 @@ pub fn vouch(
     Ok(())
 }
 
-/// A copy of `new`, signed by `old` with `old_key` and held to seven days from `now` (seconds since
-/// the Unix epoch), as PEM: whoever is shown it next to a leaf of `new` needs to know `old` only.
+/// Returns a PEM copy of `new` signed by `old`, valid for seven days from `now` (Unix seconds).
+///
+/// Presented with a leaf of `new`, it lets a verifier that trusts only `old` build a chain.
 pub(crate) fn cross_sign(
     new: &CaRoot,
     old: &CaRoot,
@@ -65,15 +68,15 @@ pub(crate) fn cross_sign(
         .ok_or(SignError::Validity { now, seconds: LIFETIME.as_secs() })?;
     let key = SubjectPublicKeyInfo::from_der(root.public_key().raw)?;
     let signed = params.signed_by(&key, &issuer)?;
-    // A name that came out differently would break the chain for everyone who is shown it.
+    // A subject that re-encodes differently would break chain building for every verifier.
     match cert_info::parse(signed.der())?.subject().as_raw() == root.subject().as_raw() {
         true => Ok(signed.pem()),
         false => Err(SignError::Subject),
     }
 }
 
-/// Every extension as it is, but the one that names the signer's key, and URI name constraints:
-/// rustls-webpki rejects every service certificate below an intermediate that has those.
+/// Copies an extension, except for the authority key identifier and URI name constraints.
+/// rustls-webpki rejects every service certificate below an intermediate that has the latter.
 fn copied(extension: &X509Extension<'_>) -> Option<CustomExtension> {
     let value = match extension.parsed_extension() {
         ParsedExtension::AuthorityKeyIdentifier(_) => return None,

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use aws_lc_rs::{digest, error::Unspecified, rand};
 
-/// Lower-case hex pairs joined by colons, as the API prints identifiers.
+/// Formats bytes as colon-separated lowercase hex, as the API prints identifiers.
 pub(crate) fn colon_hex(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len() * 3);
     for (position, byte) in bytes.iter().enumerate() {
@@ -15,25 +15,25 @@ pub(crate) fn colon_hex(bytes: &[u8]) -> String {
     text
 }
 
-/// A root's ID: SHA-1 of its DER. It names the certificate and protects nothing.
+/// Computes a root's ID, the SHA-1 of its DER. Used only as an identifier, not for security.
 pub(crate) fn certificate_id(der: &[u8]) -> String {
     colon_hex(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, der).as_ref())
 }
 
-/// The key identifier that official builds use: SHA-256 of the DER of the SubjectPublicKeyInfo, all
-/// 32 bytes of it (rcgen's own methods cut it to 20).
+/// Computes the key identifier as Consul does: the full SHA-256 of the SubjectPublicKeyInfo DER.
+/// rcgen's own methods truncate it to 20 bytes.
 pub(crate) fn key_identifier(subject_public_key_info: &[u8]) -> Vec<u8> {
     digest::digest(&digest::SHA256, subject_public_key_info).as_ref().to_vec()
 }
 
-/// A random serial number of at most `bits` bits (1 to 64), never zero.
+/// Generates a non-zero random serial number of at most `bits` bits (1 to 64).
 pub(crate) fn random_serial(bits: u32) -> Result<u64, Unspecified> {
     let mut bytes = [0; 8];
     rand::fill(&mut bytes)?;
     Ok((u64::from_be_bytes(bytes) >> (64 - bits)).max(1))
 }
 
-/// `length` random characters of `a-z0-9`. They tell names apart and protect nothing.
+/// Generates `length` random characters from `a-z0-9`, for uniqueness rather than security.
 pub(crate) fn random_label(length: usize) -> Result<String, Unspecified> {
     const ALPHABET: &[u8; 36] = b"abcdefghijklmnopqrstuvwxyz0123456789";
     let mut bytes = vec![0; length];

@@ -1,4 +1,4 @@
-//! TLS towards the servers of others that vouch for callers.
+//! TLS client configuration for external identity providers.
 
 use std::sync::Arc;
 
@@ -6,10 +6,11 @@ use rustls::{ClientConfig, Error, pki_types::CertificateDer};
 
 use crate::{pem, tls::provider, trust_certificates};
 
-/// A client that trusts the certificates of a PEM text or, if that is empty, those of the machine.
+/// Builds a client configuration that trusts the certificates in `ca_pem`, or the system roots if
+/// it is empty.
 ///
 /// # Errors
-/// When none of them can be used.
+/// Fails if none of the certificates is usable.
 pub fn https_client(
     ca_pem: &str,
     machine: impl FnOnce() -> Vec<CertificateDer<'static>>,

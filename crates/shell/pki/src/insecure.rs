@@ -1,4 +1,4 @@
-//! TLS without verification, for operators who ask for it: the peer may show any certificate.
+//! TLS without certificate verification, for operators who opt in.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ConfigBuilder, DigitallySignedStruct, SignatureScheme, WantsVerifier};
 
-/// Lets the client that is being configured talk to any server, whatever its certificate says.
+/// Configures a client to accept any server certificate.
 pub fn accept_any_server(
     builder: ConfigBuilder<ClientConfig, WantsVerifier>,
 ) -> ConfigBuilder<ClientConfig, WantsClientCert> {
@@ -16,9 +16,10 @@ pub fn accept_any_server(
     builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyServer(algorithms)))
 }
 
-/// Judges nothing: neither the certificate, which may be of a version or have a key that no
-/// verifier takes any more, nor whether the server has its key. Without the one, the other says
-/// nothing.
+/// A verifier that accepts everything.
+///
+/// The certificate may have a version or key that verifiers no longer support. Handshake signatures
+/// are not checked either, since they prove nothing without a trusted certificate.
 #[derive(Debug)]
 struct AnyServer(WebPkiSupportedAlgorithms);
 
@@ -54,7 +55,7 @@ impl ServerCertVerifier for AnyServer {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         let mut schemes = self.0.supported_schemes();
-        // Old servers sign in no other way.
+        // Legacy servers support only SHA-1 signatures.
         schemes.extend([SignatureScheme::RSA_PKCS1_SHA1, SignatureScheme::ECDSA_SHA1_Legacy]);
         schemes
     }

@@ -1,4 +1,4 @@
-//! Verifies what others have signed with keys of their own: JSON web tokens.
+//! JWT signature verification and signing.
 
 use auth::{Jwt, SigningKey};
 use aws_lc_rs::{
@@ -14,8 +14,7 @@ use crate::{cert_info, pem};
 /// The object identifier of Ed25519 keys.
 const ED25519: &str = "1.3.101.112";
 
-/// Reads a public key, or that of a certificate, from PEM. `None` if there is none that can verify
-/// signatures.
+/// Parses a PEM public key or certificate. Returns `None` if it has no supported verification key.
 pub fn read_signing_key(text: &str) -> Option<SigningKey> {
     let block = pem::blocks(text).next()?;
     if block.label == pem::CERTIFICATE {
@@ -39,8 +38,8 @@ fn key_of(key: &SubjectPublicKeyInfo<'_>) -> Option<SigningKey> {
     }
 }
 
-/// Whether a token was signed with the private key that belongs to `key`. The key decides which
-/// algorithms there can be, whatever the token says.
+/// Verifies a JWT's signature. The key type restricts the accepted algorithms, regardless of the
+/// token's header.
 pub fn is_signed_by(jwt: &Jwt, key: &SigningKey) -> bool {
     let (message, signature) = (jwt.signed.as_bytes(), &*jwt.signature);
     match key {
@@ -96,7 +95,7 @@ mod tests {
 
     use super::*;
 
-    /// A token that says it was signed with `algorithm`, by a new key, and that key.
+    /// Returns a token that claims `algorithm`, signed with a new P-256 key, and that key.
     fn signed(algorithm: &str) -> (Jwt, SigningKey) {
         let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let key = read_signing_key(&pair.public_key_pem()).unwrap();
@@ -114,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_counts_for_its_own_key_and_text_only() {
+    fn signature_verifies_only_with_its_key_and_message() {
         let (jwt, key) = signed("ES256");
         assert!(is_signed_by(&jwt, &key));
         assert!(!is_signed_by(&jwt, &signed("ES256").1));
@@ -124,7 +123,7 @@ mod tests {
 
     /// acl/A-55
     #[test]
-    fn the_key_decides_which_algorithms_there_can_be() {
+    fn key_type_restricts_algorithm() {
         for algorithm in ["HS256", "none", "RS256", "EdDSA", "ES384"] {
             let (jwt, key) = signed(algorithm);
             assert!(!is_signed_by(&jwt, &key), "{algorithm}");
@@ -132,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_certificates_are_keys_too() {
+    fn reads_key_from_certificate() {
         let root = include_str!("../tests/data/official_root.pem");
         assert!(matches!(read_signing_key(root), Some(SigningKey::Curve(_))));
         assert_eq!(read_signing_key("nope"), None);

@@ -1,4 +1,4 @@
-//! Certificates that a root signs for the cluster's own servers.
+//! Issuance of the certificates that servers present to peers.
 
 use std::time::Duration;
 
@@ -23,66 +23,61 @@ use crate::{
 pub struct ServerLeaf {
     /// The leaf and any intermediates, PEM, newline-terminated.
     pub chain_pem: String,
-    /// The same as DER, leaf first.
+    /// The chain in DER, leaf first.
     pub chain: Vec<CertificateDer<'static>>,
     /// PKCS#8 PEM.
     pub private_key: Secret<String>,
     /// The only DNS name it is valid for.
     pub server_name: String,
-    /// The id of the root that signed it.
+    /// ID of the issuing root.
     pub root_id: String,
     /// The serial number as hex pairs joined by colons.
     pub serial_hex: String,
-    /// Start of validity, one minute before it was issued.
+    /// Start of validity, backdated by one minute.
     pub not_before: Timestamp,
-    /// End of validity.
     pub not_after: Timestamp,
 }
 
-/// Why a root could not sign. No variant repeats anything of a key.
+/// A certificate signing error. Never contains key material.
 #[derive(Debug, thiserror::Error)]
 pub enum SignError {
-    /// A root is no certificate.
+    /// The root certificate cannot be parsed.
     #[error("the CA root cannot be read: {0}")]
     Root(#[from] CertificateError),
-    /// The root's key has an unknown form.
+    /// The root's key cannot be parsed.
     #[error("the CA's private key cannot be read: it must be a PKCS#8, SEC 1 or PKCS#1 PEM")]
     RootKey,
-    /// Root and key are not a pair.
+    /// The key does not match the root certificate.
     #[error(
         "the CA's private key does not belong to its root certificate: restore both from the same snapshot"
     )]
     KeyMismatch,
-    /// Datacenter and trust domain make no DNS name.
+    /// The datacenter and trust domain do not form a valid DNS name.
     #[error("no server certificate for this datacenter and trust domain: {0}")]
     Name(#[from] ServerNameError),
-    /// Clock or lifetime are nonsense.
+    /// The validity period is not representable.
     #[error(
         "a certificate issued at Unix time {now} for {seconds} s would end after the year 9999: set the clock, or a shorter LeafCertTTL"
     )]
-    Validity {
-        /// The time given.
-        now: u64,
-        /// The lifetime given.
-        seconds: u64,
-    },
+    Validity { now: u64, seconds: u64 },
     /// A root's subject cannot be copied onto other certificates.
     #[error(
         "its subject cannot be copied: it must have one value of each kind, such as one OU and one DC"
     )]
     Subject,
-    /// The source of random numbers failed.
-    #[error("no random numbers for a certificate: the system's source of randomness failed")]
+    /// The system's random number generator failed.
+    #[error("cannot generate a certificate: the system's random number generator failed")]
     Random,
     /// Key generation or signing failed.
     #[error("cannot sign a certificate: {0}")]
     Sign(#[from] rcgen::Error),
 }
 
-/// Issues the certificate that servers of `datacenter` present to peers: P-256, no subject, one DNS
-/// and one URI name, usable as server and client. `root_key` is the key of `root`, whose kind
-/// decides the signature's; `now` is in seconds since the Unix epoch; it holds from a minute before
-/// `now` for `ttl` (officially 72 h).
+/// Issues the certificate that servers of `datacenter` present to peers.
+///
+/// It has a P-256 key, an empty subject, one DNS and one URI SAN, and both server and client usage.
+/// The type of `root_key` determines the signature algorithm. It is valid for `ttl` (72 h in
+/// Consul) from one minute before `now` (Unix seconds).
 pub fn issue_server(
     root: &CaRoot,
     root_key: &Secret<String>,
@@ -93,7 +88,7 @@ pub fn issue_server(
 ) -> Result<ServerLeaf, SignError> {
     let issuer = issuer(&root.root_cert, root_key)?;
     let dns_name = peering_server_name(datacenter, trust_domain);
-    // A name that no client could ask for would be found out only at the first handshake.
+    // Validate now; otherwise an invalid name would surface only at the first handshake.
     server_name(&dns_name)?;
 
     let key = KeyPair::generate()?;
@@ -126,8 +121,8 @@ pub(crate) fn chain_pem(leaf: &Certificate, root: &CaRoot, now: u64) -> String {
     leaf.pem() + &unexpired.map(String::as_str).collect::<String>()
 }
 
-/// Root and key as a signer, once it is sure that they are a pair: a leaf signed by another key
-/// would be refused by every peer.
+/// Builds an issuer after checking that the key matches the root. Every peer would reject a leaf
+/// signed with another key.
 pub(crate) fn issuer(
     root_pem: &str,
     root_key: &Secret<String>,
@@ -140,12 +135,13 @@ pub(crate) fn issuer(
     Ok(Issuer::from_ca_cert_der(&CertificateDer::from(der.as_slice()), key.pair)?)
 }
 
-/// Whether `key` is the key of `root`.
+/// Returns `true` if `key` is the private key of `root`.
 pub fn is_key_of(key: &Secret<String>, root: &CaRoot) -> bool {
     issuer(&root.root_cert, key).is_ok()
 }
 
-/// What all leaves have in common. Without a subject, their names are critical.
+/// Returns the parameters common to all leaves. The subject is empty, which makes the SAN extension
+/// critical.
 pub(crate) fn params(key: &impl PublicKeyData) -> Result<CertificateParams, SignError> {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();

@@ -1,44 +1,55 @@
-//! Keys and certificates: the cluster's root, the servers' leaves, and the TLS configurations that
-//! use them.
+//! Keys, certificates and TLS configurations.
 //!
-//! This crate is the only one that names rcgen, x509-parser and aws-lc. It reads no file, and no
-//! clock when it issues: the time is an argument (rustls' handshakes use the machine's clock).
-//! Keys, serial numbers and a label in the root's name are its only chance.
-#![warn(missing_docs)]
+//! The crate covers three uses of TLS:
+//!
+//! - **Peering.** [`new_root`] creates or imports the cluster's CA root, and [`issue_server`]
+//!   issues the leaf that servers present through [`PeeringCertificate`]. Dialers verify it with
+//!   [`peering_client_config`]. On rotation, the new root is cross-signed by the old one.
+//! - **Service mesh.** An agent creates a key and CSR with [`request_service`], and the leader
+//!   signs it with [`issue_service`]. [`ServiceIdentity`] builds mutual TLS configurations that
+//!   authenticate both ends by SPIFFE URI.
+//! - **Operator certificates.** [`ListenerTls`] holds the reloadable configurations of the HTTPS
+//!   and gRPC listeners, and [`issue_agent_certificate`] backs `consul tls`.
+//!
+//! It also verifies JWT signatures for auth methods.
+//!
+//! This is the only crate that uses rcgen, x509-parser and aws-lc directly. It reads no files, and
+//! issuance takes the time as an argument (rustls handshakes use the system clock). Randomness is
+//! used only for keys, serial numbers and a label in the root's name.
 
-// Parts.
+// Helpers.
 mod fingerprint;
 mod name;
 mod pem;
 mod validity;
 
-// What a certificate says.
+// Certificate inspection.
 mod cert_info;
 mod name_constraints;
 
-// Issuing.
+// Issuance.
 mod cross_sign;
 mod leaf;
 mod root;
 mod root_key;
 
-// Verifying and talking.
+// Verification and peering TLS.
 mod check;
 pub mod insecure;
 mod tls;
 
-// Services of the mesh.
+// Service mesh.
 mod service_leaf;
 mod service_tls;
 
-// The operator's.
+// Operator-provided certificates.
 mod agent_tls;
 mod client_verifier;
 mod listener;
 mod operator;
 mod server_verifier;
 
-// Others who vouch for callers.
+// External identity providers.
 mod https_client;
 mod jwt_key;
 

@@ -1,4 +1,4 @@
-//! TLS of the listeners whose certificates the operator may choose: the HTTPS API and gRPC.
+//! TLS for the HTTPS and gRPC listeners, whose certificates the operator may configure.
 
 use std::{fmt, sync::Arc};
 
@@ -16,20 +16,20 @@ use crate::{
     tls::{self, PeeringCertificate, TlsError},
 };
 
-/// What the operator says of one listener.
+/// The operator's TLS settings for one listener.
 #[derive(Clone, Debug, Default)]
 pub struct ListenerRules {
-    /// The certificate to show; the cluster's own when there is none.
+    /// Certificate to present; defaults to the cluster's own.
     pub identity: Option<OperatorIdentity>,
-    /// Clients must show a certificate of one of these authorities. `None` lets all in.
+    /// CAs that client certificates must chain to. `None` disables client authentication.
     pub clients: Option<ClientAuthority>,
-    /// TLS 1.3 only, instead of 1.2 as well.
+    /// Disables TLS 1.2.
     pub only_tls13: bool,
-    /// IANA names of the suites of TLS 1.2 to offer; empty for all.
+    /// IANA names of the TLS 1.2 cipher suites to offer; empty offers all.
     pub cipher_suites: Vec<&'static str>,
 }
 
-/// The TLS of both listeners, made but not in force yet.
+/// Server configurations for both listeners, built but not yet installed.
 #[derive(Clone)]
 pub struct ListenerConfigs {
     https: Arc<ServerConfig>,
@@ -37,23 +37,24 @@ pub struct ListenerConfigs {
 }
 
 struct GrpcConfigs {
-    /// For the peering server name: the cluster's certificate, and none asked for.
+    /// For the peering server name: presents the cluster's certificate and requests no client
+    /// certificate.
     peering: Arc<ServerConfig>,
-    /// For every other name.
+    /// For all other server names.
     others: Arc<ServerConfig>,
 }
 
-/// The TLS of both listeners, replaceable while connections go on.
+/// The active TLS configurations of both listeners, replaceable at runtime.
 pub struct ListenerTls {
     certificate: Arc<PeeringCertificate>,
     current: ArcSwap<ListenerConfigs>,
 }
 
 impl ListenerConfigs {
-    /// Sets up both listeners; `certificate` is the cluster's own.
+    /// Builds the configurations of both listeners. `certificate` is the cluster's own.
     ///
     /// # Errors
-    /// When the cipher suites leave nothing to talk with, or the authorities are none.
+    /// Fails if no usable cipher suite remains, or a client CA set is empty.
     pub fn new(
         https: &ListenerRules,
         grpc: &ListenerRules,
@@ -71,24 +72,25 @@ impl ListenerConfigs {
 }
 
 impl ListenerTls {
-    /// Puts `configs` in force, which were made with the same `certificate`.
+    /// Installs `configs`, which must have been built with the same `certificate`.
     pub fn new(certificate: Arc<PeeringCertificate>, configs: ListenerConfigs) -> Self {
         Self { certificate, current: ArcSwap::from_pointee(configs) }
     }
 
-    /// Puts others in force, from the next handshake on; connections that stand are not touched.
+    /// Replaces the configurations for future handshakes. Established connections are unaffected.
     pub fn replace(&self, configs: ListenerConfigs) {
         self.current.store(Arc::new(configs));
     }
 
-    /// For the next handshake of the HTTPS API; `h2` and `http/1.1` are offered.
+    /// Returns the current HTTPS configuration, which offers `h2` and `http/1.1`.
     pub fn https(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.current.load().https)
     }
 
-    /// For a gRPC handshake in which the client asks for `server_name`. Whoever asks for the
-    /// peering server name sees the cluster's certificate and shows none: there is no way to give a
-    /// peer one.
+    /// Returns the gRPC configuration for the SNI `server_name`.
+    ///
+    /// The peering server name always gets the cluster's certificate and no client authentication,
+    /// because peers cannot be given a client certificate.
     pub fn grpc(&self, server_name: Option<&str>) -> Arc<ServerConfig> {
         let current = self.current.load();
         let is_peer = server_name.is_some_and(|name| self.certificate.is_for(name));
@@ -123,13 +125,15 @@ fn server_config(
     };
     let mut config = builder.with_cert_resolver(shown);
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
-    // Every connection sees the current certificate, and has its own verified.
+    // Disable resumption, so that every connection sees the current certificate and has its own
+    // verified.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(Arc::new(config))
 }
 
-/// All suites of TLS 1.3, and of TLS 1.2 those that are named; all when none is.
+/// Returns a provider with all TLS 1.3 suites and the named TLS 1.2 suites, or all if `names` is
+/// empty.
 fn provider(names: &[&str]) -> CryptoProvider {
     let mut provider = tls::provider();
     let named = |suite: &SupportedCipherSuite| {

@@ -1,11 +1,11 @@
-//! The names by which a cluster's servers are known: DNS name, SPIFFE URI, TLS server name.
+//! Names of a cluster's servers: DNS name, SPIFFE URI and TLS server name.
 
 use rustls_pki_types::ServerName;
 
 pub use model::connect::trust_domain;
 
-/// The DNS name under which a peer dials the servers of `datacenter`, their SNI and only DNS SAN:
-/// `server.<dc>.peering.<trust domain>`. `trust_domain` is [`trust_domain`]'s answer.
+/// Returns `server.<dc>.peering.<trust domain>`, the SNI that peers dial and the servers' only DNS
+/// SAN. `trust_domain` comes from [`trust_domain`].
 pub fn peering_server_name(datacenter: &str, trust_domain: &str) -> String {
     format!("server.{datacenter}.peering.{trust_domain}")
 }
@@ -15,26 +15,26 @@ pub(crate) fn server_uri(datacenter: &str, trust_domain: &str) -> String {
     format!("spiffe://{trust_domain}/agent/server/dc/{datacenter}")
 }
 
-/// The SPIFFE URI of the trust domain itself, which its roots carry.
+/// The SPIFFE URI of the trust domain, used as the SAN of its roots.
 pub(crate) fn trust_domain_uri(trust_domain: &str) -> String {
     format!("spiffe://{trust_domain}")
 }
 
-/// A text that is neither a DNS name nor an IP address.
+/// A server name that is neither a DNS name nor an IP address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{name:?} cannot be a TLS server name: use labels of letters, digits, `-` and `_` joined by dots"
 )]
 pub struct ServerNameError {
-    /// The text as given, clipped.
+    /// The invalid name, truncated to 255 characters.
     pub name: String,
 }
 
-/// A token's `ServerName` as rustls wants it. Underscores pass: datacenter names may contain them.
-/// An IP address passes too, but is not sent as SNI.
+/// Parses a peering token's `ServerName`. Underscores are allowed, because datacenter names may
+/// contain them. An IP address is accepted but not sent as SNI.
 pub fn server_name(name: &str) -> Result<ServerName<'static>, ServerNameError> {
     ServerName::try_from(name.to_owned()).map_err(|_| {
-        // A stranger's token may hold megabytes here.
+        // The token is untrusted, so the name could be megabytes long.
         ServerNameError { name: name.chars().take(255).collect() }
     })
 }
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_those_of_the_official_build() {
+    fn names_match_consul() {
         let domain = trust_domain("5090D317-eb97-c17c-debe-b4d8243f97f6");
         assert_eq!(domain, "5090d317-eb97-c17c-debe-b4d8243f97f6.consul");
         assert_eq!(
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_is_no_name_is_refused_with_the_text() {
+    fn invalid_server_name_error_includes_name() {
         for bad in ["", "a b", "server..consul", "x/y", "ä.consul"] {
             let error = server_name(bad).unwrap_err();
             assert!(error.to_string().starts_with(&format!("{bad:?} cannot be")), "{error}");

@@ -25,7 +25,7 @@ struct Constraints<'a> {
 }
 
 impl<'a> Constraints<'a> {
-    /// `None` if the bytes are malformed.
+    /// Returns `None` if the DER is malformed.
     fn parse(content: &'a [u8]) -> Option<Self> {
         let mut found = Self::default();
         for (list, subtrees) in elements(content)? {
@@ -62,8 +62,8 @@ impl<'a> Constraints<'a> {
     }
 }
 
-/// As in Go's crypto/x509: a domain covers itself and its subdomains, with a leading dot only the
-/// subdomains, and the empty constraint everything.
+/// Matches as Go's crypto/x509 does: a domain covers itself and its subdomains, a leading dot
+/// restricts it to subdomains, and the empty constraint covers everything.
 fn covers(constraint: &str, host: &str) -> bool {
     let (constraint, host) = (constraint.to_ascii_lowercase(), host.to_ascii_lowercase());
     host.strip_suffix(&constraint).is_some_and(|prefix| match constraint.chars().next() {
@@ -96,7 +96,8 @@ fn remove_if(anchor: &mut TrustAnchor<'_>, is_met: impl Fn(&Constraints<'_>) -> 
     }
 }
 
-/// Why no service certificate of `trust_domain` could be verified with this root.
+/// Returns the reason, if any, why this root could never verify a service certificate in
+/// `trust_domain`.
 pub(crate) fn obstacle(anchor: &TrustAnchor<'_>, trust_domain: &str) -> Option<String> {
     let reason = match Constraints::parse(anchor.name_constraints.as_deref()?) {
         None => "its name constraints are malformed; issue it again".to_owned(),
@@ -111,8 +112,8 @@ pub(crate) fn obstacle(anchor: &TrustAnchor<'_>, trust_domain: &str) -> Option<S
     Some(reason)
 }
 
-/// The value of a `nameConstraints` extension without URI subtrees; `None` if nothing is left. A
-/// malformed value stays as it is.
+/// Removes URI subtrees from a `nameConstraints` extension value. Returns `None` if nothing
+/// remains; a malformed value is returned unchanged.
 pub(crate) fn without_uris(value: &[u8]) -> Option<Vec<u8>> {
     let parsed = match elements(value).as_deref() {
         Some(&[(SEQUENCE, content)]) => Constraints::parse(content),
@@ -122,7 +123,7 @@ pub(crate) fn without_uris(value: &[u8]) -> Option<Vec<u8>> {
     (!rest.is_empty()).then(|| encode(SEQUENCE, &rest))
 }
 
-/// The identifier octet and the content of each DER element.
+/// Splits DER into `(identifier octet, content)` pairs.
 fn elements(mut bytes: &[u8]) -> Option<Vec<(u8, &[u8])>> {
     let mut found = Vec::new();
     while let Some(&tag) = bytes.first() {

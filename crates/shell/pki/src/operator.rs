@@ -1,4 +1,4 @@
-//! Certificates of the operator's: what a listener shows, and whose clients it lets in.
+//! Operator-provided certificates: listener identities and client CAs.
 
 use std::sync::Arc;
 
@@ -12,29 +12,27 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
 use crate::cert_info;
 
-/// Why the text of an operator's file cannot be used. Whoever has read the file says which.
+/// An error in an operator-provided PEM file. The caller adds the file name.
 #[derive(Debug, thiserror::Error)]
 pub enum OperatorError {
-    /// No certificate at all, or none that is well formed.
+    /// The file has no well-formed certificate block.
     #[error("there is no certificate in it: it must be PEM with a CERTIFICATE block")]
     NoCertificate,
-    /// The first certificate is damaged.
+    /// The first certificate is malformed.
     #[error("{0}")]
     Certificate(String),
-    /// No key.
     #[error(
         "there is no private key in it: it must be a PKCS#8, SEC 1 or PKCS#1 PEM without passphrase"
     )]
     NoKey,
-    /// A key of a kind that cannot sign a handshake.
+    /// The key type is not supported for TLS.
     #[error(
         "the private key cannot be used: it must be ECDSA, Ed25519 or RSA of 2048 bits or more"
     )]
     Key,
-    /// A key of another certificate.
     #[error("the private key does not belong to the certificate")]
     Mismatch,
-    /// Certificates that cannot serve as authorities.
+    /// No certificate is usable as a trust anchor.
     #[error("none of its certificates can serve as an authority")]
     Authority,
 }
@@ -43,34 +41,32 @@ pub enum OperatorError {
 #[derive(Clone, Debug)]
 pub struct OperatorChain {
     chain: Vec<CertificateDer<'static>>,
-    /// How many blocks are damaged and left out.
+    /// Number of malformed PEM blocks that were skipped.
     pub damaged: usize,
-    /// Start of validity.
     pub not_before: Timestamp,
-    /// End of validity.
     pub not_after: Timestamp,
 }
 
-/// A certificate that a listener can show: it has its key.
+/// A certificate chain with its matching private key.
 #[derive(Clone, Debug)]
 pub struct OperatorIdentity {
     pub(crate) certified: Arc<CertifiedKey>,
 }
 
-/// Authorities whose clients are let in.
+/// The CAs trusted for client authentication.
 #[derive(Clone, Debug)]
 pub struct ClientAuthority {
     pub(crate) roots: RootCertStore,
-    /// The same, as they were given.
+    /// The same certificates in their original DER.
     pub(crate) certificates: Vec<CertificateDer<'static>>,
 }
 
 impl OperatorChain {
-    /// Reads the certificates of a PEM text, the listener's own first. Other blocks are passed
-    /// over, so that the key may stand in the same file.
+    /// Parses a PEM chain, leaf first. Other block types are ignored, so the key may be in the same
+    /// file.
     ///
     /// # Errors
-    /// When there is none, or the first is damaged. That it has expired is for the caller to see.
+    /// Fails if there is no certificate or the first is malformed. The caller must check expiry.
     pub fn from_pem(pem: &[u8]) -> Result<Self, OperatorError> {
         let (chain, damaged) = certificates(pem);
         let first = chain.first().ok_or(OperatorError::NoCertificate)?;
@@ -87,10 +83,10 @@ impl OperatorChain {
         })
     }
 
-    /// Joins the certificate with the first key of a PEM text.
+    /// Pairs the chain with the first private key in `pem`.
     ///
     /// # Errors
-    /// When there is no key, or it is that of another certificate.
+    /// Fails if there is no usable key or it does not match the certificate.
     pub fn with_key(self, pem: &[u8]) -> Result<OperatorIdentity, OperatorError> {
         let key = PrivateKeyDer::from_pem_slice(pem).map_err(|_| OperatorError::NoKey)?;
         let key: Arc<dyn SigningKey> =
@@ -110,31 +106,30 @@ impl OperatorChain {
     }
 }
 
-/// Whether certificate and key belong together, for certificates that rustls does not read: those
-/// of X.509 version 1, which `openssl x509 -req` makes without an extension. `None` if nobody can
-/// tell.
+/// Checks that the key matches a certificate that rustls cannot parse, namely X.509 version 1,
+/// which `openssl x509 -req` produces without extensions. Returns `None` if this cannot be
+/// determined.
 fn keys_match(pair: &CertifiedKey) -> Option<bool> {
     let (_, certificate) = x509_parser::parse_x509_certificate(pair.cert.first()?).ok()?;
     Some(certificate.public_key().raw == &*pair.key.public_key()?)
 }
 
 impl OperatorIdentity {
-    /// What shows it in the handshakes of a server or of a client.
+    /// Returns a resolver that presents this identity, as a server or a client.
     pub fn resolver(&self) -> Arc<SingleCertAndKey> {
         Arc::new(Arc::clone(&self.certified).into())
     }
 }
 
 impl ClientAuthority {
-    /// No authorities yet.
     pub fn new() -> Self {
         Self { roots: RootCertStore::empty(), certificates: Vec::new() }
     }
 
-    /// Adds the certificates of a PEM text; returns how many blocks cannot serve and were left out.
+    /// Adds the certificates in `pem` and returns the number of unusable blocks skipped.
     ///
     /// # Errors
-    /// When it has none, or none that can serve.
+    /// Fails if `pem` has no usable certificate.
     pub fn add_pem(&mut self, pem: &[u8]) -> Result<usize, OperatorError> {
         let (certificates, damaged) = certificates(pem);
         if certificates.is_empty() {
@@ -145,7 +140,6 @@ impl ClientAuthority {
         if added == 0 { Err(OperatorError::Authority) } else { Ok(left_out + damaged) }
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.roots.is_empty()
     }
@@ -157,8 +151,8 @@ impl Default for ClientAuthority {
     }
 }
 
-/// The certificate blocks that are well formed, in order, and how many blocks of any kind are not:
-/// cut off, or no base64.
+/// Returns the well-formed certificate blocks in order, and the number of blocks of any type that
+/// are truncated or not valid base64.
 fn certificates(pem: &[u8]) -> (Vec<CertificateDer<'static>>, usize) {
     let mut damaged = 0;
     let well_formed = CertificateDer::pem_slice_iter(pem).filter_map(|block| {
@@ -190,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pair_is_taken_from_two_files_or_from_one() {
+    fn loads_pair_from_separate_or_combined_files() {
         let (certificate, key) = made();
         let chain = OperatorChain::from_pem(certificate.as_bytes()).unwrap();
         assert!(chain.not_before.0 < chain.not_after.0);
@@ -200,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_of_the_first_version_are_taken_with_their_own_key_only() {
+    fn v1_certificate_requires_matching_key() {
         let pair = include_str!("../tests/data/version-1.pem");
         OperatorChain::from_pem(pair.as_bytes()).unwrap().with_key(pair.as_bytes()).unwrap();
         let mismatch = "the private key does not belong to the certificate";
@@ -217,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_pair_is_refused_with_its_reason() {
+    fn rejects_invalid_pairs_with_reason() {
         let ((certificate, key), (_, other)) = (made(), made());
         assert_eq!(
             refusal(&certificate, &other),
@@ -232,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn authorities_are_counted() {
+    fn add_pem_counts_unusable_certificates() {
         let ((one, key), (two, _)) = (made(), made());
         let mut authority = ClientAuthority::new();
         assert!(authority.is_empty());

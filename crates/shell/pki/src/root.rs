@@ -1,4 +1,4 @@
-//! The cluster's certificate authority: self-signed roots, made here or brought by the operator.
+//! The cluster's CA roots: generated and self-signed, or provided by the operator.
 
 use std::time::Duration;
 
@@ -24,70 +24,69 @@ use crate::{
     validity,
 };
 
-/// The label that official builds give their root.
+/// The name that Consul gives its root.
 const NAME: &str = "Consul CA Primary Cert";
 
-/// A root that was just made, and its key.
+/// A newly created root and its private key.
 #[derive(Clone, Debug)]
 pub struct NewRoot {
-    /// The public part as the API shows it: active, no intermediates, both indexes 0.
+    /// The public part as the API reports it: active, with no intermediates and both indexes 0.
     pub root: CaRoot,
-    /// PEM.
+    /// PEM-encoded private key.
     pub private_key: Secret<String>,
 }
 
-/// Why no root could be made.
+/// An error creating or importing a root.
 #[derive(Debug, thiserror::Error)]
 pub enum RootError {
-    /// The cluster id does not fit into a certificate.
-    #[error("cluster id {0:?} cannot stand in a certificate: use a UUID")]
+    /// The cluster ID contains characters that are invalid in a certificate.
+    #[error("cluster id {0:?} is not valid in a certificate: use a UUID")]
     ClusterId(String),
-    /// Clock or lifetime are nonsense.
+    /// The validity period is not representable.
     #[error(
-        "a root made at Unix time {0} would end after the year 9999: set this machine's clock, or a shorter RootCertTTL"
+        "a root created at Unix time {0} would expire after the year 9999: correct this machine's clock, or set a shorter RootCertTTL"
     )]
     Validity(u64),
-    /// The source of random numbers failed.
-    #[error("no random numbers for a CA root: the system's source of randomness failed")]
+    #[error("cannot generate a CA root: the system's random number generator failed")]
     Random,
-    /// Signing failed.
     #[error("cannot sign a CA root: {0}")]
     Sign(#[from] rcgen::Error),
-    /// The key is none, or none could be made.
+    /// The key could not be parsed or generated.
     #[error(transparent)]
     Key(#[from] RootKeyError),
-    /// The certificate cannot be read.
     #[error("the root certificate cannot be read: {0}")]
     Describe(#[from] CertificateError),
-    /// Clients would refuse it.
-    #[error("the root certificate cannot serve: {0}")]
+    /// TLS clients would reject the certificate as a trust anchor.
+    #[error("the root certificate is unusable: {0}")]
     Unfit(String),
-    /// What it signs would not lead back to it.
+    /// Certificates issued by the root would not chain to it.
     #[error("the root certificate cannot sign: {0}")]
     CannotSign(#[from] SignError),
-    /// A certificate that may not sign others.
+    /// The certificate is not allowed to sign certificates.
     #[error(
-        "the root certificate is no CA: it needs the basic constraint CA:TRUE, and keyCertSign if it limits the key's usage"
+        "the root certificate is not a CA: it needs the basic constraint CA:TRUE, and keyCertSign if it restricts key usage"
     )]
     NoCa,
-    /// Certificate and key are not a pair.
     #[error("the private key does not belong to the root certificate")]
     KeyMismatch,
-    /// What it signs would be refused.
-    #[error("the root certificate held from {from} until {until} (Unix time), and it is {now}")]
+    /// The certificate is expired or not yet valid.
+    #[error(
+        "the root certificate is valid from {from} until {until} (Unix time), but the current \
+         time is {now}"
+    )]
     Expired {
-        /// First second.
+        /// Start of validity, in Unix seconds.
         from: i64,
-        /// Last second.
+        /// End of validity, in Unix seconds.
         until: i64,
-        /// Now.
         now: u64,
     },
 }
 
-/// The root that `settings` ask for, for the cluster `cluster_id` (a UUID) at `now`, in seconds
-/// since the Unix epoch: the operator's own, or one that is made here, for the operator's key or
-/// for a new one.
+/// Creates the root described by `settings` for the cluster `cluster_id` (a UUID).
+///
+/// Imports the operator's certificate if there is one; otherwise self-signs with the operator's key
+/// or a new one. `now` is in seconds since the Unix epoch.
 pub fn new_root(cluster_id: &str, settings: &CaSettings, now: u64) -> Result<NewRoot, RootError> {
     let cluster_id = cluster_id.to_ascii_lowercase();
     let key = match &settings.private_key {
@@ -124,8 +123,8 @@ pub fn new_root(cluster_id: &str, settings: &CaSettings, now: u64) -> Result<New
     Ok(NewRoot { root, private_key: key.pem })
 }
 
-/// The first certificate of the operator's text, and nothing else of it: it goes out with every
-/// token.
+/// Validates the operator's root and returns only its first certificate, because the result is
+/// included in every peering token.
 fn adopt(text: &str, key: &RootKey, trust_domain: &str, now: u64) -> Result<String, RootError> {
     let der = cert_info::first_certificate(text)?;
     let certificate = cert_info::parse(&der)?;
@@ -151,8 +150,8 @@ fn adopt(text: &str, key: &RootKey, trust_domain: &str, now: u64) -> Result<Stri
     Ok(pem::encode(pem::CERTIFICATE, der))
 }
 
-/// Subject, extensions and key identifiers are those of official roots. Unlike those it is
-/// backdated by a minute, so that a peer whose clock is behind can dial at once (trap
+/// Builds root parameters with Consul's subject, extensions and key identifiers. Unlike Consul's,
+/// the root is backdated by a minute, so that a peer with a slow clock can dial immediately (trap
 /// `peering/T-45`).
 fn params(
     cluster_id: &str,
@@ -176,15 +175,15 @@ fn params(
     params.key_identifier_method =
         KeyIdMethod::PreSpecified(fingerprint::key_identifier(&key.pair.subject_public_key_info()));
     params.use_authority_key_identifier_extension = true;
-    // The API prints a root's serial as a JSON number: 53 bits survive every reader of JSON.
+    // The API reports the serial as a JSON number, and 53 bits are exact in every JSON parser.
     let serial = fingerprint::random_serial(53).map_err(random)?;
     params.serial_number = Some(SerialNumber::from(serial));
     validity::limit(&mut params, now, lifetime).ok_or(RootError::Validity(now))?;
     Ok(params)
 }
 
-/// `CN=pri-<8 random characters>.consul.ca.<first 8 of the cluster id>.consul`. The random part
-/// tells apart the roots that a cluster has had.
+/// Builds `CN=pri-<8 random characters>.consul.ca.<first 8 of the cluster id>.consul`. The random
+/// part distinguishes a cluster's successive roots.
 fn subject(cluster_id: &str) -> Result<DistinguishedName, RootError> {
     let label = fingerprint::random_label(8).map_err(|_| RootError::Random)?;
     let cluster: String = cluster_id.chars().take(8).collect();

@@ -1,4 +1,4 @@
-//! The key of a CA root.
+//! The private key of a CA root.
 
 use model::{Secret, connect::CaKeyKind};
 use rcgen::{
@@ -9,29 +9,26 @@ use x509_parser::certificate::X509Certificate;
 
 use crate::pem;
 
-/// A key that signs as a root.
 #[derive(Debug)]
 pub(crate) struct RootKey {
     pub(crate) pair: KeyPair,
-    /// The same as PEM.
+    /// The PEM encoding of `pair`.
     pub(crate) pem: Secret<String>,
 }
 
-/// There is no key. No variant repeats anything of one.
+/// An error parsing or generating a root key. Never contains key material.
 #[derive(Debug, thiserror::Error)]
 pub enum RootKeyError {
-    /// The text is no key, or one of an unknown kind.
+    /// The input is not a private key of a supported type.
     #[error(
         "the CA's private key cannot be read: it must be a PKCS#8, SEC 1 or PKCS#1 PEM of an ECDSA or RSA key"
     )]
     Unreadable,
-    /// The system could make none.
-    #[error("cannot make a private key: {0}")]
+    #[error("cannot generate a private key: {0}")]
     Generate(rcgen::Error),
 }
 
 impl RootKey {
-    /// A new one.
     pub(crate) fn generate(kind: CaKeyKind) -> Result<Self, RootKeyError> {
         let rsa = |size| KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, size);
         let pair = match kind {
@@ -45,8 +42,7 @@ impl RootKey {
         Ok(Self { pem: Secret::new(pair.serialize_pem()), pair })
     }
 
-    /// Reads the first key of a PEM text, and passes over what stands around it, such as the
-    /// parameters of a curve.
+    /// Parses the first private key in a PEM document, ignoring other blocks such as EC parameters.
     pub(crate) fn read(text: &Secret<String>) -> Result<Self, RootKeyError> {
         let key = pem::blocks(text.expose()).find(|block| block.label.ends_with("PRIVATE KEY"));
         let key = key.ok_or(RootKeyError::Unreadable)?;
@@ -55,7 +51,7 @@ impl RootKey {
         Ok(Self { pair, pem: Secret::new(pem::encode(&key.label, key.contents)) })
     }
 
-    /// Whether it is the key of `certificate`.
+    /// Returns `true` if this key matches `certificate`.
     pub(crate) fn is_key_of(&self, certificate: &X509Certificate<'_>) -> bool {
         *certificate.public_key().subject_public_key.data == *self.pair.public_key_raw()
     }

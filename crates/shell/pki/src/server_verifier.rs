@@ -1,5 +1,8 @@
-//! What a client trusts that was given a file of certificates: what they have signed, and a server
-//! that shows one of them. The second is how `openssl req -x509` is used; OpenSSL and Go take it.
+//! Server verification against a CA file.
+//!
+//! Accepts certificates issued by those in the file, and also a server that presents one of them
+//! directly. The latter is how `openssl req -x509` certificates are used, and OpenSSL and Go accept
+//! it.
 
 use std::sync::Arc;
 
@@ -17,10 +20,10 @@ use rustls::{
 
 use crate::cert_info;
 
-/// Lets the client that is being configured trust `certificates`.
+/// Configures a client to trust `certificates`.
 ///
 /// # Errors
-/// When none of them can be used.
+/// Fails if none of them is usable.
 pub fn trust_certificates(
     builder: ConfigBuilder<ClientConfig, WantsVerifier>,
     certificates: Vec<CertificateDer<'static>>,
@@ -35,12 +38,13 @@ pub fn trust_certificates(
     Ok(builder.dangerous().with_custom_certificate_verifier(verifier))
 }
 
-/// Why a server's certificate was refused, in the words of Go where there are such, and what to do.
-/// `None` if the handshake failed for another reason.
+/// Describes a server certificate error, in Go's wording where it has one, with a hint. Returns
+/// `None` for other handshake failures.
 pub fn refusal(error: &Error) -> Option<String> {
     let Error::InvalidCertificate(cause) = error else { return None };
     let text = match cause {
-        // An authority that shows itself, as `openssl req -x509` makes one, is such an `Other`.
+        // A CA certificate presented as the leaf, as from `openssl req -x509`, is reported as
+        // `Other`.
         CertificateError::UnknownIssuer
         | CertificateError::BadSignature
         | CertificateError::Other(_) => {
@@ -70,7 +74,7 @@ pub fn refusal(error: &Error) -> Option<String> {
     Some(format!("failed to verify certificate: x509: {text}"))
 }
 
-/// Refuses a certificate before its beginning and after its end.
+/// Checks that `now` is within the certificate's validity period.
 pub(crate) fn valid_at(end_entity: &CertificateDer<'_>, now: UnixTime) -> Result<(), Error> {
     let wrong = Error::InvalidCertificate;
     let certificate =
@@ -88,7 +92,7 @@ pub(crate) fn valid_at(end_entity: &CertificateDer<'_>, now: UnixTime) -> Result
 #[derive(Debug)]
 struct Trusted {
     signed: Arc<WebPkiServerVerifier>,
-    /// May be shown by a server as they are.
+    /// Certificates that a server may present directly.
     shown: Vec<CertificateDer<'static>>,
 }
 
@@ -147,7 +151,8 @@ mod tests {
 
     use super::*;
 
-    /// What `openssl req -x509 -addext subjectAltName=DNS:a.example` makes: a CA that names itself.
+    /// Creates a self-signed CA with a DNS SAN, like `openssl req -x509 -addext
+    /// subjectAltName=DNS:a.example`.
     fn own(name: &str) -> CertificateDer<'static> {
         let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -173,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_that_is_trusted_itself_may_be_shown_for_its_names_and_its_time() {
+    fn pinned_certificate_is_checked_for_name_and_validity() {
         let (own, other) = (own("a.example"), own("a.example"));
         assert_eq!(verdict(&own, &own, "a.example", 2026), Ok(()));
         let refused = |shown, name, year| verdict(&own, shown, name, year).unwrap_err();

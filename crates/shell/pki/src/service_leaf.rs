@@ -1,5 +1,4 @@
-//! Certificates of services: the request that an agent makes beside a new key, and what a root
-//! signs for it.
+//! Service leaf certificates: CSR creation on the agent, and signing by the root.
 
 use std::time::Duration;
 
@@ -26,16 +25,16 @@ use crate::{
 
 const REQUEST: &str = "CERTIFICATE REQUEST";
 
-/// What an agent makes for a service: the key stays with it, the request goes to the leader.
+/// A new service key and its CSR. The key stays on the agent; the CSR is sent to the leader.
 #[derive(Clone, Debug)]
 pub struct NewServiceKey {
     /// PKCS#10 PEM, newline-terminated.
     pub csr_pem: String,
-    /// P-256, SEC 1 PEM as in official answers.
+    /// P-256 key in SEC 1 PEM, as in Consul's responses.
     pub private_key: Secret<String>,
 }
 
-/// A request whose signature was checked: whoever made it has the key.
+/// A CSR with a verified signature, which proves possession of the key.
 #[derive(Clone, Debug)]
 pub struct ServiceRequest {
     service: ServiceId,
@@ -44,57 +43,46 @@ pub struct ServiceRequest {
     key: Vec<u8>,
 }
 
-/// A service's certificate. Its key is where the request was made.
+/// A service's certificate. The private key stays with the requester.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceLeaf {
     /// The leaf and any intermediates, PEM, newline-terminated.
     pub chain_pem: String,
-    /// Whom it names.
+    /// SPIFFE URI of the service.
     pub uri: String,
-    /// The id of the root that signed it.
+    /// ID of the issuing root.
     pub root_id: String,
     /// The serial number as hex pairs joined by colons.
     pub serial_hex: String,
-    /// Start of validity, one minute before it was issued.
+    /// Start of validity, backdated by one minute.
     pub not_before: Timestamp,
-    /// End of validity.
     pub not_after: Timestamp,
 }
 
-/// Why a request is refused: each is its sender's mistake.
+/// An invalid CSR; always the sender's error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// The text is no request, or its signature is not by its key.
+    /// The CSR is malformed or its signature is invalid.
     #[error("the certificate request cannot be read: it must be a signed PKCS#10 PEM")]
     Unreadable,
-    /// It names several, or none.
+    /// The CSR does not have exactly one URI SAN, or has an email SAN.
     #[error("the certificate request must name one URI and no email address")]
     Names,
-    /// It names somebody else.
-    #[error("the certificate request names {0:?}, which is no service")]
+    /// The URI is not a service identity.
+    #[error("the certificate request names {0:?}, which is not a service")]
     NoService(String),
 }
 
-/// Why a service gets no certificate.
+/// An error issuing a service certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum IssueError {
     /// The request is for another cluster.
     #[error("the request is for trust domain {asked:?}, this cluster's is {ours:?}")]
-    TrustDomain {
-        /// The one of the request.
-        asked: String,
-        /// The root's.
-        ours: String,
-    },
+    TrustDomain { asked: String, ours: String },
     /// The request is for another datacenter.
     #[error("the request is for datacenter {asked:?}, this is {ours:?}")]
-    Datacenter {
-        /// The one of the request.
-        asked: String,
-        /// Ours.
-        ours: String,
-    },
-    /// Nobody would accept what it signs.
+    Datacenter { asked: String, ours: String },
+    /// The root has expired, so no verifier would accept the leaf.
     #[error("the CA root has expired: set another with `consul connect ca set-config`")]
     RootExpired,
     /// The root cannot sign.
@@ -102,10 +90,10 @@ pub enum IssueError {
     Sign(#[from] SignError),
 }
 
-/// Makes a key and a request for the service that `uri` names.
+/// Generates a key and a CSR for the service identified by `uri`.
 ///
 /// # Errors
-/// When the URI is not ASCII, or the system makes no key.
+/// Fails if the URI is not ASCII or key generation fails.
 pub fn request_service(uri: &str) -> Result<NewServiceKey, SignError> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::default();
@@ -124,11 +112,13 @@ fn sec1(key: &KeyPair) -> Option<Vec<u8>> {
 }
 
 impl ServiceRequest {
-    /// Reads what [`request_service`] made, or another agent. Only the URI and the key are taken
-    /// over: a service may not choose further names, of a server for example.
+    /// Parses and verifies a CSR, such as one from [`request_service`].
+    ///
+    /// Only the URI and public key are used, so a service cannot obtain other names, such as a
+    /// server's.
     ///
     /// # Errors
-    /// When it is not exactly one service that asks, with the key in hand.
+    /// Fails unless the CSR is validly signed and identifies exactly one service.
     pub fn read(csr_pem: &str) -> Result<Self, RequestError> {
         let block = pem::blocks(csr_pem).next().filter(|block| block.label == REQUEST);
         let block = block.ok_or(RequestError::Unreadable)?;
@@ -156,18 +146,19 @@ impl ServiceRequest {
         Ok(Self { service, uri: uri.to_owned(), key })
     }
 
-    /// Who asks: whoever sends the request must be allowed to speak for this service.
+    /// Returns the requested identity. The caller must authorize the sender for this service.
     pub const fn service(&self) -> &ServiceId {
         &self.service
     }
 }
 
-/// Signs a request for a service of `datacenter`. `root_key` is the key of `root`; `now` is in
-/// seconds since the Unix epoch; the certificate holds from a minute before `now` for `ttl`
-/// (`LeafCertTTL`, officially 72 h).
+/// Signs a CSR for a service in `datacenter`.
+///
+/// The certificate is valid for `ttl` (`LeafCertTTL`, 72 h in Consul) from one minute before `now`
+/// (Unix seconds).
 ///
 /// # Errors
-/// When the service is one of another cluster, or the root cannot sign.
+/// Fails if the service belongs to another trust domain or datacenter, or the root cannot sign.
 pub fn issue_service(
     root: &CaRoot,
     root_key: &Secret<String>,

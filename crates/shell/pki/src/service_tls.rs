@@ -1,4 +1,4 @@
-//! TLS between services: both ends show a certificate, and each is known by its SPIFFE URI.
+//! Mutual TLS between services, with both ends identified by SPIFFE URI.
 
 use std::{fmt, io, sync::Arc};
 
@@ -42,25 +42,26 @@ pub struct ServiceIdentity {
     uri: Arc<str>,
 }
 
-/// Why a certificate at the other end is refused. Logs show it; the other end sees an alert only.
+/// The reason for rejecting a peer's certificate. It is logged locally; the peer sees only a TLS
+/// alert.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// Nobody, or several at once.
+    /// The certificate does not have exactly one valid SPIFFE URI.
     #[error("the certificate does not name exactly one SPIFFE URI")]
     NoIdentity,
-    /// There are no roots for its cluster.
-    #[error("{0:?} is of a cluster that is not trusted")]
+    /// No trust bundle covers the certificate's trust domain and partition.
+    #[error("{0:?} belongs to a cluster that is not trusted")]
     UnknownCluster(String),
-    /// Somebody else answers.
-    #[error("{0:?} answered, who was not called")]
+    /// The server's identity is not among the expected ones.
+    #[error("the server identified as {0:?}, which is not the requested service")]
     NotCalled(String),
 }
 
 impl ServiceIdentity {
-    /// Reads the chain, leaf first, and the key.
+    /// Parses a chain (leaf first) and its key.
     ///
     /// # Errors
-    /// When one cannot be read, or they do not belong together.
+    /// Fails if either is malformed or they do not match.
     pub fn new(chain_pem: &str, private_key: &Secret<String>) -> Result<Self, TlsError> {
         let chain: Vec<CertificateDer<'static>> = pem::blocks(chain_pem)
             .filter(|block| block.label == pem::CERTIFICATE)
@@ -73,18 +74,20 @@ impl ServiceIdentity {
         Ok(Self { certified: Arc::new(certified), uri: uri.into() })
     }
 
-    /// Whom it names.
+    /// Returns the service's SPIFFE URI.
     pub fn uri(&self) -> &str {
         &self.uri
     }
 
-    /// For those who call this service. Each must show a certificate of one of `bundles`, which
-    /// speaks for its own trust domain and partition only; the one without a peer's name, ours, for
-    /// all partitions. Roots that cannot be read are left out. Whether the caller may call is not
-    /// decided here: see [`service_uri_of`].
+    /// Builds the server configuration for inbound connections.
+    ///
+    /// Clients must present a certificate from one of `bundles`. A peer's bundle covers only its
+    /// trust domain and exported partition; the local bundle (without a peer name) covers all
+    /// partitions. Unparsable roots are skipped. This only authenticates; authorize the caller
+    /// using [`service_uri_of`].
     ///
     /// # Errors
-    /// When rustls refuses the provider's ciphers.
+    /// Fails if rustls rejects the provider's cipher suites.
     pub fn server_config(&self, bundles: &[&TrustBundle]) -> Result<Arc<ServerConfig>, TlsError> {
         let provider = Arc::new(provider());
         let clusters = bundles.iter().filter_map(|bundle| Cluster::new(bundle, &provider));
@@ -96,17 +99,18 @@ impl ServiceIdentity {
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(Arc::new(verifier))
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&self.certified))));
-        // Each connection has its certificate verified by the roots of the day.
+        // Disable resumption, so that every connection is verified against the current roots.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(Arc::new(config))
     }
 
-    /// For calling a service that answers as one of `ids`. Only the roots of `bundle` count, and
-    /// only for its own trust domain. Dial with [`sni`].
+    /// Builds the client configuration for an upstream that must identify as one of `ids`.
+    ///
+    /// Only the roots of `bundle` are trusted, and only for its trust domain. Dial with [`sni`].
     ///
     /// # Errors
-    /// When the bundle has no root that can be read.
+    /// Fails if the bundle has no usable root.
     pub fn client_config(
         &self,
         bundle: &TrustBundle,
@@ -131,7 +135,7 @@ impl ServiceIdentity {
     }
 }
 
-/// By certificate: each has a key of its own.
+/// Compares certificates only, because each has a unique key.
 impl PartialEq for ServiceIdentity {
     fn eq(&self, other: &Self) -> bool {
         self.certified.cert == other.certified.cert
@@ -146,7 +150,7 @@ impl fmt::Debug for ServiceIdentity {
     }
 }
 
-/// The only URI in the first certificate of a verified chain.
+/// Returns the URI SAN of a verified chain's leaf, if it has exactly one.
 pub fn service_uri_of(chain: &[CertificateDer<'_>]) -> Option<String> {
     let certificate = cert_info::parse(chain.first()?).ok()?;
     let names = certificate.subject_alternative_name().ok()??;
@@ -158,14 +162,15 @@ pub fn service_uri_of(chain: &[CertificateDer<'_>]) -> Option<String> {
     uris.next().is_none().then(|| uri.to_owned())
 }
 
-/// The name that a callee is asked for. Names of services that no DNS name can hold are not sent:
-/// sidecars do without.
+/// Returns the SNI for an upstream. A name that is invalid in DNS results in no SNI being sent,
+/// which sidecars do not require.
 pub fn sni(name: &str) -> ServerName<'static> {
     let nameless = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::from([127, 0, 0, 1])));
     ServerName::try_from(name.to_ascii_lowercase()).unwrap_or(nameless)
 }
 
-/// Why a handshake failed, in words: [`Refused`] as it was said, anything else as rustls says it.
+/// Describes a handshake failure, using the [`Refused`] message if there is one and rustls's
+/// otherwise.
 pub fn why_refused(error: &io::Error) -> String {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     match inner {
@@ -176,23 +181,23 @@ pub fn why_refused(error: &io::Error) -> String {
     }
 }
 
-/// One cluster's roots, as a verifier of its services.
+/// A verifier for the services of one cluster.
 #[derive(Debug)]
 struct Cluster {
     trust_domain: Str,
-    /// `None`: all.
+    /// `None` covers all partitions.
     partition: Option<Str>,
     verifier: Arc<dyn ClientCertVerifier>,
 }
 
-/// Verifies who calls.
+/// Verifies the certificates of downstream clients.
 #[derive(Debug)]
 struct Callers {
     clusters: Vec<Cluster>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-/// Verifies who answers.
+/// Verifies the certificate of an upstream server.
 #[derive(Debug)]
 struct Called {
     roots: RootCertStore,
@@ -225,7 +230,7 @@ impl Cluster {
 }
 
 impl ClientCertVerifier for Callers {
-    /// None: the list would tell strangers whom we know.
+    /// Sends no hints, because they would reveal the trusted clusters to unauthenticated clients.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }
@@ -287,7 +292,8 @@ impl ServerCertVerifier for Called {
             now,
             self.algorithms.all,
         )?;
-        // A peer says itself by which names its services answer: one of ours would be a lie.
+        // A peer declares its own service IDs, so it must not be able to claim one in our trust
+        // domain.
         let (host, path) = host_and_path(&uri).ok_or_else(|| refuse(Refused::NoIdentity))?;
         let is_called = |id: &Str| {
             host_and_path(id).is_some_and(|(h, p)| h.eq_ignore_ascii_case(host) && p == path)
@@ -321,7 +327,7 @@ impl ServerCertVerifier for Called {
     }
 }
 
-/// Trust domains are equal without regard to case, paths are not.
+/// Splits a SPIFFE URI. The trust domain is case-insensitive; the path is not.
 fn host_and_path(uri: &str) -> Option<(&str, &str)> {
     let rest = uri.strip_prefix("spiffe://")?;
     Some(rest.split_at(rest.find('/').unwrap_or(rest.len())))
@@ -331,7 +337,8 @@ fn refuse(why: Refused) -> Error {
     Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(why))))
 }
 
-/// Those that can be read: one that is damaged must not cut off all services of its cluster.
+/// Collects the bundle's parsable roots, so that one corrupt root does not cut off the whole
+/// cluster.
 fn roots(bundle: &TrustBundle) -> Option<RootCertStore> {
     let mut roots = RootCertStore::empty();
     let blocks = bundle.root_pems.iter().flat_map(|text| pem::blocks(text));
@@ -343,7 +350,7 @@ fn roots(bundle: &TrustBundle) -> Option<RootCertStore> {
     (!roots.is_empty()).then_some(roots)
 }
 
-/// AES-128 first: half of a proxy's work is encryption, and the longer key costs a quarter more.
+/// Prefers AES-128: encryption is half of a proxy's work, and AES-256 costs a quarter more.
 fn provider() -> CryptoProvider {
     let mut provider = tls::provider();
     let is_fast = |suite: &rustls::SupportedCipherSuite| {

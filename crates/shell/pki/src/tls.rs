@@ -1,4 +1,4 @@
-//! TLS between peered clusters: what our servers present and what our dialers demand
+//! TLS between peered clusters: the server certificate and the dialer's configuration
 //! (docs/internals/peering-protocol.md, "Connections").
 
 use std::{fmt, sync::Arc};
@@ -20,10 +20,10 @@ use crate::{
     name_constraints,
 };
 
-/// gRPC's protocol in ALPN.
+/// ALPN identifier of HTTP/2, as used by gRPC.
 pub(crate) const H2: &[u8] = b"h2";
 
-/// Why a TLS configuration cannot be made.
+/// An error building a TLS configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// The CA list is empty; a peer without CA is dialed in plaintext, not with this configuration.
@@ -31,24 +31,23 @@ pub enum TlsError {
         "no CA to verify the peer with: generate a new token on the peer, or dial in plaintext"
     )]
     NoRoots,
-    /// The CA list has an entry that cannot serve.
+    /// The CA list has an invalid entry.
     #[error(transparent)]
     Ca(#[from] CaError),
-    /// The leaf's key is not the PEM of a private key.
+    /// The leaf's key is not a PEM private key.
     #[error(
         "the server certificate's private key cannot be read: it must be a PKCS#8, SEC 1 or PKCS#1 PEM"
     )]
     Key,
-    /// rustls refused the leaf (key and certificate are no pair, for example) or the provider's
-    /// ciphers.
+    /// rustls rejected the leaf (for example, a mismatched key) or the provider's cipher suites.
     #[error("cannot set up TLS for peering: {0}")]
     Rustls(#[from] rustls::Error),
 }
 
-/// The certificate that our servers present to peers, replaceable while connections go on.
+/// The certificate that servers present to peers, replaceable at runtime.
 ///
-/// Empty at first: handshakes fail until [`PeeringCertificate::replace`] has been called, since a
-/// certificate of another CA must never appear on this port (trap `peering/T-15`).
+/// Initially empty: handshakes fail until [`PeeringCertificate::replace`] is called, because a
+/// certificate from another CA must never appear on this port (trap `peering/T-15`).
 #[derive(Default)]
 pub struct PeeringCertificate {
     current: ArcSwapOption<Presented>,
@@ -60,13 +59,12 @@ struct Presented {
 }
 
 impl PeeringCertificate {
-    /// A cell without certificate.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Presents `leaf` from the next handshake on; connections that stand are not touched. When it
-    /// is refused, the previous certificate stays.
+    /// Presents `leaf` in future handshakes; established connections are unaffected. On error, the
+    /// previous certificate is kept.
     pub fn replace(&self, leaf: &ServerLeaf) -> Result<(), TlsError> {
         let key = PrivateKeyDer::from_pem_slice(leaf.private_key.expose().as_bytes())
             .map_err(|_| TlsError::Key)?;
@@ -76,14 +74,13 @@ impl PeeringCertificate {
         Ok(())
     }
 
-    /// Whether there is a certificate to present.
+    /// Returns `true` once a certificate is installed.
     pub fn is_ready(&self) -> bool {
         self.current.load().is_some()
     }
 
-    /// Whether another certificate should be made, `now` (seconds since the Unix epoch) and by
-    /// `root`: there is none, it is of another root, or less than half of its life is left, or the
-    /// clock was set back behind its beginning.
+    /// Returns `true` if the certificate is missing, was not issued by `root`, is past half of its
+    /// lifetime, or is not yet valid at `now` (Unix seconds).
     pub fn is_due(&self, root: &CaRoot, now: u64) -> bool {
         let now = Timestamp::from_millis(now.saturating_mul(1_000));
         let current = self.current.load();
@@ -94,18 +91,18 @@ impl PeeringCertificate {
         })
     }
 
-    /// Whether the certificate begins later than `now` (seconds since the Unix epoch): the clock
-    /// was set back since it was made, and peers whose clock is right refuse it.
+    /// Returns `true` if the certificate is not yet valid at `now` (Unix seconds). The clock was
+    /// then set back after issuance, and peers with a correct clock reject it.
     pub fn begins_later(&self, now: u64) -> bool {
         let now = Timestamp::from_millis(now.saturating_mul(1_000));
         self.current.load().as_ref().is_some_and(|presented| now < presented.leaf.not_before)
     }
 
-    /// Whether a client that asks for `server_name` means the peering server.
+    /// Returns `true` if `server_name` is the peering server name.
     pub(crate) fn is_for(&self, server_name: &str) -> bool {
         match self.current.load().as_ref() {
             Some(presented) => presented.leaf.server_name.eq_ignore_ascii_case(server_name),
-            // Until there is a certificate, the form of the name has to do.
+            // Without a certificate, fall back to matching the name's pattern.
             None => server_name.starts_with("server.") && server_name.contains(".peering."),
         }
     }
@@ -118,20 +115,20 @@ impl fmt::Debug for PeeringCertificate {
 }
 
 impl ResolvesServerCert for PeeringCertificate {
-    /// Every name, and none, gets the automatic leaf. Where the operator has a certificate for
-    /// other names, [`crate::ListenerTls`] looks at the name first.
+    /// Returns the automatic leaf regardless of SNI. If the operator has a certificate for other
+    /// names, [`crate::ListenerTls`] dispatches on the name first.
     fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         self.current.load().as_ref().map(|leaf| Arc::clone(&leaf.certified))
     }
 }
 
-/// The dialer's side: trusts the certificates in `ca_pems` and no others, presents none, offers
+/// Builds the dialer's configuration: trusts only `ca_pems`, presents no certificate and offers
 /// `h2`.
 ///
-/// A server that selects no protocol is accepted, as official servers do not (trap `peering/T-1`):
-/// the caller speaks HTTP/2 whatever `alpn_protocol()` says. Dial with [`crate::server_name`] of
-/// the token's `ServerName`, also when the address is an IP (trap `peering/T-3`). Sessions are not
-/// resumed: each connection verifies the certificate against these roots.
+/// A server that negotiates no ALPN protocol is accepted, because Consul servers negotiate none
+/// (trap `peering/T-1`); the caller must use HTTP/2 regardless of `alpn_protocol()`. Dial with
+/// [`crate::server_name`] of the token's `ServerName`, even if the address is an IP (trap
+/// `peering/T-3`). Resumption is disabled, so every connection is verified against these roots.
 pub fn peering_client_config(ca_pems: &[String]) -> Result<Arc<ClientConfig>, TlsError> {
     let mut roots = check::trust_roots(ca_pems)?;
     name_constraints::ignore(&mut roots);
@@ -147,7 +144,8 @@ pub fn peering_client_config(ca_pems: &[String]) -> Result<Arc<ClientConfig>, Tl
     Ok(Arc::new(config))
 }
 
-/// Given explicitly everywhere, so that no default of the process is needed.
+/// Returns the crypto provider. It is always passed explicitly, so no process-wide default is
+/// needed.
 pub(crate) fn provider() -> CryptoProvider {
     aws_lc_rs::default_provider()
 }

@@ -1,19 +1,20 @@
-//! The span in which a certificate holds.
+//! Certificate validity periods.
 
 use std::time::Duration;
 
 use rcgen::CertificateParams;
 
-/// How far a certificate's start is moved into the past, for readers whose clocks are behind
-/// (trap `peering/T-45`).
+/// Amount by which certificates are backdated, to tolerate verifiers with slow clocks (trap
+/// `peering/T-45`).
 const BACKDATE_SECONDS: u64 = 60;
 
 /// The last second that an X.509 date can express: the end of the year 9999.
 const LAST_SECOND: u64 = 253_402_300_799;
 
-/// Lets `params` hold from one minute before `now` (seconds since the Unix epoch) for `lifetime`,
-/// so that the end comes one minute early too, as in official certificates. `None` when the end
-/// lies beyond the year 9999.
+/// Sets the validity period to start one minute before `now` (Unix seconds) and last for
+/// `lifetime`. As in Consul, it therefore also ends one minute early.
+///
+/// Returns `None` if the end is after the year 9999.
 pub(crate) fn limit(params: &mut CertificateParams, now: u64, lifetime: Duration) -> Option<()> {
     let start = now.saturating_sub(BACKDATE_SECONDS);
     let end = start.checked_add(lifetime.as_secs()).filter(|end| *end <= LAST_SECOND)?;
@@ -28,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn starts_a_minute_early_and_lasts_as_long_as_asked() {
+    fn period_is_backdated_and_keeps_lifetime() {
         let mut params = CertificateParams::default();
         limit(&mut params, 1_000_060, Duration::from_secs(500)).unwrap();
         assert_eq!(params.not_before.unix_timestamp(), 1_000_000);
@@ -36,7 +37,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_no_date_can_express() {
+    fn rejects_end_after_year_9999() {
         let mut params = CertificateParams::default();
         assert!(limit(&mut params, u64::MAX, Duration::from_secs(1)).is_none());
         assert!(limit(&mut params, 0, Duration::MAX).is_none());

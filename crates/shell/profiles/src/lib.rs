@@ -1,10 +1,13 @@
-//! What a running agent does with its time and its memory, in the forms that public tools read:
-//! pprof and Chrome's trace events.
+//! CPU, thread and memory profiles of a running agent, in pprof and Chrome trace formats.
 //!
-//! Functions are found by a second process, the observer: it stops a thread for some microseconds,
-//! copies its stack, and works out the rest by itself. So the agent has no signal handler, keeps no
-//! memory for profiles, and lives on whatever becomes of the observer.
-#![warn(missing_docs)]
+//! Stacks are sampled by the *observer*, a child process that runs this same executable. It stops a
+//! thread with `ptrace` for a few microseconds, copies its registers and stack, and unwinds and
+//! symbolizes them out of process. The agent therefore needs no signal handler, reserves no memory
+//! for profiling, and survives an observer crash.
+//!
+//! The `request` module is the agent's side, which spawns observers and grants them `ptrace`
+//! permission; `observer` is the child's side. Memory profiles and scheduling traces need no
+//! observer: they are read from `/proc`.
 
 mod pprof;
 

@@ -1,14 +1,14 @@
-//! What the memory of this process is for, as far as the system knows: which programs, and how much
-//! the allocator holds.
+//! Resident memory of this process by mapping type, as reported by the OS.
 
 use std::{collections::BTreeMap, fs, io};
 
 use crate::pprof::Frame;
 
-/// Resident memory in bytes, with what it is for, the innermost first.
+/// Returns resident memory in bytes by category, each as a pseudo-stack with the innermost frame
+/// first.
 ///
 /// # Errors
-/// When `/proc` is missing.
+/// Fails if `/proc` is unavailable.
 pub fn resident() -> io::Result<Vec<(Vec<Frame>, u64)>> {
     Ok(read(&fs::read_to_string("/proc/self/smaps")?))
 }
@@ -29,7 +29,7 @@ fn read(maps: &str) -> Vec<(Vec<Frame>, u64)> {
     known.map(|((kind, name), it)| (stack(kind, name).map(Frame::named).to_vec(), it)).collect()
 }
 
-/// What a mapping with this file or name is for.
+/// Returns the category and label for a mapping's path or name.
 fn purpose(name: &str) -> (&'static str, String) {
     match name {
         "" | "[heap]" => ("data", "allocator, and stacks of threads".to_owned()),
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_of_one_purpose_are_added_up() {
+    fn sums_mappings_by_category() {
         let maps = "5500-5600 r-xp 00000000 fd:01 12   /usr/bin/consul\nSize:  9 kB\nRss:   4 kB\n\
                     5600-5700 r--p 00001000 fd:01 12   /usr/bin/consul\nRss:   8 kB\n\
                     7f00-7f10 rw-p 00000000 00:00 0 \nRss:  16 kB\nVmFlags: rd wr\n\
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_has_memory() {
+    fn reports_resident_memory_of_this_process() {
         assert!(resident().unwrap().iter().map(|(_, bytes)| bytes).sum::<u64>() > 100_000);
     }
 }

@@ -1,5 +1,5 @@
-//! The observer: this program once more, as a child of the agent. It looks at the agent's threads,
-//! writes what it has seen to its standard output, and ends.
+//! The observer: a child process of the agent that samples the agent's threads, writes the result
+//! to stdout and exits.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -20,23 +20,24 @@ use crate::{
     threads::{cpu_time_of, state, thread_ids, thread_name},
 };
 
-/// The name under which this program is started to observe its parent. It is no command that one
-/// types.
+/// The `argv[0]` that makes this executable run as an observer of its parent. Not a user-facing
+/// command.
 pub const OBSERVER: &str = "consul: profile";
-/// Time between two looks, in milliseconds.
+/// Sampling interval, in milliseconds.
 const PERIOD: u8 = 10;
-/// Number of different stacks that are told apart. Of later ones only the innermost place counts.
+/// Maximum number of distinct stacks. Beyond it, only the innermost frame is recorded.
 const MOST: usize = 20_000;
 
-/// The time that a thread spent at one place, and how often it was seen there.
+/// CPU time and sample count of one stack.
 type Spent = (Duration, i64);
 
-/// Does what the agent asks for with `words`, and returns the exit code.
+/// Runs the observer command given by the arguments and returns the exit code.
 pub fn observe(words: impl Iterator<Item = OsString>) -> i32 {
     let words: Vec<String> = words.map(|word| word.to_string_lossy().into_owned()).collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let agent = std::os::unix::process::parent_id();
-    // The agent writes it when this process may look. An agent that is gone writes nothing.
+    // The agent writes one byte once it has granted ptrace permission. EOF means that it has
+    // exited.
     let mut leave = [0; 1];
     if io::stdin().read_exact(&mut leave).is_err() {
         return 1;
@@ -48,7 +49,7 @@ pub fn observe(words: impl Iterator<Item = OsString>) -> i32 {
         }
         ["stacks", form] => stacks(agent, form == "text"),
         ["names"] => names(agent),
-        _ => Err("the agent asked for something else than its observer knows".to_owned()),
+        _ => Err("unknown observer command".to_owned()),
     };
     let told = seen.and_then(|seen| io::stdout().write_all(&seen).map_err(|e| e.to_string()));
     if let Err(error) = &told {
@@ -65,18 +66,20 @@ fn open(agent: u32) -> Result<Process, String> {
 }
 
 fn refused() -> String {
-    "the system does not let a process look at the threads of its parent: allow ptrace (kernel.yama.ptrace_scope 0 or 1, no seccomp rule against it), and give the program no file capabilities"
+    "the system does not permit tracing the agent's threads: allow ptrace (kernel.yama.ptrace_scope 0 or 1, no seccomp rule against it), and give the program no file capabilities"
         .to_owned()
 }
 
-/// Tells the agent that it may start other observers.
+/// Signals the agent that it may start other observers.
 fn report_attached() {
     // If the agent is gone, `is_awaited` notices.
     let _ = io::stdout().write_all(b"\n").and_then(|()| io::stdout().flush());
 }
 
-/// The time that threads spend, by function. `attached` is called once the system has allowed a
-/// look. `next` waits until the next look is due, and says whether anybody still wants it.
+/// Samples a CPU profile.
+///
+/// Calls `attached` once ptrace permission is confirmed. `next` waits for the next sample and
+/// returns `false` if the profile was cancelled.
 fn cpu_time(
     agent: u32,
     span: Duration,
@@ -84,8 +87,8 @@ fn cpu_time(
     next: impl Fn() -> bool,
 ) -> Result<Vec<u8>, String> {
     let mut process = open(agent)?;
-    let ended = |_| "the agent has ended".to_owned();
-    // A thread that waits for a disk cannot be stopped.
+    let ended = |_| "the agent has exited".to_owned();
+    // A thread in uninterruptible sleep cannot be stopped.
     let mut threads = thread_ids(agent).map_err(ended)?.into_iter();
     let probe = threads.find(|thread| state(agent, *thread).is_some_and(|state| state != 'D'));
     if probe.is_some_and(|thread| process.stack(thread) == Err(Errno::EPERM)) {
@@ -94,7 +97,7 @@ fn cpu_time(
     attached();
     let (from, began) = (SystemTime::now(), Instant::now());
     let ran = |thread| cpu_time_of(agent, thread).map(|time| time.ran);
-    // Up to here, the time of each thread has been told.
+    // CPU time already attributed, per thread.
     let mut told: HashMap<i32, Duration> = HashMap::new();
     for thread in thread_ids(agent).map_err(ended)? {
         told.insert(thread, ran(thread).unwrap_or_default());
@@ -102,19 +105,20 @@ fn cpu_time(
     let mut stacks: HashMap<(String, Vec<u64>), Spent> = HashMap::new();
     while began.elapsed() < span {
         if !next() {
-            return Err("nobody waits for the profile any more".to_owned());
+            return Err("the profile request was cancelled".to_owned());
         }
         for thread in thread_ids(agent).map_err(ended)? {
             if state(agent, thread) != Some('R') {
                 continue;
             }
-            // EPERM now means that another observer has the thread, or Yama's one permission.
+            // EPERM now means that another observer is tracing the thread or holds Yama's single
+            // permission.
             let Ok(mut stack) = process.stack(thread) else { continue };
             if stacks.len() >= MOST {
                 stack.truncate(1);
             }
-            // All that it ran since it was last seen, so that the sum is right however short its
-            // turns are.
+            // Attribute all CPU time since the previous sample, so the total is right even for
+            // short time slices.
             let now = ran(thread);
             let before = now.and_then(|now| told.insert(thread, now)).unwrap_or_default();
             let spent = now.map(|now| now.saturating_sub(before));
@@ -136,7 +140,7 @@ fn cpu_time(
         let mut frames: Vec<Frame> =
             stack.iter().filter_map(|address| functions.get(address).cloned()).collect();
         if frames.is_empty() {
-            frames.push(Frame::named("(between two looks)"));
+            frames.push(Frame::named("(between samples)"));
         }
         let nanos = i64::try_from(spent.as_nanos()).unwrap_or(i64::MAX);
         if nanos > 0 || count > 0 {
@@ -146,16 +150,16 @@ fn cpu_time(
     profile.packed().map_err(|error| error.to_string())
 }
 
-/// Waits until the next look is due. False when the agent has closed the other end of standard
-/// input: its client has gone, or it has itself.
+/// Waits one sampling interval. Returns `false` if the agent closed stdin, because its client
+/// disconnected or it exited.
 fn is_awaited() -> bool {
     let stdin = io::stdin();
     let mut watched = [PollFd::new(stdin.as_fd(), PollFlags::empty())];
     !matches!(poll(&mut watched, PollTimeout::from(PERIOD)), Ok(1..))
 }
 
-/// Where each thread is, and what the agent says of its tasks on standard input: lines such as
-/// `tasks;HTTP connections 12`, the outermost first.
+/// Dumps all thread stacks, plus the task counts that the agent sends on stdin as lines such as
+/// `tasks;HTTP connections 12` (outermost first).
 fn stacks(agent: u32, as_text: bool) -> Result<Vec<u8>, String> {
     let mut tasks = String::new();
     io::stdin().read_to_string(&mut tasks).map_err(|error| error.to_string())?;
@@ -164,7 +168,7 @@ fn stacks(agent: u32, as_text: bool) -> Result<Vec<u8>, String> {
     for thread in thread_ids(agent).map_err(|error| error.to_string())? {
         let name = thread_name(agent, thread);
         let stack = match state(agent, thread) {
-            // Whoever waits for a disk cannot be stopped.
+            // A thread in uninterruptible sleep cannot be stopped.
             Some('D') => Ok(Vec::new()),
             Some(_) => process.stack(thread),
             None => continue,
@@ -181,7 +185,7 @@ fn stacks(agent: u32, as_text: bool) -> Result<Vec<u8>, String> {
         let frames = stack.iter().filter_map(|address| functions.get(address).cloned());
         let frames: Vec<Frame> = frames.collect();
         let is_waiting = frames.is_empty();
-        (name, if is_waiting { vec![Frame::named("(waits for a disk)")] } else { frames })
+        (name, if is_waiting { vec![Frame::named("(uninterruptible sleep)")] } else { frames })
     });
     if as_text { Ok(text(threads.collect(), &tasks).into_bytes()) } else { packed(threads, &tasks) }
 }
@@ -202,7 +206,7 @@ fn packed(
     profile.packed().map_err(|error| error.to_string())
 }
 
-/// The same for people. Threads that are at the same place stand together.
+/// Formats a stack dump as text, grouping threads with the same name and stack.
 fn text(threads: Vec<(String, Vec<Frame>)>, tasks: &str) -> String {
     let mut text = format!("{} threads\n", threads.len());
     let mut told = HashSet::new();
@@ -220,7 +224,7 @@ fn text(threads: Vec<(String, Vec<Frame>)>, tasks: &str) -> String {
     text + tasks
 }
 
-/// The functions at addresses that come on standard input as `0x12+0x34`.
+/// Symbolizes the addresses given on stdin as `0x12+0x34`.
 fn names(agent: u32) -> Result<Vec<u8>, String> {
     let mut typed = String::new();
     io::stdin().read_to_string(&mut typed).map_err(|error| error.to_string())?;

@@ -1,5 +1,5 @@
-//! The format that `go tool pprof` and its many relatives read: gzipped protobuf, described in
-//! `profile.proto` of github.com/google/pprof. Every text stands in it once.
+//! Encoder for the pprof format: gzipped protobuf with a deduplicated string table, as defined by
+//! `profile.proto` in github.com/google/pprof.
 
 use std::{
     collections::HashMap,
@@ -10,23 +10,22 @@ use std::{
 use flate2::{Compression, write::GzEncoder};
 use prost::Message as _;
 
-/// A place in a stack: a function, or what stands for one.
+/// A stack frame: a function or a synthetic label.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Frame {
-    /// Where it is in memory; 0 for what is no code.
+    /// Instruction address; 0 for a synthetic frame.
     pub address: u64,
-    /// Its name.
     pub name: String,
 }
 
 impl Frame {
-    /// Something that is no code.
+    /// Creates a synthetic frame.
     pub fn named(name: impl Into<String>) -> Self {
         Self { address: 0, name: name.into() }
     }
 }
 
-/// A profile that grows sample by sample.
+/// A pprof profile builder.
 #[derive(Debug)]
 pub struct Profile {
     written: Written,
@@ -63,7 +62,7 @@ struct Written {
     default_sample_type: i64,
 }
 
-/// Texts are their numbers in the table from here on.
+/// In this and the following messages, strings are indexes into the string table.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 struct ValueType {
     #[prost(int64, tag = "1")]
@@ -74,7 +73,7 @@ struct ValueType {
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Sample {
-    /// The innermost first.
+    /// Innermost frame first.
     #[prost(uint64, repeated, tag = "1")]
     location_id: Vec<u64>,
     #[prost(int64, repeated, tag = "2")]
@@ -125,15 +124,14 @@ struct Line {
 struct Function {
     #[prost(uint64, tag = "1")]
     id: u64,
-    /// There is another field for names as linkers have them. Tools that find the same there take
-    /// the types out of a name.
+    /// `system_name` is left unset: if it equals `name`, tools strip type parameters from the name.
     #[prost(int64, tag = "2")]
     name: i64,
 }
 
 impl Profile {
-    /// An empty profile of something that has these values, each with its unit. The first one is
-    /// shown unless the reader asks for another.
+    /// Creates an empty profile with the given `(type, unit)` sample types. The first is the
+    /// default.
     pub fn new(values: &[(&str, &str)]) -> Self {
         let (strings, locations, functions) = Default::default();
         let mut profile = Self { written: Written::default(), strings, locations, functions };
@@ -142,14 +140,15 @@ impl Profile {
             values.iter().map(|(kind, unit)| profile.value_type(kind, unit)).collect();
         let first = profile.written.sample_type.first();
         profile.written.default_sample_type = first.map_or(0, |first| first.kind);
-        // Tools take functions without a program for incomplete. All names are here.
+        // Tools treat locations without a mapping as incomplete, so add one that is marked as
+        // symbolized.
         let filename = profile.text("consul");
         let mapping = Mapping { id: 1, memory_limit: u64::MAX, filename, has_functions: true };
         profile.written.mapping.push(mapping);
         profile
     }
 
-    /// Says when the samples were taken, and how often.
+    /// Sets the profile's start time, duration and sampling period.
     #[must_use]
     pub fn taken(mut self, from: SystemTime, span: Duration, every: Option<Duration>) -> Self {
         let since = from.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -162,14 +161,14 @@ impl Profile {
         self
     }
 
-    /// A remark for the reader.
+    /// Adds a comment to the profile.
     pub fn remark(&mut self, text: &str) {
         let text = self.text(text);
         self.written.comment.push(text);
     }
 
-    /// Adds a stack, the innermost place first, with a value of each kind and the thread that it is
-    /// of.
+    /// Adds a sample: a stack (innermost frame first), one value per sample type, and an optional
+    /// thread label.
     pub fn add(&mut self, stack: &[Frame], value: Vec<i64>, thread: Option<&str>) {
         let location_id = stack.iter().map(|frame| self.location(frame)).collect();
         let label = thread.map(|name| Label { key: self.text("thread"), text: self.text(name) });
@@ -177,17 +176,15 @@ impl Profile {
         self.written.sample.push(Sample { location_id, value, label });
     }
 
-    /// The profile as it is sent.
-    ///
-    /// # Errors
-    /// None: writing to memory does not fail.
+    /// Encodes the profile as gzipped protobuf. Never fails in practice, because it writes to
+    /// memory.
     pub fn packed(&self) -> io::Result<Vec<u8>> {
         let mut packed = GzEncoder::new(Vec::new(), Compression::new(4));
         packed.write_all(&self.written.encode_to_vec())?;
         packed.finish()
     }
 
-    /// The number of a text in the table.
+    /// Interns a string and returns its index in the string table.
     fn text(&mut self, text: &str) -> i64 {
         if let Some(number) = self.strings.get(text) {
             return *number;
@@ -239,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_added_is_read_again_and_each_text_stands_once() {
+    fn profile_round_trips_with_unique_strings() {
         let mut profile = Profile::new(&[("cpu", "nanoseconds"), ("samples", "count")]);
         let (leaf, root) = (Frame { address: 7, name: "leaf".into() }, Frame::named("main"));
         profile.add(&[leaf, root.clone()], vec![20, 2], Some("worker"));

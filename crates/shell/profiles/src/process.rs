@@ -1,4 +1,4 @@
-//! A process that is looked at: the stacks of its threads as functions.
+//! Stack unwinding and symbolization of a traced process.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -14,12 +14,12 @@ use nix::{
 
 use crate::{pprof::Frame, program::Program, stack::Look};
 
-/// Number of calls that are followed. Deeper ones are cut off at the outer end.
+/// Maximum number of frames to unwind. Outer frames beyond it are dropped.
 const LONGEST: usize = 256;
-/// How often a thread that another process holds is tried again, a millisecond later each time.
+/// Number of retries, 1 ms apart, while another process is tracing the thread.
 const TRIES: usize = 100;
 
-/// A process, and what is known of its programs.
+/// A target process with the unwind tables and symbols of its modules.
 pub(crate) struct Process {
     memory: File,
     programs: Vec<Program>,
@@ -39,14 +39,13 @@ impl Process {
         Ok(Self { memory, programs, unwinder, cache: CacheNative::new() })
     }
 
-    /// Where a thread is, and who called that, the innermost first.
+    /// Captures and unwinds a thread's stack, innermost frame first.
     ///
     /// # Errors
     /// See [`Look::at`].
     pub(crate) fn stack(&mut self, thread: i32) -> Result<Vec<u64>, Errno> {
         let mut look = Look::at(thread, &self.memory);
-        // A thread can be looked at by one process at a time, and another observer is done with it
-        // soon.
+        // A thread can have only one tracer, and another observer will detach soon.
         for _ in 0..TRIES {
             if !matches!(look, Err(Errno::EPERM)) {
                 break;
@@ -67,7 +66,7 @@ impl Process {
         Ok(stack)
     }
 
-    /// The functions at these addresses.
+    /// Resolves addresses to frames.
     pub(crate) fn functions(&self, addresses: BTreeSet<u64>) -> HashMap<u64, Frame> {
         let named = |address: u64| {
             let name = self.programs.iter().find_map(|program| program.function(address));

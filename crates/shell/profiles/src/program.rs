@@ -1,5 +1,4 @@
-//! The programs in a process's memory: what says how their stacks are built, and what their
-//! functions are called.
+//! Unwind tables and symbols of the ELF objects mapped into a process.
 
 use std::{
     collections::BTreeMap,
@@ -15,13 +14,13 @@ use elf::{
 };
 use framehop::{ExplicitModuleSectionInfo, Module};
 
-/// The part of the system's own that programs call without a switch to it.
+/// Mapping name of the kernel's virtual dynamic shared object.
 const VDSO: &str = "[vdso]";
 
-/// What says how the stacks of a program are built.
+/// The unwind tables of one ELF object.
 pub(crate) type Tables = Module<Vec<u8>>;
 
-/// Where a part of a file is in memory.
+/// One file-backed memory mapping.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Mapped {
     at: Range<u64>,
@@ -29,28 +28,28 @@ struct Mapped {
     is_code: bool,
 }
 
-/// A program or library in memory.
+/// A loaded executable or shared library.
 pub(crate) struct Program {
-    /// Its file's name without the folder.
+    /// File name, without the directory.
     name: String,
     at: Range<u64>,
-    /// What to add to addresses in the file.
+    /// Load bias: the runtime address minus the address in the file.
     bias: u64,
     functions: Functions,
 }
 
-/// The functions that a file names.
+/// The function symbols of an ELF file.
 #[derive(Default)]
 struct Functions {
-    /// First address, the one after the last, and place of the name, by address in the file.
+    /// `(start, end, name offset)` of each function, sorted by address in the file.
     places: Vec<(u64, u64, u32)>,
-    /// All names. There are hundreds of thousands, and few are asked for.
+    /// The raw string table. It has hundreds of thousands of names, so they are decoded on demand.
     names: Vec<u8>,
 }
 
 impl Program {
-    /// The programs of a process, each with its tables for following stacks. What cannot be read is
-    /// left out.
+    /// Loads the executable objects of a process with their unwind tables, skipping unreadable
+    /// ones.
     pub(crate) fn all(process: u32, memory: &File) -> io::Result<Vec<(Self, Tables)>> {
         let maps = fs::read_to_string(format!("/proc/{process}/maps"))?;
         let mut files: BTreeMap<&str, Vec<Mapped>> = BTreeMap::new();
@@ -66,7 +65,7 @@ impl Program {
                 memory.read_exact_at(&mut bytes, at.start).ok()?;
                 return Self::read(path, &mapped, Cursor::new(bytes)).ok()?;
             }
-            // The program's own file may have been replaced since it was started.
+            // The executable may have been replaced on disk since startup.
             let is_own = own.to_str() == Some(path);
             let open = if is_own { format!("/proc/{process}/exe") } else { path.to_owned() };
             Self::read(path, &mapped, File::open(open).ok()?).ok()?
@@ -74,7 +73,7 @@ impl Program {
         Ok(programs.collect())
     }
 
-    /// `None` for a file that has no code in memory.
+    /// Returns `None` if the file has no executable mapping.
     fn read(
         path: &str,
         mapped: &[Mapped],
@@ -105,8 +104,8 @@ impl Program {
         Ok(Some((Self { name, at: start..end, bias, functions }, module)))
     }
 
-    /// The function at an address; without names, the program and the place in it. `None` if the
-    /// address is elsewhere.
+    /// Returns the function name at `address`, or `file+offset` if there is no symbol. Returns
+    /// `None` if the address is outside this object.
     pub(crate) fn function(&self, address: u64) -> Option<String> {
         self.at.contains(&address).then_some(())?;
         let place = address.wrapping_sub(self.bias);
@@ -118,7 +117,7 @@ impl Program {
 }
 
 impl Functions {
-    /// A file that was stripped names only those that others call.
+    /// Reads the symbol table, falling back to the dynamic symbols of a stripped file.
     fn read<R: Read + Seek>(elf: &mut ElfStream<NativeEndian, R>) -> Result<Self, ParseError> {
         let of = |kind| elf.section_headers().iter().find(|header| header.sh_type == kind);
         let Some(table) = of(abi::SHT_SYMTAB).or_else(|| of(abi::SHT_DYNSYM)) else {
@@ -147,7 +146,8 @@ impl Functions {
     }
 }
 
-/// `55e4c8a00000-55e4c8b00000 r-xp 00002000 fd:01 1234    /usr/bin/consul`
+/// Parses a line of `/proc/PID/maps`: `55e4c8a00000-55e4c8b00000 r-xp 00002000 fd:01 1234
+/// /usr/bin/consul`.
 fn read_line(line: &str) -> Option<(&str, Mapped)> {
     let mut words = line.split_whitespace();
     let (start, end) = words.next()?.split_once('-')?;
@@ -159,7 +159,7 @@ fn read_line(line: &str) -> Option<(&str, Mapped)> {
     Some((path, Mapped { at, offset: hex(offset)?, is_code }))
 }
 
-/// How far a segment is from where its file says, if it is the one that is mapped there.
+/// Computes the load bias, if `segment` is the executable segment behind this mapping.
 fn bias(segment: &ProgramHeader, mapped: &Mapped) -> Option<u64> {
     let is_code = segment.p_type == abi::PT_LOAD && segment.p_flags & abi::PF_X != 0;
     let ends = segment.p_offset + segment.p_filesz;
@@ -169,10 +169,10 @@ fn bias(segment: &ProgramHeader, mapped: &Mapped) -> Option<u64> {
         .then(|| mapped.at.start.wrapping_add(distance).wrapping_sub(segment.p_vaddr))
 }
 
-/// A part of a file; empty if the file does not have it.
+/// An ELF section; empty if the file lacks it.
 #[derive(Default)]
 struct Section {
-    /// Its place by the file.
+    /// Address range as stated in the file.
     at: Option<Range<u64>>,
     bytes: Option<Vec<u8>>,
 }
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn own_functions_are_found_by_their_address() {
+    fn symbolizes_function_in_this_process() {
         let own = std::process::id();
         let memory = File::open("/proc/self/mem").unwrap();
         let programs = Program::all(own, &memory).unwrap();

@@ -1,4 +1,4 @@
-//! The agent's side: it starts an observer, and passes on what that has seen.
+//! The agent's side of profiling: spawns an observer and returns its output.
 
 use std::{io, process::Stdio, time::Duration};
 
@@ -12,44 +12,44 @@ use tokio::{
 
 use crate::observer::OBSERVER;
 
-/// This program, even if its file was replaced.
+/// Path to this executable, valid even if the file was replaced.
 const OWN: &str = "/proc/self/exe";
-/// Who asks for the time that functions take. One at a time, or each would see the other's looks.
+/// Allows one CPU profile at a time; concurrent ones would record each other's sampling.
 static TURN: Semaphore = Semaphore::const_new(1);
-/// Who asks for one look. An observer takes some tens of megabytes and half a second, so they come
-/// one after the other. A CPU profile holds it too, until its observer has attached.
+/// Serializes one-shot observers, which each take tens of megabytes and half a second. A CPU
+/// profile also holds it until its observer has attached.
 static LOOKS: Semaphore = Semaphore::const_new(1);
-/// The observers that there are, the newest last.
+/// Running observers, newest last.
 static OBSERVERS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
 
-/// Why there is no profile.
+/// An error capturing a profile.
 #[derive(Debug, thiserror::Error)]
 pub enum ProfileError {
-    /// Somebody else takes one.
+    /// Another CPU profile is in progress.
     #[error(
         "Could not enable CPU profiling: cpu profiling already in use; wait until the other profile is done"
     )]
     Busy,
-    /// The observer cannot be started.
     #[error("the observer cannot be started: {0}")]
     Start(#[from] io::Error),
-    /// The observer could not do its work.
+    /// The observer failed. Holds its error output.
     #[error("{0}")]
     Failed(String),
 }
 
-/// How stacks are told.
+/// Output format of a stack dump.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
-    /// For `go tool pprof`.
+    /// Gzipped protobuf, for `go tool pprof`.
     Packed,
-    /// For people.
+    /// Human-readable text.
     Text,
 }
 
-/// The system's leave for an observer to look at the threads of this process. Some systems give it
-/// to debuggers only, unless the process names another one: one at a time, so it is the newest. No
-/// other child of the agent has it, such as the program of a check.
+/// Grants an observer permission to trace this process until dropped.
+///
+/// Yama lets a process name only one tracer, so the permission goes to the newest observer. Other
+/// children of the agent, such as check scripts, never get it.
 struct Leave(Option<Pid>);
 
 impl Leave {
@@ -72,7 +72,7 @@ impl Drop for Leave {
 
 fn give(observers: &[Pid]) {
     let newest = observers.last().map_or(PTracer::None, |observer| PTracer::ProcessID(*observer));
-    // An error means that the system knows no such rule.
+    // An error means that the kernel has no Yama restriction.
     let _ = set_ptracer(newest);
 }
 
@@ -80,38 +80,30 @@ async fn look() -> Result<SemaphorePermit<'static>, ProfileError> {
     LOOKS.acquire().await.map_err(|closed| ProfileError::Failed(closed.to_string()))
 }
 
-/// The time that this process spends in each function, for `span`. Dropping the future ends it.
-///
-/// # Errors
-/// See [`ProfileError`].
+/// Captures a CPU profile of this process for the given duration. Dropping the future cancels it.
 pub async fn cpu_time(span: Duration) -> Result<Vec<u8>, ProfileError> {
     let _turn = TURN.try_acquire().map_err(|_| ProfileError::Busy)?;
-    // Yama permits one tracer, the newest. So this observer must not start while a look is under
-    // way, nor a look before this one has attached. Later looks only make it skip samples.
+    // Yama permits only the newest tracer. So this observer must not start during a one-shot
+    // request, nor such a request before this observer has attached. Later requests only make it
+    // skip samples.
     let starting = look().await?;
     ask(&["cpu", &span.as_secs_f64().to_string()], None, Some(starting)).await
 }
 
-/// Where each thread of this process is. `tasks` says what else there is, in lines such as
-/// `tasks;HTTP connections 12`.
-///
-/// # Errors
-/// See [`ProfileError`].
+/// Dumps the stacks of all threads. `tasks` adds task counts, as lines such as `tasks;HTTP
+/// connections 12`.
 pub async fn stacks(tasks: &str, form: Form) -> Result<Vec<u8>, ProfileError> {
     let _look = look().await?;
     ask(&["stacks", if form == Form::Text { "text" } else { "packed" }], Some(tasks), None).await
 }
 
-/// The functions at addresses such as `0x12+0x34`, one a line.
-///
-/// # Errors
-/// See [`ProfileError`].
+/// Symbolizes addresses given as `0x12+0x34`, one function per output line.
 pub async fn names(addresses: &str) -> Result<Vec<u8>, ProfileError> {
     let _look = look().await?;
     ask(&["names"], Some(addresses), None).await
 }
 
-/// Runs an observer. `starting` is released at its first byte of output, which says that it has
+/// Runs an observer. `starting` is released on its first output byte, which signals that it has
 /// attached.
 async fn ask(
     words: &[&str],
@@ -129,16 +121,17 @@ async fn ask(
     let _leave = Leave::new(&observer);
     let mut stdin = observer.stdin.take();
     if let Some(pipe) = &mut stdin {
-        // The first line says that the leave is given. An observer that has failed already says why
-        // itself.
+        // The leading newline signals that permission is granted. If the write fails, the observer
+        // has already exited and reports the cause.
         let _ = pipe.write_all(format!("\n{}", input.unwrap_or_default()).as_bytes()).await;
     }
-    // An observer without input ends when this is closed.
+    // An observer that takes no input treats a closed stdin as cancellation, so keep it open for
+    // those.
     if input.is_some() {
         stdin = None;
     }
     if let (Some(_permit), Some(stdout)) = (starting, &mut observer.stdout) {
-        // An observer that has failed writes nothing here, and says why on its standard error.
+        // A failed observer writes nothing here and reports the cause on stderr.
         let _ = stdout.read_u8().await;
     }
     let seen = observer.wait_with_output().await?;

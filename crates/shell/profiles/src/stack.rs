@@ -1,5 +1,4 @@
-//! A look at a thread: it is stopped, its registers and the end of its stack are copied, and it
-//! goes on.
+//! Thread snapshots: stops a thread, copies its registers and the top of its stack, and resumes it.
 
 use std::{fs::File, os::unix::fs::FileExt};
 
@@ -14,29 +13,29 @@ use nix::{
     unistd::Pid,
 };
 
-/// Number of bytes of a stack that are copied: enough for hundreds of calls.
+/// Number of stack bytes to copy; enough for hundreds of frames.
 const DEPTH: usize = 128 * 1024;
 
-/// What is needed to find out who called whom.
+/// The registers and stack memory needed to unwind a thread.
 pub(crate) struct Look {
-    /// Where the thread was.
+    /// Instruction pointer.
     pub(crate) place: u64,
     pub(crate) registers: UnwindRegsNative,
     top: u64,
     stack: Vec<u8>,
 }
 
-/// A thread that stands still for as long as this is there.
+/// Keeps a thread stopped until dropped.
 struct Stopped {
     thread: Pid,
-    /// A signal that came in between, and is still to be delivered.
+    /// A signal intercepted while stopping, to be delivered on detach.
     signal: Option<Signal>,
 }
 
 impl Stopped {
     fn new(thread: Pid) -> Result<Self, Errno> {
         ptrace::seize(thread, Options::empty())?;
-        // From here on it is let go of whatever happens.
+        // From here on, `Drop` detaches on every path.
         let mut stopped = Self { thread, signal: None };
         ptrace::interrupt(thread)?;
         if let WaitStatus::Stopped(_, signal) = waitpid(thread, Some(WaitPidFlag::__WALL))? {
@@ -48,26 +47,28 @@ impl Stopped {
 
 impl Drop for Stopped {
     fn drop(&mut self) {
-        // An error means that the thread has ended.
+        // An error means that the thread has exited.
         let _ = ptrace::detach(self.thread, self.signal);
     }
 }
 
 impl Look {
+    /// Captures a snapshot of a thread.
+    ///
     /// # Errors
-    /// `ESRCH` if the thread has ended, `EPERM` if the system does not allow it.
+    /// `ESRCH` if the thread has exited, `EPERM` if tracing is not permitted.
     pub(crate) fn at(thread: i32, memory: &File) -> Result<Self, Errno> {
         let stopped = Stopped::new(Pid::from_raw(thread))?;
         let (place, top, registers) = registers(stopped.thread)?;
         let mut stack = vec![0; DEPTH];
-        // A stack that begins further up is shorter.
+        // The read is short if the stack is smaller than the buffer.
         let length = memory.read_at(&mut stack, top).unwrap_or_default();
         drop(stopped);
         stack.truncate(length);
         Ok(Self { place, registers, top, stack })
     }
 
-    /// The word at an address, if it was copied.
+    /// Reads a word from the copied stack. Fails if `address` is outside it.
     pub(crate) fn word(&self, address: u64) -> Result<u64, ()> {
         let at = address.checked_sub(self.top).and_then(|at| usize::try_from(at).ok()).ok_or(())?;
         let bytes = self.stack.get(at..).and_then(<[u8]>::first_chunk).ok_or(())?;
@@ -75,7 +76,7 @@ impl Look {
     }
 }
 
-/// The place in the program, the end of the stack, and what else tells of the caller.
+/// Returns the instruction pointer, the stack pointer and the registers needed for unwinding.
 #[cfg(target_arch = "x86_64")]
 fn registers(thread: Pid) -> Result<(u64, u64, UnwindRegsNative), Errno> {
     let all = ptrace::getregs(thread)?;

@@ -1,31 +1,31 @@
-//! The threads of a process, as `/proc` shows them.
+//! Thread information from `/proc`.
 
 use std::{fs, io, time::Duration};
 
-/// What a thread has had of the processors since it began.
+/// A thread's cumulative scheduler statistics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CpuTime {
-    /// How long it ran.
+    /// Time spent on a CPU.
     pub ran: Duration,
-    /// How long it could have run, and had to wait for a processor.
+    /// Time spent runnable but waiting for a CPU.
     pub waited: Duration,
 }
 
-/// The threads of a process that there are now.
+/// Lists the current threads of a process.
 ///
 /// # Errors
-/// When the process has ended.
+/// Fails if the process has exited.
 pub fn thread_ids(process: u32) -> io::Result<Vec<i32>> {
     let threads = fs::read_dir(format!("/proc/{process}/task"))?;
     Ok(threads.filter_map(|thread| thread.ok()?.file_name().to_str()?.parse().ok()).collect())
 }
 
-/// The name of a thread; empty if it has ended.
+/// Returns a thread's name, or an empty string if it has exited.
 pub fn thread_name(process: u32, thread: i32) -> String {
     read(process, thread, "comm").map_or_else(String::new, |name| name.trim_end().to_owned())
 }
 
-/// The time that a thread had; `None` if it has ended, or if the system does not say.
+/// Returns a thread's CPU time, or `None` if it has exited or `schedstat` is unavailable.
 pub fn cpu_time_of(process: u32, thread: i32) -> Option<CpuTime> {
     let text = read(process, thread, "schedstat")?;
     let mut nanos = text.split_whitespace().map(|number| number.parse().ok());
@@ -33,10 +33,10 @@ pub fn cpu_time_of(process: u32, thread: i32) -> Option<CpuTime> {
     Some(CpuTime { ran: next()?, waited: next()? })
 }
 
-/// The letter for what a thread does, such as `R` for running; `None` if it has ended.
+/// Returns a thread's state letter, such as `R` for running, or `None` if it has exited.
 pub(crate) fn state(process: u32, thread: i32) -> Option<char> {
     let text = read(process, thread, "stat")?;
-    // The name before it stands in brackets, and may have brackets itself.
+    // The preceding name is in parentheses and may itself contain them.
     text.rsplit_once(") ")?.1.chars().next()
 }
 
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_thread_is_found_running() {
+    fn finds_running_thread_of_this_process() {
         let own = std::process::id();
         let running = thread_ids(own).unwrap().into_iter().find(|id| state(own, *id) == Some('R'));
         assert!(!thread_name(own, running.unwrap()).is_empty());

@@ -1,5 +1,4 @@
-//! When threads run, as events of a trace in Chrome's form, which Perfetto and `chrome://tracing`
-//! show.
+//! Thread activity as Chrome trace events, viewable in Perfetto and `chrome://tracing`.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -7,17 +6,19 @@ use serde_json::{Value, json};
 
 use crate::threads::{CpuTime, cpu_time_of, thread_ids, thread_name};
 
-/// Follows the threads of this process.
+/// Samples the CPU time of this process's threads.
 #[derive(Debug, Default)]
 pub struct Running {
     seen: HashMap<i32, CpuTime>,
-    /// The time of the last look, since the trace began.
+    /// Time of the previous sample, relative to the start of the trace.
     last: Duration,
 }
 
 impl Running {
-    /// What threads have done since the last look. The system only says for how long each has run,
-    /// so the place within that time is not known. `now` is the time since the trace began.
+    /// Returns events for thread activity since the previous sample. `now` is relative to the start
+    /// of the trace.
+    ///
+    /// The OS reports only total run time, so its position within the interval is unknown.
     pub fn look(&mut self, now: Duration) -> Vec<Value> {
         let own = std::process::id();
         let (from, since) = (self.last, now.saturating_sub(self.last));
@@ -34,7 +35,7 @@ impl Running {
                     "args": { "name": thread_name(own, thread) },
                 }));
             }
-            // Threads that are older than the trace have run before it.
+            // Exclude CPU time that existing threads used before the trace started.
             let at_first = if is_first { time } else { CpuTime::default() };
             let before = before.unwrap_or(at_first);
             let ran = time.ran.saturating_sub(before.ran).min(since);
@@ -52,7 +53,7 @@ impl Running {
     }
 }
 
-/// Microseconds, in which traces count.
+/// Converts to microseconds, the time unit of trace events.
 fn micros(span: Duration) -> u64 {
     u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
 }
@@ -62,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn threads_are_named_once_and_their_time_is_told() {
+    fn names_threads_once_and_reports_run_time() {
         let mut running = Running::default();
         let first = running.look(Duration::ZERO);
         assert!(first.iter().all(|event| event["ph"] == "M") && !first.is_empty());

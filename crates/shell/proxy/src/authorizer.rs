@@ -1,18 +1,19 @@
-//! Who is asked whether a caller may come in.
+//! Authorization of inbound connections by the control plane.
 
 use std::future::Future;
 
 use mesh::Decision;
 
-/// The control plane, as far as it decides about callers.
+/// The control plane's authorization interface.
 pub trait Authority: Send + Sync + 'static {
-    /// Whether the service that this SPIFFE URI names may call now. `None` when nobody could be
-    /// asked: then the plan decides. Asked for each connection, after both certificates were
-    /// verified; whoever takes longer than [`crate::Limits::authority`] counts as away.
+    /// Decides whether the service with this SPIFFE URI may connect.
+    ///
+    /// Called for each connection after the TLS handshake. If it returns `None` or exceeds
+    /// [`crate::Limits::authority`], the proxy falls back to the intentions in its plan.
     fn ask(&self, uri: &str) -> impl Future<Output = Option<Decision>> + Send;
 }
 
-/// Nobody beside the plan.
+/// An authority that always defers to the plan.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PlanAlone;
 

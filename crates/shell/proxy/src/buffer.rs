@@ -1,21 +1,21 @@
-//! Buffers that connections share: a connection has one only while bytes are under way, so that
-//! idle ones cost little.
+//! A per-thread buffer pool. A connection holds a buffer only while data is in flight, so idle
+//! connections are cheap.
 
 use std::{
     cell::RefCell,
     ops::{Deref, DerefMut},
 };
 
-/// Four records of TLS.
+/// Buffer size in bytes: four TLS records.
 pub(crate) const SIZE: usize = 64 * 1024;
-/// Kept by each thread for the next connection.
+/// Maximum number of free buffers per thread.
 const KEPT: usize = 32;
 
 thread_local! {
     static FREE: RefCell<Vec<Box<[u8]>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// [`SIZE`] bytes that hold anything.
+/// A pooled buffer of [`SIZE`] bytes with unspecified contents.
 #[derive(Debug)]
 pub(crate) struct Buffer(Box<[u8]>);
 
@@ -29,7 +29,7 @@ impl Buffer {
 impl Drop for Buffer {
     fn drop(&mut self) {
         let bytes = std::mem::take(&mut self.0);
-        // The thread may be ending, its buffers with it.
+        // The thread-local pool may already be destroyed during thread exit.
         let _ = FREE.try_with(|free| {
             let mut free = free.borrow_mut();
             if free.len() < KEPT {

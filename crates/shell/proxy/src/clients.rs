@@ -1,4 +1,4 @@
-//! How much each client address has: handshakes under way, and open connections.
+//! Per-address limits on pending handshakes and open connections.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::limits::Limits;
 
-/// All clients that have anything.
+/// Connection accounting for all active client addresses.
 #[derive(Debug)]
 pub(crate) struct Clients {
     half_open: usize,
@@ -27,22 +27,22 @@ struct All {
 
 #[derive(Debug, Default)]
 struct Client {
-    /// Oldest first.
+    /// Pending handshakes, oldest first.
     half_open: BTreeMap<u64, CancellationToken>,
     open: usize,
 }
 
-/// A client that has yet to show who it is. Gives its place back when dropped.
+/// A slot for a pending handshake, released on drop.
 #[derive(Debug)]
 pub(crate) struct Newcomer {
     clients: Arc<Clients>,
     address: IpAddr,
     number: u64,
-    /// Cancelled when it has to make room for another.
+    /// Cancelled when this handshake is evicted by a newer one.
     pub(crate) evicted: CancellationToken,
 }
 
-/// A client that was let in. Gives its place back when dropped.
+/// A slot for an authorized connection, released on drop.
 #[derive(Debug)]
 pub(crate) struct Guest {
     clients: Arc<Clients>,
@@ -55,8 +55,8 @@ impl Clients {
         Arc::new(Self { half_open: half_open.max(1), open, all: Mutex::default() })
     }
 
-    /// A place for one more handshake, if need be that of the client's oldest one. `None` when the
-    /// client has as many open connections as it may.
+    /// Reserves a handshake slot, evicting the client's oldest handshake if necessary. Returns
+    /// `None` if the client is at its connection limit.
     pub(crate) fn enter(self: &Arc<Self>, address: IpAddr) -> Option<Newcomer> {
         let address = whole(address);
         let evicted = CancellationToken::new();
@@ -91,7 +91,7 @@ impl Clients {
 }
 
 impl Newcomer {
-    /// It has shown who it is.
+    /// Converts the handshake slot into a connection slot.
     pub(crate) fn let_in(self) -> Guest {
         let guest = Guest { clients: Arc::clone(&self.clients), address: self.address };
         self.clients.leave(self.address, |client| client.open += 1);
@@ -111,7 +111,7 @@ impl Drop for Guest {
     }
 }
 
-/// One client may have 2^64 addresses of IPv6: they count as one.
+/// Normalizes an address for accounting. An IPv6 /64 counts as one client.
 fn whole(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => {
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_handshake_makes_room() {
+    fn evicts_oldest_handshake() {
         let clients = clients();
         let address = "10.0.0.1".parse().unwrap();
         let first = clients.enter(address).unwrap();
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn one_connection_too_many_is_refused_until_another_ends() {
+    fn rejects_connections_over_limit_until_one_closes() {
         let clients = clients();
         let [address, neighbour] = ["2001:db8::1", "2001:db8::2"].map(|text| text.parse().unwrap());
         let guest = clients.enter(address).unwrap().let_in();

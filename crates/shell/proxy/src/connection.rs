@@ -1,4 +1,4 @@
-//! What all connections share, and how one ends.
+//! State shared by all connections, and connection teardown.
 
 use std::{
     future::Future,
@@ -18,7 +18,7 @@ use crate::{
     suspension::Suspension,
 };
 
-/// A verified connection with another proxy.
+/// An authenticated TLS connection to another proxy.
 pub(crate) type Encrypted = TlsStream<ReadAhead>;
 
 impl Transmit for Encrypted {
@@ -27,34 +27,34 @@ impl Transmit for Encrypted {
     }
 }
 
-/// How a connection ended.
+/// The reason why a connection ended.
 #[derive(Debug)]
 pub(crate) enum End {
-    /// Both ends had said all.
+    /// Both sides closed cleanly.
     Whole,
-    /// One of them failed.
+    /// One side failed.
     Broken(Broken),
-    /// It was no longer allowed.
+    /// Authorization was revoked.
     Cut,
-    /// The proxy waited for it no longer.
+    /// The drain timeout expired during shutdown or suspension.
     Late,
 }
 
-/// What all connections of a proxy share.
+/// State shared by all connections of a proxy.
 #[derive(Clone, Debug)]
 pub(crate) struct Connections {
     pub(crate) counters: Arc<Counters>,
     pub(crate) limits: Limits,
-    /// Every task of the proxy: it ends after all of them.
+    /// Tracks all tasks, so that shutdown can wait for them.
     pub(crate) tasks: TaskTracker,
-    /// Cancelled when connections may go on no longer.
+    /// Cancelled to terminate all remaining connections.
     pub(crate) end: CancellationToken,
     pub(crate) suspension: Suspension,
 }
 
 impl Connections {
-    /// Passes bytes on until both ends have ended, one fails, or `cut` is done. Unless all was
-    /// said, both ends are reset.
+    /// Relays data until both sides close, one fails, or `cut` completes. Resets both sides unless
+    /// they closed cleanly.
     pub(crate) async fn carry(
         &self,
         mut plain: Local,
@@ -63,8 +63,8 @@ impl Connections {
         cut: impl Future<Output = ()>,
     ) -> End {
         let _open = Open::new(&self.counters);
-        // Set beforehand, so that it also holds if this process is killed: the kernel would
-        // otherwise close both ends in an orderly way, and a part would pass for the whole.
+        // Arm the reset up front so that it also applies if this process is killed. Otherwise the
+        // kernel would close both sockets cleanly, and a truncated stream would look complete.
         plain.abort();
         tls.get_ref().0.get_ref().abort();
         let end = tokio::select! {

@@ -1,23 +1,23 @@
-//! What a proxy has done so far.
+//! Proxy statistics.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 macro_rules! counters {
     ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
-        /// Counts while the proxy runs; [`Counters::read`] at any time.
+        /// Live counters, readable at any time with [`Counters::read`].
         #[derive(Debug, Default)]
         pub struct Counters {
             $(pub(crate) $name: AtomicU64,)+
         }
 
-        /// What [`Counters`] said at one moment.
+        /// A point-in-time copy of [`Counters`].
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
         pub struct Figures {
             $($(#[doc = $doc])+ pub $name: u64,)+
         }
 
         impl Counters {
-            /// All of them.
+            /// Returns the current values.
             pub fn read(&self) -> Figures {
                 Figures { $($name: self.$name.load(Relaxed),)+ }
             }
@@ -26,35 +26,35 @@ macro_rules! counters {
 }
 
 counters! {
-    /// Callers that were let in.
+    /// Inbound connections relayed to the application.
     inbound_connections,
-    /// Bytes from callers to the application.
+    /// Bytes from downstream clients to the application.
     inbound_bytes_received,
-    /// Bytes from the application to callers.
+    /// Bytes from the application to downstream clients.
     inbound_bytes_sent,
-    /// Callers whose certificate was good and who may not call.
+    /// Authenticated connections that were denied.
     denials,
-    /// Connections that were cut because their caller may not call any more.
+    /// Connections closed because their authorization was revoked.
     cut,
-    /// Handshakes that did not succeed, and clients that had too many connections.
+    /// Failed handshakes, and connections rejected by the per-client limit.
     failed_handshakes,
-    /// Times that the application could not be reached.
+    /// Failed attempts to connect to the local application.
     failed_applications,
-    /// Calls that reached an instance.
+    /// Outbound connections that reached an upstream instance.
     outbound_connections,
-    /// Bytes from the application to those it calls.
+    /// Bytes from the application to upstreams.
     outbound_bytes_sent,
-    /// Bytes back to the application.
+    /// Bytes from upstreams to the application.
     outbound_bytes_received,
-    /// Times that an instance could not be reached.
+    /// Failed attempts to connect to an upstream instance.
     failed_dials,
-    /// Calls for which there was no instance.
+    /// Outbound connections for which no instance was reachable.
     failed_calls,
-    /// Connections that are open now, in both directions.
+    /// Currently open connections, inbound and outbound.
     open,
 }
 
-/// Counts as open until it is dropped.
+/// Counts a connection as open until dropped.
 #[derive(Debug)]
 pub(crate) struct Open<'c>(&'c Counters);
 

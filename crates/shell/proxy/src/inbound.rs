@@ -1,4 +1,5 @@
-//! Calls to the service: who is there, may they come in, and then to the application.
+//! The inbound path: authenticates and authorizes each connection, then relays it to the local
+//! application.
 
 use std::{io::ErrorKind, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -25,7 +26,8 @@ use crate::{
     socket::{Abort, Local},
 };
 
-/// What is asked of callers now. Changes only when that does, whatever else the plan says.
+/// The current inbound TLS configuration and rules. Replaced only when these change, not on every
+/// plan update.
 #[derive(Debug)]
 struct Gate {
     plan: Arc<Plan>,
@@ -33,18 +35,18 @@ struct Gate {
     tls: Arc<ServerConfig>,
 }
 
-/// How long a plan may lag behind the authority.
+/// Maximum time that the plan may lag behind the authority.
 const CATCH_UP: Duration = Duration::from_secs(90);
 
-/// Why a client has not said who it is.
+/// The reason why an inbound handshake failed.
 #[derive(Debug)]
 enum Unmet {
-    /// It went away, as health checks do that only look whether somebody listens.
+    /// The client disconnected, as TCP health checks do.
     HungUp,
     Refused(String),
 }
 
-/// The side that is called.
+/// The inbound listener and its state.
 #[derive(Debug)]
 pub(crate) struct Callers<A> {
     shared: Arc<Shared<A>>,
@@ -69,7 +71,7 @@ impl<A: Authority> Callers<A> {
         Self { shared, gate: watch::Sender::new(None), listener: None }
     }
 
-    /// Lets in whom these settings let in, from now on and among those who are in.
+    /// Applies new settings to both future and established connections.
     pub(crate) async fn apply(&mut self, settings: &Settings) {
         let wanted = settings.plan.inbound.as_ref().map(|inbound| &inbound.listen);
         if self.listener.as_ref().map(|(at, _)| at) != wanted {
@@ -89,7 +91,7 @@ impl<A: Authority> Callers<A> {
         }
     }
 
-    /// Lets nobody in any more. Those who are in stay.
+    /// Stops accepting connections. Established ones stay open.
     pub(crate) async fn close(&mut self) {
         if let Some((_, listener)) = self.listener.take() {
             listener.close().await;
@@ -112,13 +114,16 @@ impl<A: Authority> Callers<A> {
                 let gate = Gate { plan: Arc::clone(plan), identity: identity.clone(), tls };
                 self.gate.send_replace(Some(Arc::new(gate)));
             }
-            Err(error) => tracing::error!("the old certificate and rules stay: {error}"),
+            Err(error) => tracing::error!(
+                "cannot apply the new TLS settings; keeping the previous certificate and rules: \
+                 {error}"
+            ),
         }
     }
 }
 
 impl<A: Authority> Shared<A> {
-    /// Begins with one caller.
+    /// Spawns a task for an accepted connection, unless the client is over its limit.
     fn take(
         this: &Arc<Self>,
         stream: TcpStream,
@@ -151,9 +156,11 @@ impl<A: Authority> Shared<A> {
             Err(why) => {
                 count(&counters.failed_handshakes);
                 return match why {
-                    Unmet::HungUp => tracing::debug!("{from} hung up before it said who it is"),
+                    Unmet::HungUp => {
+                        tracing::debug!("{from} disconnected before completing the TLS handshake")
+                    }
                     Unmet::Refused(why) => {
-                        self.failures.say(format_args!("{from} was not let in: {why}"));
+                        self.failures.say(format_args!("TLS handshake with {from} failed: {why}"));
                     }
                 };
             }
@@ -165,7 +172,7 @@ impl<A: Authority> Shared<A> {
             count(&counters.denials);
             tls.get_ref().0.get_ref().abort();
             let reason = decision.reason;
-            return self.denials.say(format_args!("{uri:?} may not call: {reason}"));
+            return self.denials.say(format_args!("denied connection from {uri:?}: {reason}"));
         }
         let _guest = newcomer.let_in();
         let Some(application) = self.application(inbound).await else {
@@ -180,7 +187,7 @@ impl<A: Authority> Shared<A> {
         let cut = no_longer_allowed(&uri, gate);
         if let End::Cut = self.connections.carry(application, tls, tally, cut).await {
             count(&counters.cut);
-            self.denials.say(format_args!("{uri:?} may not call any more"));
+            self.denials.say(format_args!("closed connection from {uri:?}: no longer authorized"));
         }
     }
 
@@ -198,14 +205,14 @@ impl<A: Authority> Shared<A> {
                 Ok(Ok(stream)) => Ok(stream.into()),
                 Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => Err(Unmet::HungUp),
                 Ok(Err(error)) => refused(&pki::why_refused(&error)),
-                Err(_) => refused(&format!("its handshake took longer than {limit:?}")),
+                Err(_) => refused(&format!("timed out after {limit:?}")),
             },
-            () = newcomer.evicted.cancelled() => refused("it has too many handshakes under way"),
-            () = self.connections.end.cancelled() => refused("the proxy is ending"),
+            () = newcomer.evicted.cancelled() => refused("too many pending handshakes from this address"),
+            () = self.connections.end.cancelled() => refused("the proxy is shutting down"),
         }
     }
 
-    /// The authority decides, or when it is away the plan.
+    /// Authorizes through the authority, falling back to the plan if it is unavailable.
     async fn decide(&self, uri: &str, gate: &watch::Receiver<Option<Arc<Gate>>>) -> Decision {
         let answer = timeout(self.connections.limits.authority, self.authority.ask(uri)).await;
         // A handshake may have begun before the listener was closed.
@@ -224,10 +231,11 @@ impl<A: Authority> Shared<A> {
         let why = match timeout(*limit, Local::connect(application)).await {
             Ok(Ok(stream)) => return Some(stream),
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no connection within {limit:?}"),
+            Err(_) => format!("timed out after {limit:?}"),
         };
         count(&self.connections.counters.failed_applications);
-        self.failures.say(format_args!("the application at {application} is away: {why}"));
+        self.failures
+            .say(format_args!("cannot connect to the application at {application}: {why}"));
         None
     }
 }
@@ -235,12 +243,18 @@ impl<A: Authority> Shared<A> {
 fn by_plan(uri: &str, gate: Option<&Gate>) -> Decision {
     match gate {
         Some(gate) => gate.plan.authorize(uri),
-        None => Decision { allowed: false, reason: "Nobody is let in".into(), rule: None },
+        None => Decision {
+            allowed: false,
+            reason: "The proxy has no inbound listener".into(),
+            rule: None,
+        },
     }
 }
 
-/// Waits until the plan changes so that this caller may not call. The authority may have let it in
-/// before the plan says so; if the plan never does, the permission was taken back in between.
+/// Completes when the plan denies this client.
+///
+/// The authority may allow a client before the plan does. If the plan has not caught up within
+/// [`CATCH_UP`], the permission is assumed to have been revoked in the meantime.
 async fn no_longer_allowed(uri: &str, mut gate: watch::Receiver<Option<Arc<Gate>>>) {
     let deadline = Instant::now() + CATCH_UP;
     let mut was_allowed = false;
@@ -258,7 +272,7 @@ async fn no_longer_allowed(uri: &str, mut gate: watch::Receiver<Option<Arc<Gate>
                 Err(_) => return,
             }
         };
-        // The last plan holds for good when there will be no other.
+        // The sender is gone, so the last plan stays in effect.
         if changed.is_err() {
             return std::future::pending().await;
         }

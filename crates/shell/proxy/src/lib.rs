@@ -1,14 +1,19 @@
-//! The built-in sidecar: it listens beside a service, lets in who may call it, and calls others for
-//! it. Bytes pass through it as they are.
+//! The built-in sidecar: a layer 4 mutual TLS proxy.
 //!
-//! It knows no HTTP API and makes no certificate. Whoever runs it gives it
+//! The inbound side terminates TLS, authorizes each client and relays its bytes to the local
+//! application. The outbound side opens a local listener per upstream and relays each connection
+//! over TLS to a healthy instance. A failure on one side resets the other, so that a truncated
+//! stream is never mistaken for a complete one.
+//!
+//! The crate neither calls the HTTP API nor issues certificates. The caller provides:
 //!
 //! * [`Settings`] in a [`tokio::sync::watch`] channel: the plan ([`mesh::plan`]) and the service's
-//!   certificate with its key ([`pki::ServiceIdentity`]). Send new ones when either changes:
-//!   listeners follow, connections stay. The last settings hold when the sender is gone.
-//! * an [`Authority`], which is asked about each caller; the plan decides when there is no answer.
-//! * optionally a flag that suspends it ([`Proxy::suspended_while`]).
-//! * a token that ends it.
+//!   certificate and key ([`pki::ServiceIdentity`]). On an update, listeners are reconciled and
+//!   connections that are still authorized stay open. If the sender is dropped, the last settings
+//!   remain in effect.
+//! * an [`Authority`] that authorizes each client, with the plan as the fallback.
+//! * optionally, a flag that suspends the proxy ([`Proxy::suspended_while`]).
+//! * a cancellation token for shutdown.
 //!
 //! ```no_run
 //! # async fn run(first: proxy::Settings) {
@@ -20,19 +25,18 @@
 //! println!("{:?}", counters.read());
 //! # drop(settings); }
 //! ```
-#![warn(missing_docs)]
 
-// What it is told.
+// Inputs.
 mod authorizer;
 mod limits;
 mod settings;
 mod suspension;
 
-// What it tells.
+// Metrics and logging.
 mod counters;
 mod log_throttle;
 
-// Sockets and bytes.
+// Sockets and I/O.
 mod buffer;
 mod records;
 mod socket;
@@ -51,7 +55,7 @@ mod inbound;
 
 mod outbound;
 
-// All of it.
+// Main loop.
 mod run;
 
 pub use authorizer::{Authority, PlanAlone};

@@ -1,24 +1,24 @@
-//! How much one client may take, and how long things may last that the plan says nothing about.
+//! Per-client limits, and timeouts that the plan does not specify.
 
 use std::time::Duration;
 
-/// The defaults suit a sidecar.
+/// Resource limits and timeouts. The defaults suit a sidecar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Handshakes that one client address may have under way. One more ends the oldest of them, so
-    /// that whoever begins many and ends none keeps nobody out.
+    /// Maximum pending handshakes per client address. Exceeding it evicts the oldest, so stalled
+    /// handshakes cannot block new ones.
     pub half_open: usize,
-    /// Connections that one client address may have open. One more is refused.
+    /// Maximum open connections per client address; further ones are rejected.
     pub open: usize,
-    /// How long the authority may take to answer.
+    /// Timeout for an authorization decision from the authority.
     pub authority: Duration,
-    /// How long an instance that could not be reached is called only if no other can.
+    /// Time for which an unreachable instance is used only as a last resort.
     pub avoid: Duration,
-    /// Instances that are tried for one call.
+    /// Maximum number of instances tried per outbound connection.
     pub tries: usize,
-    /// How long connections may go on when the proxy is to end, or is suspended.
+    /// Grace period for open connections on shutdown or suspension.
     pub drain: Duration,
-    /// Maximum time to deliver the bytes that one end sent before it failed to the other end.
+    /// Maximum time to deliver a failed side's remaining data to the other side.
     pub linger: Duration,
 }
 

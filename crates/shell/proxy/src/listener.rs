@@ -1,4 +1,4 @@
-//! Listening at one address until told to stop, whatever goes wrong there.
+//! Accept loops that retry on errors until stopped.
 
 use std::{fmt::Display, io, net::SocketAddr, time::Duration};
 
@@ -16,22 +16,21 @@ use crate::{
     unix_listener::SocketFile,
 };
 
-/// Between two attempts, while the address is somebody else's or there are no file descriptors.
+/// Delay before retrying when the address is in use or file descriptors are exhausted.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The kernel lowers this to its maximum (`net.core.somaxconn`).
 const BACKLOG: u32 = i32::MAX.cast_unsigned();
 
-/// A listener that runs.
+/// A handle to a running accept loop.
 #[derive(Debug)]
 pub(crate) struct Listener {
-    /// Dropped, it ends the task.
+    /// Stops the task on drop.
     stop: DropGuard,
     task: JoinHandle<()>,
 }
 
 impl Listener {
-    /// Hands each new connection to `take`. An address that is taken is tried again until it is
-    /// free.
+    /// Spawns a loop that passes each connection to `take`. Binding is retried until it succeeds.
     pub(crate) fn start(
         connections: &Connections,
         at: Listen,
@@ -41,7 +40,7 @@ impl Listener {
         Self::spawn(connections, async move { listen(&at, &what, take).await })
     }
 
-    /// The same for an upstream, which may also be at a Unix socket.
+    /// Like [`Self::start`], for an upstream listener, which may also be a Unix socket.
     pub(crate) fn start_local(
         connections: &Connections,
         at: Bind,
@@ -76,10 +75,10 @@ impl Listener {
         Self { stop: stop.drop_guard(), task }
     }
 
-    /// Returns when the address is free. Connections go on.
+    /// Stops listening and waits until the address is released. Established connections stay open.
     pub(crate) async fn close(self) {
         drop(self.stop);
-        // An error is a panic of that task, and its socket is gone too.
+        // An error means that the task panicked, which also dropped its socket.
         let _ = self.task.await;
     }
 }
@@ -104,7 +103,7 @@ async fn pause_after(error: &io::Error, at: &impl Display, what: &str) {
     }
 }
 
-/// Listens at the first address of the host that can be bound.
+/// Binds the first usable address that the host resolves to.
 async fn bind_tcp(at: &Listen) -> io::Result<TcpListener> {
     let listen = |address: SocketAddr| {
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
@@ -144,7 +143,7 @@ where
     }
 }
 
-/// Whether only the connection that was to be accepted is lost.
+/// Returns `true` if an accept error affects only that connection, not the listener.
 fn is_of_one_connection(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
     matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset)
@@ -155,7 +154,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_burst_of_more_than_128_connections_waits_in_the_backlog() {
+    async fn backlog_holds_more_than_128_connections() {
         let maximum = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap();
         let burst = maximum.trim().parse::<usize>().unwrap().min(300);
         let listener = bind_tcp(&Listen { address: "127.0.0.1".into(), port: 0 }).await.unwrap();

@@ -1,4 +1,5 @@
-//! Log lines that strangers can cause: one a second at most, so that nobody fills a disk.
+//! Rate limiting of warnings that remote clients can trigger: at most one per second, so they
+//! cannot fill the disk.
 
 use std::{
     fmt,
@@ -9,7 +10,7 @@ use parking_lot::Mutex;
 
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// One kind of line.
+/// A rate limiter for one category of warning.
 #[derive(Debug, Default)]
 pub(crate) struct Remark {
     state: Mutex<State>,
@@ -22,16 +23,16 @@ struct State {
 }
 
 impl Remark {
-    /// Warns, if it is time for another line.
+    /// Logs a warning unless one was logged within the last second.
     pub(crate) fn say(&self, text: fmt::Arguments<'_>) {
         match self.due() {
             Some(0) => tracing::warn!("{text}"),
-            Some(more) => tracing::warn!("{text} ({more} more such events went unsaid)"),
+            Some(more) => tracing::warn!("{text} ({more} similar messages suppressed)"),
             None => {}
         }
     }
 
-    /// How many were left out since the last one, if it is time for another.
+    /// Returns the number of suppressed warnings if another may be logged now.
     fn due(&self) -> Option<u64> {
         let mut state = self.state.lock();
         if state.last.is_some_and(|last| last.elapsed() < PAUSE) {
@@ -48,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_is_one_line() {
+    fn suppresses_and_counts_bursts() {
         let remark = Remark::default();
         assert_eq!(remark.due(), Some(0));
         assert!((0..100).all(|_| remark.due().is_none()));

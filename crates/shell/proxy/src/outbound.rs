@@ -1,5 +1,4 @@
-//! Calls that the service makes: a local listener for each upstream, and behind it a healthy
-//! instance.
+//! The outbound path: a local listener per upstream, relaying to a healthy instance.
 
 mod dial;
 mod tls_cache;
@@ -20,15 +19,15 @@ use crate::{
     socket::{Abort, Local},
 };
 
-/// Where calls to one upstream go now.
+/// The current targets of one upstream.
 #[derive(Debug)]
 struct Route {
     upstream: Upstream,
-    /// One for each callee.
+    /// TLS configurations, parallel to the upstream's callees.
     tls: Vec<Arc<ClientConfig>>,
 }
 
-/// The side that calls.
+/// The upstream listeners and their state.
 #[derive(Debug)]
 pub(crate) struct Upstreams {
     connections: Connections,
@@ -43,13 +42,13 @@ impl Upstreams {
         Self { connections, dialer, keyring: Keyring::default(), listeners: BTreeMap::new() }
     }
 
-    /// Calls go where these settings say from now on. Those that are under way go on.
+    /// Reconciles listeners and routes with `settings`. Established connections are unaffected.
     pub(crate) async fn apply(&mut self, settings: &Settings) {
         let mut wanted = BTreeMap::new();
         for upstream in &settings.plan.upstreams {
             let at = &upstream.wanted.listen;
             if wanted.insert(at.clone(), upstream).is_some() {
-                tracing::warn!("several upstreams listen on {at}: the last one has it");
+                tracing::warn!("multiple upstreams listen on {at}; using the last one");
             }
         }
         let gone: Vec<Bind> =
@@ -70,7 +69,7 @@ impl Upstreams {
         self.keyring.forget_unused();
     }
 
-    /// Takes no calls any more. Those that are under way go on.
+    /// Stops accepting connections. Established ones stay open.
     pub(crate) async fn close(&mut self) {
         for (_, (_, listener)) in std::mem::take(&mut self.listeners) {
             listener.close().await;
@@ -106,7 +105,7 @@ async fn call(dialer: &Dialer, caller: Local, route: &Route) {
     let counters = &connections.counters;
     let Some(tls) = dialer.dial(route).await else {
         count(&counters.failed_calls);
-        // It sees a reset, not an answer without content.
+        // Reset, so that the application does not mistake this for an empty response.
         return caller.abort();
     };
     count(&counters.outbound_connections);

@@ -1,5 +1,5 @@
-//! Reading in large pieces below TLS: rustls asks for 4 KiB at a time, which would be five system
-//! calls a record.
+//! Read buffering below TLS. rustls reads 4 KiB at a time, which would take five system calls per
+//! record.
 
 use std::{
     io::{self, IoSlice},
@@ -14,13 +14,12 @@ use tokio::{
 
 use crate::{buffer::Buffer, records::Records, socket::Transmit};
 
-/// A stream that reads as much as there is. Writing goes straight through.
-/// An end inside a TLS record is an error.
+/// A TCP stream with buffered reads and unbuffered writes. EOF inside a TLS record is an error.
 #[derive(Debug)]
 pub(crate) struct ReadAhead {
     stream: TcpStream,
     records: Records,
-    /// What was read and not asked for yet: `bytes[at..end]`.
+    /// Buffered data; `bytes[at..end]` is unconsumed.
     bytes: Option<Buffer>,
     at: usize,
     end: usize,

@@ -1,4 +1,4 @@
-//! Follows the framing of TLS records, to tell an end between two records from one inside a record.
+//! Tracks TLS record framing, to distinguish EOF at a record boundary from truncation.
 
 /// Length of a record's header, in bytes: type, version, and the length of the payload.
 const HEADER: u8 = 5;
@@ -6,11 +6,11 @@ const HEADER: u8 = 5;
 /// The position in a stream of TLS records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Records {
-    /// Bytes of the current header that were seen.
+    /// Number of bytes seen of the current header.
     header: u8,
-    /// The last two of them.
+    /// The last two header bytes seen, which end up as the payload length.
     length: u16,
-    /// Bytes of the current payload that are still to come.
+    /// Remaining bytes of the current payload.
     payload: usize,
 }
 
@@ -43,7 +43,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn boundaries_are_found_however_the_bytes_arrive(
+        fn finds_boundaries_for_any_chunking(
             lengths in vec(0..700_u16, 0..6),
             piece in 1..900_usize,
         ) {
@@ -62,7 +62,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_give_the_same_position_whole_or_one_by_one(bytes in vec(any::<u8>(), 0..64)) {
+        fn position_is_independent_of_chunking(bytes in vec(any::<u8>(), 0..64)) {
             let (mut whole, mut single) = (Records::default(), Records::default());
             whole.advance(&bytes);
             bytes.chunks(1).for_each(|byte| single.advance(byte));

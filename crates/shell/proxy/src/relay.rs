@@ -1,5 +1,4 @@
-//! Passing bytes on between an application and a TLS connection, each direction until its sender
-//! ends it.
+//! Bidirectional relay between the application and a TLS connection, with half-close support.
 
 use std::{
     future::poll_fn,
@@ -17,20 +16,20 @@ use tokio::{
 
 use crate::{buffer::Buffer, counters::add, socket::Transmit};
 
-/// Where the bytes of each direction are counted.
+/// Byte counters for both directions.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Tally<'c> {
     /// From the application to the TLS connection.
     pub(crate) encrypted: &'c AtomicU64,
-    /// The other way.
+    /// From the TLS connection to the application.
     pub(crate) decrypted: &'c AtomicU64,
 }
 
-/// A connection that did not end as both ends wanted.
+/// An abnormal end of a relayed connection.
 #[derive(Debug)]
 pub(crate) struct Broken {
     pub(crate) error: io::Error,
-    /// Whether anything had come over the TLS connection.
+    /// `true` if any data was received over the TLS connection.
     pub(crate) was_answered: bool,
 }
 
@@ -38,39 +37,40 @@ pub(crate) struct Broken {
 enum Flow {
     #[default]
     Moving,
-    /// The sender has ended; the receiver is being told.
+    /// The sender reached EOF; the receiver is being shut down.
     Ending,
-    /// The sender has failed; what it sent before is leaving, and the receiver will be reset.
+    /// The sender failed; its earlier data is being flushed before the receiver is reset.
     Flushing,
     Ended,
 }
 
-/// Which end of a direction has failed.
+/// The side of a direction that failed.
 #[derive(Debug)]
 enum Fault {
     Sender(io::Error),
     Receiver(io::Error),
 }
 
-/// One direction.
+/// State of one direction of the relay.
 #[derive(Debug, Default)]
 struct Direction {
     flow: Flow,
     has_moved: bool,
-    /// A write to the sender has failed. That consumes the socket's error, so that the end of its
-    /// bytes looks like an orderly one.
+    /// Set when a write to the sender has failed. That consumes the socket's error, so its EOF
+    /// would otherwise look like a clean close.
     sender_failed: bool,
-    /// `bytes[at..end]` is still to be written.
+    /// Buffered data; `bytes[at..end]` is not yet written.
     bytes: Option<Buffer>,
     at: usize,
     end: usize,
 }
 
-/// Passes bytes on until both ends have ended. One that has said everything may still listen.
+/// Relays data until both sides reach EOF. A half-closed side keeps receiving.
 ///
 /// # Errors
-/// When either end fails. The other end first gets all that the failed one had sent, for at most
-/// `linger`. It must then be reset, so that it does not take a part for the whole.
+/// Fails if either side fails, after delivering its remaining data to the other side for at most
+/// `linger`. The caller must then reset that side, so that it does not mistake the truncated stream
+/// for a complete one.
 pub(crate) async fn relay<P, T>(
     plain: &mut P,
     tls: &mut T,
@@ -103,8 +103,8 @@ where
 }
 
 impl Direction {
-    /// Delivers what a failed sender had sent. The receiver's own bytes are discarded meanwhile:
-    /// it may read only after it has finished writing.
+    /// Delivers a failed sender's remaining data. Meanwhile discards the receiver's output, because
+    /// it may not read until it has finished writing.
     async fn deliver_rest<R, W>(&mut self, from: &mut R, to: &mut W, counter: &AtomicU64)
     where
         R: AsyncRead + Unpin,
@@ -159,8 +159,8 @@ impl Direction {
                         self.at += written;
                         continue;
                     }
-                    // A TLS connection fills the buffer with all records that are there: one
-                    // write for four of them costs less than four, though they are copied.
+                    // A TLS read fills the buffer with all available records. One write for four
+                    // records is cheaper than four writes, despite the copy.
                     let mut read = ReadBuf::new(bytes);
                     match from.as_mut().poll_read(cx, &mut read) {
                         Poll::Pending => {
@@ -168,8 +168,8 @@ impl Direction {
                             ready!(to.as_mut().poll_flush(cx)).map_err(Fault::Receiver)?;
                             return Poll::Pending;
                         }
-                        // An end between two TLS records without close_notify counts as orderly,
-                        // as it does in Go: many clients close that way.
+                        // As in Go, EOF at a record boundary without close_notify is a clean close,
+                        // because many clients close that way.
                         Poll::Ready(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => {
                             (self.bytes, self.flow) = (None, Flow::Flushing);
                             return Poll::Ready(Err(Fault::Sender(error)));

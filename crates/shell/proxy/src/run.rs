@@ -1,4 +1,4 @@
-//! A proxy from its first settings to its last connection.
+//! The proxy's main loop: applies settings updates and drains on shutdown.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::{
     limits::Limits, outbound::Upstreams, settings::Settings, suspension::Suspension,
 };
 
-/// A proxy that is ready to run.
+/// A configured proxy, started with [`Proxy::run`].
 #[derive(Debug)]
 pub struct Proxy<A> {
     settings: watch::Receiver<Settings>,
@@ -21,13 +21,13 @@ pub struct Proxy<A> {
 }
 
 impl<A: Authority> Proxy<A> {
-    /// With the usual limits.
+    /// Creates a proxy with the default limits.
     pub fn new(settings: watch::Receiver<Settings>, authority: A) -> Self {
         let (limits, suspension) = (Limits::default(), Suspension::never());
         Self { settings, authority, limits, counters: Arc::default(), suspension }
     }
 
-    /// With other limits.
+    /// Overrides the default limits.
     #[must_use]
     pub fn with_limits(self, limits: Limits) -> Self {
         Self { limits, ..self }
@@ -41,17 +41,17 @@ impl<A: Authority> Proxy<A> {
         Self { suspension: Suspension(suspended), ..self }
     }
 
-    /// What it will have done.
+    /// Returns a handle to the proxy's counters.
     pub fn counters(&self) -> Arc<Counters> {
         Arc::clone(&self.counters)
     }
 
-    /// Runs until `stop` is cancelled. Then nothing new is accepted, and connections have
-    /// [`Limits::drain`] to end. When it returns every socket is closed.
+    /// Runs until `stop` is cancelled, then stops accepting and gives open connections
+    /// [`Limits::drain`] to finish. All sockets are closed on return.
     pub async fn run(self, stop: CancellationToken) {
         let Self { mut settings, authority, limits, counters, mut suspension } = self;
         let (tasks, end) = (TaskTracker::new(), CancellationToken::new());
-        // Also when this future is dropped instead.
+        // Also terminates connections if this future is dropped.
         let _end = end.clone().drop_guard();
         let connections = Connections {
             counters,
@@ -75,7 +75,8 @@ impl<A: Authority> Proxy<A> {
             tokio::select! {
                 () = stop.cancelled() => break,
                 () = suspension.becomes(!is_suspended) => {}
-                // Without a sender this branch is disabled, and the last settings hold.
+                // If the sender is dropped, this branch is disabled and the last settings stay in
+                // effect.
                 Ok(()) = settings.changed() => {}
             }
         }

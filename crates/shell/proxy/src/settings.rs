@@ -1,14 +1,15 @@
-//! What a proxy is told, and may be told anew at any time.
+//! The proxy's dynamic configuration.
 
 use std::sync::Arc;
 
 use mesh::Plan;
 use pki::ServiceIdentity;
 
-/// The plan, and who the proxy is. Plain text never holds both: the key is in the identity only.
+/// The plan and the proxy's identity. They are separate so that the plan never contains the private
+/// key.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// What to do.
+    /// Listeners, upstreams, intentions and trust bundles.
     pub plan: Arc<Plan>,
     /// The service's certificate and key.
     pub identity: ServiceIdentity,

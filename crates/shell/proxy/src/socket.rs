@@ -1,4 +1,4 @@
-//! Settings of sockets, and the local application's two kinds of them.
+//! Socket options, and TCP or Unix connections to the local application.
 
 use std::{
     io,
@@ -21,24 +21,25 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_interval(Duration::from_secs(15))
     .with_retries(4);
 
-/// A stream that can end so that nobody takes what came for the whole.
+/// A stream that can be closed with a reset, so that the peer does not mistake truncated data for a
+/// complete stream.
 pub(crate) trait Abort {
-    /// Dropping it then resets the connection.
+    /// Makes dropping the stream reset the connection.
     fn abort(&self);
 
-    /// Undoes [`Self::abort`]: closing is orderly again.
+    /// Undoes [`Self::abort`], restoring a graceful close.
     fn cancel_abort(&self);
 }
 
-/// A stream whose written bytes may still wait in the kernel. A reset discards those at once, and
-/// the kernel gives up on those of a closed socket after some minutes.
+/// A stream whose written data may still be queued in the kernel. A reset discards that data
+/// immediately, and a closed socket discards it after a few minutes.
 pub(crate) trait Transmit {
     /// Ready when all written bytes have been sent, or the connection has failed. Nothing more
     /// should be written afterwards.
     fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()>;
 }
 
-/// A connection with the local application.
+/// A connection to the local application.
 #[derive(Debug)]
 pub(crate) enum Local {
     Tcp(TcpStream),
@@ -58,8 +59,8 @@ impl Local {
     }
 }
 
-/// Sends small writes at once, and notices when the other end is gone. Either may fail on a
-/// connection that has just ended, which reading will tell.
+/// Enables `TCP_NODELAY` and keepalive. Errors are ignored: they occur on a connection that has
+/// just closed, which the next read reports.
 pub(crate) fn prepare(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
     let _ = SockRef::from(stream).set_tcp_keepalive(&KEEPALIVE);
@@ -76,7 +77,8 @@ impl Transmit for TcpStream {
         if SockRef::from(self).set_tcp_notsent_lowat(1).is_err() {
             return Poll::Ready(());
         }
-        // The runtime's readiness may predate the mark, so the kernel is asked.
+        // The runtime's cached readiness may predate the low-water mark, so poll the kernel
+        // directly.
         let is_writable = || {
             let mut socket = [PollFd::new(self.as_fd(), PollFlags::POLLOUT)];
             match poll(&mut socket, PollTimeout::ZERO) {
@@ -102,7 +104,7 @@ impl Transmit for Local {
     fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()> {
         match self {
             Self::Tcp(stream) => stream.poll_transmitted(cx),
-            // A write has put the bytes into the receiver's queue.
+            // A write puts the bytes directly into the receiver's queue.
             Self::Unix(_) => Poll::Ready(()),
         }
     }
@@ -181,7 +183,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_reader_that_pauses_is_not_timed_out() {
+    async fn enables_keepalive_without_user_timeout() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         prepare(&stream);

@@ -4,7 +4,7 @@ use std::{future::pending, time::Duration};
 
 use tokio::{sync::watch, time::timeout};
 
-/// Whether the proxy is suspended. The last value holds when the sender is gone.
+/// The proxy's suspension flag. If the sender is dropped, the last value stays in effect.
 #[derive(Clone, Debug)]
 pub(crate) struct Suspension(pub(crate) watch::Receiver<bool>);
 
@@ -17,7 +17,7 @@ impl Suspension {
         *self.0.borrow()
     }
 
-    /// Returns once [`Self::is_active`] has this value.
+    /// Waits until [`Self::is_active`] equals `active`.
     pub(crate) async fn becomes(&mut self, active: bool) {
         let is_final = self.0.wait_for(|now| *now == active).await.is_err();
         if is_final {
@@ -25,7 +25,7 @@ impl Suspension {
         }
     }
 
-    /// Returns once a suspension has lasted for `grace` without a break.
+    /// Waits until a suspension has lasted for `grace` without interruption.
     pub(crate) async fn outlasts(mut self, grace: Duration) {
         loop {
             self.becomes(true).await;

@@ -9,7 +9,7 @@ use std::{
 
 use tokio::net::{UnixListener, UnixSocket, UnixStream};
 
-/// Dropping it removes the socket file.
+/// A Unix listener that removes its socket file on drop.
 #[derive(Debug)]
 pub(crate) struct SocketFile {
     pub(crate) listener: UnixListener,
@@ -17,8 +17,8 @@ pub(crate) struct SocketFile {
 }
 
 impl SocketFile {
-    /// Listens at `path`. `mode` is octal, or empty for what the umask leaves. A socket that a
-    /// killed process left behind is replaced; any other file is an error.
+    /// Listens at `path`. `mode` is octal, or empty to use the umask. A stale socket from a killed
+    /// process is replaced; any other existing file is an error.
     pub(crate) async fn bind(path: &str, mode: &str, backlog: u32) -> io::Result<Self> {
         let mode = (!mode.is_empty()).then(|| permissions(mode)).transpose()?;
         let is_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
@@ -38,7 +38,7 @@ impl SocketFile {
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        // A file that stays is replaced by the next `bind`.
+        // If removal fails, the next `bind` replaces the file.
         let _ = fs::remove_file(&self.path);
     }
 }

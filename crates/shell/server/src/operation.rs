@@ -69,7 +69,6 @@ macro_rules! operations {
 
         /// The result of an operation.
         #[derive(Clone, Debug, Serialize, Deserialize)]
-        #[allow(missing_docs, reason = "each is that of the operation of its name")]
         pub enum Outcome {
             $($name($outcome),)*
         }

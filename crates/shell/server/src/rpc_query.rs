@@ -27,14 +27,12 @@ macro_rules! rpc_queries {
     ($($name:ident: $query:ty,)*) => {
         /// Any [`RpcQuery`].
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-        #[allow(missing_docs, reason = "each variant is documented by its query type")]
         pub enum QueryRequest {
             $($name(Box<$query>),)*
         }
 
         /// The result of the [`QueryRequest`] variant with the same name.
         #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-        #[allow(missing_docs, reason = "each variant is documented by its query type")]
         pub enum QueryResponse {
             $($name(Box<<$query as Query>::Output>),)*
         }

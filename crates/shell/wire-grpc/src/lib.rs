@@ -1,6 +1,6 @@
-//! The gRPC service and client of the peer stream, over the messages of `wire`.
+//! gRPC service and client of the peering stream, using the messages from `wire`.
 //!
-//! Callers set the limits on message size; see [`MAX_MESSAGE_BYTES`].
+//! Callers must set the message size limits; see [`MAX_MESSAGE_BYTES`].
 
 pub mod peer_stream;
 

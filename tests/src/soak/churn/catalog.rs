@@ -1,4 +1,4 @@
-//! Instances on nodes that only the catalog knows: they come, go, and change their checks.
+//! Workload that registers, updates and deregisters instances on catalog-only nodes.
 
 use std::time::Duration;
 
@@ -8,8 +8,7 @@ use super::{Turn, Work};
 use crate::random::Random;
 use crate::soak::side::Side;
 
-/// How many services there are, and how many nodes, each of which may have one instance of each
-/// service.
+/// Number of services. Each node has at most one instance of each.
 pub(super) const SERVICES: u64 = 40;
 const NODES: u64 = 6;
 

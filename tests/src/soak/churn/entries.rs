@@ -1,4 +1,4 @@
-//! Configuration entries: services that are exported and withdrawn, and intentions.
+//! Workload that changes service exports and intentions.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ impl Entries {
         Self { side: side.clone(), random: Random::seeded(seed) }
     }
 
-    /// Everything, or a list of what stays and some of what comes and goes.
+    /// Exports either `*`, or all base services plus a random subset of the flapping ones.
     fn export(&mut self) -> Result<(), String> {
         if self.random.below(3) == 0 {
             return self.side.export(&[("*".to_owned(), self.random.below(2) == 0)]);
@@ -55,7 +55,7 @@ impl Entries {
             }
             1 => self.side.put(&exact, &json!({ "SourceType": "consul", "Action": action })),
             2 => {
-                // There may be none; that is an answer too.
+                // The intention may not exist, so 404 is acceptable.
                 let answer = http::request(self.side.http, "DELETE", &exact, "")?;
                 match answer.status {
                     200 | 404 => Ok(()),

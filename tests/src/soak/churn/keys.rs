@@ -1,4 +1,4 @@
-//! Keys with values of all sizes, and a ledger of what was acknowledged.
+//! Workload that writes and deletes keys of varying sizes and records acknowledgements in a ledger.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,13 +14,13 @@ use crate::random::Random;
 use crate::soak::side::Side;
 use crate::storm::{Content, Ledger, Loss, Table, View, check};
 
-/// The request that reads all keys of the soak.
+/// Request path that lists all of the soak's keys.
 const PREFIX: &str = "/v1/kv/soak/?recurse";
 
 const KEYS: u64 = 200;
 const LONGEST: u64 = 20_000;
 
-/// The worker's ledger, which outlives it.
+/// The KV workload. Clones share the ledger, so it can be checked after the worker stops.
 #[derive(Debug, Clone)]
 pub(in crate::soak) struct Keys {
     side: Side,
@@ -35,11 +35,11 @@ impl Keys {
         Self { side: side.clone(), random, last: 0, ledger }
     }
 
-    /// Acknowledged writes that are not there.
+    /// Returns the acknowledged writes that the KV store does not reflect.
     pub(in crate::soak) fn losses(&self) -> Result<Vec<Loss>, String> {
         let answer = http::request(self.side.http, "GET", PREFIX, "")?;
         let held = match answer.status {
-            200 => held(&answer.json()).ok_or("the keys' answer has another shape")?,
+            200 => held(&answer.json()).ok_or("unexpected shape of KV response")?,
             404 => BTreeMap::new(),
             status => return Err(format!("GET {PREFIX}: {status} {}", answer.body.trim())),
         };
@@ -83,7 +83,7 @@ impl Work for Keys {
     }
 }
 
-/// The number of the write, its length, and so many letters.
+/// Builds the value `number:length:` followed by `length` filler bytes.
 fn value(number: u64, length: u64) -> String {
     format!("{number}:{length}:{}", "v".repeat(length as usize))
 }
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_known_and_damaged_ones_too() {
+    fn parses_valid_values_and_detects_damaged_ones() {
         assert_eq!(read(&value(7, 30)), Content::Write(7));
         assert_eq!(read(&value(7, 30)[1..]), Content::Damaged);
         assert_eq!(read("7:99999999999:v"), Content::Damaged);

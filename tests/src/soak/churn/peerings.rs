@@ -1,5 +1,5 @@
-//! A second peering between the same clusters, made and deleted again, from either side and at any
-//! moment.
+//! Workload that repeatedly creates and deletes a second peering between the clusters, from either
+//! side and at random times.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::random::Random;
 use crate::soak::side::Side;
 use crate::soak::tally::Count;
 
-/// The longest life of a second peering.
+/// Maximum lifetime of the second peering.
 const LIFE: Duration = Duration::from_secs(8);
 
 #[derive(Debug)]
@@ -29,7 +29,7 @@ impl Peerings {
         Duration::from_millis(self.random.below(most.as_millis() as u64))
     }
 
-    /// One side's deletion ends the other's peering; or both are deleted at the same time.
+    /// Deletes the peering on both sides, either back to back or waiting for each removal.
     fn delete(&mut self, turn: Turn<'_>, first: usize) -> Result<(), String> {
         let both_at_once = self.random.below(2) == 0;
         for side in [&self.sides[first], &self.sides[1 - first]] {
@@ -43,8 +43,8 @@ impl Peerings {
     }
 }
 
-/// Deletes the second peering, if there is one. One whose end came from the other side may be on
-/// its way out already.
+/// Deletes the second peering if it exists. It may already be going away after termination by the
+/// peer.
 fn delete(side: &Side) -> Result<(), String> {
     let path = format!("/v1/peering/{}", side.second);
     let answer = http::request(side.http, "DELETE", &path, "")?;
@@ -69,7 +69,7 @@ impl Work for Peerings {
         let (giver, dialer) = (self.sides[generator].clone(), self.sides[1 - generator].clone());
         let mut token = giver.token(giver.second)?;
         if self.random.below(3) == 0 {
-            // A second token under the same name makes the first one void.
+            // A second token for the same name invalidates the first.
             token = giver.token(giver.second)?;
         }
         if self.random.below(8) > 0 {

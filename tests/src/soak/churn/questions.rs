@@ -1,4 +1,4 @@
-//! DNS questions over UDP and TCP: local names, a peer's names, and names that nobody has.
+//! Workload that sends DNS queries over UDP and TCP for local, imported and nonexistent names.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ impl Questions {
         }
     }
 
-    /// RFC 1035, with recursion desired and an OPT record (RFC 6891).
+    /// Builds an RFC 1035 query with recursion desired and an OPT record (RFC 6891).
     fn packet(&mut self) -> Vec<u8> {
         let [high, low] = (self.random.bits() as u16).to_be_bytes();
         let mut packet = vec![high, low, 1, 0, 0, 1, 0, 0, 0, 0, 0, 1];
@@ -64,10 +64,10 @@ impl Work for Questions {
             _ => ("UDP", over_udp(self.side.dns, &packet)),
         };
         let answer = answer.map_err(|e| format!("{how}: {e}"))?;
-        // The same number, and a response.
+        // The ID must match and the QR bit must be set.
         let header = (answer.get(..2), answer.get(2).map(|flags| flags & 0x80));
         if header != (packet.get(..2), Some(0x80)) {
-            return Err(format!("{how}: what came is no answer to the question"));
+            return Err(format!("{how}: response does not match the query"));
         }
         turn.count(Count::Read);
         Ok(())

@@ -1,4 +1,4 @@
-//! Blocking readers: some wait for their answer, some hang up before it comes.
+//! Workload that runs blocking queries, some to completion and some abandoned early.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -22,7 +22,7 @@ impl Reader {
         Self { side: side.clone(), random: Random::seeded(seed) }
     }
 
-    /// Each ends with something that `&index=` can follow.
+    /// Picks a random path with a query string, so that `&index=` can be appended.
     fn path(&mut self) -> String {
         let (number, peer) = (self.random.below(catalog::SERVICES), self.side.peer);
         match self.random.below(9) {
@@ -37,10 +37,10 @@ impl Reader {
         }
     }
 
-    /// Asks for what is there, then waits for a change.
+    /// Reads the current index, then blocks until it changes.
     fn wait_for_change(&self, path: &str) -> Result<(), String> {
         let first = http::request(self.side.http, "GET", path, "")?;
-        // A second peering may be gone just now.
+        // The second peering may not exist at the moment.
         if ![200, 404, 500].contains(&first.status) {
             return Err(format!("GET {path}: {} {}", first.status, first.body.trim()));
         }
@@ -54,14 +54,14 @@ impl Reader {
         }
     }
 
-    /// Waits for something that is far away, and hangs up.
+    /// Starts a blocking query on an unreachable index, then disconnects.
     fn hang_up(&mut self, turn: Turn<'_>, path: &str) -> std::io::Result<()> {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, self.side.http));
         let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
         stream.set_read_timeout(Some(PATIENCE))?;
         let ask = |path: &str| format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n");
         if self.random.below(2) == 0 {
-            // One answer first, or its beginning; the connection is kept for the next.
+            // Read at least part of one response first, then reuse the connection.
             stream.write_all(ask(path).as_bytes())?;
             let _ = stream.read(&mut [0; 4096])?;
         }
@@ -86,7 +86,7 @@ impl Work for Reader {
             self.wait_for_change(&path)?;
             turn.count(Count::Read);
         } else {
-            self.hang_up(turn, &path).map_err(|e| format!("hanging up on {path}: {e}"))?;
+            self.hang_up(turn, &path).map_err(|e| format!("abandoning query on {path}: {e}"))?;
             turn.count(Count::Cut);
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Services of the agent itself, with checks that somebody sets and checks that the agent runs.
+//! Workload that registers agent services with TTL, TCP and HTTP checks.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::random::Random;
 use crate::soak::side::Side;
 
 const IDS: u64 = 24;
-/// Names that these instances share.
+/// Number of distinct service names among the instances.
 const NAMES: u64 = 8;
 
 #[derive(Debug)]
@@ -27,7 +27,7 @@ impl Services {
 
     fn register(&mut self, id: u64) -> Result<(), String> {
         let http = self.side.http;
-        // Checks that the agent runs look at the agent's own port, whose answer may change nothing.
+        // Active checks target the agent's own HTTP port, where probes have no side effects.
         let second = match self.random.below(3) {
             0 => json!({ "TCP": format!("127.0.0.1:{http}"), "Interval": "1s" }),
             1 => {
@@ -69,7 +69,7 @@ impl Work for Services {
         } else if draw < 30 {
             self.deregister(id)
         } else if draw < 40 {
-            // Over the one that is there, with other tags and checks.
+            // Re-register with different tags and checks.
             self.register(id)
         } else {
             let verb = ["pass", "warn", "fail"][self.random.below(3) as usize];

@@ -1,5 +1,4 @@
-//! Strangers: requests that make no sense, bytes of another protocol, and connections that are
-//! opened and left.
+//! Workload that sends invalid requests and wrong-protocol bytes, and abandons connections.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -12,7 +11,7 @@ use crate::random::Random;
 use crate::soak::side::Side;
 use crate::soak::tally::Count;
 
-/// Refused, each with a status of its own.
+/// Requests that must be rejected with an error status.
 const REQUESTS: [(&str, &str, &str); 8] = [
     ("PUT", "/v1/catalog/register", "{"),
     ("PUT", "/v1/agent/service/register", r#"{"Port": {}}"#),
@@ -24,14 +23,14 @@ const REQUESTS: [(&str, &str, &str); 8] = [
     ("GET", "/v1/no/such/path", ""),
 ];
 
-/// Beginnings of requests that never end.
+/// Request prefixes that are never completed.
 const BEGINNINGS: [&[u8]; 7] = [
     b"",
     b"GET /v1/kv/x HT",
     b"GET /v1/kv/x HTTP/1.1\r\nHost: x\r\n",
     b"PUT /v1/kv/strange HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\nabc",
     b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
-    // The header of a TLS record that announces a hello of 512 bytes.
+    // A TLS record header announcing a 512-byte ClientHello.
     b"\x16\x03\x01\x02\x00\x01\x00",
     b"\x00\xff\x00\xff\x00\xff\x00\xff\x00\xff",
 ];
@@ -52,7 +51,7 @@ impl Stranger {
         let answer = http::request(self.side.http, method, path, body)?;
         match answer.status {
             400.. => Ok(()),
-            status => Err(format!("{method} {path} is answered with {status}")),
+            status => Err(format!("{method} {path} unexpectedly returned {status}")),
         }
     }
 
@@ -64,7 +63,7 @@ impl Stranger {
         let beginning = BEGINNINGS[self.random.below(BEGINNINGS.len() as u64) as usize];
         stream.write_all(beginning)?;
         turn.stop.pause(Duration::from_millis(self.random.below(3_000)));
-        // Whatever was said is taken or left behind unread; either end has to be survived.
+        // Close with or without unread data; the server must survive both.
         if self.random.below(2) == 0 {
             stream.set_nonblocking(true)?;
             let _ = stream.read(&mut [0; 4096]);
@@ -87,7 +86,7 @@ impl Work for Stranger {
             self.refused()?;
             turn.count(Count::Read);
         } else {
-            self.leave(turn).map_err(|e| format!("a connection that is left: {e}"))?;
+            self.leave(turn).map_err(|e| format!("abandoning a connection: {e}"))?;
             turn.count(Count::Cut);
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! DNS messages in bytes (RFC 1035, 2782, 6891): our question, and any answer.
+//! Encodes DNS queries and decodes responses (RFC 1035, 2782, 6891).
 
 use product_tests::dig::{Reply, record};
 
@@ -25,7 +25,7 @@ const FLAGS: [(u16, &str); 7] = [
     (0x0010, "cd"),
 ];
 
-/// A question with the header bits and the OPT record (1232 bytes, a client cookie) that dig sends.
+/// Encodes a query with dig's header bits and OPT record (1232-byte payload, client cookie).
 pub(super) fn query(name: &str, kind: &str) -> Result<Vec<u8>, String> {
     let number = KINDS
         .iter()
@@ -35,7 +35,7 @@ pub(super) fn query(name: &str, kind: &str) -> Result<Vec<u8>, String> {
     let mut bytes = vec![0x50, 0x43, 0x01, 0x20, 0, 1, 0, 0, 0, 0, 0, 1];
     for label in name.trim_end_matches('.').split('.') {
         let length = u8::try_from(label.len()).ok().filter(|length| (1..64).contains(length));
-        bytes.push(length.ok_or_else(|| format!("`{label}` is no label"))?);
+        bytes.push(length.ok_or_else(|| format!("`{label}` is not a valid DNS label"))?);
         bytes.extend_from_slice(label.as_bytes());
     }
     bytes.push(0);
@@ -46,10 +46,10 @@ pub(super) fn query(name: &str, kind: &str) -> Result<Vec<u8>, String> {
     Ok(bytes)
 }
 
-/// Reads an answer.
+/// Decodes a DNS message.
 pub(super) fn read(bytes: &[u8]) -> Result<Reply, String> {
     let mut cursor = Cursor { bytes, at: 0 };
-    cursor.reply().ok_or_else(|| format!("the DNS answer is damaged near byte {}", cursor.at))
+    cursor.reply().ok_or_else(|| format!("malformed DNS response near byte {}", cursor.at))
 }
 
 struct Cursor<'a> {
@@ -131,7 +131,7 @@ impl<'a> Cursor<'a> {
         })
     }
 
-    /// A name with its final dot; pointers only lead backwards, so that it ends.
+    /// Reads a name, including its trailing dot. Compression pointers must point backwards.
     fn name(&mut self) -> Option<String> {
         let mut name = String::new();
         let mut resume = None;
@@ -184,7 +184,7 @@ fn class_word(class: u16) -> &'static str {
 mod tests {
     use super::*;
 
-    /// An SRV answer with a compressed target and a TXT record.
+    /// Returns an SRV response with a compressed target and a TXT record.
     fn answer() -> Vec<u8> {
         let mut bytes = vec![0x50, 0x43, 0x85, 0, 0, 1, 0, 1, 0, 0, 0, 2];
         bytes.extend_from_slice(b"\x01a\x06consul\x00\x00\x21\x00\x01");
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_read_as_dig_shows_it() {
+    fn decodes_response_in_dig_format() {
         let reply = read(&answer()).unwrap();
         assert_eq!(
             (reply.status.as_str(), reply.edns.as_str()),
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_answer_is_refused() {
+    fn rejects_malformed_response() {
         let whole = answer();
         for length in 0..whole.len() {
             assert!(read(&whole[..length]).is_err(), "{length} bytes");
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn the_question_is_the_one_of_dig() {
+    fn query_matches_what_dig_sends() {
         let question = read(&query("a.consul", "SRV").unwrap()).unwrap();
         assert_eq!(question.question, ["a.consul. IN SRV"]);
         assert_eq!(

@@ -29,7 +29,7 @@ const ODD_LEVELS: &[&str] = &[
     "[\"write\"]",
 ];
 const ODD_SETTINGS: &[&str] = &["name", "prefix", "intention", "intentions", "Policy", "policy"];
-/// What a mutation inserts.
+/// Tokens that a mutation may insert.
 const TOKENS: &[&str] = &[
     "{",
     "}",
@@ -54,7 +54,7 @@ enum Value {
     Block(Vec<Item>),
 }
 
-/// A word and its labels, with their value.
+/// A keyword with its labels, and its value.
 struct Item(Vec<String>, Value);
 
 struct Generator<'r> {
@@ -62,7 +62,7 @@ struct Generator<'r> {
     tokens: Vec<String>,
 }
 
-/// One policy's text.
+/// Generates the text of a random policy.
 pub(super) fn policy(random: &mut Random) -> String {
     let mut generator = Generator { random, tokens: Vec::new() };
     let items = generator.items(true);
@@ -85,7 +85,7 @@ impl Generator<'_> {
         choices[self.random.below(choices.len() as u64) as usize]
     }
 
-    /// One of `usual`, or one of `odd` once in `count` times.
+    /// Picks from `usual`, or from the other list with probability `1 / count`.
     fn mostly(&mut self, usual: &[&'static str], odd: &[&'static str], count: u64) -> &'static str {
         let choices = if self.one_in(count) { odd } else { usual };
         self.pick(choices)
@@ -208,7 +208,7 @@ impl Generator<'_> {
         self.push(if is_listed { &["]"] } else { &[] });
     }
 
-    /// Removes, inserts or replaces one token, or cuts the text off.
+    /// Removes, inserts or replaces one token, or truncates the text.
     fn mutate(&mut self) {
         let at = self.random.below(self.tokens.len() as u64) as usize;
         let token = self.pick(TOKENS).to_owned();

@@ -1,4 +1,5 @@
-//! Ten thousand connections that never begin a handshake, all of one address, keep no caller out.
+//! Ten thousand connections from one address that never start a handshake must not lock out other
+//! callers.
 
 use std::net::{Ipv4Addr, TcpStream};
 
@@ -8,10 +9,10 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use super::{Calls, call};
 
 const CROWD: usize = 10_000;
-/// Memory that the proxy may hold with the crowd at its door, in kB.
+/// Maximum resident memory of the proxy with all idle connections open, in kB.
 const MOST_MEMORY: u64 = 100_000;
 
-/// As many connections as wanted, or as this system allows a process.
+/// Opens `CROWD` connections, or as many as the open file limit allows.
 fn crowd(port: u16) -> Vec<TcpStream> {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
@@ -29,7 +30,7 @@ fn resident(process: u32) -> u64 {
 }
 
 #[test]
-fn a_crowd_that_never_shakes_hands_keeps_no_caller_out() {
+fn idle_connections_do_not_lock_out_callers() {
     let calls = Calls::start("crowd");
     calls.allow();
     let mut before = calls.first_answer();

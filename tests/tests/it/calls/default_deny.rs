@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::{Backend, call, echo};
 use crate::consul;
 
-/// Only creates and revokes tokens, and observes.
+/// Management token, used only to create and revoke tokens and to observe.
 const MANAGEMENT: &str = "7e57f00d-0000-4000-8000-00000000c0de";
 
 struct Secured<'s> {
@@ -41,7 +41,7 @@ impl<'s> Secured<'s> {
         self.agent.ask(method, &format!("{path}?token={secret}"), &body.to_string()).unwrap()
     }
 
-    /// `path` has a query string, which may be empty.
+    /// Polls `path` until the predicate holds. `path` must have a query string, which may be empty.
     fn see(&self, path: &str, holds: impl FnMut(&Value) -> bool) {
         self.agent
             .await_json(&format!("{path}&token={MANAGEMENT}"), PATIENCE, path, holds)
@@ -54,13 +54,13 @@ impl<'s> Secured<'s> {
         Token { accessor: field("AccessorID"), secret: field("SecretID") }
     }
 
-    /// The secret of a new token with these rules.
+    /// Creates a token with `rules` and returns its secret.
     fn with_rules(&self, name: &str, rules: &str) -> String {
         self.ask(MANAGEMENT, "PUT", "/v1/acl/policy", &json!({"Name": name, "Rules": rules}));
         self.token(&json!({"Policies": [{"Name": name}]})).secret
     }
 
-    /// A new token with a service identity, which is also written to the sidecar's token file.
+    /// Creates a token with a service identity and writes it to the sidecar's token file.
     fn identity(&self, service: &str) -> Token {
         let token = self.token(&identity(service));
         self.scratch.write(&format!("{service}.token"), &token.secret).unwrap();
@@ -114,7 +114,7 @@ fn answered(port: u16, proxies: [&Process; 2]) -> TcpStream {
 
 fn refused(port: u16, backend: &Backend, why: &str) {
     let before = backend.accepted();
-    assert!(call(port).is_err(), "{why}: the call was answered");
+    assert!(call(port).is_err(), "{why}: the call succeeded");
     assert_eq!(backend.accepted(), before, "{why}: the backend was called");
 }
 
@@ -124,7 +124,7 @@ fn logs(proxy: &Process, text: &str) {
 }
 
 #[test]
-fn peer_export_authorize_call_deny_and_revoke_with_minimal_tokens() {
+fn minimal_tokens_cover_peering_calls_and_revocation() {
     let scratch = Scratch::new("default-deny").unwrap();
     let (alpha, beta) = (Secured::start(&scratch, "alpha"), Secured::start(&scratch, "beta"));
     let [generates, dials] =
@@ -153,7 +153,8 @@ fn peer_export_authorize_call_deny_and_revoke_with_minimal_tokens() {
     let mut open = answered(local, [&db, &web]);
     set("deny");
     refused(local, &backend, "denied");
-    poll::until(PATIENCE, || echo(&mut open, b"x").err().ok_or("the connection stays")).unwrap();
+    poll::until(PATIENCE, || echo(&mut open, b"x").err().ok_or("the connection is still open"))
+        .unwrap();
     set("allow");
     answered(local, [&db, &web]);
 
@@ -163,7 +164,7 @@ fn peer_export_authorize_call_deny_and_revoke_with_minimal_tokens() {
     alpha.see_db("", "critical");
     beta.see_db("peer=east", "critical");
 
-    // An intention that changed meanwhile holds from the first connection on.
+    // An intention changed during the suspension applies from the first connection.
     set("deny");
     alpha.identity("db");
     beta.see_db("peer=east", "passing");
@@ -172,14 +173,15 @@ fn peer_export_authorize_call_deny_and_revoke_with_minimal_tokens() {
     answered(local, [&db, &web]);
 
     beta.change("DELETE", &web_token, &Value::Null);
-    let is_closed = || TcpStream::connect((Ipv4Addr::LOCALHOST, local)).err().ok_or("it listens");
+    let is_closed =
+        || TcpStream::connect((Ipv4Addr::LOCALHOST, local)).err().ok_or("still listening");
     poll::until(PATIENCE, is_closed).unwrap();
     let logs = db.log() + &web.log();
     assert!(!logs.contains(&db_token.secret) && !logs.contains(&web_token.secret), "{logs}");
 }
 
 #[test]
-fn a_sidecar_is_suspended_while_its_token_lacks_permission_and_survives_a_rotation() {
+fn sidecar_suspends_without_permission_and_survives_token_rotation() {
     let scratch = Scratch::new("lost-permission").unwrap();
     let mut alpha = Secured::start(&scratch, "alpha");
     let (backend, local) = (Backend::start(), ports::one());
@@ -208,7 +210,7 @@ fn a_sidecar_is_suspended_while_its_token_lacks_permission_and_survives_a_rotati
     refused(local, &backend, "without service:write");
     logs(&db, "lacks permission 'service:write' on \"db\"); grant that permission");
 
-    // Cached rules do not return when the agent goes away.
+    // Cached rules are not restored when the agent becomes unreachable.
     alpha.agent.process.kill().unwrap();
     logs(&db, "check that the agent is running");
     refused(local, &backend, "rejected, and then without an agent");
@@ -216,7 +218,7 @@ fn a_sidecar_is_suspended_while_its_token_lacks_permission_and_survives_a_rotati
     alpha.change("PUT", &token, &identity("db"));
     answered(local, [&db, &web]);
 
-    // Without node:read, the caller's sidecar is not told where `db` is.
+    // Without `node:read`, the caller's sidecar cannot discover `db`.
     let rules = r#"service "web" { policy = "write" } service_prefix "" { policy = "read" }"#;
     alpha.with_rules("no-nodes", rules);
     alpha.change("PUT", &web_token, &json!({"Policies": [{"Name": "no-nodes"}]}));
@@ -228,7 +230,7 @@ fn a_sidecar_is_suspended_while_its_token_lacks_permission_and_survives_a_rotati
 }
 
 #[test]
-fn a_proxy_that_registers_itself_fails_its_check_while_it_is_suspended() {
+fn self_registered_proxy_fails_check_while_suspended() {
     let scratch = Scratch::new("suspended-register").unwrap();
     let alpha = Secured::start(&scratch, "alpha");
     alpha.with_rules("own", r#"service "db-proxy" { policy = "write" }"#);

@@ -1,11 +1,11 @@
-//! A stream that is cut because a sidecar was killed must not look complete.
+//! A connection broken by a killed sidecar must end with a reset, not a clean EOF.
 
 use std::io::{ErrorKind, Read};
 
 use super::{Calls, proxy};
 
 #[test]
-fn a_killed_sidecar_resets_its_connections() {
+fn killed_sidecar_resets_its_connections() {
     let mut calls = Calls::start("killed-sidecar");
     calls.allow();
     for (side, whose) in ["the callee's", "the caller's"].into_iter().enumerate() {

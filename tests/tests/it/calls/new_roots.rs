@@ -1,4 +1,4 @@
-//! Both clusters get another certificate authority while calls go on: none of them fails.
+//! No call fails while both clusters rotate their CA roots.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -7,14 +7,14 @@ use serde_json::Value;
 
 use super::{Calls, call, echo};
 
-/// A configuration of the CA with another kind of key, which makes a new root.
+/// CA configuration with a different key size, which triggers a root rotation.
 const OTHER_KEY: &str = r#"{"Provider": "consul", "Config": {"PrivateKeyBits": 384}}"#;
 
-/// The root that signed the service's present certificate, as the sidecar is given it.
+/// Waits until the service's leaf certificate has a serial number other than the given one, and
+/// returns it.
 fn leaf(cluster: &Cluster, service: &str, isnt: &str) -> String {
     let path = format!("/v1/agent/connect/ca/leaf/{service}");
-    let leaf =
-        cluster.see(&path, "a certificate by another root", |leaf| leaf["SerialNumber"] != isnt);
+    let leaf = cluster.see(&path, "a new leaf certificate", |leaf| leaf["SerialNumber"] != isnt);
     leaf["SerialNumber"].as_str().unwrap().to_owned()
 }
 
@@ -23,7 +23,7 @@ fn two_roots(bundle: &Value) -> bool {
 }
 
 #[test]
-fn no_call_fails_while_both_clusters_change_their_roots() {
+fn no_call_fails_during_root_rotation() {
     let calls = Calls::start("new-roots");
     calls.allow();
     let mut open = calls.first_answer();
@@ -51,7 +51,7 @@ fn no_call_fails_while_both_clusters_change_their_roots() {
     });
     let answered = answered.unwrap_or_else(|error| panic!("{error}\n{}", calls.logs()));
     assert!(answered > 0);
-    // The next handshakes are made with certificates of the new roots.
+    // New handshakes use certificates issued by the new roots.
     call(calls.local).unwrap_or_else(|error| panic!("{error}\n{}", calls.logs()));
     echo(&mut open, b"still there?").unwrap();
 }

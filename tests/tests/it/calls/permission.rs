@@ -1,4 +1,4 @@
-//! Calls are answered while an intention allows them, also while both agents are away.
+//! Calls succeed only while an intention allows them, including while either agent is down.
 
 use product_tests::peers::Cluster;
 use product_tests::poll::{self, PATIENCE};
@@ -15,12 +15,12 @@ fn restart(cluster: Cluster, while_away: impl Fn()) -> Cluster {
 
 fn refused(local: u16, backend: &Backend, why: &str) {
     let before = backend.accepted();
-    assert!(call(local).is_err(), "{why}: the call was answered");
+    assert!(call(local).is_err(), "{why}: the call succeeded");
     assert_eq!(backend.accepted(), before, "{why}: the backend was called");
 }
 
 #[test]
-fn a_service_calls_one_of_a_peer_while_it_may_and_the_backend_sees_no_other_call() {
+fn peer_calls_reach_backend_only_while_allowed() {
     // Covers peering/I-15 and peering/I-20.
     let calls = Calls::start("calls");
     let local = calls.local;
@@ -28,14 +28,14 @@ fn a_service_calls_one_of_a_peer_while_it_may_and_the_backend_sees_no_other_call
     calls.allow();
     let mut open = calls.first_answer();
     calls.alpha.ask("DELETE", "/v1/config/service-intentions/db", "");
-    refused(local, &calls.backend, "after the intention was taken back");
+    refused(local, &calls.backend, "after the intention was deleted");
     let cut = poll::until(PATIENCE, || match echo(&mut open, b"still there?") {
-        Ok(()) => Err("an open connection goes on without permission"),
+        Ok(()) => Err("an open connection survived the revocation"),
         Err(_) => Ok(()),
     });
     cut.unwrap();
 
-    // Calls go on while either agent is away.
+    // Calls keep working while either agent is down.
     calls.allow();
     drop(calls.first_answer());
     let Calls { alpha, beta, backend, mut proxies, scratch, .. } = calls;
@@ -48,12 +48,12 @@ fn a_service_calls_one_of_a_peer_while_it_may_and_the_backend_sees_no_other_call
     alpha.see_state("ACTIVE");
     beta.see_state("ACTIVE");
 
-    // Told to end, a proxy lets go of its address and lets the open connection end.
-    // (An agent that was started anew has yet to find out that the sidecar listens.)
+    // On SIGTERM, a proxy closes its listener and drains open connections. Retry first, because a
+    // restarted agent has not yet seen the sidecar as healthy.
     let mut last = poll::until(PATIENCE, || call(local)).unwrap();
     proxies[1].signal("TERM").unwrap();
     poll::until(PATIENCE, || match call(local) {
-        Ok(_) => Err("it accepts calls"),
+        Ok(_) => Err("still accepting calls"),
         Err(_) => Ok(()),
     })
     .unwrap();
@@ -66,7 +66,7 @@ fn a_service_calls_one_of_a_peer_while_it_may_and_the_backend_sees_no_other_call
         .unwrap_or_else(|error| panic!("{error}\n{}", again.log()));
     alpha.delete_peering();
     let gone = poll::until(PATIENCE, || match call(local) {
-        Ok(_) => Err("a service of a peer that is gone is called"),
+        Ok(_) => Err("a deleted peer's service is still reachable"),
         Err(_) => Ok(()),
     });
     gone.unwrap();

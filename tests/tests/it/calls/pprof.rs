@@ -7,7 +7,7 @@ use product_tests::{agent, http, ports};
 use crate::consul;
 
 #[test]
-fn a_proxy_serves_profiles_even_while_its_agent_is_down() {
+fn proxy_serves_profiles_while_agent_is_down() {
     let (scratch, port) = (Scratch::new("proxy-pprof").unwrap(), ports::one());
     let start = |name| {
         let mut command = agent::consul(&consul());

@@ -1,12 +1,11 @@
-//! Where our answers are meant to differ from official ones. None of this holds for an official
-//! build.
+//! Intentional DNS differences from Consul. These tests fail against a Consul binary.
 
 use product_tests::scratch::Scratch;
 
 use super::{Resolver, catalog::Catalog, skipped};
 
 #[test]
-fn every_answer_to_edns_has_edns_and_unknown_versions_are_refused() {
+fn always_echoes_edns_and_rejects_unknown_versions() {
     if skipped() {
         return;
     }
@@ -16,7 +15,7 @@ fn every_answer_to_edns_has_edns_and_unknown_versions_are_refused() {
     catalog.register_many(&resolver.agent, "many", 60, true);
     let expected = "version: 0, flags:; udp: 1232";
     for question in [
-        // Cut, with addresses beside the answers.
+        // A truncated response with additional address records.
         "many.service.consul SRV +bufsize=1232 +ignore",
         "absent.service.consul A +bufsize=1232",
         "www.example A +bufsize=1232",
@@ -30,7 +29,7 @@ fn every_answer_to_edns_has_edns_and_unknown_versions_are_refused() {
 }
 
 #[test]
-fn names_and_classes_that_are_answered_otherwise() {
+fn names_and_classes_that_differ_from_consul() {
     if skipped() {
         return;
     }

@@ -1,5 +1,5 @@
-//! What the agents under `dig` have in their catalogs. Addresses and ports are different in every
-//! run, so that no answer can be one that was written down.
+//! Catalog fixture for the `dig` tests. Addresses and ports are randomized per run so that
+//! hard-coded answers cannot pass.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -7,15 +7,15 @@ use product_tests::agent::Agent;
 use product_tests::random::Random;
 use serde_json::{Value, json};
 
-/// Addresses of one run.
+/// The randomized network and base port of one run.
 #[derive(Debug, Clone)]
 pub(super) struct Catalog {
     network: u8,
     port: u16,
 }
 
-/// One instance: node and its address, service and its own address (or none), tags, state, weights.
-/// Addresses are words of the tables: `n1`, or a host name.
+/// Node, node address, service, service address (or empty), tags, status and weights. An address is
+/// a table placeholder such as `n1`, or a host name.
 struct Instance(
     &'static str,
     &'static str,
@@ -47,7 +47,7 @@ const INSTANCES: &[Instance] = &[
     Instance("inner-node", "n1.node.consul", "on-inner", "", &[], "passing", [1, 1]),
 ];
 
-/// Numbers of the instances' ports: as the tables call them.
+/// Returns the offset of an instance's port, as used in the tables' `{port N}`.
 fn port_of(service: &str, node: &str) -> u16 {
     match (service, node) {
         ("web", "n1") => 1,
@@ -65,7 +65,7 @@ impl Catalog {
         Self { network, port: 2_000 + random.below(30_000) as u16 }
     }
 
-    /// The address that a word of the tables means.
+    /// Resolves a table placeholder to this run's address.
     fn address(&self, word: &str) -> Option<IpAddr> {
         let four = |third, last| Ipv4Addr::new(10, self.network, third, last).into();
         let six = |last| Ipv6Addr::new(0x2001, 0xdb8, self.network.into(), 0, 0, 0, 1, last).into();
@@ -85,15 +85,14 @@ impl Catalog {
         })
     }
 
-    /// Puts this run's values in the place of `{n1}`, `{hex n1}`, `{HEX n1}`, `{reverse n1}` and
-    /// `{port 1}`.
+    /// Expands the placeholders `{n1}`, `{hex n1}`, `{HEX n1}`, `{reverse n1}` and `{port 1}`.
     pub(super) fn fill(&self, text: &str) -> String {
         let mut filled = String::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('{') {
             let (word, after) = after.split_once('}').expect("a closing brace");
             filled += before;
-            filled += &self.value(word).unwrap_or_else(|| panic!("what is {{{word}}}?"));
+            filled += &self.value(word).unwrap_or_else(|| panic!("unknown placeholder {{{word}}}"));
             rest = after;
         }
         filled + rest
@@ -112,7 +111,7 @@ impl Catalog {
         }
     }
 
-    /// Writes every instance into the agent's catalog.
+    /// Registers all instances in the agent's catalog.
     pub(super) fn register(&self, agent: &Agent) {
         for instance in INSTANCES {
             self.put(agent, self.registration(instance));
@@ -122,8 +121,7 @@ impl Catalog {
         self.put(agent, node);
     }
 
-    /// Writes `count` instances on nodes of their own; `own` says whether they have addresses of
-    /// their own.
+    /// Registers `count` instances on separate nodes, optionally with their own service addresses.
     pub(super) fn register_many(&self, agent: &Agent, service: &str, count: u8, own: bool) {
         for n in 1..=count {
             let address = |third: u8| format!("10.{}.{third}.{n}", self.network);
@@ -135,7 +133,7 @@ impl Catalog {
         }
     }
 
-    /// Writes `web` into a namespace of a partition, on a node with a port of its own.
+    /// Registers `web` in the given partition and namespace, with port offset `number`.
     pub(super) fn register_in(&self, agent: &Agent, place: [&str; 2], node: &str, number: u16) {
         let address = self.text(node);
         let service = json!({ "Service": "web", "Tags": ["v1"], "Port": self.port + number });
@@ -184,7 +182,7 @@ fn hexadecimal(ip: IpAddr) -> String {
     }
 }
 
-/// The name that a PTR record of the address has, without the final dot.
+/// Returns the PTR name of `ip`, without the trailing dot.
 fn reverse(ip: IpAddr) -> String {
     match ip {
         IpAddr::V4(ip) => {

@@ -1,4 +1,4 @@
-//! One name for a service, wherever it runs: a prepared query that fails over to peers.
+//! DNS lookups of a prepared query that fails over to peers.
 
 use product_tests::peers::Cluster;
 use product_tests::poll::{self, PATIENCE};
@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{Resolver, skipped};
 use crate::consul;
 
-/// Starts a cluster whose `web` listens on `port`, exports that to `near`, and peers the two.
+/// Starts a cluster with `web` on `port`, peers it with the local cluster and exports the service.
 fn exporter(scratch: &Scratch, near: &Resolver, node: &'static str, port: u16) -> Cluster {
     let far = Cluster::start(scratch, &consul(), node, "near");
     far.register("web", port);
@@ -17,11 +17,11 @@ fn exporter(scratch: &Scratch, near: &Resolver, node: &'static str, port: u16) -
     far.export(&["web"]);
     let path = format!("/v1/health/service/web?peer={node}");
     let is_there = |rows: &serde_json::Value| rows[0]["Service"]["Port"] == port;
-    near.agent.await_json(&path, PATIENCE, "it is imported", is_there).unwrap();
+    near.agent.await_json(&path, PATIENCE, "the service is imported", is_there).unwrap();
     far
 }
 
-/// Waits until the query leads to these ports.
+/// Waits until the query resolves to exactly `ports`.
 fn leads_to(near: &Resolver, ports: &[&str]) {
     let seen = poll::until(PATIENCE, || {
         let reply = near.dig("web.query.consul SRV");
@@ -34,7 +34,7 @@ fn leads_to(near: &Resolver, ports: &[&str]) {
 }
 
 #[test]
-fn a_name_leads_to_this_cluster_or_else_to_the_first_peer_that_is_alive() {
+fn query_prefers_local_then_first_live_peer() {
     if skipped() {
         return;
     }
@@ -49,7 +49,7 @@ fn a_name_leads_to_this_cluster_or_else_to_the_first_peer_that_is_alive() {
     leads_to(&near, &["8081"]);
     assert!(near.dig("web.query.consul A").answer[0].starts_with("web.query.consul. 7 IN A "));
 
-    // What was imported from there is still known, and passes its checks.
+    // The dead peer's imported instances are still stored and passing, but must be skipped.
     east.agent.process.kill().unwrap();
     leads_to(&near, &["8082"]);
 
@@ -61,7 +61,7 @@ fn a_name_leads_to_this_cluster_or_else_to_the_first_peer_that_is_alive() {
 }
 
 #[test]
-fn who_guesses_the_name_of_a_peer_s_service_is_told_the_right_one() {
+fn suggests_correct_name_for_peer_service() {
     if skipped() {
         return;
     }

@@ -1,4 +1,4 @@
-//! A recursor that knows the domain `example.` and nothing else.
+//! A mock upstream resolver that serves only the `example.` domain.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::Arc;
@@ -11,10 +11,10 @@ const CNAME: u16 = 5;
 const PTR: u16 = 12;
 const AAAA: u16 = 28;
 
-/// The TTL of its records, in seconds.
+/// TTL of its records, in seconds.
 const TTL: u32 = 99;
 
-/// A recursor on a port of its own; it ends when this is dropped.
+/// A running mock recursor on an ephemeral port. It stops on drop.
 #[derive(Debug)]
 pub(super) struct Recursor {
     port: u16,
@@ -55,8 +55,7 @@ impl Drop for Recursor {
     }
 }
 
-/// Answers by the question's name: a header, the question, and records that are named by a pointer
-/// to it.
+/// Builds the response for a query. Record names are compression pointers to the question.
 fn answer(packet: &[u8]) -> Option<Vec<u8>> {
     let (name, end) = question(packet)?;
     let kind = u16::from_be_bytes([*packet.get(end)?, *packet.get(end + 1)?]);
@@ -89,7 +88,7 @@ fn answer(packet: &[u8]) -> Option<Vec<u8>> {
     Some(reply)
 }
 
-/// The name asked for in lower case, and where its type stands.
+/// Returns the lowercase query name and the offset of the query type.
 fn question(packet: &[u8]) -> Option<(String, usize)> {
     let (mut at, mut labels) = (12, Vec::new());
     loop {

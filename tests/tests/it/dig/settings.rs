@@ -1,11 +1,11 @@
-//! Keys of `dns_config`, and `domain` and `alt_domain`.
+//! Tests for `dns_config`, `domain` and `alt_domain`.
 
 use product_tests::scratch::Scratch;
 
 use super::{Resolver, catalog::Catalog, skipped};
 
 #[test]
-fn domains_ttls_times_and_health_follow_the_settings() {
+fn honors_domain_ttl_soa_and_health_settings() {
     if skipped() {
         return;
     }
@@ -30,12 +30,12 @@ dns_config {
     let catalog = Catalog::fresh();
     catalog.register(&resolver.agent);
     resolver.hold(&catalog, include_str!("alternative.table"));
-    // Official builds do not answer this one in time.
+    // Not in the table because Consul times out on this query.
     assert_eq!(resolver.dig("web.service.dc2.alt A").status, "NXDOMAIN");
 }
 
 #[test]
-fn addresses_are_as_many_as_a_record_limit_says_and_others_the_next_time() {
+fn a_record_limit_caps_shuffled_addresses() {
     if skipped() {
         return;
     }
@@ -49,6 +49,10 @@ fn addresses_are_as_many_as_a_record_limit_says_and_others_the_next_time() {
         assert_eq!((reply.answer.len(), reply.flags.as_str()), (2, "qr aa rd"));
         seen.extend(reply.answer);
     }
-    assert!(seen.len() > 4, "always the same: {seen:?}");
-    assert_eq!(resolver.dig("many.service.consul SRV +tcp").answer.len(), 20, "only addresses");
+    assert!(seen.len() > 4, "the answers are not shuffled: {seen:?}");
+    assert_eq!(
+        resolver.dig("many.service.consul SRV +tcp").answer.len(),
+        20,
+        "the limit applies only to address records"
+    );
 }

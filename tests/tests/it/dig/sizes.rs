@@ -1,14 +1,14 @@
-//! How much of an answer fits into its transport, and what the client is told.
+//! Response size limits and truncation.
 
 use product_tests::scratch::Scratch;
 
 use super::{Resolver, catalog::Catalog, skipped};
 
-/// A question and how many answers come: `None` when the bytes of a datagram decide.
+/// A query and its expected answer count, or `None` if the datagram size determines it.
 struct Size {
     question: &'static str,
     answers: Option<usize>,
-    /// Bytes that the client said it can take.
+    /// Maximum response size advertised by the client, in bytes.
     room: usize,
 }
 
@@ -18,7 +18,7 @@ const fn size(question: &'static str, answers: Option<usize>, room: usize) -> Si
 
 const ALL: Option<usize> = Some(60);
 
-/// Without `udp_answer_limit`, 3 answers are given to a client that takes 512 bytes.
+/// Cases for the default `udp_answer_limit`, which gives 3 answers to a 512-byte client.
 const DEFAULT: &[Size] = &[
     size("+noedns +ignore A", Some(3), 512),
     size("+noedns +ignore SRV", Some(3), 512),
@@ -40,7 +40,7 @@ fn start(scratch: &Scratch, more: &str) -> Resolver {
     resolver
 }
 
-/// Asks every question; `truncated` says whether missing answers are told.
+/// Checks every case. With `truncated`, incomplete responses must set the TC flag.
 fn hold(resolver: &Resolver, sizes: &[Size], truncated: bool) {
     for Size { question, answers, room } in sizes {
         let reply = resolver.dig(&format!("many.service.consul {question}"));
@@ -49,7 +49,7 @@ fn hold(resolver: &Resolver, sizes: &[Size], truncated: bool) {
         assert!(reply.size <= *room, "{question}: {} bytes", reply.size);
         match answers {
             Some(expected) => assert_eq!(count, *expected, "{question}"),
-            // As many as fit: one more would not have.
+            // The response must be full, with no space for another record.
             None => assert!(count < 60 && reply.size + 100 > *room, "{question}: {count}"),
         }
         let flags = if truncated && count < 60 { "qr aa tc rd" } else { "qr aa rd" };
@@ -63,14 +63,14 @@ fn hold(resolver: &Resolver, sizes: &[Size], truncated: bool) {
 }
 
 #[test]
-fn answers_fit_into_what_the_client_takes() {
+fn responses_fit_client_buffer_size() {
     if skipped() {
         return;
     }
     let scratch = Scratch::new("dig-sizes").unwrap();
     let resolver = start(&scratch, "");
     hold(&resolver, DEFAULT, false);
-    // The client's size and network come back.
+    // The client's buffer size and subnet are echoed.
     let edns = |options: &str| resolver.dig(&format!("many.service.consul A {options}")).edns;
     assert_eq!(edns("+bufsize=4096"), "version: 0, flags:; udp: 4096");
     assert_eq!(edns("+noedns"), "");
@@ -79,7 +79,7 @@ fn answers_fit_into_what_the_client_takes() {
 }
 
 #[test]
-fn answers_that_are_cut_say_so_where_enable_truncate_is_set() {
+fn enable_truncate_sets_tc_flag() {
     if skipped() {
         return;
     }
@@ -88,12 +88,12 @@ fn answers_that_are_cut_say_so_where_enable_truncate_is_set() {
     let resolver = start(&scratch, settings);
     let limited = [
         size("+noedns +ignore A", Some(5), 512),
-        // Bytes are counted as if nothing were compressed.
+        // The size is computed without name compression.
         size("+noedns +ignore SRV", Some(4), 512),
         size("+bufsize=600 +ignore A", None, 600),
         size("+bufsize=1232 +ignore SRV", None, 1_232),
         size("+tcp SRV", ALL, 65_535),
-        // dig asks again over TCP when it is told that the answer was cut.
+        // dig retries over TCP when the TC flag is set.
         size("+noedns A", ALL, 65_535),
         size("+noedns SRV", ALL, 65_535),
     ];
@@ -101,7 +101,7 @@ fn answers_that_are_cut_say_so_where_enable_truncate_is_set() {
 }
 
 #[test]
-fn more_than_eight_answers_without_edns_are_never_given_and_compression_can_be_off() {
+fn caps_non_edns_answers_at_eight_and_can_disable_compression() {
     if skipped() {
         return;
     }
@@ -110,6 +110,6 @@ fn more_than_eight_answers_without_edns_are_never_given_and_compression_can_be_o
     let plain = start(&scratch, settings);
     hold(&plain, &[size("+noedns +ignore A", Some(8), 512)], false);
     let all = plain.dig("many.service.consul A +tcp +noedns");
-    // Header and question, and each record with its name of 21 bytes and 14 more.
+    // Header, question, and per record a 21-byte name plus 14 bytes.
     assert_eq!((all.answer.len(), all.size), (60, 12 + 25 + 60 * (21 + 14)));
 }

@@ -1,4 +1,4 @@
-//! Tables of questions and their answers. One row is
+//! Tables of DNS queries and expected responses. An entry looks like this:
 //!
 //! ```text
 //! web.service.consul SRV +tcp
@@ -8,9 +8,9 @@
 //!   additional n1.node.dc1.consul. 0 IN A {n1}
 //! ```
 //!
-//! one or more lines of dig's command line, then the status with the flags, then every record of
-//! the answer. `{q}` is the name asked for as it was typed, `SOA` the record of the zone `consul.`;
-//! other braces are filled by the catalog. A section has exactly the records that are listed.
+//! One or more lines of dig arguments are followed by the status and flags, then by exactly the
+//! records of each section. `{q}` is the query name as typed and `SOA` is the SOA record of
+//! `consul.`. The catalog expands all other placeholders.
 
 use product_tests::dig::Reply;
 
@@ -18,15 +18,15 @@ use super::catalog::Catalog;
 
 const SOA: &str = "consul. 0 IN SOA ns.consul. hostmaster.consul. SERIAL 3600 600 86400 0";
 
-/// A question and what must come back.
+/// A query and its expected response.
 #[derive(Debug)]
 pub(super) struct Row {
-    /// As it is written in the table.
+    /// The dig arguments, with placeholders unexpanded.
     question: String,
     expected: Vec<String>,
 }
 
-/// The rows of a table.
+/// Parses a table.
 pub(super) fn rows(table: &str) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();
     let mut open = 0;
@@ -38,7 +38,7 @@ pub(super) fn rows(table: &str) -> Vec<Row> {
                 }
             }
             None => {
-                // The lines of questions above, if they have their answer already, are another row.
+                // A query line after expectations starts a new group.
                 if rows.last().is_some_and(|row| !row.expected.is_empty()) {
                     open = rows.len();
                 }
@@ -46,17 +46,17 @@ pub(super) fn rows(table: &str) -> Vec<Row> {
             }
         }
     }
-    assert!(rows.iter().all(|row| !row.expected.is_empty()), "a question without an answer");
+    assert!(rows.iter().all(|row| !row.expected.is_empty()), "a query has no expected response");
     rows
 }
 
 impl Row {
-    /// The question with this run's values.
+    /// Returns the dig arguments with placeholders expanded.
     pub(super) fn question(&self, catalog: &Catalog) -> String {
         catalog.fill(&self.question)
     }
 
-    /// Whether the reply is what the row says; if not, both are told.
+    /// Compares `reply` with the row. The error lists the missing and unexpected lines.
     pub(super) fn check(&self, reply: &Reply, catalog: &Catalog) -> Result<(), String> {
         let expected = self.expected(catalog);
         let mut seen = vec![format!("{} {}", reply.status, reply.flags)];

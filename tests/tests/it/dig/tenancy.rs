@@ -1,4 +1,4 @@
-//! Names in partitions and namespaces. None of this holds for an official build without them.
+//! DNS names with partitions and namespaces. These tests do not apply to Consul CE.
 
 use product_tests::agent::Agent;
 use product_tests::poll::{self, PATIENCE};
@@ -6,8 +6,8 @@ use product_tests::scratch::Scratch;
 
 use super::{Resolver, catalog::Catalog, skipped};
 
-/// The partition `team`, the namespace `dev` in it and in the default one, and `web` in each of the
-/// four places.
+/// Creates the partition `team` and a `dev` namespace in both partitions, and registers `web` in
+/// all four tenancies.
 fn furnish(agent: &Agent) -> Catalog {
     for (path, body) in [
         ("/v1/partition", r#"{ "Name": "team" }"#),
@@ -27,7 +27,7 @@ fn furnish(agent: &Agent) -> Catalog {
 }
 
 #[test]
-fn names_say_their_partition_and_namespace() {
+fn resolves_partition_and_namespace_labels() {
     if skipped() {
         return;
     }
@@ -35,7 +35,7 @@ fn names_say_their_partition_and_namespace() {
     let resolver = Resolver::start(&scratch, "server-1", "dc1", "");
     let catalog = furnish(&resolver.agent);
     resolver.hold(&catalog, include_str!("tenancy.table"));
-    // What is deleted is in no answer any more.
+    // A deleted namespace no longer resolves.
     resolver.agent.ask("DELETE", "/v1/namespace/dev?partition=team", "").unwrap();
     let seen = poll::until(PATIENCE, || {
         match resolver.dig("web.virtual.dev.ns.team.ap.consul A").status {
@@ -48,7 +48,7 @@ fn names_say_their_partition_and_namespace() {
 }
 
 #[test]
-fn an_agent_in_a_partition_means_its_own() {
+fn defaults_to_the_agents_partition() {
     if skipped() {
         return;
     }

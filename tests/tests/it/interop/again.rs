@@ -1,4 +1,5 @@
-//! Peers again under the same names: over a terminated peering, and with the roles exchanged.
+//! Re-peering under the same names: over a terminated peering, with another cluster, and with the
+//! roles swapped.
 
 use product_tests::scratch::Scratch;
 
@@ -18,8 +19,8 @@ mod with_another_cluster {
     for_each_pair!(super::other_story);
 }
 
-/// The name leads to another cluster from now on, though the first is well and its stream up. (An
-/// official dialer keeps the old stream.)
+/// Re-points the name to another cluster while the first stream is still healthy. A Consul dialer
+/// would keep the old stream.
 fn other_story(pair: Pair) {
     if pair.dialer == Maker::Oracle {
         return;
@@ -33,23 +34,22 @@ fn other_story(pair: Pair) {
     let another = Cluster::start(&scratch, &consul(), "gamma", "to-beta");
     connect_in_the_end(&another, dialer);
     services_cross([(&another, dialer), (dialer, &another)], &["first"], "second");
-    // What the first cluster does is no longer seen.
+    // Changes in the first cluster no longer replicate.
     first.export(&["first"]);
     first.set_check("first", "pass");
     dialer.see_gone("first");
     clusters.nobody_panicked();
 }
 
-/// The second token is used while the dialer does not know yet that the first peering is over. The
-/// old stream's end is still on its way, and must not end the new peering. (At an official dialer
-/// it does.)
+/// Uses the second token before the dialer learns of the first peering's deletion. The late
+/// termination must not end the new peering, as it does with a Consul dialer.
 fn hasty_story(pair: Pair) {
     if pair.dialer == Maker::Oracle {
         return;
     }
     let Some(clusters) = pair.start("hasty") else { return };
     clusters.connect();
-    // Nothing was exported, so the row is gone before the stream has ended.
+    // Nothing was exported, so the peering is removed before the stream ends.
     clusters.generator.delete_peering();
     clusters.connect();
     services_cross(clusters.both_ways(), &[], "first");
@@ -63,13 +63,13 @@ fn story(pair: Pair) {
     clusters.connect();
     services_cross(clusters.both_ways(), &[], "first");
 
-    // A new token may be used where the old peering still stands as terminated.
+    // A new token can be used over a terminated peering.
     generator.delete_peering();
     dialer.see_state("TERMINATED");
     clusters.connect();
     services_cross(clusters.both_ways(), &["first"], "second");
 
-    // The other side deletes, and then it is the other side that generates.
+    // The dialer deletes the peering, then the roles are swapped.
     dialer.delete_peering();
     generator.see_state("TERMINATED");
     generator.delete_peering();
@@ -78,7 +78,7 @@ fn story(pair: Pair) {
     clusters.nobody_panicked();
 }
 
-/// Exports one service each way, and nothing that crossed before is left.
+/// Checks that `service` replicates in both directions and that earlier imports are gone.
 fn services_cross(ways: [(&Cluster, &Cluster); 2], before: &[&str], service: &str) {
     for (exporter, importer) in ways {
         exporter.register(service, 9001);

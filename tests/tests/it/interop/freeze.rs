@@ -1,5 +1,5 @@
-//! A server that is stopped (SIGSTOP): its connections stand and say nothing. The peer says so,
-//! keeps what it holds, and all is well again when the server goes on.
+//! A server frozen with SIGSTOP keeps its connections open but silent. Its peer reports the
+//! failure, keeps serving imported data, and recovers after SIGCONT.
 
 use product_tests::http::Answer;
 use product_tests::poll::{self, PATIENCE};
@@ -7,14 +7,12 @@ use product_tests::poll::{self, PATIENCE};
 use super::{Maker, Pair};
 use crate::peers::Cluster;
 
-/// The greatest age of the last sign of life of a healthy peer, in milliseconds: a heartbeat comes
-/// every 15 s.
+/// Maximum data age for a healthy peer, in milliseconds. Heartbeats arrive every 15 s.
 const NEVER_WHILE_WELL: u64 = 20_000;
 
 for_each_pair!(story);
 
-/// The generator is the one that is stopped.
-/// peering/I-9
+/// Freezes the acceptor. peering/I-9
 fn story(pair: Pair) {
     let Some(clusters) = pair.start("freeze") else { return };
     clusters.connect();
@@ -34,14 +32,15 @@ fn story(pair: Pair) {
 
     frozen.agent.process.signal("STOP").unwrap();
     if pair == Pair::OURS {
-        // Nothing has changed anywhere, but that is not known: the proof that is asked for does not
-        // come. The one that was asked for last may still be on its way.
-        let fails = || watcher.wait_synced("2s").err().ok_or("synced with a stopped peer");
+        // Nothing has changed, but a frozen peer cannot prove it. Retry, because an earlier proof
+        // may still be in flight.
+        let fails = || {
+            watcher.wait_synced("2s").err().ok_or("reported as synced although the peer is frozen")
+        };
         let words = poll::until(PATIENCE, fails).unwrap();
         assert!(words.contains("Peering to-alpha is ACTIVE and not synced"), "{words}");
     }
-    // After 45 s, or earlier when the transport notices; the official build takes up to two
-    // minutes.
+    // Takes up to 45 s, or up to two minutes with Consul.
     watcher.see_state("FAILING");
     let old = web(watcher);
     assert_eq!(old.json()[0]["Service"]["Service"], "web");
@@ -53,7 +52,7 @@ fn story(pair: Pair) {
         assert!(words.contains("Peering to-alpha is FAILING and not synced"), "{words}");
         let older = web(watcher);
         assert!(age(&older) > age(&old), "{:?} {:?}", old.headers, older.headers);
-        crate::doctor::see(watcher, &["doctor"], 1, &["BROKEN  nothing answers at", "nc -vz"]);
+        crate::doctor::see(watcher, &["doctor"], 1, &["BROKEN  no response from", "nc -vz"]);
     }
     watcher.register("late", 9002);
     watcher.export(&["late"]);

@@ -1,4 +1,4 @@
-//! Waiting until an importer answers what its peer exports.
+//! Assertions that an importer's view matches its peer's exports.
 
 use std::time::{Duration, Instant};
 
@@ -7,8 +7,7 @@ use product_tests::poll::{self, PATIENCE};
 
 use crate::peers::Cluster;
 
-/// Waits until the importer answers exactly what is exported to it. All services are read again in
-/// one go after the last difference is gone; returns how long it took.
+/// Waits until each service matches, then rechecks them all in one pass. Returns the elapsed time.
 pub(super) fn see_the_same(
     exporter: &Cluster,
     importer: &Cluster,
@@ -25,7 +24,7 @@ pub(super) fn see_the_same(
     started.elapsed()
 }
 
-/// The importer answers exactly what is exported to it, now.
+/// Asserts that the importer matches the exporter now, without waiting.
 pub(super) fn is_the_same(exporter: &Cluster, importer: &Cluster, services: &[String]) {
     for service in services {
         same(exporter, importer, service).unwrap_or_else(|why| panic!("{why}"));

@@ -1,5 +1,5 @@
-//! A cluster of another make moves in: ours takes the place of its server, at the same addresses,
-//! and restores its snapshot. The peer, of that make too, is not touched, and goes on.
+//! Migration from Consul: our server replaces a Consul server at the same addresses and restores
+//! its snapshot. Its Consul peer keeps working without any change.
 
 use model::{Secret, Str, peering::TrustBundle};
 use pki::ServiceIdentity;
@@ -13,16 +13,16 @@ use crate::consul;
 use crate::peers::{self, Cluster};
 
 #[test]
-fn when_it_had_dialed() {
+fn migrates_dialer_from_consul_snapshot() {
     story(|generator, dialer| (dialer, generator));
 }
 
 #[test]
-fn when_it_had_generated_the_token() {
+fn migrates_acceptor_from_consul_snapshot() {
     story(|generator, dialer| (generator, dialer));
 }
 
-/// `roles` says who moves and who stays.
+/// `roles` maps (acceptor, dialer) to (migrating, remaining).
 fn story(roles: fn(Cluster, Cluster) -> (Cluster, Cluster)) {
     let Some(oracle) = Maker::Oracle.binary() else { return };
     let scratch = Scratch::new("moved-in").unwrap();
@@ -39,7 +39,7 @@ fn story(roles: fn(Cluster, Cluster) -> (Cluster, Cluster)) {
     let saved = moves.agent.cli(&["snapshot", "save", "moves.snap"]).unwrap();
     assert!(saved.status.success(), "{saved:?}");
 
-    // What happens from here on is not in the snapshot.
+    // These changes are not in the snapshot.
     moves.register("late", 81);
     moves.export(&["old", "late"]);
     stays.see_imported("late", "passing");
@@ -66,7 +66,7 @@ fn story(roles: fn(Cluster, Cluster) -> (Cluster, Cluster)) {
         importer.see_imported("new", "critical");
     }
 
-    // Certificates: those from before are good here, and those that are made here over there.
+    // Certificates from before the migration stay valid, and the peer trusts new ones.
     let (ours, theirs) = (identity(&moved, "new"), identity(&stays, "new"));
     let own = roots(&moved);
     meet((&made_before, &own), (&ours, &own));
@@ -79,14 +79,14 @@ fn identity(cluster: &Cluster, service: &str) -> ServiceIdentity {
     ServiceIdentity::new(&text("CertPEM"), &Secret::new(text("PrivateKeyPEM"))).unwrap()
 }
 
-/// The roots that a cluster gives to its own services.
+/// Returns a cluster's own CA roots.
 fn roots(of: &Cluster) -> TrustBundle {
     let roots = of.ask("GET", "/v1/connect/ca/roots", "");
     let pems = roots["Roots"].as_array().unwrap().iter().map(|root| &root["RootCert"]);
     bundle(&roots["TrustDomain"], pems)
 }
 
-/// The roots of one cluster as the other one knows them.
+/// Returns one cluster's roots as imported by its peer.
 fn roots_at(knows: &Cluster, of: &Cluster) -> TrustBundle {
     let peering = knows.ask("GET", &format!("/v1/peering/{}", knows.peer), "");
     let pems = peering["PeerCAPems"].as_array().unwrap().iter();
@@ -102,7 +102,8 @@ fn bundle<'v>(trust_domain: &Value, pems: impl Iterator<Item = &'v Value>) -> Tr
     }
 }
 
-/// One service calls another. Each has its certificate, and the roots by which it knows the other.
+/// Asserts that an mTLS handshake succeeds. Each side has its identity and the roots it uses to
+/// verify the other.
 fn meet(caller: (&ServiceIdentity, &TrustBundle), callee: (&ServiceIdentity, &TrustBundle)) {
     let id: Str = callee.0.uri().into();
     let client = TlsConnector::from(caller.0.client_config(caller.1, &[id]).unwrap());

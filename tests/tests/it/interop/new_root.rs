@@ -1,5 +1,5 @@
-//! The generator's CA gets a new root: a dialer that was away meanwhile, and knows only the old
-//! one, finds back, and learns the new one.
+//! The acceptor rotates its CA root while the dialer is down. The dialer reconnects with only the
+//! old root and learns the new one.
 
 use super::{Clusters, Pair};
 use crate::peers::connect_in_the_end;
@@ -7,7 +7,7 @@ use crate::peers::connect_in_the_end;
 for_each_pair!(story);
 
 const CONFIGURATION: &str = "/v1/connect/ca/configuration";
-/// A configuration of the CA with another kind of key, which makes a new root.
+/// CA configuration with a different key size, which triggers a root rotation.
 const OTHER_KEY: &str = r#"{"Provider": "consul", "Config": {"PrivateKeyBits": 384}}"#;
 
 fn story(pair: Pair) {

@@ -1,4 +1,4 @@
-//! An export of ours changes the case of its name: the peer can still call the service.
+//! The peer can still reach a service after the case of its exported name changes.
 
 use serde_json::json;
 
@@ -19,7 +19,8 @@ fn story(pair: Pair) {
         let proxies = format!("/v1/health/connect/web?peer={}", importer.peer);
         for name in ["web", "Web", "WEB"] {
             exporter.export(&[name]);
-            // An importer that loses the proxy has it for a moment before.
+            // Wait for the full sync, since an importer that drops the proxy would have it briefly
+            // first.
             exporter.see_synced();
             let id = format!("{name}-sidecar-proxy-instance-0");
             importer.see(&proxies, &id, |rows| rows[0]["Service"]["ID"] == *id);

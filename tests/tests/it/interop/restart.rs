@@ -1,4 +1,4 @@
-//! kill -9 on either side while both are written to: in the end each holds exactly what the other
+//! SIGKILL of either side while both take writes. Each must converge on exactly what the other
 //! exports.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -58,8 +58,8 @@ fn killed_while_both_are_written_to(victim: Cluster, other: &Cluster, names: &[S
     })
 }
 
-/// Changes health, removes and brings back instances, in an order without pattern; what a server
-/// that is down does not take is left out.
+/// Changes health and removes and restores instances in a scrambled order. Writes that fail while
+/// the server is down are skipped.
 fn write_until(stop: &AtomicBool, writer: &Writer, names: &[String], written: &AtomicUsize) {
     let mut step: usize = 0;
     while !stop.load(Ordering::Relaxed) {

@@ -1,4 +1,4 @@
-//! Hundreds of services with five instances each, both ways at once, and then many changes.
+//! Syncs hundreds of five-instance services in both directions at once, followed by many changes.
 
 use product_tests::tell;
 
@@ -26,7 +26,8 @@ fn story(pair: Pair) {
     clusters.connect();
     all_the_same(&clusters, &names);
 
-    // Every tenth changes its health, every tenth loses an instance, every tenth all of them.
+    // In each group of ten services, two change health, one loses an instance and one loses all
+    // instances.
     in_parallel(SERVICES, |number| {
         let name = &names[number];
         for writer in &writers {
@@ -58,6 +59,6 @@ fn all_the_same(clusters: &Clusters, names: &[String]) {
     for (exporter, importer) in clusters.both_ways() {
         let took = see_the_same(exporter, importer, names);
         let (from, to) = (&exporter.agent.plan.node, &importer.agent.plan.node);
-        tell(&format!("{:?}: {from} to {to}: the same after {took:?}", clusters.pair));
+        tell(&format!("{:?}: {from} to {to}: converged after {took:?}", clusters.pair));
     }
 }

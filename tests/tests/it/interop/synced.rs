@@ -1,5 +1,4 @@
-//! `consul peering read -wait=synced`: when it succeeds, everything is there, and nobody has to
-//! wait for anything.
+//! Once `consul peering read -wait=synced` succeeds, all data is visible without further waiting.
 
 use super::Pair;
 use super::mirror::is_the_same;
@@ -15,7 +14,7 @@ fn story(pair: Pair) {
     let Some(clusters) = pair.start("synced") else { return };
     let names: Vec<String> = (0..SERVICES).map(|number| format!("service-{number:02}")).collect();
     let mut exports: Vec<&str> = names.iter().map(String::as_str).collect();
-    // Exported, and not registered anywhere.
+    // A service that is exported but not registered.
     exports.push("nobody");
     let writers = clusters.both_ways().map(|(exporter, _)| Writer::to(exporter));
     in_parallel(SERVICES * INSTANCES, |number| {
@@ -38,7 +37,7 @@ fn story(pair: Pair) {
         }
     }
 
-    // Changes of our own are seen by the very next call.
+    // The very next call covers our own changes.
     for (ours, other) in clusters.of_ours() {
         let writer = Writer::to(ours);
         for change in 0..CHANGES {
@@ -48,7 +47,7 @@ fn story(pair: Pair) {
             ours.see_synced();
             is_the_same(ours, other, std::slice::from_ref(name));
             if pair == Pair::OURS {
-                // So are the peer's, where the peer can prove it.
+                // It also covers the peer's changes if the peer supports proofs.
                 writer.deregister(name, 1).unwrap();
                 other.see_synced();
                 is_the_same(ours, other, std::slice::from_ref(name));

@@ -1,5 +1,5 @@
-//! The walk: a service crosses each way, changes, is withdrawn, and goes when either side deletes
-//! the peering.
+//! Basic peering lifecycle: a service is exported in each direction, changes health, is unexported,
+//! and is removed when either side deletes the peering.
 
 use super::{Clusters, Pair};
 use crate::peers::Cluster;
@@ -50,7 +50,7 @@ fn a_service_crosses(exporter: &Cluster, importer: &Cluster, service: &str) {
 }
 
 fn deletion(clusters: &Clusters, first: &Cluster, second: &Cluster) {
-    // Both at once, so that the deletion has something to remove on either side.
+    // Export in both directions so that the deletion has imports to remove on each side.
     for (exporter, importer) in clusters.both_ways() {
         exporter.export(&[&service_of(exporter)]);
         importer.see_imported(&service_of(exporter), "passing");

@@ -1,12 +1,12 @@
-//! Writes catalog rows of nodes without an agent: such a write is in the catalog when it is
-//! answered, and its instances stay when the server is killed.
+//! Registers instances on agentless nodes. Such writes are in the catalog once acknowledged and
+//! survive a server kill.
 
 use product_tests::http;
 use serde_json::{Value, json};
 
 use crate::peers::Cluster;
 
-/// Writes to one cluster, whether or not its server runs just now.
+/// Writes to one cluster by port, so it stays usable across server restarts.
 #[derive(Debug, Clone)]
 pub(super) struct Writer {
     node: String,
@@ -19,8 +19,8 @@ impl Writer {
         Self { node: plan.node.clone(), port: plan.http }
     }
 
-    /// Instance `instance` of a service, on a node of that number, with two checks: one passes, one
-    /// is in `status`.
+    /// Registers an instance on the node with the same number, with one passing check and one in
+    /// `status`.
     pub(super) fn register(
         &self,
         service: &str,
@@ -66,8 +66,8 @@ impl Writer {
     }
 }
 
-/// Does `each` for all numbers below `count`, on several threads: an official server answers a
-/// write in some milliseconds.
+/// Runs a closure for each number in `0..count` on several threads, since Consul takes milliseconds
+/// per write.
 pub(super) fn in_parallel(count: usize, each: impl Fn(usize) + Sync) {
     const THREADS: usize = 8;
     std::thread::scope(|scope| {

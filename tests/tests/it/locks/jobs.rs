@@ -10,7 +10,8 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use super::{agent, lock, start};
 use crate::consul;
 
-/// `sh worker NAME` writes its PID to the file NAME, and runs until the scratch folder is gone.
+/// `sh worker NAME` writes its PID to the file NAME and runs until the scratch directory is
+/// removed.
 const WORKER: &str = "echo $$ > $1; while [ -e worker ]; do sleep 0.1; done";
 
 fn setup(purpose: &str) -> (Scratch, Agent) {
@@ -35,7 +36,7 @@ fn ends(pid: Pid, why: &str) {
 }
 
 #[test]
-fn all_processes_of_a_job_end_however_the_command_does() {
+fn all_job_processes_end_however_lock_exits() {
     let (scratch, agent) = setup("lock-job");
     for how in ["lost", "TERM", "INT", "HUP", "KILL", "group", "supervisor"] {
         let job = format!(
@@ -66,7 +67,7 @@ fn all_processes_of_a_job_end_however_the_command_does() {
 }
 
 #[test]
-fn a_job_that_exits_leaves_only_its_daemons_behind() {
+fn finished_job_leaves_only_daemons_running() {
     let (scratch, agent) = setup("lock-leftovers");
     let job = "sh worker background & setsid sh worker daemon & \
                until [ -s background ] && [ -s daemon ]; do sleep 0.02; done";
@@ -80,7 +81,7 @@ fn a_job_that_exits_leaves_only_its_daemons_behind() {
 }
 
 #[test]
-fn a_lock_that_is_lost_as_the_job_exits_is_not_a_success() {
+fn lock_lost_as_job_exits_is_a_failure() {
     let (_scratch, agent) = setup("lock-late");
     for holders in ["-n=1", "-n=2"] {
         let binary = consul();
@@ -91,7 +92,7 @@ fn a_lock_that_is_lost_as_the_job_exits_is_not_a_success() {
 }
 
 #[test]
-fn a_job_reads_from_its_terminal() {
+fn job_can_read_from_terminal() {
     let (scratch, agent) = setup("lock-terminal");
     scratch.write("job", "read one; read two < /dev/tty; echo $one $two > typed").unwrap();
     // `script` of util-linux provides the terminal.
@@ -106,17 +107,17 @@ fn a_job_reads_from_its_terminal() {
 }
 
 #[test]
-fn a_watch_that_is_terminated_ends_all_processes_of_its_handler() {
+fn terminating_watch_kills_all_handler_processes() {
     let (scratch, agent) = setup("watch-handler");
     let args = ["watch", "-type=nodes", "cd . && sh worker handler | cat"];
     let watch = start(&scratch, agent.plan.http, "watch", &args);
     let handler = pid_in(&scratch, "handler");
     watch.signal("TERM").unwrap();
-    ends(handler, "the handler's child runs on");
+    ends(handler, "the handler's child is still running");
 }
 
 #[test]
-fn a_job_that_is_cut_short_is_a_failed_child() {
+fn interrupted_job_counts_as_failed_child() {
     let (scratch, agent) = setup("lock-cut-short");
     for (name, job, message) in [
         ("background", "sh worker background &", "Terminated background processes"),

@@ -1,14 +1,14 @@
-//! Generates selectors, claim sets, bind names and tokens, well formed and not.
+//! Generates valid and invalid selectors, claim sets, bind names and tokens.
 
 use product_tests::random::Random;
 use serde_json::{Map, Value, json};
 
-/// Roles and policies that exist.
+/// Names that exist as both a role and a policy.
 pub(super) const LINKED: [&str; 4] = ["web", "team-web", "team-", "42"];
-/// A policy that exists as well.
+/// An existing policy with a slash in its name.
 pub(super) const NESTED_POLICY: &str = "team/web";
 
-/// In nanoseconds, the only form of a leeway that Consul accepts.
+/// One hour in nanoseconds, the only leeway format that Consul accepts.
 const HOUR: i64 = 3_600_000_000_000;
 
 /// The inputs of one comparison.
@@ -18,12 +18,12 @@ pub(super) struct Corpus {
     pub(super) selectors: Vec<String>,
     /// Bind type and bind name.
     pub(super) names: Vec<(String, String)>,
-    /// `method`: an index into [`token_methods`]; `claims`, with times as offsets from now in
-    /// seconds; `is_odd`: it has a claim that only we may reject.
+    /// Token cases. `method` indexes [`token_methods`], `claims` has times as offsets from now in
+    /// seconds, and `is_odd` marks a claim that we may reject even if Consul accepts it.
     pub(super) tokens: Vec<Value>,
 }
 
-/// The configuration of the method that selectors and bind names are tried on.
+/// Returns the auth method configuration for testing selectors and bind names.
 pub(super) fn mapping_method(key: &str) -> Value {
     json!({
         "JWTValidationPubKeys": [key],
@@ -32,7 +32,8 @@ pub(super) fn mapping_method(key: &str) -> Value {
     })
 }
 
-/// The configurations that tokens are tried on. `provider` is the issuer and the discovery URL.
+/// Returns the auth method configurations for testing tokens. `provider` is the issuer and
+/// discovery URL.
 pub(super) fn token_methods(key: &str, provider: &str) -> Vec<Value> {
     vec![
         json!({"JWTValidationPubKeys": [key]}),
@@ -44,7 +45,7 @@ pub(super) fn token_methods(key: &str, provider: &str) -> Vec<Value> {
     ]
 }
 
-/// The claims of a token case at the time `now`.
+/// Returns a token case's claims with times resolved relative to `now`.
 pub(super) fn token_claims(case: &Value, provider: &str, now: i64) -> Value {
     let mut claims = case["claims"].clone();
     for (name, value) in claims.as_object_mut().unwrap() {
@@ -58,7 +59,7 @@ pub(super) fn token_claims(case: &Value, provider: &str, now: i64) -> Value {
 }
 
 impl Corpus {
-    /// `size` selectors, and half as many tokens.
+    /// Generates `size` selectors and half as many tokens.
     pub(super) fn generate(seed: u64, size: usize) -> Self {
         let mut grammar = Grammar(Random::seeded(seed));
         let mut claims = vec![json!({}), json!({"a": null, "b": null, "g": null, "n": null})];
@@ -98,7 +99,7 @@ impl Grammar {
         choices[self.0.below(choices.len() as u64) as usize].clone()
     }
 
-    /// Mostly one of the `usual` choices.
+    /// Picks from `usual` nine times out of ten, and otherwise from `rare`.
     fn mostly<T: Clone>(&mut self, usual: &[T], rare: &[T]) -> T {
         let choices = if self.one_in(10) { rare } else { usual };
         self.pick(choices)
@@ -124,7 +125,7 @@ impl Grammar {
         present.map(|(name, value)| (name.to_owned(), value)).collect::<Map<_, _>>().into()
     }
 
-    /// An expression; one in five has a character deleted, or a fragment inserted.
+    /// Generates a selector. One in five has a character deleted or a fragment inserted.
     fn selector(&mut self) -> String {
         let mut chars: Vec<char> = self.expression(2).chars().collect();
         let at = self.0.below(chars.len() as u64) as usize;
@@ -207,7 +208,8 @@ impl Grammar {
         self.pick(choices)
     }
 
-    /// The offsets stay at least 20 s away from every leeway, so a slow login decides the same.
+    /// Generates a token case. Offsets stay at least 20 s from every leeway boundary, so a slow
+    /// login gets the same result.
     fn token(&mut self) -> Value {
         let method = self.0.below(6);
         let mut claims = Map::new();

@@ -1,4 +1,4 @@
-//! Consul's decisions, from logins at a running server.
+//! Collects Consul's decisions by logging in to a running server.
 
 use std::{
     collections::BTreeSet,
@@ -51,7 +51,7 @@ fn start_provider(key: &KeyPair) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let x = URL_SAFE_NO_PAD.encode(key.public_key_raw());
-    // One document does for both paths.
+    // The same document serves as both discovery document and JWKS.
     let body = json!({
         "issuer": url,
         "jwks_uri": format!("{url}/keys"),
@@ -78,7 +78,7 @@ impl Oracle {
         self.put("auth-method", &json!({"Name": name, "Type": "jwt", "Config": config})).unwrap();
     }
 
-    /// Whether the rule was accepted.
+    /// Creates a binding rule and returns `true` if it is accepted.
     fn rule(&self, method: &str, kind: &str, name: &str, selector: &str) -> bool {
         let rule =
             json!({"AuthMethod": method, "BindType": kind, "BindName": name, "Selector": selector});
@@ -86,7 +86,7 @@ impl Oracle {
         response.unwrap().status == 200
     }
 
-    /// The names that a login binds; none if it fails.
+    /// Logs in and returns the bound names, which are empty on failure.
     fn log_in(&self, method: &str, claims: &Value) -> BTreeSet<String> {
         let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
         let signed = format!("{}.{}", part(&json!({"alg": "EdDSA"})), part(claims));

@@ -1,4 +1,4 @@
-//! Our decisions, from the functions that a server calls after it has verified a signature.
+//! Computes our decisions with the functions that a server calls after signature verification.
 
 use auth::{Attributes, Binding, Jwt, Method, bind, check_binding_rule};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -25,14 +25,15 @@ fn identify(method: &Method, claims: &Value) -> Option<Attributes> {
     settings.identify(&Jwt::parse(&jwt).ok()?, NOW).ok()
 }
 
-/// The rule, if a server would store it.
+/// Builds a binding rule, or returns `None` if a server would reject it.
 fn rule(method: &Method, kind: &str, name: &str, selector: &str) -> Option<BindingRule> {
     let rule = json!({"ID": "", "AuthMethod": "m", "BindType": kind, "BindName": name, "Selector": selector});
     let rule = serde_json::from_value(rule).unwrap();
     check_binding_rule(&rule, method.blank()).is_ok().then_some(rule)
 }
 
-/// The name that one rule binds. A server drops links to roles and policies that do not exist.
+/// Returns the name that a rule binds. Like a server, it drops links to nonexistent roles and
+/// policies.
 fn bound(rule: Option<&BindingRule>, caller: Option<&Attributes>) -> Option<String> {
     let Binding { grants, roles } = bind([rule?], caller?, &"dc1".into()).ok()?;
     let services = grants.service_identities.iter().map(|identity| &*identity.service_name);

@@ -1,12 +1,12 @@
-//! Where an answer differs from the recorded one.
+//! Compares a response with the recorded one.
 
 use serde_json::{Map, Value};
 
-/// Fields that were not recorded, because they tell of the run and not of the data.
+/// Fields omitted from recordings because they vary between runs.
 const OF_THE_RUN: [&str; 7] =
     ["Index", "CreateIndex", "ModifyIndex", "LockIndex", "Output", "State", "StreamStatus"];
 
-/// The first difference, with the way to it: `[0].Node was "a" and is "b"`.
+/// Describes the first difference with its path, such as `[0].Node was "a" and is "b"`.
 pub(super) fn difference(recorded: &Value, answered: &Value) -> Option<String> {
     match (recorded, answered) {
         (Value::Object(recorded), Value::Object(answered)) => in_object(recorded, answered),
@@ -20,7 +20,7 @@ pub(super) fn difference(recorded: &Value, answered: &Value) -> Option<String> {
     }
 }
 
-/// A restore gives every row new indexes.
+/// Removes the Raft indexes, which a restore reassigns.
 pub(super) fn remove_indexes(value: &mut Value) {
     match value {
         Value::Object(fields) => {
@@ -48,7 +48,7 @@ fn in_object(recorded: &Map<String, Value>, answered: &Map<String, Value>) -> Op
 }
 
 #[test]
-fn the_first_difference_is_named_and_what_tells_of_the_run_is_none() {
+fn reports_first_difference_and_ignores_volatile_fields() {
     let recorded = json(r#"[{ "Node": "a", "Meta": null, "Tags": ["x"] }]"#);
     for (answered, expected) in [
         (r#"[{ "Node": "a", "Meta": null, "Tags": ["x"], "ModifyIndex": 7 }]"#, None),

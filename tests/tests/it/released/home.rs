@@ -1,5 +1,5 @@
-//! Where the released data were at home: fixed ports, because each cluster has stored the address
-//! of the other.
+//! Runs released data on its original fixed ports, because each cluster has stored the other's
+//! address.
 
 use std::fs::File;
 use std::ops::Range;
@@ -25,36 +25,35 @@ impl Side {
         if self == Self::A { "a" } else { "b" }
     }
 
-    /// What this cluster calls the other one.
+    /// Returns this cluster's name for its peer.
     pub(super) fn peer(self) -> &'static str {
         if self == Self::A { "cluster-02" } else { "cluster-01" }
     }
 
-    /// The port of its HTTP API; the others follow.
+    /// Returns the HTTP port. The other ports are offsets from it.
     fn http(self) -> u16 {
         let Range { start, .. } = RELEASED;
         if self == Self::A { start } else { start + 100 }
     }
 }
 
-/// The right to listen on these ports, which only one test on this machine has at a time.
+/// A machine-wide lock on the fixed ports.
 #[derive(Debug)]
 pub(super) struct Home {
     _lock: File,
 }
 
 impl Home {
-    /// Waits until the ports are ours. The lock is on the folder for temporary files, because that
-    /// is what runs from several clones have in common; it goes with this process, however that
-    /// ends.
+    /// Waits for the lock. It is taken on the temporary directory, which all checkouts share, and
+    /// is released however the process exits.
     pub(super) fn take() -> Self {
         let folder = File::open(std::env::temp_dir()).unwrap();
         poll::until(PATIENCE, || folder.try_lock())
-            .expect("another run has the released data open");
+            .expect("another test run holds the fixed ports");
         Self { _lock: folder }
     }
 
-    /// What the cluster is started with.
+    /// Returns the agent spec for one cluster.
     pub(super) fn plan(&self, binary: &Path, side: Side) -> Plan {
         let http = side.http();
         Plan {
@@ -71,7 +70,7 @@ impl Home {
         }
     }
 
-    /// Puts a copy of the data where an agent of this plan looks for them.
+    /// Unpacks a copy of the release's data into the agent's data directory.
     pub(super) fn unpack(&self, scratch: &Scratch, release: &Path, side: Side) {
         let archive = release.join(format!("{}.tar.gz", side.name()));
         let mut tar = Command::new("tar");
@@ -98,8 +97,7 @@ fn stay_here(check: &mut Value, port: u16) {
     }
 }
 
-/// What a TTL check was told last holds for its time to live. That may have passed since the
-/// release.
+/// Extends a persisted TTL check status, which may have expired since the release.
 fn renew(state: &mut Value) {
     let tomorrow = SystemTime::now() + Duration::from_hours(24);
     let since = tomorrow.duration_since(SystemTime::UNIX_EPOCH).unwrap();

@@ -1,4 +1,4 @@
-//! Runs the corpus of requests, commands and files against a build, and notes what it accepts and
+//! Runs the corpus of requests, commands and files against a build and records what it accepts and
 //! returns.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,7 +80,7 @@ impl<'a> Script<'a> {
         }
     }
 
-    /// No facts if the build rejects the line.
+    /// Runs one line and returns its facts, which are empty if the build rejects it.
     fn step(&mut self, line: &str) -> BTreeSet<String> {
         let line = self.variables.iter().fold(line.to_owned(), |line, (name, value)| {
             line.replace(&format!("{{{{{name}}}}}"), value)
@@ -126,7 +126,7 @@ impl<'a> Script<'a> {
     }
 }
 
-/// Names in either format of metrics, with `HOST` for the name of this machine or node.
+/// Returns the metric names in JSON or Prometheus output, with the host name replaced by `HOST`.
 fn metric_names(text: &str, gauges: &Value) -> Vec<String> {
     let in_json =
         gauges.as_array().into_iter().flatten().filter_map(|gauge| gauge["Name"].as_str());

@@ -1,5 +1,5 @@
-//! What a build declares: commands and flags in its help, settings in its generated reference,
-//! routes in its table.
+//! Collects the declared surface of a build: commands and flags from its help, settings from its
+//! generated reference, and routes from its route table.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use product_tests::agent;
 
 use super::facts::Surface;
 
-/// The flags and subcommands of the command at `path`, and of all below it.
+/// Adds the flags and subcommands of the command at `path`, recursively.
 pub(super) fn commands(binary: &Path, path: &[&str], surface: &mut Surface) {
     let output = agent::consul(binary).args(path).arg("-h").output().unwrap();
     let help = [output.stdout, output.stderr].concat();
@@ -25,14 +25,14 @@ pub(super) fn commands(binary: &Path, path: &[&str], surface: &mut Surface) {
     }
 }
 
-/// The rows of `docs/reference/configuration.md`, which a test of `config` keeps equal to the table
-/// of keys.
+/// Adds the settings in `docs/reference/configuration.md`, which a test in `config` keeps in sync
+/// with the key table.
 pub(super) fn settings(sources: &Path, surface: &mut Surface) {
     let page = std::fs::read_to_string(sources.join("docs/reference/configuration.md")).unwrap();
     for row in page.lines().filter(|line| line.starts_with("| `")) {
         let cells: Vec<_> = row.split('|').map(|cell| cell.trim().trim_matches('`')).collect();
         let ["", key, _, _, flag, reload, support, ..] = cells[..] else { continue };
-        // An idle setting has nothing to do, which is all that it promises.
+        // An `idle` setting is a documented no-op, so it counts as effective.
         let is_effective = support == "yes" || support.starts_with("idle");
         let facts = [
             ("accepted", !support.starts_with("refused")),
@@ -45,7 +45,7 @@ pub(super) fn settings(sources: &Path, surface: &mut Surface) {
     }
 }
 
-/// Paths of the route table. The running agent is then asked which methods each one allows.
+/// Returns the paths in the route table. The caller queries a running agent for their methods.
 pub(super) fn routes(sources: &Path) -> Vec<String> {
     let table = std::fs::read_to_string(sources.join("crates/shell/http/src/routes.rs")).unwrap();
     let literals = table.split('"').skip(1).step_by(2);

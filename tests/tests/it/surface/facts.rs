@@ -36,7 +36,7 @@ impl Surface {
         other.0.into_iter().for_each(|(subject, facts)| self.add(&subject, facts));
     }
 
-    /// Whether `facts` has everything that is known here about `subject`.
+    /// Returns `true` if `facts` includes every fact recorded for `subject`.
     pub(super) fn is_covered(&self, subject: &str, facts: &BTreeSet<String>) -> bool {
         self.0.get(subject).is_none_or(|known| known.is_subset(facts))
     }
@@ -64,8 +64,8 @@ impl fmt::Display for Surface {
     }
 }
 
-/// The paths in a JSON value with the type of each scalar: `.Checks[].Status:string`. A `null`
-/// promises only that the field exists.
+/// Collects the paths in a JSON value with their types, such as `.Checks[].Status:string`. A `null`
+/// only records that the field exists.
 pub(super) fn fields(path: &str, value: &Value, found: &mut BTreeSet<String>) {
     if !path.is_empty() {
         found.insert(path.to_owned());
@@ -91,7 +91,7 @@ pub(super) fn fields(path: &str, value: &Value, found: &mut BTreeSet<String>) {
 }
 
 #[test]
-fn a_removed_or_retyped_field_is_found_and_an_added_one_is_not() {
+fn detects_removed_and_retyped_fields_but_not_added_ones() {
     let of = |value: Value| {
         let (mut surface, mut found) = (Surface::default(), BTreeSet::new());
         fields("", &value, &mut found);

@@ -1,4 +1,4 @@
-//! The page on a first cluster that was restored from the snapshot of an official one.
+//! Runs the walkthrough with the first cluster restored from a Consul snapshot.
 
 use std::net::{Ipv4Addr, TcpListener};
 
@@ -7,14 +7,14 @@ use product_tests::project;
 
 use super::{holds, page};
 
-/// An archive in the tests of the store.
+/// A sample snapshot archive from the state store's tests.
 struct Archive {
     name: &'static str,
     datacenter: &'static str,
-    /// The node of its only server.
+    /// Node name of its only server.
     server: &'static str,
     peers: &'static [&'static str],
-    /// The port of this machine at which it looks for a peer.
+    /// Loopback port that the restored cluster dials, if it is a dialer.
     dials: Option<u16>,
 }
 
@@ -29,27 +29,27 @@ const DIALS: Archive =
     Archive { name: "", datacenter: "basalt", server: "two", peers: &["amber"], dials: None };
 
 #[test]
-fn from_1_16_with_a_peer_that_dials() {
+fn passes_after_restoring_1_16_acceptor() {
     holds_after(&Archive { name: "1.16-accepts", ..ACCEPTS });
 }
 
 #[test]
-fn from_1_16_with_a_peer_that_is_dialed() {
+fn passes_after_restoring_1_16_dialer() {
     holds_after(&Archive { name: "1.16-dials", dials: Some(30_405), ..DIALS });
 }
 
 #[test]
-fn from_1_22_with_a_peer_that_dials() {
+fn passes_after_restoring_1_22_acceptor() {
     holds_after(&Archive { name: "1.22-accepts", ..ACCEPTS });
 }
 
 #[test]
-fn from_1_22_with_a_peer_that_is_dialed() {
+fn passes_after_restoring_1_22_dialer() {
     holds_after(&Archive { name: "1.22-dials", dials: Some(24_505), ..DIALS });
 }
 
 fn holds_after(archive: &Archive) {
-    // So that nobody else is called there.
+    // Hold the port so that the restored cluster cannot dial an unrelated process.
     let _peer = archive.dials.map(|port| {
         let listener = poll::until(PATIENCE, || TcpListener::bind((Ipv4Addr::LOCALHOST, port)));
         listener.unwrap_or_else(|error| panic!("port {port}: {error}"))
@@ -61,7 +61,7 @@ fn holds_after(archive: &Archive) {
         (" dc1 dc2 ", " dc2 "),
         ("datacenter = \"dc1\"", &format!("datacenter = {:?}", archive.datacenter)),
         ("## Register a service on each side\n", &moving_in),
-        // There are services that are not on the page.
+        // The snapshot has services that the page does not show.
         (
             "```text\nbackend-service\nbackend-service-sidecar-proxy\nconsul\n```",
             "```text\n…\nbackend-service\nbackend-service-sidecar-proxy\nconsul\n…\n```",
@@ -73,8 +73,8 @@ fn holds_after(archive: &Archive) {
     holds(page);
 }
 
-/// What is done first: the snapshot is restored, and what will not come along is let go: the old
-/// server with its services, and the peers.
+/// Returns the steps that restore the snapshot and remove the old server, its services and its
+/// peerings.
 fn moving_in(archive: &Archive) -> String {
     let path = format!("crates/pure/state/tests/archives/{}.snap", archive.name);
     let path = project::root().join(path);

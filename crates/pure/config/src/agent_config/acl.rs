@@ -9,7 +9,7 @@ use crate::error::ConfigError;
 use crate::read::switch;
 use crate::settings::Settings;
 
-/// Finds out what the settings say to servers.
+/// Builds the servers' ACL settings.
 pub(super) fn build(settings: &Settings) -> Result<AclSettings, ConfigError> {
     let default_policy = match settings.text("acl.default_policy") {
         None | Some("" | "allow") => DefaultPolicy::Allow,

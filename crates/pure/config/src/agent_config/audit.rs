@@ -1,4 +1,4 @@
-//! `audit`: where it is written who has asked for what.
+//! `audit`: audit log sinks.
 
 use std::time::Duration;
 
@@ -14,19 +14,18 @@ use crate::read::switch;
 use crate::settings::Settings;
 use crate::warning::Warning;
 
-/// Only the agent's own user may read the file, unless `mode` says otherwise.
+/// Default file mode: accessible only to the agent's user.
 const MODE: u32 = 0o600;
 
-/// A file that gets a line for each request and each answer.
+/// An audit log file, which receives one line per request and one per response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditSink {
-    /// Its name in the configuration.
     pub name: String,
-    /// The file, and when the next one begins.
+    /// File path and rotation policy.
     pub file: LogFile,
 }
 
-/// What a sink has in a file.
+/// An unvalidated `sink` block.
 struct Typed {
     kind: String,
     format: String,
@@ -38,7 +37,7 @@ struct Typed {
     kept: i64,
 }
 
-/// All sinks; none if the audit log is off.
+/// Builds the configured sinks. Returns none if auditing is disabled.
 pub(super) fn build(
     settings: &Settings,
     warnings: &mut Vec<Warning>,
@@ -83,9 +82,9 @@ fn sink(value: &Value) -> Result<LogFile, String> {
     if typed.path.is_empty() {
         return Err("path is missing".to_owned());
     }
-    // A number without a unit would be nanoseconds, and each line a file of its own.
+    // A unitless number would be read as nanoseconds and rotate the file on every line.
     if typed.age.is_some_and(|age| age < Duration::from_secs(1)) {
-        return Err("rotate_duration must be a second or more, such as \"24h\"".to_owned());
+        return Err("rotate_duration must be at least one second, such as \"24h\"".to_owned());
     }
     let mode = match typed.mode.as_str() {
         "" => MODE,
@@ -98,7 +97,7 @@ fn sink(value: &Value) -> Result<LogFile, String> {
         path: typed.path.into(),
         max_age: typed.age.unwrap_or(Duration::MAX),
         max_bytes: Some(typed.bytes).filter(|bytes| *bytes > 0),
-        // Zero keeps all, and a negative number none.
+        // Zero keeps all rotated files; a negative number keeps none.
         kept: (typed.kept != 0).then(|| usize::try_from(typed.kept).unwrap_or_default()),
         mode,
     })
@@ -137,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_documented_example_is_understood() {
+    fn parses_documented_example() {
         let found = sinks(
             r#"audit { enabled = true sink "My sink" {
                 type = "file" format = "json" path = "/tmp/audit.json" delivery_guarantee = "best-effort"
@@ -160,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_written_is_refused() {
+    fn rejects_invalid_sinks() {
         let wrong = |sink: &str| {
             sinks(&format!("audit {{ enabled = true sink \"s\" {{ {sink} }} }}")).unwrap_err()
         };

@@ -1,4 +1,5 @@
-//! `autopilot`: what a new cluster begins with. From then on the cluster's own settings count.
+//! `autopilot`: initial Autopilot configuration. Once the cluster exists, its stored configuration
+//! takes precedence.
 
 use model::AutopilotConfig;
 use syntax::duration::GoDuration;

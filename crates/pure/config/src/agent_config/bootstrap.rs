@@ -1,11 +1,12 @@
-//! `bootstrap` and `bootstrap_expect`: who may hold the first election.
+//! `bootstrap` and `bootstrap_expect`: conditions for the first leader election.
 
 use crate::error::ConfigError;
 use crate::read::switch;
 use crate::settings::Settings;
 use crate::warning::Warning;
 
-/// Whether this server may elect itself alone, and how many servers to wait for otherwise.
+/// Returns the validated `(bootstrap, bootstrap_expect)` pair. `bootstrap_expect = 1` is equivalent
+/// to `bootstrap`.
 pub(super) fn build(
     settings: &Settings,
     server: bool,

@@ -1,4 +1,4 @@
-//! Addresses between agents: what to bind and what to advertise.
+//! Bind and advertise addresses for agent-to-agent traffic.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -16,22 +16,18 @@ use crate::warning::Warning;
 pub struct ClusterAddresses {
     /// `bind_addr`.
     pub bind: IpAddr,
-    /// `advertise_addr`, else `bind_addr`, else an address that others can dial. Never `0.0.0.0` or
-    /// `::`.
+    /// `advertise_addr`, falling back to `bind_addr` and then to a detected address. Never
+    /// `0.0.0.0` or `::`.
     pub advertise_lan: IpAddr,
-    /// `advertise_addr_wan`, else the LAN one.
+    /// `advertise_addr_wan`, falling back to the LAN address.
     pub advertise_wan: IpAddr,
-    /// Where the server port is bound.
     pub rpc_bind: SocketAddr,
-    /// Where other servers reach it.
     pub rpc_advertise: SocketAddr,
-    /// Where LAN gossip is bound (`serf_lan`, else `bind_addr`).
+    /// LAN gossip bind address: `serf_lan`, falling back to `bind_addr`.
     pub serf_lan_bind: SocketAddr,
-    /// Where others reach LAN gossip.
     pub serf_lan_advertise: SocketAddr,
-    /// Where WAN gossip is bound; `None` when `ports.serf_wan` is off.
+    /// WAN gossip bind address; `None` if `ports.serf_wan` is disabled.
     pub serf_wan_bind: Option<SocketAddr>,
-    /// Where others reach WAN gossip.
     pub serf_wan_advertise: Option<SocketAddr>,
 }
 
@@ -68,7 +64,8 @@ impl ClusterAddresses {
         })
     }
 
-    /// The node's tagged addresses in the catalog: the advertised ones, by network and family.
+    /// Returns the node's tagged addresses: the advertised addresses, keyed by network and IP
+    /// family.
     pub(super) fn tagged(
         &self,
         settings: &Settings,
@@ -119,7 +116,7 @@ fn refuse_any(what: &'static str, address: Option<IpAddr>) -> Result<(), Address
     }
 }
 
-/// The address by which others know a machine whose agent is bound to `any`: `0.0.0.0` or `::`.
+/// Detects the address to advertise when bound to the wildcard address `any` (`0.0.0.0` or `::`).
 fn found(
     any: IpAddr,
     environment: &Environment,

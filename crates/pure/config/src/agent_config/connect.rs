@@ -1,4 +1,4 @@
-//! The service mesh and peering switches.
+//! Service mesh and peering settings.
 
 use model::{connect::CaSettings, peering::PeeringSwitch};
 use serde_json::{Map, Value};
@@ -9,9 +9,9 @@ use crate::settings::Settings;
 /// `default_intention_policy`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IntentionPolicy {
-    /// Calls without a matching intention pass.
+    /// Allows connections that match no intention.
     Allow,
-    /// Calls without a matching intention are refused.
+    /// Denies connections that match no intention.
     Deny,
 }
 
@@ -22,11 +22,11 @@ pub struct ConnectConfig {
     pub enabled: bool,
     /// `connect.ca_config.cluster_id`: fixes the trust domain's UUID; random when not set.
     pub cluster_id: Option<String>,
-    /// `connect.ca_config`: what the CA of a new cluster is set to.
+    /// `connect.ca_config`: initial CA configuration of a new cluster.
     pub ca: CaSettings,
 }
 
-/// `peering.enabled`.
+/// Reads `peering.enabled`.
 pub(super) fn peering_switch(settings: &Settings) -> PeeringSwitch {
     match settings.bool("peering.enabled") {
         None => PeeringSwitch::Unset,
@@ -36,7 +36,7 @@ pub(super) fn peering_switch(settings: &Settings) -> PeeringSwitch {
 }
 
 impl IntentionPolicy {
-    /// Whether such calls pass.
+    /// Returns `true` if connections that match no intention are allowed.
     pub const fn allows(self) -> bool {
         matches!(self, Self::Allow)
     }
@@ -74,7 +74,7 @@ impl ConnectConfig {
     }
 }
 
-/// What is set, or has a default, of the keys of [`CaSettings`].
+/// Collects the [`CaSettings`] keys that are set or have a default.
 fn ca_config(settings: &Settings) -> Value {
     const NAMES: [&str; 7] = [
         "intermediate_cert_ttl",

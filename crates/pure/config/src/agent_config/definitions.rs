@@ -1,4 +1,5 @@
-//! Services, checks and configuration entries that files define, and how checks may run.
+//! Services, checks and config entries defined in configuration files, and check execution
+//! settings.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,11 +11,10 @@ use crate::read::{duration, switch};
 use crate::setting::Origin;
 use crate::settings::Settings;
 
-/// Definitions kept as the JSON objects that were typed: see
-/// [`crate::FileDefinitions`] for what they mean.
+/// Raw JSON definitions; [`crate::FileDefinitions`] decodes them.
 ///
-/// Services and checks look as if they were typed in JSON, in either spelling of field names.
-/// Configuration entries of HCL files still have objects as lists of one object.
+/// Services and checks are normalized to their JSON shape, with either spelling of field names.
+/// Config entries from HCL files still represent objects as single-element lists.
 #[derive(Clone, PartialEq, Default)]
 pub struct Definitions {
     /// `service` and `services`, in source order.
@@ -25,39 +25,40 @@ pub struct Definitions {
     pub config_entries: Vec<Definition>,
 }
 
-/// A service, a check or an entry as it was typed.
+/// A raw service, check or config entry definition.
 #[derive(Clone)]
 pub struct Definition {
-    /// The JSON object.
     pub object: Map<String, Value>,
-    /// The file, and the place in it where its definitions begin.
+    /// Source file and the position where its definitions begin.
     pub origin: Origin,
 }
 
-/// Shows the place only: a definition may hold tokens.
+/// Shows only the origin, because a definition may contain tokens.
 impl fmt::Debug for Definition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Definition").field("origin", &self.origin).finish_non_exhaustive()
     }
 }
 
-/// Two definitions are the same when they say the same; where they were typed does not count.
+/// Compares contents only, ignoring the origin.
 impl PartialEq for Definition {
     fn eq(&self, other: &Self) -> bool {
         self.object == other.object
     }
 }
 
-/// How checks may run and report.
+/// Agent-wide health check settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckRules {
-    /// `check_output_max_size` in bytes, at least 1; 4096.
+    /// `check_output_max_size`, in bytes; at least 1, 4096 by default.
     pub output_max_size: usize,
-    /// `check_update_interval`: changes of output alone are sent this seldom; 5 min.
+    /// `check_update_interval`: minimum interval between syncs of output-only changes; 5 min by
+    /// default.
     pub update_interval: Duration,
-    /// `enable_script_checks`: scripts may come by the HTTP API too.
+    /// `enable_script_checks`: also allows script checks registered through the HTTP API.
     pub enable_remote_scripts: bool,
-    /// `enable_local_script_checks` (or the above): scripts may come from files.
+    /// `enable_local_script_checks`: allows script checks from files. Defaults to
+    /// `enable_script_checks`.
     pub enable_local_scripts: bool,
 }
 
@@ -76,7 +77,7 @@ fn placed(settings: &Settings, path: &str) -> Vec<Definition> {
     blocks.map(|(object, origin)| Definition { object, origin }).collect()
 }
 
-/// Shows counts only: definitions may hold tokens.
+/// Shows only counts, because definitions may contain tokens.
 impl fmt::Debug for Definitions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Definitions")

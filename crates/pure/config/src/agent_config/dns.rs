@@ -9,16 +9,15 @@ use crate::read::{count, duration, duration_text, switch};
 use crate::setting::Origin;
 use crate::settings::Settings;
 
-/// How the DNS listener answers.
+/// DNS server configuration.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DnsConfig {
-    /// `domain` with its final dot, `consul.` by default.
+    /// `domain`, with a trailing dot; `consul.` by default.
     pub domain: String,
-    /// `alt_domain` with its final dot.
+    /// `alt_domain`, with a trailing dot.
     pub alt_domain: Option<String>,
-    /// `recursors`, port 53 when not typed; duplicates removed, order kept.
+    /// `recursors`, deduplicated and in configured order. The port defaults to 53.
     pub recursors: Vec<SocketAddr>,
-    /// `recursor_strategy`.
     pub recursor_strategy: RecursorStrategy,
     /// `recursor_timeout`; 2 s by default.
     pub recursor_timeout: Duration,
@@ -26,45 +25,44 @@ pub struct DnsConfig {
     pub node_ttl: Duration,
     /// `service_ttl`: by service name, with `*` and `prefix*` patterns.
     pub service_ttl: BTreeMap<String, Duration>,
-    /// `only_passing`: leave instances with warnings out.
+    /// `only_passing`: excludes instances in the `warning` state.
     pub only_passing: bool,
-    /// `a_record_limit`: at most so many A or AAAA records; 0 = no limit.
+    /// `a_record_limit`: maximum number of A or AAAA records; 0 means unlimited.
     pub a_record_limit: usize,
-    /// `udp_answer_limit`: at most so many records by UDP without EDNS; 3 by default.
+    /// `udp_answer_limit`: maximum number of records in a UDP response without EDNS; 3 by default.
     pub udp_answer_limit: usize,
-    /// `enable_truncate`: set the TC flag when records were left out.
+    /// `enable_truncate`: sets the TC flag when records are omitted.
     pub enable_truncate: bool,
-    /// `disable_compression`: no name compression.
+    /// `disable_compression`: disables name compression.
     pub disable_compression: bool,
     /// `enable_additional_node_meta_txt`: TXT records of node metadata in the additional section.
     pub node_meta_txt: bool,
-    /// `soa`.
     pub soa: Soa,
 }
 
-/// In which order recursors are asked.
+/// Order in which recursors are queried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecursorStrategy {
-    /// As typed; the default.
+    /// Configured order (the default).
     Sequential,
-    /// A random one first.
+    /// Starts with a randomly chosen recursor.
     Random,
 }
 
-/// Times of the SOA record, in seconds.
+/// SOA record timers, in seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Soa {
-    /// `soa.refresh`; 3600.
+    /// `soa.refresh`; 3600 by default.
     pub refresh: u32,
-    /// `soa.retry`; 600.
+    /// `soa.retry`; 600 by default.
     pub retry: u32,
-    /// `soa.expire`; 86400.
+    /// `soa.expire`; 86400 by default.
     pub expire: u32,
-    /// `soa.min_ttl`; 0.
+    /// `soa.min_ttl`; 0 by default.
     pub min_ttl: u32,
 }
 
-/// Port of recursors that are typed without one.
+/// Default recursor port.
 const DNS_PORT: u16 = 53;
 
 impl DnsConfig {
@@ -111,12 +109,13 @@ impl RecursorStrategy {
     }
 }
 
-/// A domain in lower case with its final dot.
+/// Lowercases a domain and ensures that it ends with a dot.
 fn absolute(domain: &str) -> String {
     format!("{}.", domain.trim_end_matches('.').to_lowercase())
 }
 
-/// Whether a domain begins with a word that the DNS listener gives a meaning.
+/// Returns `true` if the domain's first label is the datacenter or a reserved label such as
+/// `service`.
 fn hides_names(domain: &str, datacenter: &str) -> bool {
     let first = domain.split_once('.').map(|(first, _)| first);
     first.is_some_and(|first| {
@@ -137,7 +136,7 @@ fn recursors(settings: &Settings) -> Result<Vec<SocketAddr>, ConfigError> {
     Ok(recursors)
 }
 
-/// `8.8.8.8`, `8.8.8.8:5353`, `2001:db8::1` or `[2001:db8::1]:5353`.
+/// Parses a recursor: `8.8.8.8`, `8.8.8.8:5353`, `2001:db8::1` or `[2001:db8::1]:5353`.
 fn recursor(word: &str) -> Result<SocketAddr, AddressError> {
     if word.starts_with("unix://") {
         return Err(AddressError::RecursorUnix(word.to_owned()));

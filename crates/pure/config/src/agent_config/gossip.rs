@@ -1,4 +1,4 @@
-//! `encrypt`: the key that gossip between agents begins with.
+//! `encrypt`: the initial gossip encryption key.
 
 use model::GossipKey;
 
@@ -7,12 +7,12 @@ use crate::read::switch;
 use crate::settings::Settings;
 use crate::warning::Warning;
 
-/// The keys of gossip.
+/// Gossip keyring configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GossipKeys {
-    /// `encrypt`
+    /// `encrypt`: the key that seeds the keyring.
     pub first: Option<GossipKey>,
-    /// `disable_keyring_file`: keys end with the agent.
+    /// `disable_keyring_file`: does not persist the keyring.
     pub in_memory: bool,
 }
 

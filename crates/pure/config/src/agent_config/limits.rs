@@ -1,4 +1,4 @@
-//! `limits`, `performance` and what happens on a signal to stop.
+//! `limits`, `performance` and leave-on-signal settings.
 
 use std::time::Duration;
 
@@ -7,26 +7,25 @@ use crate::error::ConfigError;
 use crate::read::{count, duration, duration_at_least};
 use crate::settings::Settings;
 
-/// Length of the longest value that can be allowed, in bytes: the log holds it in one piece.
+/// Upper bound for the configurable value size, in bytes. A value must fit in one Raft log entry.
 const LARGEST_VALUE: u64 = 32 << 20;
 
-/// The shortest time to live of a session, if no other is configured.
+/// Default minimum session TTL.
 const SHORTEST_TTL: Duration = Duration::from_secs(10);
 
-/// `limits`: the largest requests that are accepted, in bytes, the longest
-/// handshake, the most connections.
+/// `limits`: request size (in bytes), handshake, connection and rate limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// `limits.kv_max_value_size`; 524288, and 32 MiB for anything above.
+    /// `limits.kv_max_value_size`; 524288 by default, capped at 32 MiB.
     pub kv_max_value_size: u64,
     /// `limits.txn_max_req_len`: never less than `kv_max_value_size`, and at most 32 MiB.
     pub txn_max_req_len: u64,
-    /// `session_ttl_min`; 10 s.
+    /// `session_ttl_min`; 10 s by default.
     pub session_ttl_min: Duration,
-    /// `limits.https_handshake_timeout`; 5 s, zero for no limit.
+    /// `limits.https_handshake_timeout`; 5 s by default. Zero disables the timeout.
     pub https_handshake_timeout: Duration,
-    /// `limits.http_max_conns_per_client`: HTTP and HTTPS together; 200, and
-    /// no limit for anything below 1.
+    /// `limits.http_max_conns_per_client`, across HTTP and HTTPS; 200 by default. Values below 1
+    /// mean unlimited.
     pub http_max_conns_per_client: usize,
     /// `limits.request_limits`.
     pub requests: RequestLimits,
@@ -35,16 +34,17 @@ pub struct Limits {
 /// `performance`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Performance {
-    /// `rpc_hold_timeout`: how long a request waits for a leader; 7 s.
+    /// `rpc_hold_timeout`: maximum time a request waits for a leader; 7 s by default.
     pub rpc_hold_timeout: Duration,
-    /// `grpc_keepalive_interval`, at least 1 s: after how long a silent
-    /// gRPC connection is tested; 30 s.
+    /// `grpc_keepalive_interval`: idle time before a gRPC keepalive ping; at least 1 s, 30 s by
+    /// default.
     pub grpc_keepalive_interval: Duration,
-    /// `grpc_keepalive_timeout`, at least 1 s: how long that test may take; 20 s.
+    /// `grpc_keepalive_timeout`: time to wait for the ping's acknowledgement; at least 1 s, 20 s by
+    /// default.
     pub grpc_keepalive_timeout: Duration,
 }
 
-/// What a signal to stop does.
+/// Graceful-leave behavior on SIGTERM and SIGINT.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaveRules {
     /// `leave_on_terminate`: SIGTERM leaves gracefully; true on clients, false on servers.

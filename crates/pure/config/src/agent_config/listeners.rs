@@ -1,4 +1,4 @@
-//! Addresses and ports that clients reach.
+//! Addresses and ports of the client-facing listeners.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -11,19 +11,18 @@ use crate::read;
 use crate::settings::Settings;
 use crate::warning::Warning;
 
-/// One place to listen at.
+/// A listen address.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ListenAddr {
-    /// An IP address and port.
     Tcp(SocketAddr),
-    /// A Unix socket, typed as `unix:///path`.
+    /// A Unix socket, configured as `unix:///path`.
     Unix(PathBuf),
 }
 
-/// Where each client-facing listener is bound; an empty list means off.
+/// Bind addresses of the client-facing listeners. An empty list disables the listener.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Listeners {
-    /// `client_addr`: the addresses that the others default to.
+    /// `client_addr`: default addresses for all listeners.
     pub client_addrs: Vec<IpAddr>,
     /// `addresses.http` with `ports.http`; may hold Unix sockets.
     pub http: Vec<ListenAddr>,
@@ -37,22 +36,22 @@ pub struct Listeners {
     pub grpc_tls: Vec<ListenAddr>,
 }
 
-/// `ports.*`; `None` is off (`-1` or `0` in the file).
+/// `ports.*`; `None` means disabled (configured as `-1` or `0`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ports {
     /// 8600 by default.
     pub dns: Option<u16>,
     /// 8500 by default.
     pub http: Option<u16>,
-    /// Off by default.
+    /// Disabled by default.
     pub https: Option<u16>,
-    /// Off by default; 8502 in dev mode.
+    /// Disabled by default; 8502 in dev mode.
     pub grpc: Option<u16>,
-    /// 8503 by default on servers, where peers dial it; off on clients.
+    /// 8503 by default on servers, where peers dial it; disabled on clients.
     pub grpc_tls: Option<u16>,
-    /// 8300 by default; cannot be off.
+    /// 8300 by default; cannot be disabled.
     pub server: u16,
-    /// 8301 by default; cannot be off.
+    /// 8301 by default; cannot be disabled.
     pub serf_lan: u16,
     /// 8302 by default.
     pub serf_wan: Option<u16>,
@@ -122,7 +121,7 @@ impl Listeners {
         })
     }
 
-    /// Every listener with the name that messages use.
+    /// Returns every listen address with its listener's display name.
     pub fn named(&self) -> impl Iterator<Item = (&'static str, ListenAddr)> {
         let dns = self.dns.iter().map(|address| ("DNS", ListenAddr::Tcp(*address)));
         let with = |name, list: &[ListenAddr]| {
@@ -135,7 +134,8 @@ impl Listeners {
     }
 }
 
-/// The addresses of one listener: its own, else the common ones; none when it has no port.
+/// Returns a listener's addresses: those under `key`, or else `common`. Empty if the port is
+/// disabled.
 fn listen_at(
     settings: &Settings,
     key: &'static str,
@@ -155,7 +155,7 @@ fn listen_at(
     Ok(without_covered(listen.collect()))
 }
 
-/// Leaves out what a socket at `0.0.0.0` or `::` answers for: every address of the machine.
+/// Removes TCP addresses that a wildcard address (`0.0.0.0` or `::`) in the list already covers.
 fn without_covered(mut listen: Vec<ListenAddr>) -> Vec<ListenAddr> {
     let everywhere = |listen: &ListenAddr| match listen {
         ListenAddr::Tcp(address) => address.ip().is_unspecified(),
@@ -168,7 +168,7 @@ fn without_covered(mut listen: Vec<ListenAddr>) -> Vec<ListenAddr> {
     listen
 }
 
-/// `127.0.0.1:8500`, `unix:///path`.
+/// Formats as `127.0.0.1:8500` or `unix:///path`.
 impl fmt::Display for ListenAddr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

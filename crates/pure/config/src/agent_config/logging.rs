@@ -8,50 +8,47 @@ use crate::error::ConfigError;
 use crate::read::{duration, switch};
 use crate::settings::Settings;
 
-/// Greatest age of a log file when `log_rotate_duration` is not set, or zero.
+/// Rotation interval used when `log_rotate_duration` is unset or zero.
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// The agent's own user writes the log, and its group may read it.
+/// Log file mode: writable by the agent's user, readable by its group.
 const MODE: u32 = 0o640;
 
-/// Where and how the agent logs.
+/// Logging configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogConfig {
-    /// `log_level`; INFO, in dev mode DEBUG.
+    /// `log_level`; INFO by default, DEBUG in dev mode.
     pub level: LogLevel,
     /// `log_json`: JSON lines instead of text.
     pub json: bool,
-    /// `log_file`: beside standard output.
+    /// `log_file`, written in addition to standard output.
     pub file: Option<LogFile>,
 }
 
-/// A log file, and when the next one begins.
+/// A log file and its rotation policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogFile {
-    /// The file that is written. For a directory (with a final slash) `consul.log` in it.
+    /// Path of the active file. A configured directory (trailing slash) resolves to `consul.log` in
+    /// it.
     pub path: PathBuf,
-    /// `log_rotate_duration`: its greatest age; 24 h.
+    /// `log_rotate_duration`: age at which the file is rotated; 24 h by default.
     pub max_age: Duration,
-    /// `log_rotate_bytes`: its greatest size.
+    /// `log_rotate_bytes`: size at which the file is rotated.
     pub max_bytes: Option<u64>,
-    /// `log_rotate_max_files`: how many earlier ones are kept; all of them when not set.
+    /// `log_rotate_max_files`: number of rotated files to keep; `None` keeps all.
     pub kept: Option<usize>,
-    /// Who may read and write it, as the system counts it.
+    /// Unix permission bits.
     pub mode: u32,
 }
 
-/// The five official levels.
+/// Consul's five log levels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LogLevel {
-    /// `trace`.
     Trace,
-    /// `debug`.
     Debug,
-    /// `info`.
     Info,
-    /// `warn`.
     Warn,
-    /// `error` or `err`.
+    /// Configured as `error` or `err`.
     Error,
 }
 
@@ -80,7 +77,7 @@ impl LogFile {
                 age => age,
             },
             max_bytes: bytes.filter(|bytes| *bytes > 0),
-            // Zero keeps all, and a negative number none.
+            // Zero keeps all rotated files; a negative number keeps none.
             kept: settings
                 .int("log_rotate_max_files")
                 .filter(|files| *files != 0)
@@ -90,7 +87,7 @@ impl LogFile {
     }
 }
 
-/// Case does not matter.
+/// Parses case-insensitively.
 impl FromStr for LogLevel {
     type Err = ConfigError;
 

@@ -1,23 +1,23 @@
-//! `ui_config.metrics_proxy`: where the agent fetches metrics for web pages that cannot reach them.
+//! `ui_config.metrics_proxy`: proxies the UI's requests to a metrics backend that browsers cannot
+//! reach directly.
 
 use model::Secret;
 
 use crate::error::ConfigError;
 use crate::settings::Settings;
 
-/// What Prometheus answers questions at; nothing else of it is shown unless somebody says so.
+/// Prometheus query endpoints; the default allowlist for the `prometheus` provider.
 const PROMETHEUS: [&str; 2] = ["/api/v1/query", "/api/v1/query_range"];
 
 /// `ui_config.metrics_proxy`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MetricsProxy {
-    /// `base_url`: the beginning of every address that is fetched; `None`: nothing is. It may hold
-    /// a password.
+    /// `base_url`: prefix of every proxied URL; `None` disables the proxy. May contain a password.
     pub base_url: Option<Secret<String>>,
-    /// `add_headers`: names and values.
+    /// `add_headers`, as name-value pairs.
     pub add_headers: Secret<Vec<(String, String)>>,
-    /// `path_allowlist`: the only paths that may be fetched, with that of `base_url`; empty for all
-    /// below it.
+    /// `path_allowlist`: allowed paths, including the path of `base_url`. Empty allows every path
+    /// under it.
     pub path_allowlist: Vec<String>,
 }
 
@@ -50,13 +50,13 @@ impl MetricsProxy {
     }
 }
 
-/// Whether it begins as the address of a web server.
+/// Returns `true` for an HTTP(S) URL with a valid host and port, and no query or fragment.
 fn is_web_address(url: &str) -> bool {
     let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
     let Some(rest) = rest.filter(|rest| !rest.contains(['?', '#'])) else { return false };
     let host = rest.split('/').next().unwrap_or_default();
     let host = host.rsplit_once('@').map_or(host, |(_, host)| host);
-    // The colons of an IPv6 address stand between brackets.
+    // Colons inside brackets belong to an IPv6 address, not a port.
     let port = host.rsplit_once(':').map(|(_, port)| port).filter(|port| !port.ends_with(']'));
     !host.is_empty() && port.is_none_or(|port| port.parse::<u16>().is_ok())
 }
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_addresses_of_web_servers_are_taken() {
+    fn accepts_only_http_urls_and_absolute_paths() {
         for good in ["http://prometheus:9090", "https://me:secret@[::1]/prefix/"] {
             assert!(is_web_address(good), "{good}");
         }

@@ -1,4 +1,4 @@
-//! Who this node is: name, id, datacenter, metadata.
+//! Node identity: name, ID, datacenter and metadata.
 
 use std::collections::BTreeMap;
 
@@ -10,18 +10,18 @@ use crate::read;
 use crate::settings::Settings;
 use crate::warning::Warning;
 
-/// Identity of this node as the catalog shows it.
+/// This node's identity in the catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeConfig {
     /// `node_name`, or the host name. Never empty.
     pub name: String,
-    /// `node_id`, or a proposal.
+    /// `node_id`, or a generated candidate.
     pub id: NodeId,
     /// `node_meta`: at most 64 pairs.
     pub meta: BTreeMap<String, String>,
     /// `datacenter`, lower case; `dc1` by default.
     pub datacenter: String,
-    /// `primary_datacenter`, lower case; the own datacenter when not set.
+    /// `primary_datacenter`, lower case; defaults to the local datacenter.
     pub primary_datacenter: String,
     /// `partition`, lower case; `default` when not set. It need not exist yet.
     pub partition: String,
@@ -30,7 +30,7 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// `tagged_addresses` is what the advertised addresses gave.
+    /// Builds the node identity. `tagged_addresses` is derived from the advertise addresses.
     pub(super) fn build(
         settings: &Settings,
         environment: &Environment,
@@ -60,7 +60,7 @@ impl NodeConfig {
     }
 }
 
-/// What is wrong with a name that is allowed all the same.
+/// Returns a warning if the node name is not usable as a DNS label.
 fn name_warning(name: &str) -> Option<Warning> {
     const LONGEST_LABEL: usize = 63;
     if !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
@@ -72,7 +72,7 @@ fn name_warning(name: &str) -> Option<Warning> {
     }
 }
 
-/// The catalog's rules for metadata.
+/// Validates node metadata against the catalog's rules.
 fn check_meta(meta: &BTreeMap<String, String>) -> Result<(), ConfigError> {
     const MOST_PAIRS: usize = 64;
     if meta.len() > MOST_PAIRS {
@@ -87,7 +87,7 @@ fn check_meta(meta: &BTreeMap<String, String>) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// The rule that a pair breaks.
+/// Returns the reason why a metadata pair is invalid, if it is.
 fn broken_rule(key: &str, value: &str) -> Option<&'static str> {
     let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
     if key.is_empty() {
@@ -105,17 +105,17 @@ fn broken_rule(key: &str, value: &str) -> Option<&'static str> {
     }
 }
 
-/// The node's id and where it came from.
+/// The node ID and its source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NodeId {
-    /// Typed as `node_id`: used as it is.
+    /// Set through `node_id`; used as is.
     Configured(String),
-    /// The random candidate of the environment: an id already stored in `data_dir` is used instead.
+    /// A random candidate. An ID already stored in `data_dir` takes precedence.
     Proposed(String),
 }
 
 impl NodeId {
-    /// The UUID, lower case, whichever way it came.
+    /// Returns the lowercase UUID.
     pub fn as_str(&self) -> &str {
         match self {
             Self::Configured(id) | Self::Proposed(id) => id,

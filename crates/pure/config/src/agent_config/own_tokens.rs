@@ -1,4 +1,4 @@
-//! `acl.tokens`: the tokens that an agent has for what it does itself.
+//! `acl.tokens`: the ACL tokens that the agent itself uses.
 
 use std::collections::BTreeMap;
 
@@ -7,34 +7,34 @@ use model::Secret;
 use crate::read::switch;
 use crate::settings::Settings;
 
-/// What one of the agent's tokens is for.
+/// The purpose of an agent token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OwnToken {
-    /// For requests and DNS questions that bring none.
+    /// Used for HTTP requests and DNS queries that carry no token.
     Default,
-    /// For what the agent does of itself.
+    /// Used for the agent's internal operations.
     Agent,
-    /// Accepted from the operator even if no server can be asked.
+    /// Grants operator access even when no server is reachable.
     AgentRecovery,
-    /// For copying from the primary datacenter.
+    /// Used for replication from the primary datacenter.
     Replication,
-    /// For services and checks of configuration files.
+    /// Used to register services and checks from configuration files.
     FileRegistration,
-    /// For DNS questions.
+    /// Used for DNS queries.
     Dns,
 }
 
-/// The agent's tokens as they are configured.
+/// The configured agent tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct OwnTokens {
-    /// Those that are set.
+    /// Secrets of the tokens that are set.
     pub secrets: BTreeMap<OwnToken, Secret<String>>,
-    /// `acl.enable_token_persistence`: those that the API sets outlive a restart.
+    /// `acl.enable_token_persistence`: persists tokens set through the API across restarts.
     pub are_kept: bool,
 }
 
 impl OwnToken {
-    /// All of them, with their names: first the one in files, then those that the API had for them.
+    /// Names of each token: the configuration key first, then legacy API aliases.
     const NAMES: [(Self, &[&str]); 6] = [
         (Self::Default, &["default", "acl_token"]),
         (Self::Agent, &["agent", "acl_agent_token"]),
@@ -44,18 +44,17 @@ impl OwnToken {
         (Self::Dns, &["dns", "dns_token"]),
     ];
 
-    /// The token that is called so, today or in earlier releases.
+    /// Looks up a token by its current or legacy name.
     pub fn named(name: &str) -> Option<Self> {
         Self::NAMES.iter().find(|(_, names)| names.contains(&name)).map(|(token, _)| *token)
     }
 
-    /// The token's name in files.
+    /// Returns the token's configuration key.
     pub fn as_str(self) -> &'static str {
         let own = Self::NAMES.iter().find(|(token, _)| *token == self);
         own.and_then(|(_, names)| names.first()).unwrap_or(&"")
     }
 
-    /// All of them.
     pub fn all() -> impl Iterator<Item = Self> {
         Self::NAMES.iter().map(|(token, _)| *token)
     }

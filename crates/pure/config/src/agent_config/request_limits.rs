@@ -1,4 +1,4 @@
-//! `limits.request_limits`: how many reads and writes a server accepts per second.
+//! `limits.request_limits`: server-side rate limits for reads and writes.
 
 use crate::error::ConfigError;
 use crate::settings::Settings;
@@ -6,11 +6,11 @@ use crate::settings::Settings;
 /// The rate limit mode. The numbers are those of Consul's `DebugConfig`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RequestLimitMode {
-    /// Nothing is counted.
+    /// No rate limiting.
     Disabled = 0,
-    /// It is logged and counted, and then served.
+    /// Requests over the limit are logged and counted, but still served.
     Permissive = 1,
-    /// It is logged, counted and rejected.
+    /// Requests over the limit are logged, counted and rejected.
     Enforcing = 2,
 }
 

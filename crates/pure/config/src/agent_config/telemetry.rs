@@ -1,4 +1,4 @@
-//! `telemetry`: what metrics are called, which of them count, and where they are sent.
+//! `telemetry`: metric naming, filtering and sinks.
 
 use std::time::Duration;
 
@@ -7,33 +7,32 @@ use crate::read::{duration, switch};
 use crate::settings::Settings;
 use crate::warning::Warning;
 
-/// What becomes of metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TelemetryConfig {
-    /// `metrics_prefix`: the first part of every name; `consul`.
+    /// `metrics_prefix`: first segment of every metric name; `consul` by default.
     pub prefix: String,
-    /// `disable_hostname`: the names of gauges do not have the machine's in them.
+    /// `disable_hostname`: omits the hostname from gauge names.
     pub without_hostname: bool,
     /// `prefix_filter` and `filter_default`.
     pub filter: MetricFilter,
-    /// `prometheus_retention_time`; zero keeps `/v1/agent/metrics?format=prometheus` off.
+    /// `prometheus_retention_time`; zero disables `/v1/agent/metrics?format=prometheus`.
     pub prometheus_retention_time: Duration,
-    /// `statsd_address`: gets each number by UDP.
+    /// `statsd_address`: StatsD sink (UDP).
     pub statsd: Option<String>,
-    /// `statsite_address`: gets each number by TCP.
+    /// `statsite_address`: Statsite sink (TCP).
     pub statsite: Option<String>,
-    /// `dogstatsd_addr`: gets each number by UDP, with its labels as tags.
+    /// `dogstatsd_addr`: DogStatsD sink (UDP), which receives labels as tags.
     pub dogstatsd: Option<String>,
-    /// `dogstatsd_tags`: go with each number there.
+    /// `dogstatsd_tags`: tags added to every DogStatsD metric.
     pub dogstatsd_tags: Vec<String>,
 }
 
-/// Which metrics count: the longest beginning of a name that has a rule decides.
+/// Allows or blocks metrics by name. The longest matching prefix wins.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MetricFilter {
-    /// Whether a metric counts that no rule names.
+    /// Decision for metrics that match no rule.
     otherwise: bool,
-    /// Beginnings of names, and whether such metrics count.
+    /// `(prefix, allow)` pairs.
     rules: Vec<(String, bool)>,
 }
 
@@ -75,10 +74,10 @@ impl MetricFilter {
         Self { otherwise: switch(settings, "telemetry.filter_default"), rules }
     }
 
-    /// Whether a metric of this name counts.
+    /// Returns `true` if the metric passes the filter.
     pub fn allows(&self, name: &str) -> bool {
         let fitting = self.rules.iter().filter(|(prefix, _)| name.starts_with(prefix));
-        // Of two rules for one beginning, the one that forbids wins, as officially.
+        // As in Consul, a block rule wins over an allow rule with the same prefix.
         let decisive = fitting.max_by_key(|(prefix, allows)| (prefix.len(), !allows));
         decisive.map_or(self.otherwise, |(_, allows)| *allows)
     }
@@ -101,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn without_settings_all_is_counted_and_nothing_sent() {
+    fn defaults_allow_all_metrics_and_have_no_sinks() {
         let (config, _) = telemetry("");
         assert_eq!((&*config.prefix, config.without_hostname), ("consul", false));
         assert_eq!((&config.statsd, &config.statsite, &config.dogstatsd), (&None, &None, &None));
@@ -109,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_rule_decides() {
+    fn longest_prefix_wins() {
         let rules = "filter_default = false prefix_filter = [\"+consul.raft\", \"-consul.raft.apply\", \"raft\"]";
         let (config, warnings) = telemetry(rules);
         let allows = |name| config.filter.allows(name);

@@ -1,4 +1,4 @@
-//! Settings in, configuration, warnings or the official error out.
+//! Tests of the configuration, warnings and errors produced from settings.
 
 mod effect;
 mod errors;
@@ -14,7 +14,7 @@ use crate::format::Format;
 use crate::interface::tests::machine as interfaces;
 use crate::merge::{SourceText, assemble};
 
-/// A machine with one private address.
+/// Returns a host environment with one private address.
 fn machine() -> Environment {
     Environment {
         hostname: "host-1".into(),
@@ -35,7 +35,7 @@ fn build(flags: &[&str], hcl: &str) -> Result<(AgentConfig, Vec<String>), Config
     Ok((config, warnings.iter().map(ToString::to_string).collect()))
 }
 
-/// A client agent with a data directory.
+/// Builds the configuration of a client agent with a data directory.
 fn client(hcl: &str) -> AgentConfig {
     build(&["-data-dir", "/d"], hcl).unwrap().0
 }
@@ -45,7 +45,7 @@ fn tcp(addresses: &[ListenAddr]) -> Vec<String> {
 }
 
 #[test]
-fn a_client_by_default() {
+fn defaults_to_client() {
     let config = client("");
     assert!(!config.server && !config.dev && !config.elects_itself());
     assert_eq!(config.node.name, "host-1");
@@ -69,7 +69,7 @@ fn a_client_by_default() {
 }
 
 #[test]
-fn a_server_has_other_defaults() {
+fn server_has_different_defaults() {
     let config = client("server = true");
     assert_eq!(tcp(&config.listeners.grpc_tls), ["127.0.0.1:8503"]);
     assert_eq!(config.leave, LeaveRules { on_terminate: false, skip_on_interrupt: true });
@@ -77,7 +77,7 @@ fn a_server_has_other_defaults() {
 }
 
 #[test]
-fn dev_mode_is_a_server_in_memory_with_peering() {
+fn dev_mode_is_in_memory_server_with_peering() {
     let (config, warnings) = build(&["-dev"], "").unwrap();
     assert!(config.dev && config.server && config.elects_itself() && config.ui.enabled);
     assert_eq!(config.peering, PeeringSwitch::On);
@@ -90,7 +90,7 @@ fn dev_mode_is_a_server_in_memory_with_peering() {
 }
 
 #[test]
-fn the_ui_has_a_path_of_its_own() {
+fn normalizes_and_validates_ui_content_path() {
     let path = |typed: &str| {
         client(&format!("ui_config {{ content_path = \"{typed}\" }}")).ui.content_path
     };
@@ -105,14 +105,14 @@ fn the_ui_has_a_path_of_its_own() {
 }
 
 #[test]
-fn dev_mode_keeps_what_the_agent_is_told_and_no_state() {
+fn dev_mode_uses_data_dir_only_for_agent_state() {
     let (config, warnings) = build(&["-dev", "-data-dir", "/d"], "").unwrap();
     assert_eq!((config.data_dir.as_deref(), config.state_dir()), (Some(Path::new("/d")), None));
     assert!(warnings[0].starts_with("data_dir keeps only this agent's services"));
 }
 
 #[test]
-fn peering_has_three_positions() {
+fn peering_is_on_off_or_unset() {
     assert_eq!(client("peering { enabled = true }").peering, PeeringSwitch::On);
     assert_eq!(client("peering { enabled = false }").peering, PeeringSwitch::Off);
     assert_eq!(client("peering {}").peering, PeeringSwitch::Unset);
@@ -122,7 +122,7 @@ fn peering_has_three_positions() {
     );
 }
 
-/// What the official Go test harness writes.
+/// The configuration that Consul's Go test harness writes.
 const HARNESS: &str = r#"{
     "node_name": "node-1b4e28ba-2fa1-11d2-883f-b9a761bde3fb", "node_id": "1b4e28ba-2fa1-11d2-883f-b9a761bde3fb",
     "data_dir": "/tmp/consul/data", "segments": null, "disable_update_check": true, "log_level": "debug",
@@ -135,7 +135,7 @@ const HARNESS: &str = r#"{
 }"#;
 
 #[test]
-fn the_official_harness_file_loads() {
+fn loads_consul_test_harness_config() {
     let settings = settings(&[], Format::Json, HARNESS);
     let (config, warnings) = AgentConfig::build(settings, &machine()).unwrap();
     assert!(config.server && config.bootstrap && config.elects_itself());
@@ -145,12 +145,12 @@ fn the_official_harness_file_loads() {
     assert_eq!(tcp(&config.listeners.grpc_tls), ["127.0.0.1:20008"]);
     assert_eq!(config.cluster.rpc_advertise.to_string(), "127.0.0.1:20006");
     assert_eq!(config.peering, PeeringSwitch::On);
-    // The official build does not say so.
+    // Consul does not emit this warning.
     assert_eq!(warnings, [Warning::HttpsWithoutCertificate]);
 }
 
 #[test]
-fn the_settings_that_harness_tests_add_load_too() {
+fn loads_settings_added_by_harness_tests() {
     let hcl = r#"
         node_meta { a = "b" } locality { region = "r" zone = "z" } retry_join = ["127.0.0.1:1"] datacenter = "DC2"
         raft_protocol = 3 primary_datacenter = "dc1" acl_default_policy = "allow" experiments = ["x"]
@@ -192,7 +192,7 @@ fn addresses_are_resolved() {
 }
 
 #[test]
-fn everywhere_covers_what_is_named_beside_it() {
+fn wildcard_address_covers_other_tcp_addresses() {
     let config = client(
         "client_addr = \"0.0.0.0 ::1 ::\" addresses { dns = \"127.0.0.1 ::\" http = \"unix:///x 0.0.0.0 127.0.0.1\" }",
     );
@@ -203,7 +203,7 @@ fn everywhere_covers_what_is_named_beside_it() {
 }
 
 #[test]
-fn without_client_addresses_nothing_listens() {
+fn empty_client_addr_disables_all_listeners() {
     let (config, warnings) = build(&["-data-dir", "/d", "-client", ""], "").unwrap();
     assert_eq!(config.listeners.named().count(), 0);
     assert!(warnings[0].starts_with("client_addr is empty"));
@@ -227,7 +227,7 @@ fn dns_settings_are_normalised() {
 }
 
 #[test]
-fn the_partition_is_a_label_from_file_or_flag_without_a_warning() {
+fn partition_from_file_or_flag_must_be_dns_label() {
     let partition = |flags: &[&str], hcl: &str| {
         let built = build(&[&["-data-dir", "/d"], flags].concat(), hcl);
         built.map(|(config, warnings)| (config.node.partition, warnings))
@@ -259,17 +259,17 @@ fn definitions_are_kept_in_source_order() {
 }
 
 #[test]
-fn expecting_one_server_is_bootstrap_mode() {
+fn bootstrap_expect_one_is_bootstrap_mode() {
     let (config, warnings) =
         build(&["-data-dir", "/d", "-server", "-bootstrap-expect=1"], "").unwrap();
     assert!(config.bootstrap);
     assert_eq!(config.bootstrap_expect, 0);
-    // It is what a lone server needs, and so no reason to warn.
+    // This is the normal setup for a single server, so there is no warning.
     assert_eq!(warnings, [""; 0]);
 }
 
 #[test]
-fn odd_choices_are_warned_of() {
+fn warns_about_risky_settings() {
     let warnings = |hcl: &str| build(&["-data-dir", "/d"], hcl).unwrap().1;
     assert!(warnings("server = true bootstrap_expect = 3")[0].starts_with(
         "bootstrap_expect = 3: this server does not wait for the others and is a cluster"
@@ -297,7 +297,7 @@ fn odd_choices_are_warned_of() {
 }
 
 #[test]
-fn keys_without_effect_get_one_line_each() {
+fn warns_once_per_key_without_effect() {
     let (_, warnings) = build(
         &["-data-dir", "/d", "-retry-join", "a"],
         "retry_join = [\"b\"]\nsegment = \"x\"\nreporting { license { enabled = true } }\n\
@@ -307,8 +307,8 @@ fn keys_without_effect_get_one_line_each() {
     assert_eq!(
         warnings,
         [
-            "\"connect.ca_config.csr_max_concurrent\" (a.hcl line 4) has no effect in this version, which lacks: leaf \
-             certificates of services",
+            "\"connect.ca_config.csr_max_concurrent\" (a.hcl line 4) has no effect in this \
+             version, which lacks: a concurrency limit for certificate signing",
             "\"reporting.license.enabled\" is a Consul Enterprise configuration and will have no effect",
             "\"retry_join\" (a.hcl line 1) has no effect in this version, which lacks: membership",
             "\"segment\" is a Consul Enterprise configuration and will have no effect",
@@ -317,7 +317,7 @@ fn keys_without_effect_get_one_line_each() {
 }
 
 #[test]
-fn typing_what_holds_anyway_is_no_reason_to_warn() {
+fn no_warning_for_explicit_default_values() {
     let hcl = "disable_remote_exec = true check_update_interval = \"300s\" gossip_lan { probe_interval = \"1000ms\" }
                retry_join = [] acl { enabled = false tokens { default = \"\" } } retry_max = 0 encrypt = \"\"
                tls { defaults { verify_incoming = false ca_file = \"\" } } ports { sidecar_min_port = 21000 }";

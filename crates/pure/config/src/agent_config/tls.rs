@@ -1,4 +1,4 @@
-//! `tls`: which certificate a listener shows, whom it lets in, and how it talks.
+//! `tls`: certificates, client verification, protocol versions and cipher suites.
 
 use std::path::PathBuf;
 
@@ -8,78 +8,73 @@ use crate::warning::Warning;
 
 use super::listeners::Ports;
 
-/// The `tls` sections, with `tls.defaults` where a section does not say.
+/// The `tls` sections, with unset keys inherited from `tls.defaults`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsConfig {
     /// `tls.https`: the HTTPS API.
     pub https: TlsSection,
-    /// `tls.grpc`: gRPC for other server names than the peering one.
+    /// `tls.grpc`: gRPC connections with a server name other than the peering one.
     pub grpc: TlsSection,
-    /// `tls.internal_rpc`: between agents. Its files are looked at, and nobody uses them:
-    /// there is no traffic between agents.
+    /// `tls.internal_rpc`: validated but unused, because there is no traffic between agents.
     pub internal_rpc: TlsSection,
 }
 
-/// What one listener needs to know. The files are named, not read.
+/// TLS settings of one listener. Holds file paths; the files are not read here.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsSection {
     /// `cert_file` and `key_file`.
     pub identity: Option<TlsIdentity>,
-    /// `ca_file`, else `ca_path`.
+    /// `ca_file`, falling back to `ca_path`.
     pub authority: Option<TlsAuthority>,
-    /// `verify_incoming`: clients must show a certificate of the authority, which then is there.
+    /// `verify_incoming`: requires client certificates signed by the CA. Implies that `authority`
+    /// is set.
     pub verify_incoming: bool,
     /// `tls_min_version`.
     pub min_version: TlsVersion,
-    /// `tls_cipher_suites`: names of the suites of TLS 1.2 to offer, all of
-    /// them known here; empty for any.
+    /// `tls_cipher_suites`: supported TLS 1.2 cipher suites to offer; empty offers all.
     pub cipher_suites: Vec<&'static str>,
 }
 
-/// A certificate and its key.
+/// A certificate and its private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsIdentity {
-    /// The certificate, then its intermediates, PEM.
+    /// PEM certificate, followed by its intermediates.
     pub certificate: TlsFile,
-    /// Its key, PEM.
+    /// PEM private key.
     pub key: TlsFile,
 }
 
-/// Where the certificates of authorities are.
+/// Location of the trusted CA certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TlsAuthority {
     /// One PEM file.
     File(TlsFile),
-    /// Every file in a directory and below it.
+    /// All files in a directory, recursively.
     Directory(TlsFile),
 }
 
-/// A path, and the setting that names it.
+/// A file path and the configuration key that set it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFile {
-    /// The path of the configuration key.
     pub key: &'static str,
-    /// As typed.
     pub path: PathBuf,
 }
 
-/// The oldest TLS version that a listener speaks.
+/// Minimum TLS version of a listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TlsVersion {
-    /// TLS 1.2.
     V1_2,
-    /// TLS 1.3.
     V1_3,
 }
 
-/// The paths of one key: in a section, and in `tls.defaults`.
+/// The full path of a key in its section and in `tls.defaults`.
 #[derive(Clone, Copy)]
 struct Paths {
     own: &'static str,
     default: &'static str,
 }
 
-/// The names of one section and its keys.
+/// The name of a section and the paths of its keys.
 struct Names {
     section: &'static str,
     ca_file: Paths,
@@ -114,7 +109,7 @@ const HTTPS: Names = names!("tls.https");
 const GRPC: Names = names!("tls.grpc");
 const INTERNAL_RPC: Names = names!("tls.internal_rpc");
 
-/// The official cipher suites that are offered here.
+/// The subset of Consul's cipher suites that is supported.
 const OFFERED: &[&str] = &[
     "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
     "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
@@ -123,7 +118,7 @@ const OFFERED: &[&str] = &[
     "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384",
     "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
 ];
-/// The official cipher suites that are not.
+/// Consul's CBC cipher suites, which are not supported.
 const CBC: &[&str] = &[
     "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
     "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA",
@@ -131,7 +126,7 @@ const CBC: &[&str] = &[
     "TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA",
 ];
 
-/// Keys in a section where they have no meaning, whatever their value.
+/// Rejects keys that are not valid in their section, regardless of value.
 pub(super) fn check_places(settings: &Settings) -> Result<(), ConfigError> {
     let typed = |section: &str, key: &str| settings.is_typed(&format!("tls.{section}.{key}"));
     if typed("grpc", "verify_outgoing") {
@@ -159,7 +154,7 @@ impl TlsConfig {
                 default: "tls.defaults.verify_server_hostname",
             },
         );
-        // Whoever verifies names verifies at all.
+        // `verify_server_hostname` implies `verify_outgoing`.
         let hostname = settings.bool(hostname).unwrap_or(false);
         let outgoing =
             |names: &Names| settings.bool(chosen(settings, names.verify_outgoing)).unwrap_or(false);
@@ -217,7 +212,8 @@ impl TlsSection {
     }
 }
 
-/// The path of the key that counts: the section's own when it is set, be it empty.
+/// Returns the key that applies: the section's if it is set, even to an empty value, or else the
+/// default.
 fn chosen(settings: &Settings, paths: Paths) -> &'static str {
     if settings.get(paths.own).is_some() { paths.own } else { paths.default }
 }
@@ -282,7 +278,8 @@ fn cipher_suites(
         return Ok(Vec::new());
     };
     if min_version == TlsVersion::V1_3 {
-        // Those of `tls.defaults` may be meant for other sections, unless they contradict it.
+        // Suites in `tls.defaults` may be intended for other sections, unless it also requires TLS
+        // 1.3.
         let contradicts = key == names.tls_cipher_suites.own
             || chosen(settings, names.tls_min_version) == names.tls_min_version.default;
         return if contradicts {

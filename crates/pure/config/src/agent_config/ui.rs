@@ -1,4 +1,4 @@
-//! Whether and where the web UI is served.
+//! `ui_config`: web UI settings.
 
 use super::metrics_proxy::MetricsProxy;
 use crate::error::ConfigError;
@@ -10,11 +10,9 @@ const CONTENT_PATH: &str = "ui_config.content_path";
 /// `ui_config`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UiConfig {
-    /// `ui_config.enabled`.
     pub enabled: bool,
-    /// `ui_config.content_path`: the path below which the UI is, with a slash at both ends.
+    /// `ui_config.content_path`: URL path prefix of the UI, with leading and trailing slashes.
     pub content_path: String,
-    /// `ui_config.metrics_proxy`.
     pub metrics_proxy: MetricsProxy,
 }
 
@@ -28,7 +26,7 @@ impl UiConfig {
         let parts: Vec<&str> = typed.split('/').filter(|part| !part.is_empty()).collect();
         let content_path = match parts.as_slice() {
             [] => "/ui/".to_owned(),
-            // The API is there; a UI in front of it would hide it.
+            // The UI would shadow the HTTP API.
             ["v1", ..] => return Err(ConfigError::ContentPathOfApi(typed.to_owned())),
             parts => format!("/{}/", parts.join("/")),
         };

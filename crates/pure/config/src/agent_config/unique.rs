@@ -1,4 +1,4 @@
-//! No two listeners at one address.
+//! Detection of listener address conflicts.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use super::cluster::ClusterAddresses;
 use super::listeners::{ListenAddr, Listeners};
 use crate::error::AddressError;
 
-/// Refuses the first address that a second listener wants.
+/// Fails on the first address that two listeners share.
 pub(super) fn check(listeners: &Listeners, cluster: &ClusterAddresses) -> Result<(), AddressError> {
     let advertised = [
         ("RPC Advertise", Some(cluster.rpc_advertise)),

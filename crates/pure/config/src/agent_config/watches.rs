@@ -1,4 +1,4 @@
-//! `watches`: what the agent itself keeps an eye on.
+//! `watches`: watches that the agent runs itself.
 
 use crate::error::ConfigError;
 use crate::settings::Settings;

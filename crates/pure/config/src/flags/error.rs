@@ -1,26 +1,25 @@
-//! Mistakes on the command line, in the words of the official agent.
+//! Command-line errors, worded as in Consul.
 
 use std::num::{IntErrorKind, ParseIntError};
 
 use syntax::flags::FlagError;
 use syntax::strconv::quote;
 
-/// What is wrong with the words after `consul agent`.
+/// An error in the arguments of `consul agent`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ArgsError {
-    /// One flag.
     #[error(transparent)]
     Flag(#[from] FlagError),
-    /// `-config-format` with another word than `hcl` or `json`.
+    /// `-config-format` is neither `hcl` nor `json`.
     #[error("config: -config-format must be either 'hcl' or 'json'")]
     ConfigFormat,
-    /// Words that belong to no flag.
+    /// Unexpected positional arguments.
     #[error("Unexpected extra arguments: [{}]", .0.join(" "))]
     ExtraArguments(Vec<String>),
 }
 
 impl ArgsError {
-    /// The line that the agent prints after `==> `.
+    /// Returns the line that the agent prints after `==> `.
     pub fn startup_line(&self) -> String {
         match self {
             Self::Flag(error) => format!("error parsing flags: {error}"),
@@ -29,7 +28,7 @@ impl ArgsError {
     }
 }
 
-/// A numeric flag with a text that is no number, or too large a one.
+/// Builds the error for an integer flag whose value is malformed or out of range.
 pub(super) fn not_integer(flag: &str, typed: &str, error: &ParseIntError) -> FlagError {
     let why = match error.kind() {
         IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => "value out of range",
@@ -39,7 +38,7 @@ pub(super) fn not_integer(flag: &str, typed: &str, error: &ParseIntError) -> Fla
     FlagError::Value { name: flag.to_owned(), value: typed.to_owned(), reason }
 }
 
-/// Why a function of Go's `strconv` refuses a text, in its words.
+/// Formats a parse error like Go's `strconv` package.
 pub(super) fn reason(function: &str, typed: &str, why: &str) -> String {
     format!("strconv.{function}: parsing {}: {why}", quote(typed))
 }

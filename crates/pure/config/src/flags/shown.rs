@@ -1,10 +1,10 @@
-//! A command line for people to read.
+//! Redaction of secrets in a command line.
 
 use super::Flag;
 
 const HIDDEN: &str = "hidden";
 
-/// The words of a command line, with `hidden` in the place of values that may be secrets.
+/// Returns the arguments with potentially secret values replaced by `hidden`.
 pub fn shown_words(words: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut is_secret = false;
     let words = words.into_iter().map(|word| {
@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_may_be_a_secret_is_hidden() {
+    fn redacts_potential_secrets() {
         let line = "consul agent -dev -encrypt abc --encrypt=abc -hcl acl{} -node a -config-dir=/c";
         let shown = shown_words(line.split(' ').map(str::to_owned)).join(" ");
         assert_eq!(

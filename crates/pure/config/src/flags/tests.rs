@@ -1,4 +1,4 @@
-//! Command lines in, settings or Go's complaints out.
+//! Tests of flag parsing and its Go-compatible errors.
 
 use super::*;
 use serde_json::json;
@@ -20,14 +20,14 @@ fn values(args: &AgentArgs) -> Vec<(&str, Value)> {
 }
 
 #[test]
-fn all_spellings_of_a_flag_are_the_same() {
+fn accepts_all_flag_syntaxes() {
     for line in ["-http-port 1", "--http-port 1", "-http-port=1", "--http-port=1"] {
         assert_eq!(values(&parse(line)), [("ports.http", json!(1))], "{line}");
     }
 }
 
 #[test]
-fn a_boolean_takes_its_value_only_after_an_equals_sign() {
+fn boolean_value_requires_equals_sign() {
     assert_eq!(
         values(&parse("-server -bootstrap=false")),
         [("server", json!(true)), ("bootstrap", json!(false))]
@@ -37,14 +37,14 @@ fn a_boolean_takes_its_value_only_after_an_equals_sign() {
 }
 
 #[test]
-fn a_value_may_begin_with_a_dash_or_hold_an_equals_sign() {
+fn value_may_start_with_dash_or_contain_equals() {
     assert_eq!(values(&parse("-http-port -1")), [("ports.http", json!(-1))]);
     assert_eq!(values(&parse("-node=a=b")), [("node_name", json!("a=b"))]);
     assert_eq!(values(&parse("-node=")), [("node_name", json!(""))]);
 }
 
 #[test]
-fn repeated_flags_grow_lists_and_maps_and_replace_the_rest() {
+fn repeated_flags_extend_collections_and_replace_scalars() {
     let args = parse(
         "-recursor 1.1.1.1 -recursor 8.8.8.8 -node-meta a:1 -node-meta b:2:3 -node-meta c -node x -node y",
     );
@@ -79,7 +79,7 @@ fn sources_keep_their_order() {
 }
 
 #[test]
-fn old_flags_fill_the_new_list_and_warn_once() {
+fn deprecated_flags_map_to_replacement_and_warn_once() {
     let args = parse("-join a -retry-join b -join c");
     assert_eq!(values(&args), [("retry_join", json!(["a", "b", "c"]))]);
     let lines: Vec<String> = args.settings.warnings.iter().map(ToString::to_string).collect();
@@ -87,7 +87,7 @@ fn old_flags_fill_the_new_list_and_warn_once() {
 }
 
 #[test]
-fn mistakes_are_worded_as_go_words_them() {
+fn errors_match_go_flag_package() {
     let cases = [
         ("-nosuch", "flag provided but not defined: -nosuch"),
         ("--confg-dir=1", "flag provided but not defined: -confg-dir; did you mean -config-dir?"),
@@ -118,7 +118,7 @@ fn mistakes_are_worded_as_go_words_them() {
 }
 
 #[test]
-fn words_after_the_flags_are_left_over() {
+fn rejects_positional_arguments() {
     for (line, text) in [("a -dev", "[a -dev]"), ("-dev -- -x", "[-x]"), ("-", "[-]")] {
         let error = parse_args(&words(line)).unwrap_err();
         assert_eq!(error.startup_line(), format!("Unexpected extra arguments: {text}"));
@@ -127,14 +127,14 @@ fn words_after_the_flags_are_left_over() {
 }
 
 #[test]
-fn help_wins_over_what_follows() {
+fn help_stops_parsing() {
     for line in ["-h", "-help -nope", "--help", "-dev -h extra"] {
         assert!(parse(line).help, "{line}");
     }
 }
 
 #[test]
-fn usage_names_every_flag_once_and_stays_narrow() {
+fn usage_lists_each_flag_once_within_72_columns() {
     let page = usage();
     for flag in keys::all().flat_map(|key| key.flags).chain(&["dev", "config-file", "hcl"]) {
         let lines = page.lines().filter(|line| {
@@ -149,8 +149,8 @@ fn usage_names_every_flag_once_and_stays_narrow() {
 }
 
 #[test]
-fn every_flag_of_the_official_agent_is_known() {
-    // Those of the official release 1.22.
+fn recognizes_every_consul_agent_flag() {
+    // The flags of Consul 1.22.
     let official = "advertise advertise-wan allow-write-http-from alt-domain auto-reload-config bind bootstrap \
         bootstrap-expect check_output_max_size client config-dir config-file config-format data-dir datacenter \
         default-query-time dev disable-host-node-id disable-keyring-file dns-port domain enable-local-script-checks \

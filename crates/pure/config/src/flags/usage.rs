@@ -1,43 +1,54 @@
-//! The help text of `consul agent`, from the key table.
+//! Help text of `consul agent`, generated from the key table.
 
 use syntax::flags::entry;
 
 use crate::key::{Key, Kind, Support};
 use crate::keys;
 
-/// Flags that set no key: name, type, text.
+/// Flags that do not set a key, as `(name, value placeholder, description)`.
 const OWN: &[(&str, &str, &str)] = &[
     (
         "config-dir",
         "value",
-        "Directory of configuration files (.hcl and .json), read in alphabetical order. Repeatable.",
+        "Directory to read .hcl and .json configuration files from, in alphabetical order. Can be specified multiple times.",
     ),
-    ("config-file", "value", "A configuration file, .hcl or .json. Repeatable; later files win."),
-    ("config-format", "string", "Read all files as `hcl` or as `json`, whatever their names."),
+    (
+        "config-file",
+        "value",
+        "Path to a .hcl or .json configuration file. Can be specified multiple times; later \
+         files take precedence.",
+    ),
+    (
+        "config-format",
+        "string",
+        "Parse all configuration files as `hcl` or `json`, regardless of their extension.",
+    ),
     (
         "dev",
         "",
-        "Run a server for trying things out: in memory, alone, with the UI and peering on.",
+        "Run a single in-memory server for development, with the UI and cluster peering \
+         enabled.",
     ),
     (
         "hcl",
         "value",
-        "A piece of configuration in HCL, which counts after all files and flags. Repeatable.",
+        "HCL configuration fragment, applied after all files and flags. Can be specified \
+         multiple times.",
     ),
 ];
 
-/// A flag of `consul agent`, as help shows it.
+/// A `consul agent` flag as listed in the help.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AgentFlag {
-    /// The name without its dash.
+    /// Flag name without the leading dash.
     pub name: &'static str,
-    /// What stands for the value; empty for a switch.
+    /// Value placeholder; empty for a boolean flag.
     pub hint: &'static str,
-    /// What it does.
+    /// Help text.
     pub text: String,
 }
 
-/// All flags of `consul agent` by name.
+/// Returns all flags of `consul agent`, sorted by name.
 pub fn flags() -> Vec<AgentFlag> {
     let own = OWN.iter().map(|(name, hint, text)| AgentFlag { name, hint, text: (*text).into() });
     let of_key = |key: &'static Key| {
@@ -50,17 +61,17 @@ pub fn flags() -> Vec<AgentFlag> {
     flags
 }
 
-/// What `consul agent -h` prints: usage line, one paragraph, all flags by name.
+/// Renders the output of `consul agent -h`.
 pub fn usage() -> String {
     let mut page = String::from(
-        "Usage: consul agent [options]\n\n  Runs an agent until it is told to stop.\n\n\
-         Command Options\n",
+        "Usage: consul agent [options]\n\n  Start the Consul agent and run until \
+         interrupted.\n\nCommand Options\n",
     );
     page.extend(flags().iter().map(|flag| entry(flag.name, flag.hint, &flag.text)));
     page
 }
 
-/// How the value of a flag is shown.
+/// Returns the value placeholder for a flag of this type.
 fn placeholder(kind: Kind) -> &'static str {
     match kind {
         Kind::Bool => "",
@@ -72,7 +83,7 @@ fn placeholder(kind: Kind) -> &'static str {
     }
 }
 
-/// The key's sentence with what the flag's user should know besides.
+/// Returns the key's description, followed by its support status and default.
 fn text(key: &Key) -> String {
     let mut text = match keys::find(key.into) {
         Some(new) => {
@@ -82,7 +93,7 @@ fn text(key: &Key) -> String {
     };
     match key.support {
         Support::Later(_) => text.push_str(" (No effect in this version.)"),
-        Support::Refused(_) => text.push_str(" (Refused by this version.)"),
+        Support::Refused(_) => text.push_str(" (Not supported; rejected at startup.)"),
         Support::Enterprise(_) => text.push_str(" (Enterprise only, no effect.)"),
         Support::Now | Support::Idle(_) | Support::Deprecated | Support::Ignored => {}
     }

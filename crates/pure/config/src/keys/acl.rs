@@ -1,55 +1,73 @@
-//! Keys about access control.
+//! ACL keys.
 
 use crate::key::Kind::{Blocks, Bool, Duration, Secret, String};
 use crate::key::{Key, key};
 
-/// Why nobody misses what only agents without a store of their own would do.
-const IS_SERVER: &str = "this agent is a server and has the tokens itself";
+/// Reason why ACL cache settings, which apply only to client agents, have no effect.
+const IS_SERVER: &str = "this agent is a server and resolves tokens locally";
 
 pub(super) const KEYS: &[Key] = &[
-    key("acl.enabled", Bool, "Check tokens.").default("false"),
-    key("acl.default_policy", String, "What holds when no rule matches: `allow` or `deny`.")
+    key("acl.enabled", Bool, "Enables ACLs.").default("false"),
+    key("acl.default_policy", String, "Decision when no ACL rule matches: `allow` or `deny`.")
         .default("allow"),
-    key("acl.down_policy", String, "What holds when the servers cannot be asked.")
-        .default("extend-cache")
-        .idle(IS_SERVER),
-    key("acl.enable_key_list_policy", Bool, "Listing keys needs the `list` right."),
-    key("acl.enable_token_persistence", Bool, "Keep tokens set by the API over a restart."),
-    key("acl.enable_token_replication", Bool, "Copy tokens from the primary datacenter.")
-        .later("several datacenters"),
-    key("acl.policy_ttl", Duration, "How long a policy is cached.").default("30s").idle(IS_SERVER),
-    key("acl.role_ttl", Duration, "How long a role is cached.").idle(IS_SERVER),
-    key("acl.token_ttl", Duration, "How long a token is cached.").default("30s").idle(IS_SERVER),
-    key("acl.disabled_ttl", Duration, "Accepted because the official test harness may write it.")
-        .ignored(),
+    key(
+        "acl.down_policy",
+        String,
+        "Policy to apply when the servers are unreachable: `allow`, `deny`, `extend-cache` or \
+         `async-cache`.",
+    )
+    .default("extend-cache")
+    .idle(IS_SERVER),
+    key("acl.enable_key_list_policy", Bool, "Requires the `list` permission to list KV keys."),
+    key(
+        "acl.enable_token_persistence",
+        Bool,
+        "Persists agent tokens set through the API across restarts.",
+    ),
+    key("acl.enable_token_replication", Bool, "Replicates tokens from the primary datacenter.")
+        .later("multiple datacenters"),
+    key("acl.policy_ttl", Duration, "Time to cache ACL policies.").default("30s").idle(IS_SERVER),
+    key("acl.role_ttl", Duration, "Time to cache ACL roles.").idle(IS_SERVER),
+    key("acl.token_ttl", Duration, "Time to cache ACL tokens.").default("30s").idle(IS_SERVER),
+    key(
+        "acl.disabled_ttl",
+        Duration,
+        "Obsolete; accepted because Consul's test harness may set it.",
+    )
+    .ignored(),
     key(
         "acl.tokens.initial_management",
         Secret,
-        "Secret of a token with all rights, made when a server begins to lead.",
+        "Secret ID of a management token, created when a server becomes leader.",
     ),
-    key("acl.tokens.default", Secret, "Used for requests without a token.").reloadable(),
-    key("acl.tokens.agent", Secret, "Used by the agent for its own requests.")
+    key("acl.tokens.default", Secret, "Token used for requests that do not provide one.")
+        .reloadable(),
+    key("acl.tokens.agent", Secret, "Token used for the agent's internal operations.")
         .reloadable()
-        .idle("an agent that is a server has all rights"),
+        .idle("a server agent has all permissions"),
     key(
         "acl.tokens.agent_recovery",
         Secret,
-        "Gives rights on this agent when the servers cannot be asked.",
+        "Token that grants access to this agent when the servers are unreachable.",
     )
     .reloadable(),
-    key("acl.tokens.replication", Secret, "Used to copy from the primary datacenter.")
+    key("acl.tokens.replication", Secret, "Token used to replicate from the primary datacenter.")
         .reloadable()
-        .later("several datacenters"),
+        .later("multiple datacenters"),
     key(
         "acl.tokens.config_file_service_registration",
         Secret,
-        "Used to register services of files.",
+        "Token used to register services and checks defined in configuration files.",
     )
     .reloadable()
-    .idle("an agent that is a server has all rights"),
-    key("acl.tokens.dns", Secret, "Used to answer DNS.").reloadable(),
+    .idle("a server agent has all permissions"),
+    key("acl.tokens.dns", Secret, "Token used for DNS queries.").reloadable(),
     key("acl.tokens.managed_service_provider", Blocks, "Tokens of a managed service provider.")
         .enterprise("acl.tokens.managed_service_provider"),
-    key("acl.msp_disable_bootstrap", Bool, "No bootstrap by a managed service provider.")
-        .enterprise("acl.msp_disable_bootstrap"),
+    key(
+        "acl.msp_disable_bootstrap",
+        Bool,
+        "Disables ACL bootstrapping by a managed service provider.",
+    )
+    .enterprise("acl.msp_disable_bootstrap"),
 ];

@@ -1,44 +1,56 @@
-//! Keys about services, checks and configuration entries.
+//! Keys for services, checks and config entries.
 
 use crate::key::Kind::{Blocks, Bool, Duration, Int};
 use crate::key::{Key, key};
 
 pub(super) const KEYS: &[Key] = &[
-    key("services", Blocks, "Services of this node.").reloadable(),
-    key("service", Blocks, "One service of this node.").joins("services").reloadable(),
-    key("checks", Blocks, "Checks of this node or its services.").reloadable(),
-    key("check", Blocks, "One check of this node or its services.").joins("checks").reloadable(),
+    key("services", Blocks, "Service definitions to register on this node.").reloadable(),
+    key("service", Blocks, "A single service definition to register on this node.")
+        .joins("services")
+        .reloadable(),
+    key("checks", Blocks, "Health check definitions for this node or its services.").reloadable(),
+    key("check", Blocks, "A single health check definition for this node or one of its services.")
+        .joins("checks")
+        .reloadable(),
     key(
         "config_entries.bootstrap",
         Blocks,
-        "Configuration entries that a new leader writes unless they exist.",
+        "Config entries that a new leader creates if they do not exist.",
     )
     .reloadable(),
-    key("check_output_max_size", Int, "Most bytes of a check's output to keep.")
+    key("check_output_max_size", Int, "Maximum size of stored check output, in bytes.")
         .default("4096")
         .flags(&["check_output_max_size"]),
-    key("check_update_interval", Duration, "How often a change of a check's output alone is sent.")
-        .default("5m"),
-    key("enable_script_checks", Bool, "Run scripts as checks, wherever they come from.")
-        .default("false")
-        .flags(&["enable-script-checks"]),
+    key(
+        "check_update_interval",
+        Duration,
+        "Minimum interval between catalog updates when only a check's output changes.",
+    )
+    .default("5m"),
+    key(
+        "enable_script_checks",
+        Bool,
+        "Allows script checks from both configuration files and the HTTP API.",
+    )
+    .default("false")
+    .flags(&["enable-script-checks"]),
     key(
         "enable_local_script_checks",
         Bool,
-        "Run scripts as checks when they come from files. `enable_script_checks` when not set.",
+        "Allows script checks from configuration files. Defaults to `enable_script_checks`.",
     )
     .flags(&["enable-local-script-checks"]),
-    key("discard_check_output", Bool, "Do not keep the output of checks.")
+    key("discard_check_output", Bool, "Discards health check output instead of storing it.")
         .default("false")
         .reloadable()
         .later("discarding check output"),
-    key("enable_agent_tls_for_checks", Bool, "Checks use the agent's certificate.")
+    key("enable_agent_tls_for_checks", Bool, "Uses the agent's TLS certificate for health checks.")
         .default("false")
         .later("TLS for checks"),
     key(
         "enable_central_service_config",
         Bool,
-        "Merge proxy-defaults and service-defaults into services.",
+        "Merges proxy-defaults and service-defaults config entries into service registrations.",
     )
     .default("true"),
     key(

@@ -1,107 +1,159 @@
-//! Keys about peering, the service mesh and its CA.
+//! Keys for peering, the service mesh and its CA.
 
 use crate::key::Kind::{Any, Bool, Duration, Float, Int, Secret, String, StringList, StringMap};
 use crate::key::{Key, key};
 
-/// Why automatic encryption is refused.
+/// Reason why auto-encrypt and auto-config are rejected.
 const AUTO: &str = "traffic between agents would not be encrypted";
 
 pub(super) const KEYS: &[Key] = &[
     key(
         "peering.enabled",
         Bool,
-        "Cluster peering. When not set: off, unless the stored state has peerings.",
+        "Enables cluster peering. If unset, peering is disabled unless the stored state \
+         contains peerings.",
     )
     .dev("true"),
-    key("peering.test_allow_peer_registrations", Bool, "Lets tests register imported services.")
-        .default("false")
-        .later("registration of imported services"),
-    key("connect.enabled", Bool, "The service mesh.").default("true"),
-    key("connect.ca_provider", String, "Which CA signs: `consul`, the built-in one.")
-        .default("consul")
-        .idle("only `consul` is allowed"),
+    key(
+        "peering.test_allow_peer_registrations",
+        Bool,
+        "Allows tests to register imported services.",
+    )
+    .default("false")
+    .later("registration of imported services"),
+    key("connect.enabled", Bool, "Enables the service mesh.").default("true"),
+    key(
+        "connect.ca_provider",
+        String,
+        "CA provider. Only `consul`, the built-in CA, is supported.",
+    )
+    .default("consul")
+    .idle("only `consul` is allowed"),
     key(
         "connect.ca_config.cluster_id",
         String,
-        "UUID of the trust domain; chosen at random when not set.",
+        "UUID of the trust domain. Generated at random by default.",
     ),
-    // They are for the first start of a cluster; afterwards
-    // `consul connect ca set-config` changes them.
-    key("connect.ca_config.private_key", Secret, "PEM of an own key for the first CA root."),
-    key("connect.ca_config.root_cert", String, "PEM of the own key's root certificate."),
-    key("connect.ca_config.leaf_cert_ttl", Duration, "Lifetime of certificates that the CA signs.")
+    // These apply only when a cluster first starts; afterwards, use `consul connect ca set-config`.
+    key(
+        "connect.ca_config.private_key",
+        Secret,
+        "PEM-encoded private key for the initial CA root.",
+    ),
+    key(
+        "connect.ca_config.root_cert",
+        String,
+        "PEM-encoded root certificate that matches `private_key`.",
+    ),
+    key("connect.ca_config.leaf_cert_ttl", Duration, "Lifetime of leaf certificates.")
         .default("72h"),
-    key("connect.ca_config.intermediate_cert_ttl", Duration, "Lifetime of intermediates.")
-        .default("8760h")
-        .idle("the CA of a primary datacenter has no intermediates"),
-    key("connect.ca_config.root_cert_ttl", Duration, "Lifetime of the first CA root.")
-        .default("87600h"),
+    key(
+        "connect.ca_config.intermediate_cert_ttl",
+        Duration,
+        "Lifetime of intermediate certificates.",
+    )
+    .default("8760h")
+    .idle("the CA of a primary datacenter has no intermediates"),
+    key(
+        "connect.ca_config.root_cert_ttl",
+        Duration,
+        "Lifetime of the initial CA root certificate.",
+    )
+    .default("87600h"),
     key(
         "connect.ca_config.private_key_type",
         String,
-        "`ec` or `rsa`: what the first CA root's key is, `ec` when not set.",
+        "Key type of the initial CA root: `ec` (the default) or `rsa`.",
     ),
     key(
         "connect.ca_config.private_key_bits",
         Int,
-        "256, 384 or 521 for `ec`, 2048 or 4096 for `rsa`; the first of them when not set.",
+        "Key size in bits: 256 (the default), 384 or 521 for `ec`; 2048 (the default) or 4096 \
+         for `rsa`.",
     ),
-    key("connect.ca_config.csr_max_per_second", Float, "Signatures of leaves in a second.")
-        .default("50")
-        .later("leaf certificates of services"),
-    key("connect.ca_config.csr_max_concurrent", Int, "Signatures of leaves at a time.")
-        .later("leaf certificates of services"),
-    key("connect.ca_config.*", Any, "Settings of other CAs.").later("other CAs"),
+    key(
+        "connect.ca_config.csr_max_per_second",
+        Float,
+        "Maximum number of leaf certificates signed per second.",
+    )
+    .default("50")
+    .later("a signing rate limit set in the agent configuration"),
+    key(
+        "connect.ca_config.csr_max_concurrent",
+        Int,
+        "Maximum number of leaf certificates signed concurrently.",
+    )
+    .later("a concurrency limit for certificate signing"),
+    key("connect.ca_config.*", Any, "Settings for other CA providers.").later("other CA providers"),
     key(
         "connect.enable_mesh_gateway_wan_federation",
         Bool,
-        "Join datacenters through mesh gateways.",
+        "Enables WAN federation through mesh gateways.",
     )
     .default("false")
     .later("WAN federation"),
     key(
         "connect.test_ca_leaf_root_change_spread",
         Duration,
-        "Lets tests renew certificates at once.",
+        "Period over which leaf renewals are spread after a root rotation; for tests.",
     )
-    .later("settings of the CA"),
+    .later("a configurable leaf renewal spread"),
     key(
         "default_intention_policy",
         String,
-        "`allow` or `deny` when no intention matches; not set denies calls across peers.",
+        "Decision when no intention matches: `allow` or `deny`. If unset, connections across \
+         peers are denied.",
     ),
-    key("xds.update_max_per_second", Float, "Updates per second over all proxies.")
+    key("xds.update_max_per_second", Float, "Maximum xDS updates per second across all proxies.")
         .default("250")
         .reloadable()
-        .later("limits of xDS"),
-    key("primary_gateways", StringList, "Mesh gateways of the primary datacenter.")
+        .later("xDS rate limiting"),
+    key("primary_gateways", StringList, "Mesh gateway addresses of the primary datacenter.")
         .flags(&["primary-gateway"])
         .later("WAN federation"),
-    key("primary_gateways_interval", Duration, "How often to try the primary gateways.")
-        .default("30s")
-        .later("WAN federation"),
-    key("auto_encrypt.tls", Bool, "Clients get TLS certificates from the servers.").refused(AUTO),
-    key("auto_encrypt.allow_tls", Bool, "Servers give TLS certificates to clients.").refused(AUTO),
-    key("auto_encrypt.dns_san", StringList, "More DNS names in those certificates.")
-        .later("automatic TLS"),
-    key("auto_encrypt.ip_san", StringList, "More IP addresses in those certificates.")
-        .later("automatic TLS"),
-    key("auto_config.enabled", Bool, "Clients get their configuration from the servers.")
+    key(
+        "primary_gateways_interval",
+        Duration,
+        "Interval between attempts to reach the primary gateways.",
+    )
+    .default("30s")
+    .later("WAN federation"),
+    key("auto_encrypt.tls", Bool, "Requests a client TLS certificate from the servers.")
         .refused(AUTO),
-    key("auto_config.intro_token", Secret, "Token that introduces a client.")
-        .later("automatic configuration"),
-    key("auto_config.intro_token_file", String, "File with that token.")
-        .later("automatic configuration"),
-    key("auto_config.server_addresses", StringList, "Servers to ask.")
-        .later("automatic configuration"),
-    key("auto_config.dns_sans", StringList, "More DNS names in the certificate.")
-        .later("automatic configuration"),
-    key("auto_config.ip_sans", StringList, "More IP addresses in the certificate.")
-        .later("automatic configuration"),
-    key("auto_config.authorization.enabled", Bool, "Servers answer introduced clients.")
+    key("auto_encrypt.allow_tls", Bool, "Allows this server to issue TLS certificates to clients.")
         .refused(AUTO),
-    key("auto_config.authorization.static.claim_mappings", StringMap, "JWT claims to variables.")
+    key("auto_encrypt.dns_san", StringList, "Additional DNS SANs for auto-encrypt certificates.")
+        .later("automatic TLS"),
+    key("auto_encrypt.ip_san", StringList, "Additional IP SANs for auto-encrypt certificates.")
+        .later("automatic TLS"),
+    key("auto_config.enabled", Bool, "Fetches this client's configuration from the servers.")
+        .refused(AUTO),
+    key("auto_config.intro_token", Secret, "JWT that authorizes the auto-config request.")
         .later("automatic configuration"),
-    key("auto_config.authorization.static.*", Any, "How the introducing token is checked.")
+    key("auto_config.intro_token_file", String, "Path to a file that contains the intro token.")
+        .later("automatic configuration"),
+    key(
+        "auto_config.server_addresses",
+        StringList,
+        "Addresses of the servers to request the configuration from.",
+    )
+    .later("automatic configuration"),
+    key("auto_config.dns_sans", StringList, "Additional DNS SANs for the auto-config certificate.")
+        .later("automatic configuration"),
+    key("auto_config.ip_sans", StringList, "Additional IP SANs for the auto-config certificate.")
+        .later("automatic configuration"),
+    key(
+        "auto_config.authorization.enabled",
+        Bool,
+        "Allows this server to serve auto-config requests.",
+    )
+    .refused(AUTO),
+    key(
+        "auto_config.authorization.static.claim_mappings",
+        StringMap,
+        "Maps JWT claims to variables for use in assertions.",
+    )
+    .later("automatic configuration"),
+    key("auto_config.authorization.static.*", Any, "Settings for validating intro tokens.")
         .later("automatic configuration"),
 ];

@@ -1,10 +1,10 @@
-//! Old names of keys, and old keys that lost their meaning.
+//! Deprecated aliases and obsolete keys.
 
 use crate::key::Kind::{Any, Bool, Duration, Float, Int, Secret, String, StringList};
 use crate::key::{Key, key};
 
-/// What the reference page says of an old name.
-const OLD: &str = "Old name.";
+/// Description of a deprecated alias on the reference page.
+const OLD: &str = "Deprecated alias.";
 
 pub(super) const KEYS: &[Key] = &[
     key("start_join", StringList, OLD).flags(&["join"]).deprecated("retry_join"),
@@ -22,12 +22,8 @@ pub(super) const KEYS: &[Key] = &[
     key("acl_token", Secret, OLD).deprecated("acl.tokens.default"),
     key("acl_replication_token", Secret, OLD).deprecated("acl.tokens.replication"),
     key("enable_acl_replication", Bool, OLD).deprecated("acl.enable_token_replication"),
-    key(
-        "acl_datacenter",
-        String,
-        "Old way to set `primary_datacenter` and switch access control on.",
-    )
-    .refused("it switched access control on: write acl { enabled = true } instead"),
+    key("acl_datacenter", String, "Legacy way to set `primary_datacenter` and enable ACLs.")
+        .refused("this legacy setting enabled ACLs; use acl { enabled = true } instead"),
     key("acl_default_policy", String, OLD).deprecated("acl.default_policy"),
     key("acl_down_policy", String, OLD).deprecated("acl.down_policy"),
     key("acl_ttl", Duration, OLD).deprecated("acl.token_ttl"),
@@ -43,25 +39,32 @@ pub(super) const KEYS: &[Key] = &[
     key("verify_incoming_rpc", Bool, OLD).deprecated("tls.internal_rpc.verify_incoming"),
     key("verify_outgoing", Bool, OLD).deprecated("tls.defaults.verify_outgoing"),
     key("verify_server_hostname", Bool, OLD).deprecated("tls.internal_rpc.verify_server_hostname"),
-    key("raft_boltdb", Any, "Settings of an old store; `raft_logstore.boltdb` took its place.")
+    key("raft_boltdb", Any, "Legacy BoltDB settings, replaced by `raft_logstore.boltdb`.")
         .ignored(),
-    key("tls_prefer_server_cipher_suites", Bool, "Without effect in newer TLS libraries.")
+    key("tls_prefer_server_cipher_suites", Bool, "Has no effect with current TLS libraries.")
         .ignored(),
-    key("acl_enforce_version_8", Bool, "Without effect since version 1.4.").ignored(),
-    key("ae_interval", Duration, "Fixed in the official build.").ignored(),
-    key("check_deregister_interval_min", Duration, "Fixed in the official build.").ignored(),
-    key("check_reap_interval", Duration, "Fixed in the official build.").ignored(),
-    key("consul.*", Any, "Fixed in the official build.").ignored(),
-    key("segment_limit", Int, "Fixed in the official build.").ignored(),
-    key("segment_name_limit", Int, "Fixed in the official build.").ignored(),
-    key("sync_coordinate_interval_min", Duration, "Fixed in the official build.").ignored(),
-    key("sync_coordinate_rate_target", Float, "Fixed in the official build.").ignored(),
-    key("revision", String, "Fixed in the official build.").ignored(),
-    key("version_prerelease", String, "Fixed in the official build.").ignored(),
-    key("version_metadata", String, "Fixed in the official build.").ignored(),
-    key("build_date", String, "Fixed in the official build.").ignored(),
-    key("license_poll_base_time", Duration, "Fixed in the official build.").ignored(),
-    key("license_poll_max_time", Duration, "Fixed in the official build.").ignored(),
-    key("license_update_base_time", Duration, "Fixed in the official build.").ignored(),
-    key("license_update_max_time", Duration, "Fixed in the official build.").ignored(),
+    key("acl_enforce_version_8", Bool, "Has had no effect since Consul 1.4.").ignored(),
+    key("ae_interval", Duration, "Internal setting; not configurable in Consul.").ignored(),
+    key("check_deregister_interval_min", Duration, "Internal setting; not configurable in Consul.")
+        .ignored(),
+    key("check_reap_interval", Duration, "Internal setting; not configurable in Consul.").ignored(),
+    key("consul.*", Any, "Internal setting; not configurable in Consul.").ignored(),
+    key("segment_limit", Int, "Internal setting; not configurable in Consul.").ignored(),
+    key("segment_name_limit", Int, "Internal setting; not configurable in Consul.").ignored(),
+    key("sync_coordinate_interval_min", Duration, "Internal setting; not configurable in Consul.")
+        .ignored(),
+    key("sync_coordinate_rate_target", Float, "Internal setting; not configurable in Consul.")
+        .ignored(),
+    key("revision", String, "Internal setting; not configurable in Consul.").ignored(),
+    key("version_prerelease", String, "Internal setting; not configurable in Consul.").ignored(),
+    key("version_metadata", String, "Internal setting; not configurable in Consul.").ignored(),
+    key("build_date", String, "Internal setting; not configurable in Consul.").ignored(),
+    key("license_poll_base_time", Duration, "Internal setting; not configurable in Consul.")
+        .ignored(),
+    key("license_poll_max_time", Duration, "Internal setting; not configurable in Consul.")
+        .ignored(),
+    key("license_update_base_time", Duration, "Internal setting; not configurable in Consul.")
+        .ignored(),
+    key("license_update_max_time", Duration, "Internal setting; not configurable in Consul.")
+        .ignored(),
 ];

@@ -1,82 +1,108 @@
-//! Keys about DNS.
+//! DNS keys.
 
 use crate::key::Kind::{Bool, Duration, Int, String, StringList, StringMap};
 use crate::key::{Key, key};
 
-/// Why keys about old answers are idle.
-const OWN_STORE: &str =
-    "answers come from this server's own store, which is never older than its last word";
+/// Reason why the staleness and cache keys have no effect.
+const OWN_STORE: &str = "DNS queries are served directly from this server's up-to-date state store";
 
 pub(super) const KEYS: &[Key] = &[
-    key("domain", String, "Domain of all names that this agent answers for.")
+    key("domain", String, "DNS domain that this agent is authoritative for.")
         .default("consul.")
         .flags(&["domain"]),
-    key("alt_domain", String, "A second domain that is answered alike.").flags(&["alt-domain"]),
-    key("recursors", StringList, "DNS servers for all other names.")
+    key("alt_domain", String, "Additional DNS domain, served in the same way as `domain`.")
+        .flags(&["alt-domain"]),
+    key("recursors", StringList, "Upstream DNS servers for names outside the Consul domain.")
         .templated()
         .flags(&["recursor"])
         .reloadable(),
-    key("dns_config.recursor_strategy", String, "Order of asking them: `sequential` or `random`.")
-        .default("sequential")
-        .reloadable(),
-    key("dns_config.recursor_timeout", Duration, "How long to wait for each.")
+    key(
+        "dns_config.recursor_strategy",
+        String,
+        "Order in which recursors are queried: `sequential` or `random`.",
+    )
+    .default("sequential")
+    .reloadable(),
+    key("dns_config.recursor_timeout", Duration, "Timeout for each recursor.")
         .default("2s")
         .reloadable(),
-    key("dns_config.allow_stale", Bool, "Any server may answer, not only the leader.")
-        .default("true")
-        .reloadable()
-        .idle(OWN_STORE),
-    key("dns_config.max_stale", Duration, "Oldest answer to give when stale ones are allowed.")
-        .default("87600h")
-        .reloadable()
-        .idle(OWN_STORE),
-    key("dns_config.node_ttl", Duration, "TTL of answers about nodes.").default("0s").reloadable(),
+    key(
+        "dns_config.allow_stale",
+        Bool,
+        "Allows any server, not only the leader, to answer DNS queries.",
+    )
+    .default("true")
+    .reloadable()
+    .idle(OWN_STORE),
+    key(
+        "dns_config.max_stale",
+        Duration,
+        "Maximum staleness of results when `allow_stale` is enabled.",
+    )
+    .default("87600h")
+    .reloadable()
+    .idle(OWN_STORE),
+    key("dns_config.node_ttl", Duration, "TTL for node lookups.").default("0s").reloadable(),
     key(
         "dns_config.service_ttl",
         StringMap,
-        "TTL of answers by service name; `*` and `prefix*` match several.",
+        "TTL for service lookups, by service name. Supports `*` and `prefix*` wildcards.",
     )
     .reloadable(),
-    key("dns_config.only_passing", Bool, "Leave out instances with warnings.")
+    key("dns_config.only_passing", Bool, "Excludes instances with checks in the `warning` state.")
         .default("false")
         .reloadable(),
-    key("dns_config.a_record_limit", Int, "Most A or AAAA records of an answer; 0 is no limit.")
-        .default("0")
-        .reloadable(),
-    key("dns_config.udp_answer_limit", Int, "Most records of an answer by UDP without EDNS.")
-        .default("3")
-        .reloadable(),
-    key("dns_config.enable_truncate", Bool, "Set the TC flag when records were left out.")
-        .default("false")
-        .reloadable(),
-    key("dns_config.disable_compression", Bool, "Do not compress names.")
+    key(
+        "dns_config.a_record_limit",
+        Int,
+        "Maximum number of A or AAAA records in a response; 0 means unlimited.",
+    )
+    .default("0")
+    .reloadable(),
+    key(
+        "dns_config.udp_answer_limit",
+        Int,
+        "Maximum number of records in a UDP response without EDNS.",
+    )
+    .default("3")
+    .reloadable(),
+    key(
+        "dns_config.enable_truncate",
+        Bool,
+        "Sets the truncation (TC) flag when records are omitted.",
+    )
+    .default("false")
+    .reloadable(),
+    key("dns_config.disable_compression", Bool, "Disables DNS name compression.")
         .default("false")
         .reloadable(),
     key(
         "dns_config.enable_additional_node_meta_txt",
         Bool,
-        "Add the node's metadata as TXT records.",
+        "Includes node metadata as TXT records in the additional section.",
     )
     .default("true")
     .reloadable(),
-    key("dns_config.use_cache", Bool, "Answer from the agent's cache.")
+    key("dns_config.use_cache", Bool, "Serves DNS queries from the agent cache.")
         .default("false")
         .reloadable()
         .idle(OWN_STORE),
-    key("dns_config.cache_max_age", Duration, "Oldest cached answer to give; 0s is no limit.")
+    key("dns_config.cache_max_age", Duration, "Maximum age of cached results; 0s means unlimited.")
         .default("0s")
         .reloadable()
         .idle(OWN_STORE),
-    key("dns_config.soa.refresh", Int, "SOA: seconds between refreshes.")
+    key("dns_config.soa.refresh", Int, "SOA refresh interval, in seconds.")
         .default("3600")
         .reloadable(),
-    key("dns_config.soa.retry", Int, "SOA: seconds before a retry.").default("600").reloadable(),
-    key("dns_config.soa.expire", Int, "SOA: seconds before the zone expires.")
-        .default("86400")
-        .reloadable(),
-    key("dns_config.soa.min_ttl", Int, "SOA: seconds that a negative answer may be kept.")
+    key("dns_config.soa.retry", Int, "SOA retry interval, in seconds.").default("600").reloadable(),
+    key("dns_config.soa.expire", Int, "SOA expiry time, in seconds.").default("86400").reloadable(),
+    key("dns_config.soa.min_ttl", Int, "SOA minimum TTL, used for negative caching, in seconds.")
         .default("0")
         .reloadable(),
-    key("dns_config.prefer_namespace", Bool, "Read the first label as a namespace.")
-        .enterprise("dns_config.prefer_namespace"),
+    key(
+        "dns_config.prefer_namespace",
+        Bool,
+        "Interprets an ambiguous label as a namespace rather than a datacenter.",
+    )
+    .enterprise("dns_config.prefer_namespace"),
 ];

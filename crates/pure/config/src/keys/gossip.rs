@@ -1,78 +1,103 @@
-//! Keys about gossip.
+//! Gossip keys.
 
 use crate::key::Kind::{Bool, Duration, Int, Secret, StringList};
 use crate::key::{Key, key};
 
-/// The capability that these keys wait for.
+/// The missing feature that these keys depend on.
 const CAPABILITY: &str = "membership";
-/// Why an address filter is refused.
+/// Reason why the CIDR allowlists are rejected.
 const OPEN: &str = "gossip would be accepted from every network";
 
 pub(super) const KEYS: &[Key] = &[
-    key("encrypt", Secret, "First key that encrypts gossip, base64; there is no gossip yet.")
-        .flags(&["encrypt"]),
-    key("encrypt_verify_incoming", Bool, "Refuse gossip that is not encrypted.")
+    key(
+        "encrypt",
+        Secret,
+        "Base64-encoded initial gossip encryption key. Stored, but unused until gossip is \
+         implemented.",
+    )
+    .flags(&["encrypt"]),
+    key("encrypt_verify_incoming", Bool, "Rejects unencrypted incoming gossip.")
         .default("true")
         .later(CAPABILITY),
-    key("encrypt_verify_outgoing", Bool, "Send gossip encrypted.")
+    key("encrypt_verify_outgoing", Bool, "Encrypts outgoing gossip.")
         .default("true")
         .later(CAPABILITY),
-    key("disable_keyring_file", Bool, "Do not keep the gossip keys in a file.")
+    key("disable_keyring_file", Bool, "Disables persisting the gossip keyring to a file.")
         .default("false")
         .dev("true")
         .flags(&["disable-keyring-file"]),
-    key("serf_lan_allowed_cidrs", StringList, "Networks that gossip is accepted from.")
+    key("serf_lan_allowed_cidrs", StringList, "Networks (CIDR) from which LAN gossip is accepted.")
         .flags(&["serf-lan-allowed-cidrs"])
         .refused(OPEN),
-    key(
-        "serf_wan_allowed_cidrs",
-        StringList,
-        "Networks that gossip of other datacenters is accepted from.",
-    )
-    .flags(&["serf-wan-allowed-cidrs"])
-    .refused(OPEN),
-    key("gossip_lan.gossip_interval", Duration, "Time between gossip messages.")
+    key("serf_wan_allowed_cidrs", StringList, "Networks (CIDR) from which WAN gossip is accepted.")
+        .flags(&["serf-wan-allowed-cidrs"])
+        .refused(OPEN),
+    key("gossip_lan.gossip_interval", Duration, "Interval between LAN gossip messages.")
         .default("200ms")
         .dev("100ms")
         .later(CAPABILITY),
-    key("gossip_lan.gossip_nodes", Int, "Members that each message goes to.")
-        .default("3")
-        .later(CAPABILITY),
-    key("gossip_lan.probe_interval", Duration, "Time between probes.")
+    key(
+        "gossip_lan.gossip_nodes",
+        Int,
+        "Number of LAN members that each gossip message is sent to.",
+    )
+    .default("3")
+    .later(CAPABILITY),
+    key("gossip_lan.probe_interval", Duration, "Interval between LAN failure detection probes.")
         .default("1s")
         .dev("100ms")
         .later(CAPABILITY),
-    key("gossip_lan.probe_timeout", Duration, "How long a probe may take.")
+    key("gossip_lan.probe_timeout", Duration, "Timeout of a LAN probe.")
         .default("500ms")
         .dev("100ms")
         .later(CAPABILITY),
-    key("gossip_lan.suspicion_mult", Int, "Scales the time before a suspect has failed.")
-        .default("4")
-        .dev("3")
-        .later(CAPABILITY),
-    key("gossip_lan.retransmit_mult", Int, "Scales how often a message is repeated.")
-        .default("4")
-        .later(CAPABILITY),
-    key("gossip_wan.gossip_interval", Duration, "The same between datacenters.")
+    key(
+        "gossip_lan.suspicion_mult",
+        Int,
+        "Multiplier for the time until a suspect LAN member is declared failed.",
+    )
+    .default("4")
+    .dev("3")
+    .later(CAPABILITY),
+    key(
+        "gossip_lan.retransmit_mult",
+        Int,
+        "Multiplier for the number of LAN gossip retransmissions.",
+    )
+    .default("4")
+    .later(CAPABILITY),
+    key("gossip_wan.gossip_interval", Duration, "Interval between WAN gossip messages.")
         .default("500ms")
         .dev("100ms")
         .later(CAPABILITY),
-    key("gossip_wan.gossip_nodes", Int, "The same between datacenters.")
-        .default("3")
-        .later(CAPABILITY),
-    key("gossip_wan.probe_interval", Duration, "The same between datacenters.")
+    key(
+        "gossip_wan.gossip_nodes",
+        Int,
+        "Number of WAN members that each gossip message is sent to.",
+    )
+    .default("3")
+    .later(CAPABILITY),
+    key("gossip_wan.probe_interval", Duration, "Interval between WAN failure detection probes.")
         .default("5s")
         .dev("100ms")
         .later(CAPABILITY),
-    key("gossip_wan.probe_timeout", Duration, "The same between datacenters.")
+    key("gossip_wan.probe_timeout", Duration, "Timeout of a WAN probe.")
         .default("3s")
         .dev("100ms")
         .later(CAPABILITY),
-    key("gossip_wan.suspicion_mult", Int, "The same between datacenters.")
-        .default("6")
-        .dev("3")
-        .later(CAPABILITY),
-    key("gossip_wan.retransmit_mult", Int, "The same between datacenters.")
-        .default("4")
-        .later(CAPABILITY),
+    key(
+        "gossip_wan.suspicion_mult",
+        Int,
+        "Multiplier for the time until a suspect WAN member is declared failed.",
+    )
+    .default("6")
+    .dev("3")
+    .later(CAPABILITY),
+    key(
+        "gossip_wan.retransmit_mult",
+        Int,
+        "Multiplier for the number of WAN gossip retransmissions.",
+    )
+    .default("4")
+    .later(CAPABILITY),
 ];

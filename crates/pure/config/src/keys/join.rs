@@ -1,53 +1,54 @@
-//! Keys about joining a cluster.
+//! Keys for joining a cluster.
 
 use crate::key::Kind::{Bool, Duration, Int, StringList};
 use crate::key::{Key, key};
 
-/// The capability that these keys wait for.
+/// The missing feature that these keys depend on.
 const CAPABILITY: &str = "membership";
 
 pub(super) const KEYS: &[Key] = &[
-    key("retry_join", StringList, "Agents of this datacenter to join, tried again until it works.")
-        .flags(&["retry-join"])
-        .later(CAPABILITY),
+    key(
+        "retry_join",
+        StringList,
+        "Addresses of agents in this datacenter to join, retrying until successful.",
+    )
+    .flags(&["retry-join"])
+    .later(CAPABILITY),
     key(
         "retry_join_wan",
         StringList,
-        "Servers of other datacenters to join, tried again until it works.",
+        "Addresses of servers in other datacenters to join, retrying until successful.",
     )
     .flags(&["retry-join-wan"])
     .later(CAPABILITY),
-    key("retry_interval", Duration, "Time between attempts to join.")
+    key("retry_interval", Duration, "Interval between join attempts.")
         .default("30s")
         .flags(&["retry-interval"])
         .later(CAPABILITY),
-    key("retry_interval_wan", Duration, "Time between attempts to join other datacenters.")
+    key("retry_interval_wan", Duration, "Interval between WAN join attempts.")
         .default("30s")
         .flags(&["retry-interval-wan"])
         .later(CAPABILITY),
-    key("retry_max", Int, "Most attempts to join; 0 is no limit.")
+    key("retry_max", Int, "Maximum number of join attempts; 0 means unlimited.")
         .default("0")
         .flags(&["retry-max"])
         .later(CAPABILITY),
-    key("retry_max_wan", Int, "Most attempts to join other datacenters; 0 is no limit.")
+    key("retry_max_wan", Int, "Maximum number of WAN join attempts; 0 means unlimited.")
         .default("0")
         .flags(&["retry-max-wan"])
         .later(CAPABILITY),
-    key("rejoin_after_leave", Bool, "Join the former members again after having left.")
+    key("rejoin_after_leave", Bool, "Rejoins the cluster on startup even after a graceful leave.")
         .default("false")
         .flags(&["rejoin"])
         .later(CAPABILITY),
-    key("reconnect_timeout", Duration, "How long a failed member is kept.").later(CAPABILITY),
-    key(
-        "reconnect_timeout_wan",
-        Duration,
-        "How long a failed server of another datacenter is kept.",
-    )
-    .later(CAPABILITY),
+    key("reconnect_timeout", Duration, "Time until a failed member is removed from the cluster.")
+        .later(CAPABILITY),
+    key("reconnect_timeout_wan", Duration, "Time until a failed WAN member is removed.")
+        .later(CAPABILITY),
     key(
         "advertise_reconnect_timeout",
         Duration,
-        "How long others keep this client when it has failed.",
+        "Overrides `reconnect_timeout` on other agents for this client.",
     )
     .later(CAPABILITY),
 ];

@@ -1,4 +1,4 @@
-//! Keys about logging.
+//! Logging keys.
 
 use crate::key::Kind::{Bool, Duration, Int, String};
 use crate::key::{Key, key};
@@ -9,24 +9,33 @@ pub(super) const KEYS: &[Key] = &[
         .dev("DEBUG")
         .flags(&["log-level"])
         .reloadable(),
-    key("log_json", Bool, "Write JSON lines.").default("false").flags(&["log-json"]),
+    key("log_json", Bool, "Writes logs as JSON lines.").default("false").flags(&["log-json"]),
     key(
         "log_file",
         String,
-        "File to write the log to as well; with a final slash the folder of `consul.log`.",
+        "File to write logs to, in addition to standard output. A path with a trailing slash is \
+         the directory for `consul.log`.",
     )
     .flags(&["log-file"]),
-    key("log_rotate_bytes", Int, "Size at which a new log file begins; none when not set.")
-        .flags(&["log-rotate-bytes"]),
-    key("log_rotate_duration", Duration, "Age at which a new log file begins.")
+    key(
+        "log_rotate_bytes",
+        Int,
+        "Size in bytes at which the log file is rotated. Unlimited by default.",
+    )
+    .flags(&["log-rotate-bytes"]),
+    key("log_rotate_duration", Duration, "Age at which the log file is rotated.")
         .default("24h")
         .flags(&["log-rotate-duration"]),
-    key("log_rotate_max_files", Int, "Old log files to keep: 0 for all, -1 for none.")
-        .default("0")
-        .flags(&["log-rotate-max-files"]),
-    key("enable_syslog", Bool, "Log to syslog too.")
+    key(
+        "log_rotate_max_files",
+        Int,
+        "Number of rotated log files to keep; 0 keeps all and -1 keeps none.",
+    )
+    .default("0")
+    .flags(&["log-rotate-max-files"]),
+    key("enable_syslog", Bool, "Also sends logs to syslog.")
         .default("false")
         .flags(&["syslog"])
         .later("syslog"),
-    key("syslog_facility", String, "Facility for syslog.").default("LOCAL0").later("syslog"),
+    key("syslog_facility", String, "Syslog facility.").default("LOCAL0").later("syslog"),
 ];

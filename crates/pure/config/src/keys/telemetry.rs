@@ -1,66 +1,77 @@
-//! Keys about telemetry.
+//! Telemetry keys.
 
 use crate::key::Kind::{Bool, Duration, Secret, String, StringList};
 use crate::key::{Key, key};
 
-/// The capability that some keys wait for.
-const EXPORT: &str = "export of metrics";
+/// The missing feature that the unimplemented keys depend on.
+const EXPORT: &str = "this telemetry option";
 
 pub(super) const KEYS: &[Key] = &[
     key(
         "telemetry.prometheus_retention_time",
         Duration,
-        "How long metrics are kept for Prometheus; 0s is off.",
+        "Retention time of Prometheus metrics; 0s disables the Prometheus format.",
     )
     .default("0s"),
-    key("telemetry.metrics_prefix", String, "First part of every metric's name.").default("consul"),
-    key("telemetry.filter_default", Bool, "Keep metrics that no filter names.")
+    key("telemetry.metrics_prefix", String, "Prefix of all metric names.").default("consul"),
+    key("telemetry.filter_default", Bool, "Allows metrics that match no `prefix_filter` rule.")
         .default("true")
         .reloadable(),
-    key("telemetry.prefix_filter", StringList, "Prefixes to keep (`+`) or drop (`-`).")
-        .reloadable(),
-    key("telemetry.disable_hostname", Bool, "No host name in metric names."),
-    key("telemetry.disable_per_tenancy_usage_metrics", Bool, "No usage metrics by partition.")
-        .later(EXPORT),
-    key("telemetry.enable_host_metrics", Bool, "Metrics of the machine.").later(EXPORT),
-    key("telemetry.retry_failed_connection", Bool, "Try an exporter again.")
-        .default("true")
-        .idle("it is always tried again"),
-    key("telemetry.statsd_address", String, "Send to statsd."),
-    key("telemetry.statsite_address", String, "Send to statsite."),
-    key("telemetry.dogstatsd_addr", String, "Send to dogstatsd."),
-    key("telemetry.dogstatsd_tags", StringList, "Tags for dogstatsd."),
-    key("telemetry.circonus_api_app", String, "Send to Circonus: application.").later(EXPORT),
-    key("telemetry.circonus_api_token", Secret, "Send to Circonus: token.").later(EXPORT),
-    key("telemetry.circonus_api_url", String, "Send to Circonus: address of its API.")
-        .later(EXPORT),
-    key("telemetry.circonus_broker_id", String, "Send to Circonus: broker.").later(EXPORT),
     key(
-        "telemetry.circonus_broker_select_tag",
-        String,
-        "Send to Circonus: tag that selects a broker.",
+        "telemetry.prefix_filter",
+        StringList,
+        "Metric name prefixes to allow (`+`) or block (`-`).",
+    )
+    .reloadable(),
+    key("telemetry.disable_hostname", Bool, "Omits the hostname from gauge names."),
+    key(
+        "telemetry.disable_per_tenancy_usage_metrics",
+        Bool,
+        "Disables per-partition and per-namespace usage metrics.",
     )
     .later(EXPORT),
-    key("telemetry.circonus_check_display_name", String, "Send to Circonus: name of the check.")
+    key("telemetry.enable_host_metrics", Bool, "Enables host resource metrics.").later(EXPORT),
+    key("telemetry.retry_failed_connection", Bool, "Retries failed connections to metrics sinks.")
+        .default("true")
+        .idle("failed connections are always retried"),
+    key("telemetry.statsd_address", String, "Address of a StatsD server to send metrics to (UDP)."),
+    key(
+        "telemetry.statsite_address",
+        String,
+        "Address of a Statsite server to send metrics to (TCP).",
+    ),
+    key(
+        "telemetry.dogstatsd_addr",
+        String,
+        "Address of a DogStatsD server to send metrics to (UDP).",
+    ),
+    key("telemetry.dogstatsd_tags", StringList, "Tags added to every DogStatsD metric."),
+    key("telemetry.circonus_api_app", String, "Application name for the Circonus API token.")
+        .later(EXPORT),
+    key("telemetry.circonus_api_token", Secret, "Circonus API token.").later(EXPORT),
+    key("telemetry.circonus_api_url", String, "Circonus API URL.").later(EXPORT),
+    key("telemetry.circonus_broker_id", String, "Circonus broker ID.").later(EXPORT),
+    key("telemetry.circonus_broker_select_tag", String, "Tag used to select a Circonus broker.")
+        .later(EXPORT),
+    key("telemetry.circonus_check_display_name", String, "Display name of the Circonus check.")
         .later(EXPORT),
     key(
         "telemetry.circonus_check_force_metric_activation",
         String,
-        "Send to Circonus: activate metrics again.",
+        "Reactivates disabled metrics of the Circonus check.",
     )
     .later(EXPORT),
-    key("telemetry.circonus_check_id", String, "Send to Circonus: check.").later(EXPORT),
-    key("telemetry.circonus_check_instance_id", String, "Send to Circonus: instance.")
+    key("telemetry.circonus_check_id", String, "Circonus check ID.").later(EXPORT),
+    key("telemetry.circonus_check_instance_id", String, "Instance ID of the Circonus check.")
         .later(EXPORT),
+    key("telemetry.circonus_check_search_tag", String, "Tag used to find the Circonus check.")
+        .later(EXPORT),
+    key("telemetry.circonus_check_tags", String, "Tags added to the Circonus check.").later(EXPORT),
     key(
-        "telemetry.circonus_check_search_tag",
+        "telemetry.circonus_submission_interval",
         String,
-        "Send to Circonus: tag that finds the check.",
+        "Interval between submissions to Circonus.",
     )
     .later(EXPORT),
-    key("telemetry.circonus_check_tags", String, "Send to Circonus: tags of the check.")
-        .later(EXPORT),
-    key("telemetry.circonus_submission_interval", String, "Send to Circonus: how often.")
-        .later(EXPORT),
-    key("telemetry.circonus_submission_url", String, "Send to Circonus: where to.").later(EXPORT),
+    key("telemetry.circonus_submission_url", String, "Circonus submission URL.").later(EXPORT),
 ];

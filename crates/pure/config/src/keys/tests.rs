@@ -1,51 +1,52 @@
-//! Laws of the key table.
+//! Invariants of the key table.
 
 use super::{Child, all, child, find};
 use crate::key::Support;
 use std::collections::BTreeSet;
 
 #[test]
-fn no_path_stands_twice() {
+fn paths_are_unique() {
     let mut seen = BTreeSet::new();
     for key in all() {
-        assert!(seen.insert(key.path.to_ascii_lowercase()), "{} stands twice", key.path);
+        assert!(seen.insert(key.path.to_ascii_lowercase()), "duplicate key {}", key.path);
     }
 }
 
 #[test]
-fn no_flag_stands_twice() {
+fn flags_are_unique() {
     let mut seen = BTreeSet::new();
     for flag in all().flat_map(|key| key.flags) {
-        assert!(seen.insert(flag), "-{flag} stands twice");
+        assert!(seen.insert(flag), "duplicate flag -{flag}");
     }
 }
 
 #[test]
-fn no_key_is_a_section_too() {
+fn no_key_is_also_a_section() {
     for key in all() {
         for other in all() {
             let inside =
                 other.path.strip_prefix(key.path).is_some_and(|rest| rest.starts_with('.'));
-            assert!(!inside, "{} lies in {}, which is a setting", other.path, key.path);
+            assert!(!inside, "{} is nested under the setting {}", other.path, key.path);
         }
     }
 }
 
 #[test]
-fn a_forwarded_key_has_a_target_of_its_kind() {
+fn forwarded_key_has_target_of_same_kind() {
     for key in all() {
         if key.into.is_empty() {
-            assert_ne!(key.support, Support::Deprecated, "{} has no successor", key.path);
+            assert_ne!(key.support, Support::Deprecated, "{} has no replacement", key.path);
             continue;
         }
-        let target = find(key.into).unwrap_or_else(|| panic!("{} leads nowhere", key.path));
+        let target =
+            find(key.into).unwrap_or_else(|| panic!("{} forwards to an unknown key", key.path));
         assert_eq!(key.kind, target.kind, "{} and {}", key.path, target.path);
-        assert!(target.into.is_empty(), "{} leads to another old name", key.path);
+        assert!(target.into.is_empty(), "{} forwards to another alias", key.path);
     }
 }
 
 #[test]
-fn every_row_has_a_sentence() {
+fn descriptions_are_sentences_without_pipes() {
     for key in all() {
         assert!(key.doc.ends_with('.'), "{}", key.path);
         assert!(!key.doc.contains('|'), "{} would break the Markdown table", key.path);
@@ -53,7 +54,7 @@ fn every_row_has_a_sentence() {
 }
 
 #[test]
-fn names_are_found_without_regard_to_case() {
+fn lookup_is_case_insensitive() {
     assert!(matches!(child("", "Data_Dir"), Child::Leaf(key) if key.path == "data_dir"));
     assert!(matches!(child("", "Ports"), Child::Section("ports")));
     assert!(matches!(child("ports", "HTTP"), Child::Leaf(key) if key.path == "ports.http"));
@@ -63,7 +64,7 @@ fn names_are_found_without_regard_to_case() {
 }
 
 #[test]
-fn an_open_section_takes_any_name() {
+fn wildcard_section_accepts_any_name() {
     assert!(
         matches!(child("connect.ca_config", "LeafCertTTL"), Child::Leaf(key) if key.path == "connect.ca_config.*")
     );

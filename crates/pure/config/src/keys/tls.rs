@@ -1,73 +1,80 @@
-//! Keys about TLS.
+//! TLS keys.
 
 use crate::key::Kind::{Bool, String};
 use crate::key::{Key, key};
 
-/// What the keys about agents among themselves wait for.
+/// The missing feature that the internal RPC keys depend on.
 const NO_TRAFFIC: &str = "traffic between agents (a cluster is a single server)";
-/// What `tls.https.verify_outgoing` waits for.
+/// The missing feature that `tls.https.verify_outgoing` depends on.
 const CHECKS: &str = "TLS for checks";
-/// Why `use_auto_cert` is refused elsewhere.
-const GRPC_ONLY: &str = "only `tls.grpc` has this key";
-/// Why `verify_server_hostname` is refused elsewhere.
-const AGENTS_ONLY: &str = "only `tls.defaults` and `tls.internal_rpc` have this key";
-/// Why `verify_outgoing` is refused in `tls.grpc`.
-const NOT_OUTGOING: &str = "nobody is called by way of this port";
+/// Reason why `use_auto_cert` is rejected in other sections.
+const GRPC_ONLY: &str = "valid only in `tls.grpc`";
+/// Reason why `verify_server_hostname` is rejected in other sections.
+const AGENTS_ONLY: &str = "valid only in `tls.defaults` and `tls.internal_rpc`";
+/// Reason why `verify_outgoing` is rejected in `tls.grpc`.
+const NOT_OUTGOING: &str = "the gRPC listener makes no outgoing connections";
 
-/// The ten keys of one `tls` section, which differ in the section's name, in what it is about, and
-/// in what works: `$most` says so of all keys but the three that come after it.
+/// Defines the ten keys of a `tls` section.
+///
+/// `$about` is inserted into each description. `$outgoing`, `$hostname` and `$auto` set the support
+/// status of `verify_outgoing`, `verify_server_hostname` and `use_auto_cert`; `$most` sets it for
+/// the rest.
 macro_rules! section {
     ($name:literal, $about:literal, $most:ident, $outgoing:ident, $hostname:ident, $auto:ident) => {
         [
             $most(key(
                 concat!("tls.", $name, ".ca_file"),
                 String,
-                concat!("CA certificates, ", $about, "; wins over `ca_path`."),
+                concat!(
+                    "PEM file of trusted CA certificates ",
+                    $about,
+                    "; takes precedence over `ca_path`."
+                ),
             )),
             $most(key(
                 concat!("tls.", $name, ".ca_path"),
                 String,
-                concat!("Directory of CA certificates, ", $about, "."),
+                concat!("Directory of trusted CA certificates ", $about, "."),
             )),
             $most(key(
                 concat!("tls.", $name, ".cert_file"),
                 String,
-                concat!("Own certificate and its intermediates, ", $about, "."),
+                concat!("PEM certificate, followed by its intermediates, ", $about, "."),
             )),
             $most(key(
                 concat!("tls.", $name, ".key_file"),
                 String,
-                concat!("Key of the own certificate, ", $about, "."),
+                concat!("PEM private key ", $about, "."),
             )),
             $most(key(
                 concat!("tls.", $name, ".verify_incoming"),
                 Bool,
-                concat!("Callers must show a certificate of the CA, ", $about, "."),
+                concat!("Requires client certificates signed by the CA ", $about, "."),
             )),
             $outgoing(key(
                 concat!("tls.", $name, ".verify_outgoing"),
                 Bool,
-                concat!("Servers must show a certificate, ", $about, "."),
+                concat!("Verifies server certificates on outgoing connections ", $about, "."),
             )),
             $hostname(key(
                 concat!("tls.", $name, ".verify_server_hostname"),
                 Bool,
-                concat!("Servers must show a server's name, ", $about, "."),
+                concat!("Verifies the hostname in server certificates ", $about, "."),
             )),
             $auto(key(
                 concat!("tls.", $name, ".use_auto_cert"),
                 Bool,
-                concat!("Use the automatic certificate where no other is set, ", $about, "."),
+                concat!("Uses the automatic certificate, if no other is set, ", $about, "."),
             )),
             $most(key(
                 concat!("tls.", $name, ".tls_min_version"),
                 String,
-                concat!("Oldest TLS version, ", $about, ": `TLSv1_2` (as without) or `TLSv1_3`."),
+                concat!("Minimum TLS version ", $about, ": `TLSv1_2` (the default) or `TLSv1_3`."),
             )),
             $most(key(
                 concat!("tls.", $name, ".tls_cipher_suites"),
                 String,
-                concat!("Cipher suites of TLS 1.2, ", $about, ", separated by commas."),
+                concat!("TLS 1.2 cipher suites ", $about, ", separated by commas."),
             )),
         ]
     };
@@ -75,17 +82,17 @@ macro_rules! section {
 
 const DEFAULTS: [Key; 10] = section!(
     "defaults",
-    "where a section does not say",
+    "for all sections that do not override it",
     works,
     between_agents,
     between_agents,
     grpc_only
 );
 const HTTPS: [Key; 10] =
-    section!("https", "of the HTTPS API", works, of_checks, agents_only, grpc_only);
+    section!("https", "for the HTTPS API", works, of_checks, agents_only, grpc_only);
 const GRPC: [Key; 10] = section!(
     "grpc",
-    "of gRPC for other names than the peering one, which has the cluster's certificate",
+    "for gRPC (except peering, which uses the cluster's certificate)",
     works,
     not_outgoing,
     agents_only,
@@ -93,7 +100,7 @@ const GRPC: [Key; 10] = section!(
 );
 const INTERNAL: [Key; 10] = section!(
     "internal_rpc",
-    "between agents",
+    "for traffic between agents",
     between_agents,
     between_agents,
     between_agents,
@@ -105,7 +112,7 @@ const fn works(key: Key) -> Key {
 }
 
 const fn always(key: Key) -> Key {
-    key.reloadable().idle("the automatic certificate is used whenever there is no other")
+    key.reloadable().idle("the automatic certificate is always used if no other is configured")
 }
 
 const fn between_agents(key: Key) -> Key {
@@ -130,7 +137,7 @@ const fn grpc_only(key: Key) -> Key {
 
 pub(super) const KEYS: &[Key] = &joined();
 
-/// The four sections one after the other.
+/// Concatenates the four sections.
 const fn joined() -> [Key; 40] {
     let [a0, a1, a2, a3, a4, a5, a6, a7, a8, a9] = DEFAULTS;
     let [b0, b1, b2, b3, b4, b5, b6, b7, b8, b9] = HTTPS;

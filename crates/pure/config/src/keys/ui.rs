@@ -1,27 +1,59 @@
-//! Keys about the web UI.
+//! Web UI keys.
 
 use crate::key::Kind::{Blocks, Bool, String, StringList, StringMap};
 use crate::key::{Key, key};
 
 pub(super) const KEYS: &[Key] = &[
-    key("ui_config.enabled", Bool, "Serve the web UI.").default("false").dev("true").flags(&["ui"]),
-    key("ui_config.content_path", String, "Path below which the web UI is.")
+    key("ui_config.enabled", Bool, "Enables the built-in web UI.")
+        .default("false")
+        .dev("true")
+        .flags(&["ui"]),
+    key("ui_config.content_path", String, "URL path under which the web UI is served.")
         .default("/ui/")
         .flags(&["ui-content-path"]),
-    key("ui_config.dir", String, "Directory with another web UI.")
-        .flags(&["ui-dir"])
-        .later("another UI"),
-    key("ui_config.metrics_provider", String, "Where the UI gets metrics from.")
+    key(
+        "ui_config.dir",
+        String,
+        "Directory of a custom web UI to serve instead of the built-in one.",
+    )
+    .flags(&["ui-dir"])
+    .later("serving a custom UI"),
+    key("ui_config.metrics_provider", String, "Metrics provider for the UI.")
         .later("metrics in the UI"),
-    key("ui_config.metrics_provider_files", StringList, "Scripts of the metrics provider.")
-        .later("metrics in the UI"),
-    key("ui_config.metrics_provider_options_json", String, "Options of the metrics provider.")
-        .later("metrics in the UI"),
-    key("ui_config.metrics_proxy.base_url", String, "Address that the agent fetches metrics from.")
-        .reloadable(),
-    key("ui_config.metrics_proxy.add_headers", Blocks, "Headers for those requests.").reloadable(),
-    key("ui_config.metrics_proxy.path_allowlist", StringList, "Paths that may be fetched.")
-        .reloadable(),
-    key("ui_config.dashboard_url_templates", StringMap, "Links to dashboards.")
-        .later("links to dashboards"),
+    key(
+        "ui_config.metrics_provider_files",
+        StringList,
+        "JavaScript files that implement the metrics provider.",
+    )
+    .later("metrics in the UI"),
+    key(
+        "ui_config.metrics_provider_options_json",
+        String,
+        "Options for the metrics provider, as JSON.",
+    )
+    .later("metrics in the UI"),
+    key(
+        "ui_config.metrics_proxy.base_url",
+        String,
+        "Base URL of the metrics backend that the agent proxies requests to.",
+    )
+    .reloadable(),
+    key(
+        "ui_config.metrics_proxy.add_headers",
+        Blocks,
+        "Headers added to proxied metrics requests.",
+    )
+    .reloadable(),
+    key(
+        "ui_config.metrics_proxy.path_allowlist",
+        StringList,
+        "Paths that the metrics proxy may request.",
+    )
+    .reloadable(),
+    key(
+        "ui_config.dashboard_url_templates",
+        StringMap,
+        "URL templates for links to external dashboards.",
+    )
+    .later("links to dashboards"),
 ];

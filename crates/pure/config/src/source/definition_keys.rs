@@ -1,5 +1,5 @@
-//! The keys inside the services and checks that a text defines: unknown ones are found here, where
-//! it is still known where they stand.
+//! Detects unknown keys in service and check definitions at parse time, while source positions are
+//! available.
 
 use model::agent::{CheckDefinition, ServiceDefinition};
 use serde_json::Value;
@@ -11,7 +11,7 @@ use syntax::{
 use super::{KeyProblem, join};
 use crate::key::Key;
 
-/// Every key that nobody knows in the definitions that `key`, typed as `name`, holds.
+/// Returns the unknown keys in the definitions under `key`, which the source spells as `name`.
 pub(super) fn unknown(key: &Key, name: &str, value: &Value, places: &Places) -> Vec<KeyProblem> {
     let read: fn(&Value) -> Vec<Problem> = match (key.path, key.into) {
         ("services", _) | (_, "services") => |typed| problems(typed, ServiceDefinition::read),
@@ -35,7 +35,8 @@ pub(super) fn unknown(key: &Key, name: &str, value: &Value, places: &Places) -> 
     unknown.collect()
 }
 
-/// Where the key at this path stands; the elements of a list are one object there.
+/// Returns the position of the key at `path`. List indexes are ignored, because elements share one
+/// position map.
 fn position(places: &Places, path: &str) -> Option<Position> {
     let (section, key) = path.rsplit_once('.').unwrap_or(("", path));
     let sections = section.split('.').filter(|name| !name.is_empty());
@@ -44,7 +45,8 @@ fn position(places: &Places, path: &str) -> Option<Position> {
     inside.position(key)
 }
 
-/// `EnableTagOverride` as `enable_tag_override`, `TLSServerName` as `tls_server_name`.
+/// Converts to snake case: `EnableTagOverride` to `enable_tag_override`, `TLSServerName` to
+/// `tls_server_name`.
 fn snake_case(name: &str) -> String {
     let letters: Vec<char> = name.chars().collect();
     let mut snake = String::new();
@@ -72,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelled_key_of_a_service_is_named_with_place_and_proposal() {
+    fn unknown_definition_key_reports_position_and_suggestion() {
         let text =
             "service {\n  name = \"web\"\n  prot = 80\n  check {\n    intervall = \"1s\"\n  }\n}";
         assert_eq!(
@@ -95,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn official_names_in_the_spelling_of_files() {
+    fn converts_api_names_to_snake_case() {
         for (name, snake) in [
             ("Port", "port"),
             ("EnableTagOverride", "enable_tag_override"),

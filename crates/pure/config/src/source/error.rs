@@ -1,4 +1,4 @@
-//! What can be wrong with a configuration text.
+//! Errors in a configuration source.
 
 use std::fmt;
 
@@ -7,54 +7,52 @@ use syntax::{
     multierror::format_errors,
 };
 
-/// A configuration text that cannot be used: `failed to parse server.hcl: …`.
+/// An invalid configuration source. Displays as `failed to parse server.hcl: …`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("failed to parse {source_name}: {problem}")]
 pub struct SourceError {
     /// The file's name, or `flags-0.hcl` for the first `-hcl`.
     pub source_name: String,
-    /// What is wrong with it.
     pub problem: SourceProblem,
 }
 
-/// What is wrong with a text.
+/// The cause of a [`SourceError`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SourceProblem {
-    /// It is not HCL, or not JSON.
+    /// Invalid HCL or JSON.
     #[error("{0}")]
     Syntax(HclError),
-    /// Some of its keys are unknown or have a value of the wrong form: all of them.
+    /// All keys that are unknown or have a value of the wrong type.
     #[error("{}", format_errors(.0))]
     Keys(Vec<KeyProblem>),
 }
 
-/// What is wrong with one key.
+/// An error in a single key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyProblem {
-    /// No such key.
     Unknown {
-        /// Its dotted path.
+        /// Dotted path of the key.
         path: String,
-        /// Where it stands, when it could be found.
+        /// Source position, if known.
         position: Option<Position>,
-        /// A key at most two edits away.
+        /// A valid key within edit distance two.
         meant: Option<String>,
     },
-    /// The value has another form than the key asks for.
+    /// The value has the wrong type for the key.
     WrongForm {
-        /// Its dotted path.
+        /// Dotted path of the key.
         path: String,
-        /// What the key asks for, with its article.
+        /// Expected type, with its article ("a string").
         expected: &'static str,
-        /// What was found, with its article.
+        /// Actual type, with its article.
         found: &'static str,
-        /// Where it stands, when it could be found.
+        /// Source position, if known.
         position: Option<Position>,
     },
 }
 
-/// The official words first; place and proposal follow in parentheses. A key may hold anything
-/// between quotes: it is escaped, so that each problem is one line.
+/// Prints Consul's message, then the position and suggestion in parentheses. Quoted keys may
+/// contain any character, so they are escaped to keep each error on one line.
 impl fmt::Display for KeyProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (position, meant) = match self {

@@ -1,4 +1,4 @@
-//! Moves values of old names to the new ones, and single definitions into their lists.
+//! Maps deprecated keys to their replacements, and appends single definitions to their lists.
 
 use serde_json::Value;
 
@@ -8,9 +8,9 @@ use crate::keys;
 use crate::setting::Setting;
 use crate::warning::Warning;
 
-/// The settings of one source under the names that count, and a warning for each old name.
+/// Rewrites settings to their canonical keys, with a warning for each deprecated key.
 ///
-/// Where old and new name are typed in one source, the new one holds; lists add up.
+/// If a source sets both the old and the new key, the new one wins; lists are concatenated.
 pub(super) fn to_new_names(settings: Vec<Setting>) -> Source {
     let (old, mut current): (Vec<Setting>, Vec<Setting>) =
         settings.into_iter().partition(|setting| !setting.key.into.is_empty());
@@ -35,8 +35,8 @@ pub(super) fn to_new_names(settings: Vec<Setting>) -> Source {
     Source { settings: current, warnings }
 }
 
-/// The old `verify_incoming` comes from a time when gRPC asked nobody for a certificate: it does
-/// not reach `tls.grpc` by way of `tls.defaults`.
+/// Keeps the deprecated `verify_incoming` from reaching `tls.grpc` through `tls.defaults`. It
+/// predates client certificate verification on gRPC.
 fn spare_grpc(old: &[Setting], current: &mut Vec<Setting>) {
     let Some(key) = keys::find("tls.grpc.verify_incoming") else { return };
     let Some(typed) = old.iter().find(|setting| setting.key.path == "verify_incoming") else {
@@ -53,7 +53,7 @@ fn spare_grpc(old: &[Setting], current: &mut Vec<Setting>) {
     }
 }
 
-/// Adds list to list; a value that is no list stays as it is.
+/// Appends `more` if both values are lists; otherwise leaves `list` unchanged.
 fn append(list: &mut Value, more: Value) {
     if let (Value::Array(list), Value::Array(more)) = (list, more) {
         list.extend(more);

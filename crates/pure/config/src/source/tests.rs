@@ -1,4 +1,4 @@
-//! Texts in, settings or errors out.
+//! Tests of source parsing and its errors.
 
 use super::*;
 use proptest::prelude::*;
@@ -17,7 +17,7 @@ fn values(source: &Source) -> Vec<(&str, Value)> {
 }
 
 #[test]
-fn settings_carry_path_value_and_place() {
+fn settings_record_path_value_and_origin() {
     let source = parse("server = \"true\"\nports {\n  http = 1\n}\nnode_meta { rack = \"7\" }\n");
     assert_eq!(
         values(&source),
@@ -27,13 +27,13 @@ fn settings_carry_path_value_and_place() {
 }
 
 #[test]
-fn a_problem_is_one_line_whatever_the_key_holds() {
+fn escapes_newline_in_unknown_key() {
     let text = error(r#"{"a\nb": 1}"#, Format::Json);
     assert!(text.contains("* invalid config key a\\nb"), "{text}");
 }
 
 #[test]
-fn json_and_hcl_say_the_same() {
+fn json_and_hcl_are_equivalent() {
     let json = r#"{"Ports": {"HTTP": 1}, "services": [{"name": "a", "check": {"ttl": "1s"}}], "segments": null}"#;
     let hcl = r#"ports { http = 1 } services { name = "a" check { ttl = "1s" } }"#;
     let from_json = Source::parse("t.json", json, Format::Json).unwrap();
@@ -42,7 +42,7 @@ fn json_and_hcl_say_the_same() {
 }
 
 #[test]
-fn empty_texts_and_empty_sections_say_nothing() {
+fn empty_input_and_sections_yield_no_settings() {
     for text in
         ["", "\n", "addresses {}", "acl { tokens {} }", "{\"addresses\": null, \"acl\": []}"]
     {
@@ -51,7 +51,7 @@ fn empty_texts_and_empty_sections_say_nothing() {
 }
 
 #[test]
-fn all_unknown_keys_are_listed_with_place_and_proposal() {
+fn lists_all_unknown_keys_with_position_and_suggestion() {
     assert_eq!(
         error("bootstrap_expct = 1\nports { htpp = 1 }\nnonsense = 1\n", Format::Hcl),
         "failed to parse t.x: 3 errors occurred:\n\
@@ -62,7 +62,7 @@ fn all_unknown_keys_are_listed_with_place_and_proposal() {
 }
 
 #[test]
-fn one_unknown_key_has_the_official_shape() {
+fn single_unknown_key_matches_consul_format() {
     assert_eq!(
         error("{\"nonsense\": 1}", Format::Json),
         "failed to parse t.x: 1 error occurred:\n\t* invalid config key nonsense (line 1, column 2)\n\n"
@@ -70,7 +70,7 @@ fn one_unknown_key_has_the_official_shape() {
 }
 
 #[test]
-fn wrong_forms_say_what_is_expected() {
+fn type_errors_state_expected_type() {
     assert_eq!(
         error("datacenter = 1\nports = 2\n", Format::Hcl),
         "failed to parse t.x: 2 errors occurred:\n\
@@ -80,7 +80,7 @@ fn wrong_forms_say_what_is_expected() {
 }
 
 #[test]
-fn syntax_errors_have_a_place() {
+fn syntax_errors_report_position() {
     assert_eq!(
         error("a = \"x", Format::Hcl),
         "failed to parse t.x: At 1:7: literal not terminated"
@@ -97,7 +97,7 @@ fn syntax_errors_have_a_place() {
 }
 
 #[test]
-fn old_names_move_to_new_ones() {
+fn deprecated_keys_map_to_replacements() {
     let source = parse(
         "ui = true\nstart_join = [\"a\"]\nretry_join = [\"b\"]\nacl { tokens { master = \"x\" } }\n",
     );
@@ -121,13 +121,13 @@ fn old_names_move_to_new_ones() {
 }
 
 #[test]
-fn a_new_name_beats_the_old_one() {
+fn new_key_overrides_deprecated_key() {
     let source = parse("ui = true\nui_config { enabled = false }\n");
     assert_eq!(values(&source), [("ui_config.enabled", json!(false))]);
 }
 
 #[test]
-fn keys_that_lost_their_meaning_warn() {
+fn warns_about_obsolete_keys() {
     let source = parse("acl_enforce_version_8 = true");
     assert_eq!(
         source.warnings[0].to_string(),
@@ -136,7 +136,7 @@ fn keys_that_lost_their_meaning_warn() {
 }
 
 #[test]
-fn single_definitions_join_their_list() {
+fn single_definitions_are_appended_to_lists() {
     let source =
         parse("service { name = \"a\" }\nservices = [ { name = \"b\" } ]\ncheck { id = \"c\" }\n");
     assert_eq!(
@@ -146,7 +146,7 @@ fn single_definitions_join_their_list() {
 }
 
 #[test]
-fn every_default_can_be_read() {
+fn every_default_parses() {
     for dev in [false, true] {
         let typed = keys::all()
             .filter(|key| !key.default.is_empty() || (dev && !key.dev.is_empty()))
@@ -157,12 +157,12 @@ fn every_default_can_be_read() {
 
 proptest! {
     #[test]
-    fn no_text_makes_it_panic(text in ".{0,200}", json: bool) {
+    fn arbitrary_text_never_panics(text in ".{0,200}", json: bool) {
         let _ = Source::parse("t", &text, if json { Format::Json } else { Format::Hcl });
     }
 
     #[test]
-    fn no_arrangement_of_known_words_makes_it_panic(
+    fn arbitrary_token_sequences_never_panic(
         words in prop::collection::vec(
             prop::sample::select(vec![
                 "server", "ports", "http", "acl", "tokens", "service", "ui", "node_meta", "\"x\"", "{", "}", "[", "]",

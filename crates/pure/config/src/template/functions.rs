@@ -1,4 +1,4 @@
-//! The functions of address templates.
+//! Built-in functions of address templates.
 
 use std::cmp::Ordering;
 use std::net::IpAddr;
@@ -10,7 +10,7 @@ use super::TemplateError;
 use crate::interface::Interface;
 use crate::network::{self, Network, bits, width};
 
-/// What a function takes and gives.
+/// An argument or result of a template function.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Value {
     Interfaces(Vec<Interface>),
@@ -18,7 +18,7 @@ pub(super) enum Value {
     Number(i64),
 }
 
-/// Each function with how it is written.
+/// Function names, each with a usage example.
 const FUNCTIONS: &[(&str, &str)] = &[
     ("GetPrivateIP", "GetPrivateIP"),
     ("GetPrivateIPs", "GetPrivateIPs"),
@@ -41,7 +41,6 @@ const FUNCTIONS: &[(&str, &str)] = &[
     ("join", "GetAllInterfaces | join \"address\" \" \""),
 ];
 
-/// Calls a function.
 pub(super) fn call(
     function: &str,
     arguments: Vec<Value>,
@@ -99,7 +98,9 @@ pub(super) fn call(
 
 fn misused(function: &str) -> TemplateError {
     if let Some((_, usage)) = FUNCTIONS.iter().find(|(name, _)| *name == function) {
-        return TemplateError::new(format!("{function} is written {{{{ {usage} }}}}"));
+        return TemplateError::new(format!(
+            "wrong arguments for {function}; usage: {{{{ {usage} }}}}"
+        ));
     }
     TemplateError::new(match closest(function, FUNCTIONS.iter().map(|(name, _)| *name)) {
         Some(meant) => format!("there is no function {function}; did you mean {meant}?"),
@@ -108,7 +109,7 @@ fn misused(function: &str) -> TemplateError {
 }
 
 fn unknown(word: &str, known: &[&str]) -> TemplateError {
-    TemplateError::new(format!("{word:?} is none of {}", known.join(", ")))
+    TemplateError::new(format!("{word:?} is not one of {}", known.join(", ")))
 }
 
 fn text_of(found: Option<&Interface>) -> String {
@@ -124,7 +125,7 @@ fn is_reachable(at: &Interface, private: bool) -> bool {
     at.network().is_forwardable() && at.network().is_special() == private
 }
 
-/// Addresses that other machines can dial, private or public ones; the likeliest first.
+/// Returns the routable private or public addresses, best candidate first.
 fn routed(machine: &[Interface], private: bool) -> Vec<Interface> {
     let mut found = keep(machine.to_vec(), |at| at.flags.up && is_reachable(at, private));
     found.sort_by_key(|at| (!at.has_default_route, at.ip.is_ipv6(), at.prefix));
@@ -136,7 +137,7 @@ fn by_size(mut list: Vec<Interface>) -> Vec<Interface> {
     list
 }
 
-/// By several criteria, the first of which counts most. A minus turns the order around.
+/// Sorts by comma-separated criteria, most significant first. A `-` prefix reverses a criterion.
 fn sorted(mut list: Vec<Interface>, criteria: &str) -> Result<Vec<Interface>, TemplateError> {
     const KNOWN: &[&str] = &["address", "default", "name", "port", "private", "size", "type"];
     let mut orders = Vec::new();
@@ -167,12 +168,12 @@ fn compare(one: &Interface, two: &Interface, criterion: &str) -> Ordering {
         "private" => by(&|at| (!at.network().is_special()).into()),
         "size" => family.then(by(&|at| at.prefix.into())),
         "type" => family,
-        // None of the addresses has a port.
+        // Interface addresses have no port.
         _ => Ordering::Equal,
     }
 }
 
-/// The interfaces that fit a criterion, or all others.
+/// Keeps the interfaces that match the criterion, or those that do not if `wanted` is `false`.
 fn filtered(
     list: Vec<Interface>,
     criterion: &str,
@@ -180,7 +181,7 @@ fn filtered(
     wanted: bool,
 ) -> Result<Vec<Interface>, TemplateError> {
     const KNOWN: &[&str] = &["address", "flag", "name", "network", "port", "rfc", "size", "type"];
-    let wrong = |what: &str| TemplateError::new(format!("{value:?} is no {what}"));
+    let wrong = |what: &str| TemplateError::new(format!("{value:?} is not a valid {what}"));
     let pattern = || Pattern::new(value).map_err(|_| wrong("regular expression"));
     let parts = || value.split('|').map(str::trim);
     let lower = value.to_lowercase();
@@ -204,12 +205,12 @@ fn filtered(
         }
         "rfc" | "rfcs" => {
             let ranges: Option<Vec<_>> = parts().map(network::of_rfc).collect();
-            let known = "RFC that is known here: 1122, 1918, 3927, 4193, 6598, 6890";
+            let known = "RFC; supported: 1122, 1918, 3927, 4193, 6598, 6890";
             let ranges = ranges.ok_or_else(|| wrong(known))?.concat();
             keep(list, |at| ranges.iter().any(|range| range.contains(at.network())) == wanted)
         }
         "size" => {
-            let size: u8 = value.parse().map_err(|_| wrong("length of a mask"))?;
+            let size: u8 = value.parse().map_err(|_| wrong("prefix length"))?;
             keep(list, |at| (at.prefix == size) == wanted)
         }
         "type" => {
@@ -244,8 +245,8 @@ const FLAGS: &[&str] = &[
     "up",
 ];
 
-/// Whether an interface has all the named flags of interfaces, or its address one of those of
-/// addresses: so do the templates in people's files expect it.
+/// Returns `true` if the interface has all of the listed interface flags, or its address has any of
+/// the listed address flags. Existing templates rely on these semantics.
 fn has_flags(at: &Interface, flags: &[&str]) -> bool {
     let of_interface = |flag: &&str| match *flag {
         "broadcast" => Some(at.flags.broadcast),
@@ -272,7 +273,7 @@ fn has_flags(at: &Interface, flags: &[&str]) -> bool {
     has_all || flags.iter().any(of_address)
 }
 
-/// The list without its first members; with a negative number, only its last ones.
+/// Skips the first `offset` entries; a negative offset keeps only that many from the end.
 fn after(list: &[Interface], offset: &Value) -> Result<Vec<Interface>, TemplateError> {
     let offset = match offset {
         Value::Number(offset) => Some(*offset),
@@ -287,10 +288,10 @@ fn after(list: &[Interface], offset: &Value) -> Result<Vec<Interface>, TemplateE
     rest.map(<[Interface]>::to_vec).ok_or_else(short)
 }
 
-/// An interface with another address: so many after its own, after the network's first, or the
-/// network's first by another mask.
+/// Implements `math`: offsets the address from itself or from the network address, or applies a
+/// mask.
 fn moved(at: &Interface, what: &str, change: &str) -> Result<Interface, TemplateError> {
-    let wrong = || TemplateError::new(format!("{change:?} is no change such as \"+2\""));
+    let wrong = || TemplateError::new(format!("{change:?} is not a valid operand such as \"+2\""));
     let network = at.network();
     let next = match what.to_lowercase().as_str() {
         "mask" => {
@@ -336,7 +337,8 @@ fn attribute(at: &Interface, name: &str) -> Result<String, TemplateError> {
     ];
     let network = at.network();
     let at_number = |number: u128| network.with(number).ip.to_string();
-    // The first and the last address of a network are no machine's, unless there are only two.
+    // The network and broadcast addresses are not usable, unless the network has at most two
+    // addresses.
     let edge = u128::from(network.hosts() > 1);
     Ok(match name.to_lowercase().as_str() {
         "address" | "host" => at.ip.to_string(),

@@ -1,4 +1,4 @@
-//! Templates as they stand in public configurations.
+//! Tests with templates as used in public configurations.
 
 use proptest::prelude::*;
 
@@ -27,7 +27,7 @@ fn check(cases: &[(&str, &str)]) {
 }
 
 #[test]
-fn one_address_by_a_single_word() {
+fn expands_single_function_templates() {
     check(&[
         ("10.0.0.1", "10.0.0.1"),
         ("{{ GetPrivateIP }}", "10.9.0.1"),
@@ -43,7 +43,7 @@ fn one_address_by_a_single_word() {
 }
 
 #[test]
-fn interfaces_are_filtered_sorted_and_joined() {
+fn filters_sorts_and_joins_interfaces() {
     check(&[
         (
             "{{ GetPrivateInterfaces | include \"network\" \"10.0.0.0/8\" | attr \"address\" }}",
@@ -73,7 +73,7 @@ fn interfaces_are_filtered_sorted_and_joined() {
         ),
         ("{{ attr \"address\" (GetPrivateInterfaces | limit 1) }}", "10.9.0.1"),
         ("{{ . | include \"address\" \"^10\\.\" | attr \"address\" }}", "10.9.0.1"),
-        // The resolver of a virtual network.
+        // The DNS resolver address of a cloud VPC.
         (
             "{{ GetPrivateInterfaces | include \"type\" \"IP\" | math \"network\" \"+2\" | attr \"address\" }}",
             "10.9.0.2",
@@ -87,28 +87,31 @@ fn interfaces_are_filtered_sorted_and_joined() {
 }
 
 #[test]
-fn mistakes_are_named() {
+fn reports_template_errors() {
     for (template, expected) in [
         ("{{ GetPrivteIP }}", "there is no function GetPrivteIP; did you mean GetPrivateIP?"),
         ("{{ range }}", "there is no function range"),
-        ("{{ GetPrivateIP", "\"{{\" has no \"}}\""),
-        ("{{ GetInterfaceIP \"eth0 }}", "a quote is not closed"),
-        ("{{ GetInterfaceIP }}", "GetInterfaceIP is written {{ GetInterfaceIP \"eth0\" }}"),
-        ("{{ }}", "a function's name is missing"),
+        ("{{ GetPrivateIP", "unclosed \"{{\""),
+        ("{{ GetInterfaceIP \"eth0 }}", "unterminated quoted string"),
+        (
+            "{{ GetInterfaceIP }}",
+            "wrong arguments for GetInterfaceIP; usage: {{ GetInterfaceIP \"eth0\" }}",
+        ),
+        ("{{ }}", "missing function name"),
         ("{{ $x }}", "unexpected '$'"),
-        ("{{ (GetPrivateIP }}", "a \"(\" has no \")\""),
-        ("{{ GetPrivateIP ) }}", "a \")\" has no \"(\""),
+        ("{{ (GetPrivateIP }}", "unclosed \"(\""),
+        ("{{ GetPrivateIP ) }}", "unmatched \")\""),
         (
             "{{ GetPrivateInterfaces }}",
-            "it gives interfaces instead of text: end it with | attr \"address\"",
+            "the result is a list of interfaces, not a string: append | attr \"address\"",
         ),
         (
             "{{ GetAllInterfaces | include \"network\" \"ten\" | attr \"address\" }}",
-            "\"ten\" is no network such as 10.0.0.0/8",
+            "\"ten\" is not a valid network such as 10.0.0.0/8",
         ),
         (
             "{{ GetAllInterfaces | sort \"weight\" | attr \"address\" }}",
-            "\"weight\" is none of address, default, name, port, private, size, type",
+            "\"weight\" is not one of address, default, name, port, private, size, type",
         ),
     ] {
         assert_eq!(found(template), Err(expected.to_owned()), "{template}");
@@ -117,7 +120,7 @@ fn mistakes_are_named() {
 
 proptest! {
     #[test]
-    fn no_template_makes_it_panic(
+    fn arbitrary_templates_never_panic(
         text in "([{}()|.\"`\\\\ -]|GetAllInterfaces|limit|math|offset|\"network\"|attr|-?[0-9]{1,20}|ä){0,24}",
     ) {
         let machine = machine(CLOUD);

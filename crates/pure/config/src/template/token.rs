@@ -1,12 +1,12 @@
-//! The words of a template's action.
+//! Tokenizer for template actions.
 
 use super::TemplateError;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Token {
-    /// The name of a function.
+    /// A function name.
     Word(String),
-    /// A text in quotes.
+    /// A quoted string.
     Text(String),
     Number(i64),
     /// `|`
@@ -19,15 +19,15 @@ pub(super) enum Token {
     Dot,
 }
 
-/// What stands between `{{` and `}}`.
+/// A tokenized `{{ … }}` action and the input that follows it.
 pub(super) struct Action<'t> {
     pub(super) tokens: Vec<Token>,
     pub(super) behind: &'t str,
-    /// `{{- `: spaces before the action are left out.
+    /// Set by `{{- `, which trims whitespace before the action.
     pub(super) trims_before: bool,
 }
 
-/// Reads an action; `text` begins behind its `{{`.
+/// Tokenizes one action. `text` starts just after its `{{`.
 pub(super) fn action(text: &str) -> Result<Action<'_>, TemplateError> {
     let spaced = text.strip_prefix('-').filter(|rest| rest.starts_with(char::is_whitespace));
     let mut rest = spaced.unwrap_or(text);
@@ -48,7 +48,7 @@ pub(super) fn action(text: &str) -> Result<Action<'_>, TemplateError> {
 }
 
 fn next(text: &str) -> Result<(Token, &str), TemplateError> {
-    let first = text.chars().next().ok_or_else(|| TemplateError::new("\"{{\" has no \"}}\""))?;
+    let first = text.chars().next().ok_or_else(|| TemplateError::new("unclosed \"{{\""))?;
     let behind = &text[first.len_utf8()..];
     let word = |fits: fn(char) -> bool| {
         let end = behind.find(|c| !fits(c)).map_or(text.len(), |end| end + first.len_utf8());
@@ -78,8 +78,8 @@ fn next(text: &str) -> Result<(Token, &str), TemplateError> {
     }
 }
 
-/// Reads up to the closing quote. A backslash takes the next character as it is, unless that begins
-/// a class of a regular expression, such as `\d`.
+/// Reads a string up to its closing quote. Only `\"` and `\\` are unescaped, so regex classes such
+/// as `\d` are preserved.
 fn quoted(text: &str) -> Result<(Token, &str), TemplateError> {
     let mut read = String::new();
     let mut characters = text.char_indices();
@@ -98,5 +98,5 @@ fn quoted(text: &str) -> Result<(Token, &str), TemplateError> {
 }
 
 fn open_quote() -> TemplateError {
-    TemplateError::new("a quote is not closed")
+    TemplateError::new("unterminated quoted string")
 }

@@ -1,32 +1,27 @@
-//! An entry of `watches`, as it is typed in a file.
+//! Parsing of an entry in the `watches` setting.
 
 use model::Secret;
 use serde_json::{Map, Value};
 
 use super::{HttpHandler, Parameters, Question, WatchError, WatchHandler};
 
-/// A watch of the agent itself: what it asks, and who is told.
+/// A watch run by the agent: a query and its handler.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Watch {
-    /// `type`: one of those that [`Question::new`] knows.
+    /// `type`: a watch type accepted by [`Question::new`].
     pub kind: String,
-    /// `datacenter`; empty for the agent's own.
+    /// `datacenter`; empty for the local datacenter.
     pub datacenter: String,
-    /// `token`; empty for the agent's default one.
+    /// `token`; empty for the agent's default token.
     pub token: Secret<String>,
-    /// `stale`: any server may answer.
+    /// `stale`: allows any server to serve the query.
     pub stale: bool,
-    /// What it asks.
     pub question: Question,
-    /// Who is told of a change.
     pub handler: WatchHandler,
 }
 
 impl Watch {
-    /// Finds out what an entry means.
-    ///
-    /// # Errors
-    /// The first thing that makes no sense.
+    /// Parses and validates a `watches` entry.
     pub(crate) fn read(typed: Map<String, Value>) -> Result<Self, WatchError> {
         let mut typed = Typed(typed);
         let (datacenter, token) = (typed.text("datacenter")?, typed.text("token")?);
@@ -62,7 +57,7 @@ impl Watch {
     }
 }
 
-/// What was typed, less what has been read of it.
+/// The fields of an entry that have not been consumed yet.
 struct Typed(Map<String, Value>);
 
 impl Typed {
@@ -124,7 +119,7 @@ impl Typed {
         }
     }
 
-    /// Refuses what no watch of this type has.
+    /// Rejects any fields that were not consumed.
     fn all_known(self, kind: &str) -> Result<(), WatchError> {
         const OF_ALL: [&str; 6] =
             ["type", "datacenter", "token", "args", "handler_type", "http_handler_config"];
@@ -149,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_is_told_of_what_its_watch_asks() {
+    fn parses_script_handlers() {
         let watch = read(
             "type = \"service\" service = \"web\" tag = [\"a\", \"b\"] passingonly = true
              datacenter = \"dc2\" token = \"hunter2\" stale = true args = [\"/bin/tell\", \"me\"]",
@@ -169,13 +164,15 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_called_as_it_is_typed() {
+    fn parses_http_handler_and_defaults() {
         let watch = read(
             "type = \"nodes\" handler_type = \"http\" http_handler_config {
                 path = \"https://a/b\" method = \"PUT\" timeout = \"3s\" tls_skip_verify = true
                 header { x-a = [\"1\", \"2\"] } }",
         );
-        let WatchHandler::Http(http) = watch.unwrap().handler else { panic!("another handler") };
+        let WatchHandler::Http(http) = watch.unwrap().handler else {
+            panic!("expected an HTTP handler")
+        };
         assert_eq!((&*http.method, http.timeout), ("PUT", Duration::from_secs(3)));
         assert!(http.skip_verify && http.url.expose() == "https://a/b");
         assert_eq!(http.header.expose()["x-a"], ["1", "2"]);
@@ -186,11 +183,11 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_watch_is_refused_in_official_words() {
+    fn rejects_invalid_watches_with_consul_messages() {
         let program = "args = [\"x\"]";
         for (typed, refusal) in [
-            (program.to_owned(), "Watch type must be specified; there are key"),
-            (format!("type = \"x\" {program}"), "Unsupported watch type: x; there are key"),
+            (program.to_owned(), "Watch type must be specified; valid types are key"),
+            (format!("type = \"x\" {program}"), "Unsupported watch type: x; valid types are key"),
             (format!("type = \"key\" {program}"), "Must specify a single key to watch"),
             (format!("type = 7 {program}"), "Expecting type to be a string"),
             (
@@ -213,7 +210,7 @@ mod tests {
             ),
             (
                 format!("type = \"nodes\" handler_type = \"mail\" {program}"),
-                "Handler type 'mail' not recognized; write script or http",
+                "Handler type 'mail' not recognized; use script or http",
             ),
             (
                 "type = \"nodes\" handler_type = \"http\"".to_owned(),

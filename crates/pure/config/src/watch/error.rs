@@ -1,59 +1,53 @@
-//! What is wrong with a watch: the official words, and how to mend it.
+//! Watch validation errors: Consul's message, followed by a hint.
 
-/// What can be watched.
+/// The supported watch types, formatted for messages.
 const TYPES: &str = "key, keyprefix, services, nodes, service, checks and event";
 
-/// Why somebody's words make no watch.
+/// An invalid watch definition.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WatchError {
-    /// It does not say what to watch.
-    #[error("Watch type must be specified; there are {types}", types = TYPES)]
+    #[error("Watch type must be specified; valid types are {types}", types = TYPES)]
     NoType,
-    /// There is nothing of this type.
-    #[error("Unsupported watch type: {0}; there are {types}", types = TYPES)]
+    #[error("Unsupported watch type: {0}; valid types are {types}", types = TYPES)]
     Unsupported(String),
-    /// Certificates and instances beside an agent are for programs that hold the connection.
-    #[error("Watch type {0} is not allowed in agent config; there are {types}", types = TYPES)]
+    /// A type intended for long-running API clients, such as `connect_leaf`.
+    #[error("Watch type {0} is not allowed in agent config; valid types are {types}", types = TYPES)]
     Reserved(String),
-    /// What the type cannot do without.
+    /// A required parameter is missing.
     #[error("Must specify a single {0} to watch")]
     Missing(&'static str),
-    /// Either of them, for checks.
+    /// A `checks` watch sets both `service` and `state`.
     #[error("Cannot specify service and state; leave one of them out")]
     ServiceAndState,
-    /// Parameters that the type does not have.
+    /// Parameters that the watch type does not support.
     #[error("Invalid parameters: [{}]; type {kind} takes {}", given.join(" "), takes.join(", "))]
     Invalid {
-        /// Those that were given.
+        /// The unsupported parameters.
         given: Vec<String>,
-        /// The type.
         kind: String,
-        /// Those that it has.
+        /// The supported parameters.
         takes: Vec<&'static str>,
     },
-    /// A value of another form.
+    /// A parameter of the wrong type.
     #[error("Expecting {name} to be {expected}")]
     Form {
-        /// The parameter.
         name: &'static str,
-        /// What it has to be, with an article.
+        /// Expected type, with its article.
         expected: &'static str,
     },
-    /// A handler of another kind.
-    #[error("Handler type '{0}' not recognized; write script or http")]
+    /// An unknown `handler_type`.
+    #[error("Handler type '{0}' not recognized; use script or http")]
     HandlerType(String),
-    /// Nobody is told.
     #[error(
         "Must define a watch handler: set args to a program and its arguments, or handler_type to http"
     )]
     NoHandler,
-    /// Several are told.
     #[error("Only one watch handler allowed: keep args, handler or handler_type = \"http\"")]
     SeveralHandlers,
-    /// An address is to be called, and there is none.
+    /// `handler_type` is `http`, but `http_handler_config` is missing.
     #[error("Handler type 'http' requires 'http_handler_config' to be set")]
     NoHttpHandler,
-    /// The address, or how it is to be called, makes no sense.
+    /// `http_handler_config` is invalid.
     #[error("Failed to parse 'http_handler_config': {0}")]
     HttpHandler(String),
 }

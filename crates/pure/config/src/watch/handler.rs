@@ -1,4 +1,4 @@
-//! Who is told of a change: a program, or an address.
+//! Watch handlers: scripts and HTTP endpoints.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,38 +11,38 @@ use syntax::strconv::parse_bool;
 
 use super::WatchError;
 
-/// How long an address may take to answer, unless the watch says so.
+/// Default timeout of an HTTP handler.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Who is told.
+/// The handler to invoke when a watch fires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WatchHandler {
-    /// `handler`: a line for the shell.
+    /// `handler`: a shell command line.
     Shell(Secret<String>),
     /// `args`: a program and its arguments.
     Program(Secret<Vec<String>>),
-    /// `http_handler_config`: an address.
+    /// `http_handler_config`: an HTTP endpoint.
     Http(HttpHandler),
 }
 
-/// An address, and how it is called.
+/// Configuration of an HTTP handler.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HttpHandler {
-    /// `path`: the whole URL. It may hold a password.
+    /// `path`: the full URL, which may contain a password.
     pub url: Secret<String>,
-    /// `method`; `POST`.
+    /// `method`; `POST` by default.
     pub method: String,
-    /// `timeout`; 10 s.
+    /// `timeout`; 10 s by default.
     pub timeout: Duration,
-    /// `header`: values by name.
+    /// `header`: request header values by name.
     pub header: Secret<BTreeMap<String, Vec<String>>>,
-    /// `tls_skip_verify`: take any certificate.
+    /// `tls_skip_verify`: disables server certificate verification.
     pub skip_verify: bool,
 }
 
 impl HttpHandler {
-    /// Reads `http_handler_config`. Names may be in any case, and unknown ones are passed over, as
-    /// officially.
+    /// Parses `http_handler_config`. As in Consul, field names are case-insensitive and unknown
+    /// fields are ignored.
     pub(super) fn read(typed: &Value) -> Result<Self, WatchError> {
         let wrong = |cause: &str| WatchError::HttpHandler(cause.to_owned());
         let object = as_object(typed).ok_or_else(|| wrong("expected an object"))?;
@@ -51,7 +51,9 @@ impl HttpHandler {
             return Err(wrong("Requires 'path' to be set"));
         }
         if !["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) {
-            return Err(wrong("'path' must be a whole URL, such as http://127.0.0.1:8080/changed"));
+            return Err(wrong(
+                "'path' must be an absolute URL, such as http://127.0.0.1:8080/changed",
+            ));
         }
         let method = text(&object, "method")?;
         Ok(Self {
@@ -88,11 +90,11 @@ fn timeout(typed: &str) -> Result<Duration, WatchError> {
         |cause: String| WatchError::HttpHandler(format!("Failed to parse timeout: {cause}"));
     let span: GoDuration = typed.parse().map_err(|error| wrong(format!("{error}")))?;
     let span = span.to_std().filter(|span| !span.is_zero());
-    span.ok_or_else(|| wrong(format!("{typed:?} leaves no time to answer")))
+    span.ok_or_else(|| wrong(format!("{typed:?} is not a positive duration")))
 }
 
 fn header(object: &Map<String, Value>) -> Result<BTreeMap<String, Vec<String>>, WatchError> {
-    let wrong = || WatchError::HttpHandler("'header' must have lists of strings".to_owned());
+    let wrong = || WatchError::HttpHandler("'header' values must be lists of strings".to_owned());
     let Some(typed) = find(object, "header") else { return Ok(BTreeMap::new()) };
     let typed = as_object(typed).ok_or_else(wrong)?;
     let pairs = typed.iter().map(|(name, values)| {

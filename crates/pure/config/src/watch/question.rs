@@ -1,67 +1,66 @@
-//! What can be watched, and how the HTTP API is asked for it.
+//! Watch types and the HTTP API queries that implement them.
 
 use serde_json::Value;
 
 use super::{WatchError, zero_values};
 
-/// What says what to watch; empty where nothing is said.
+/// Parameters of a watch. Empty values mean unset.
 #[derive(Debug, Default)]
 pub struct Parameters<'a> {
-    /// For `key`: which.
+    /// Key to watch, for `key`.
     pub key: &'a str,
-    /// For `keyprefix`: which.
+    /// Prefix to watch, for `keyprefix`.
     pub prefix: &'a str,
-    /// For `service` and `checks`: of which.
+    /// Service name, for `service` and `checks`.
     pub service: &'a str,
-    /// For `service`: only instances with all of these.
+    /// Tags that instances must all have, for `service`.
     pub tags: &'a [String],
-    /// For `service`: leave out instances with a check that does not pass.
+    /// Excludes instances with non-passing checks, for `service`.
     pub passing_only: Option<bool>,
-    /// For `checks`: only those in this state.
+    /// Check state to filter by, for `checks`.
     pub state: &'a str,
-    /// For `event`: only those with this name.
+    /// Event name to filter by, for `event`.
     pub name: &'a str,
-    /// Only rows that match this expression.
+    /// Filter expression.
     pub filter: &'a str,
-    /// Any server may answer.
+    /// Allows any server to serve the query.
     pub stale: bool,
 }
 
-/// A question to the HTTP API.
+/// The HTTP API request behind a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Question {
-    /// The endpoint. It ends in `/` if a name follows.
+    /// Endpoint path; ends in `/` if `name` is appended.
     pub endpoint: &'static str,
-    /// What follows, not escaped yet.
+    /// Unescaped path suffix.
     pub name: String,
-    /// The query string, not escaped yet.
+    /// Unescaped query parameters.
     pub parameters: Vec<(&'static str, String)>,
     answer: Answer,
 }
 
-/// What to make of an answer.
+/// Shape of the response, which determines its post-processing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Answer {
-    /// Hand it on.
+    /// Passed through unchanged.
     Whole,
-    /// A list; null when there is nothing.
+    /// A list of KV entries; null if there are none.
     Rows,
-    /// The only row of a list; null when there is nothing.
+    /// A single KV entry; null if it does not exist.
     Only,
-    /// Instances with their checks.
+    /// Service instances with their checks.
     Instances,
-    /// Health checks.
     Checks,
-    /// Events, of which the old ones are left out.
+    /// User events; those already delivered are dropped.
     Events,
 }
 
 impl Question {
-    /// What a watch of this type asks. `stale` is not among the parameters: clients have it as an
-    /// option of their own.
+    /// Builds the query for a watch type. `stale` is not added to the query parameters, because
+    /// clients pass it as a request option.
     ///
     /// # Errors
-    /// Parameters that do not fit the type, or a type that is not there.
+    /// Fails if the type is unknown or the parameters are invalid for it.
     pub fn new(kind: &str, given: &Parameters<'_>) -> Result<Self, WatchError> {
         let takes = Self::takes(kind)?;
         let stray = given.names().filter(|name| !takes.contains(name)).map(str::to_owned);
@@ -87,7 +86,7 @@ impl Question {
         Ok(question.with_given("filter", given.filter).with_given("name", given.name))
     }
 
-    /// The parameters of a type of watch.
+    /// Returns the parameters that a watch type supports.
     pub(super) fn takes(kind: &str) -> Result<&'static [&'static str], WatchError> {
         Ok(match kind {
             "key" => &["key", "stale"],
@@ -122,12 +121,12 @@ impl Question {
         if value.is_empty() { self } else { self.with(name, value) }
     }
 
-    /// Whether the status 404 is an answer too: there is no such key.
+    /// Returns `true` if a 404 response is a valid result, meaning that the key does not exist.
     pub fn may_find_nothing(&self) -> bool {
         matches!(self.answer, Answer::Rows | Answer::Only)
     }
 
-    /// The value of an answer; `None` is that there is no such key.
+    /// Converts a response body to the handler's payload. `None` stands for a 404.
     pub fn value(&self, found: Option<Value>) -> Value {
         match (self.answer, found) {
             (Answer::Only, Some(Value::Array(keys))) => {
@@ -148,12 +147,13 @@ impl Question {
         }
     }
 
-    /// Whether the index of the answer rises with each change. That of events only differs.
+    /// Returns `true` if the index increases with every change. The event index is a hash and is
+    /// unordered.
     pub(super) fn is_ordered(&self) -> bool {
         self.answer != Answer::Events
     }
 
-    /// The events after the one that `index` stands for; other answers stay whole.
+    /// Drops events up to and including the one identified by `index`. Other results are unchanged.
     pub(super) fn newer(&self, answer: Value, index: u64) -> Value {
         match (self.answer, answer) {
             (Answer::Events, Value::Array(mut events)) => {
@@ -168,8 +168,7 @@ impl Question {
     }
 }
 
-/// A key as handlers know it: with an empty `Session` if nobody holds it, which the HTTP API leaves
-/// out.
+/// Adds an empty `Session` to an unlocked KV entry; the HTTP API omits it, but handlers expect it.
 fn with_holder(mut key: Value) -> Value {
     if let Value::Object(fields) = &mut key {
         fields.entry("Session").or_insert_with(|| "".into());
@@ -178,7 +177,7 @@ fn with_holder(mut key: Value) -> Value {
 }
 
 impl Parameters<'_> {
-    /// Those that were given.
+    /// Returns the names of the parameters that are set.
     fn names(&self) -> impl Iterator<Item = &'static str> {
         [
             ("filter", !self.filter.is_empty()),
@@ -218,7 +217,7 @@ fn required<'a>(value: &'a str, what: &'static str) -> Result<&'a str, WatchErro
     if value.is_empty() { Err(WatchError::Missing(what)) } else { Ok(value) }
 }
 
-/// The index that stands for an event: the halves of its UUID, xored.
+/// Computes an event's index by XORing the halves of its UUID.
 fn event_index(event: &Value) -> Option<u64> {
     let digits = event["ID"].as_str()?.replace('-', "");
     let id = u128::from_str_radix(&digits, 16).ok()?;
@@ -254,8 +253,8 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_named_with_what_would() {
-        let types = "there are key, keyprefix, services, nodes, service, checks and event";
+    fn errors_list_valid_types_and_parameters() {
+        let types = "valid types are key, keyprefix, services, nodes, service, checks and event";
         assert_eq!(
             error("x", Parameters::default()),
             format!("Unsupported watch type: x; {types}")
@@ -275,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_not_there_is_an_answer() {
+    fn missing_key_is_a_valid_result() {
         let given = Parameters { key: "k", ..Default::default() };
         let key = Question::new("key", &given).unwrap();
         let (free, held) = (json!([{ "Key": "k" }]), json!([{ "Key": "k", "Session": "s" }]));

@@ -1,5 +1,4 @@
-//! What a watch has seen: it tells a change from a wait that ran out, and how long to pause after a
-//! failure.
+//! Change detection for watches, and backoff after failures.
 
 use std::time::Duration;
 
@@ -7,31 +6,31 @@ use serde_json::Value;
 
 use super::Question;
 
-/// The first pause after a failure; it grows with the square of the failures in a row.
+/// Delay after the first failure. It grows with the square of the number of consecutive failures.
 const PAUSE: Duration = Duration::from_secs(5);
-/// The longest pause after a failure.
+/// Maximum delay after a failure.
 const LONGEST_PAUSE: Duration = Duration::from_secs(180);
 
-/// The last answer.
+/// The index and result of a watch's previous query.
 #[derive(Debug, Default)]
 pub struct Seen {
-    /// 0 asks for an answer at once.
+    /// Blocking query index; 0 makes the next query return immediately.
     index: u64,
     answer: Option<Value>,
 }
 
 impl Seen {
-    /// The index to ask after, if the answer may be waited for.
+    /// Returns the index for the next blocking query, or `None` if it must not block.
     pub fn index(&self) -> Option<u64> {
         (self.index > 0).then_some(self.index)
     }
 
-    /// Has the next answer come at once: after a failure nobody knows what was missed.
+    /// Makes the next query non-blocking, because changes may have been missed during a failure.
     pub fn has_failed(&mut self) {
         self.index = 0;
     }
 
-    /// The answer, if it says something new; remembers it.
+    /// Records a query result and returns it if it differs from the previous one.
     pub fn news(&mut self, question: &Question, index: u64, answer: Value) -> Option<Value> {
         let answer = question.newer(answer, self.index);
         if !question.is_ordered() {
@@ -39,7 +38,7 @@ impl Seen {
             self.index = index;
             return is_another.then_some(answer);
         }
-        // An index that went back belongs to another history: start anew.
+        // An index that goes backwards indicates a state reset, so start over.
         self.index = if index < self.index { 0 } else { index };
         if self.answer.as_ref() == Some(&answer) {
             return None;
@@ -49,7 +48,7 @@ impl Seen {
     }
 }
 
-/// How long to wait after so many failures in a row.
+/// Returns the delay after `failures` consecutive failures.
 pub fn pause(failures: u32) -> Duration {
     PAUSE.saturating_mul(failures.saturating_mul(failures)).min(LONGEST_PAUSE)
 }
@@ -66,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn only_another_answer_is_news_and_an_index_that_goes_back_starts_anew() {
+    fn reports_only_changes_and_resets_on_lower_index() {
         let (mut seen, nodes) = (Seen::default(), question("nodes"));
         assert_eq!(seen.news(&nodes, 5, json!(null)), Some(json!(null)));
         assert_eq!(seen.news(&nodes, 6, json!(null)), None);
@@ -76,24 +75,24 @@ mod tests {
         assert_eq!(seen.index(), None);
         assert_eq!(seen.news(&nodes, 8, json!(1)), None);
         seen.has_failed();
-        assert_eq!(seen.index(), None, "after a failure it asks at once");
+        assert_eq!(seen.index(), None, "the query after a failure must not block");
     }
 
     #[test]
-    fn only_events_after_the_last_one_are_news() {
+    fn reports_only_unseen_events() {
         let (mut seen, events) = (Seen::default(), question("event"));
         let event = |id: &str| json!({ "ID": id });
         let old = event("00000000-0000-0003-0000-000000000005");
         let new = event("00000000-0000-0000-0000-000000000001");
         assert_eq!(seen.news(&events, 3 ^ 5, json!([old])), Some(json!([old])));
         assert_eq!(seen.news(&events, 3 ^ 5, json!([old])), None);
-        // The index of events has no order: a lower one is as good.
+        // Event indexes are unordered, so a lower one also signals a change.
         assert_eq!(seen.news(&events, 1, json!([old, new])), Some(json!([new])));
         assert_eq!(seen.index(), Some(1));
     }
 
     #[test]
-    fn pauses_grow_to_three_minutes() {
+    fn backoff_is_capped_at_three_minutes() {
         let seconds = |failures| pause(failures).as_secs();
         assert_eq!([1, 2, 3].map(seconds), [5, 20, 45]);
         assert_eq!(pause(u32::MAX), Duration::from_secs(180));

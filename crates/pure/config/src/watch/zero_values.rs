@@ -3,7 +3,7 @@
 
 use serde_json::{Map, Value, json};
 
-/// Completes an entry of `/v1/health/service/`.
+/// Fills in the zero-valued fields of a `/v1/health/service/` entry.
 pub(super) fn complete_instance(instance: &mut Value) {
     if let Some(Value::Object(service)) = instance.get_mut("Service") {
         service.entry("Port").or_insert_with(|| 0.into());
@@ -13,7 +13,7 @@ pub(super) fn complete_instance(instance: &mut Value) {
     }
 }
 
-/// Completes a health check.
+/// Fills in the zero-valued fields of a health check.
 pub(super) fn complete_check(check: &mut Value) {
     let Value::Object(check) = check else { return };
     let definition = check.entry("Definition").or_insert_with(|| Map::new().into());

@@ -1,18 +1,19 @@
-//! Following the host names that services and nodes may have for addresses.
+//! Follows CNAMEs for services and nodes whose address is a host name.
 
 use super::{Answerer, Question};
 use crate::{Data, DomainName, Record, RecordType, zone::Owner};
 
-/// Longest chain of aliases that is followed in our own zones.
+/// Maximum length of a CNAME chain followed within the served zones.
 pub(crate) const MAX_DEPTH: u8 = 3;
-/// Most records of an alias that a client without EDNS is given.
+/// Maximum number of records returned for a CNAME target to a client without EDNS.
 const MAX_RECORDS: usize = 5;
-/// Most names outside our zones that recursors are asked about for one answer.
+/// Maximum number of external names resolved through recursors for one answer.
 const MAX_NAMES: usize = 16;
 
 impl Answerer<'_> {
-    /// The records that a host name leads to: addresses, aliases, and the texts of a node. Names of
-    /// ours are looked up here; others are what recursors said, or collected to be asked for.
+    /// Resolves a host name to its addresses, CNAMEs and node TXT records. Names in the served
+    /// zones are looked up locally. External names are taken from the recursors' results or, on the
+    /// first pass, collected for resolution.
     pub(super) fn follow(&self, host: &DomainName, question: &Question<'_>) -> Vec<Record> {
         let Owner::Zone { labels, spelled, zone } = self.zone.owner(host) else {
             return self.recursed(host);
@@ -44,8 +45,8 @@ impl Answerer<'_> {
         Vec::new()
     }
 
-    /// [`Self::follow`] for an instance. Records of ours are kept as long as the service's own;
-    /// those from elsewhere as long as their owners say.
+    /// Like [`Self::follow`], for a service instance. Local records get the service's TTL; external
+    /// ones keep their own.
     pub(super) fn follow_for_service(
         &self,
         host: &DomainName,
@@ -66,7 +67,7 @@ impl Answerer<'_> {
         records
     }
 
-    /// An alias and what it leads to.
+    /// Returns a CNAME to `host`, followed by `records`.
     pub(super) fn alias(
         &self,
         question: &Question<'_>,
@@ -79,7 +80,7 @@ impl Answerer<'_> {
     }
 }
 
-/// Keeps at most so many addresses, and all aliases: they lead to the addresses.
+/// Keeps at most `most` address records, and all CNAMEs, which lead to them.
 pub(super) fn choose_addresses(records: &mut Vec<Record>, most: usize) {
     let mut count = 0;
     records.retain(|record| {

@@ -1,4 +1,4 @@
-//! SOA and NS records, and answers that there is nothing.
+//! SOA and NS records, and negative answers.
 
 use model::{shuffle::Sequence, tenancy::DEFAULT};
 
@@ -8,11 +8,12 @@ use crate::{
     address::{self, Host},
 };
 
-/// Most name servers in an answer.
+/// Maximum number of name servers in an answer.
 const MAX_SERVERS: usize = 3;
 
 impl Answerer<'_> {
-    /// SOA or NS of the zone, whatever name in it was asked for.
+    /// Answers an SOA or NS question with the zone's records, whichever name in the zone was
+    /// queried.
     pub(super) fn authority(&self, question: &Question<'_>) -> Draft {
         let (servers, glue) = self.name_servers(question);
         let mut draft = Draft::new(Rcode::NoError);
@@ -26,7 +27,7 @@ impl Answerer<'_> {
         draft
     }
 
-    /// No such name (RFC 2308 section 2.1).
+    /// Builds an NXDOMAIN answer (RFC 2308 section 2.1).
     pub(crate) fn not_found(&self, zone: &DomainName) -> Draft {
         let mut draft = Draft::new(Rcode::NxDomain);
         draft.authorities.extend(self.soa(zone));
@@ -38,9 +39,9 @@ impl Answerer<'_> {
         self.zone.soa(zone, self.moment.unix_seconds as u32)
     }
 
-    /// Up to three servers in random order, and their addresses.
+    /// Returns NS records for up to three random healthy servers, and their glue records.
     fn name_servers(&self, question: &Question<'_>) -> (Vec<Record>, Vec<Record>) {
-        // Wherever the agent is, servers are in the default partition.
+        // Servers are always in the default partition, regardless of the agent's.
         let at = Locality::local(DEFAULT);
         let mut servers = self.catalog.healthy(&at.wanted(model::catalog::CONSUL, None, false));
         Sequence::new(self.moment.seed).shuffle(&mut servers);

@@ -1,16 +1,16 @@
-//! What to tell somebody who asked for a name that is not there, but nearly was.
+//! Hints for NXDOMAIN answers to names that are close to a valid one.
 
 use model::{Scope, tenancy::DEFAULT};
 
 use super::{Answerer, Question, locality::Locality};
 
-/// Labels that say what a name is the name of.
+/// Keyword labels, which are ignored when guessing the intended name.
 const WORDS: [&str; 6] = ["service", "peer", "dc", "node", "connect", "virtual"];
 
 impl Answerer<'_> {
-    /// The right name, if the labels hold the name of a service of ours, or those of a peer and of
-    /// a service of it, whatever stands between them. The answer to the question itself was that
-    /// there is no such name.
+    /// Returns a hint for a question that resulted in NXDOMAIN. If the non-keyword labels name a
+    /// local service, or a peer and one of its services, the hint is the correct name or a note
+    /// that no instance is healthy.
     pub(super) fn hint(&self, question: &Question<'_>) -> Option<String> {
         let labels: Option<Vec<String>> = question
             .labels
@@ -32,7 +32,7 @@ impl Answerer<'_> {
                 return None;
             }
             let full = self.service_name(service, &at, question.spelled)?;
-            // A name of ours need not say the datacenter.
+            // Local names may omit the datacenter.
             let short = question.spelled.prepend(&format!("{service}.service"))?;
             let right = if at.imported() { &full } else { &short };
             Some(if [&full, right].iter().any(|name| name.same_as(question.name)) {

@@ -1,5 +1,5 @@
-//! Where rows are looked up, and how names in answers say so: whoever asks this agent for
-//! such a name finds the same row.
+//! Maps the locality in a name to a catalog scope and back. Names in answers are qualified so that
+//! querying this agent for them finds the same row.
 
 use std::net::IpAddr;
 
@@ -13,7 +13,7 @@ use crate::{
     place::{Cluster, Place},
 };
 
-/// Where rows are looked up.
+/// Catalog scope and namespace of a lookup.
 #[derive(Clone, Debug)]
 pub(super) struct Locality {
     pub(super) scope: Scope,
@@ -21,7 +21,7 @@ pub(super) struct Locality {
 }
 
 impl Locality {
-    /// Our own rows of a partition, in its default namespace.
+    /// Returns the default namespace of a local partition.
     pub(super) fn local(partition: &str) -> Self {
         Self { scope: Scope::local(partition), namespace: DEFAULT.into() }
     }
@@ -48,8 +48,8 @@ impl Locality {
 }
 
 impl Answerer<'_> {
-    /// Whether the partition and the namespace that a name says are there. Namespaces at a peer are
-    /// not known here, but for what was imported from them.
+    /// Returns `true` if the partition and namespace in a name exist. For a peer only the partition
+    /// is checked, because its namespaces are known only through imports.
     pub(super) fn exists(&self, place: &Place) -> bool {
         if place.partition.is_none() && place.namespace.is_none() {
             return true;
@@ -63,7 +63,7 @@ impl Answerer<'_> {
         })
     }
 
-    /// Where the rows of a place are; `None` for another datacenter, which cannot be reached.
+    /// Resolves a name's locality. Returns `None` for another datacenter, which is unreachable.
     pub(super) fn locality(&self, place: &Place) -> Option<Locality> {
         let partition = self.partition(place);
         let scope = match &place.cluster {
@@ -77,13 +77,13 @@ impl Answerer<'_> {
         Some(Locality { scope, namespace: namespace(place) })
     }
 
-    /// The partition that a place says, or the agent's.
+    /// Returns the partition in the name, or else the agent's.
     pub(super) fn partition(&self, place: &Place) -> String {
         let own = || self.zone.partition.clone();
         place.partition.as_ref().map_or_else(own, |said| said.to_lowercase())
     }
 
-    /// The name that leads to a node. `None` when the node's name is none that DNS can spell.
+    /// Returns a node's DNS name, or `None` if it would not be a valid domain name.
     pub(super) fn node_name(
         &self,
         node: &str,
@@ -93,7 +93,7 @@ impl Answerer<'_> {
         zone.prepend(&format!("{node}.node.{}", self.suffix(at, false)))
     }
 
-    /// The name that leads to the instances of a service, as [`Self::node_name`].
+    /// Returns a service's DNS name, or `None` if it would not be a valid domain name.
     pub(super) fn service_name(
         &self,
         service: &str,
@@ -103,8 +103,9 @@ impl Answerer<'_> {
         zone.prepend(&format!("{service}.service.{}", self.suffix(at, true)))
     }
 
-    /// `dc1`, `team.ap.dc1.dc`, `dev.ns.dc1.dc`, `east.peer`, … Agents of another partition name
-    /// the default one as well: to them, a name without a partition means their own.
+    /// Formats the locality suffix: `dc1`, `team.ap.dc1.dc`, `dev.ns.dc1.dc`, `east.peer` and so
+    /// on. An agent in a non-default partition always includes the partition, because a name
+    /// without one would refer to its own.
     fn suffix(&self, at: &Locality, namespaced: bool) -> String {
         let mut parts = String::new();
         if namespaced && *at.namespace != *DEFAULT {
@@ -121,7 +122,8 @@ impl Answerer<'_> {
         }
     }
 
-    /// The name that spells out an address, without our datacenter if the address is a peer's.
+    /// Returns the `addr` name that encodes an IP address. The datacenter is omitted for imported
+    /// instances.
     pub(super) fn address_name(
         &self,
         ip: IpAddr,

@@ -1,4 +1,4 @@
-//! `<node>.node…`: a node's address and metadata.
+//! Node lookups (`<node>.node…`): a node's address and metadata.
 
 use super::{Answerer, Question};
 use crate::{
@@ -9,10 +9,11 @@ use crate::{
 };
 
 impl Answerer<'_> {
-    /// The records of a node; `None` when there is no such node. As in official builds,
-    /// types that a node never has are answered without looking for it, and an answer
-    /// without records carries no SOA: with one, resolvers would go on saying that there is
-    /// nothing after the next registration.
+    /// Returns a node's records, or `None` if it does not exist.
+    ///
+    /// As in Consul, record types that nodes never have are answered without a lookup, and an empty
+    /// answer has no SOA. An SOA would let resolvers cache the negative result beyond the next
+    /// registration.
     pub(super) fn node(&self, question: &Question<'_>, name: &str, place: &Place) -> Option<Draft> {
         if !matches!(
             question.kind,

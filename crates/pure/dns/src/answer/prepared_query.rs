@@ -1,4 +1,4 @@
-//! `<name>.query…`: what a prepared query finds.
+//! Prepared query lookups (`<name>.query…`).
 
 use super::{Answerer, Question, Wanted, locality::Locality};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 
 impl Answerer<'_> {
-    /// The instances that the query finds, in its order; `None` when it finds none.
+    /// Returns the query's instances in result order, or `None` if there are none.
     pub(super) fn prepared_query(
         &self,
         question: &Question<'_>,

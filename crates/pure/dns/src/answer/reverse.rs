@@ -1,4 +1,4 @@
-//! Names of addresses: whose an address is.
+//! Reverse (PTR) lookups.
 
 use std::net::IpAddr;
 
@@ -6,7 +6,8 @@ use super::{Answerer, locality::Locality};
 use crate::{Data, DomainName, Draft, Rcode, RecordType, lookup::Known};
 
 impl Answerer<'_> {
-    /// The name of whoever has an address; `None` when nobody in the agent's partition has it.
+    /// Returns a PTR to the node or service that has the address, or `None` if none in the agent's
+    /// partition does.
     pub(crate) fn reverse(
         &self,
         name: &DomainName,
@@ -22,7 +23,7 @@ impl Answerer<'_> {
             }
         };
         let mut draft = Draft::new(Rcode::NoError);
-        // Given whatever type was asked for, as official builds do.
+        // Returned for any record type, as in Consul.
         draft.answers.push(self.record(name, 0, Data::Pointer(pointer)));
         if kind == RecordType::Soa {
             draft.authorities.extend(self.soa(domain));

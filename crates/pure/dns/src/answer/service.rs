@@ -1,4 +1,4 @@
-//! `<service>.service…` and `<service>.connect…`: the instances of a service.
+//! Service lookups (`<service>.service…`, `<service>.connect…` and `<service>.ingress…`).
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl Answerer<'_> {
-    /// The instances of a service; `None` when there is none that may be called.
+    /// Returns the healthy instances of a service, or `None` if there are none.
     pub(super) fn service(
         &self,
         question: &Question<'_>,
@@ -27,8 +27,8 @@ impl Answerer<'_> {
         self.instances(question, &at, &at.wanted(name, tag, false), port)
     }
 
-    /// The instances that accept calls through the mesh for a service;
-    /// `None` as for [`Self::service`].
+    /// Returns the healthy instances that accept mesh connections for a service, or `None` if there
+    /// are none.
     pub(super) fn connect(
         &self,
         question: &Question<'_>,
@@ -39,8 +39,7 @@ impl Answerer<'_> {
         self.instances(question, &at, &at.wanted(name, None, true), None)
     }
 
-    /// The gateways through which callers from outside the mesh reach a service; `None` as for
-    /// [`Self::service`].
+    /// Returns the healthy ingress gateways that expose a service, or `None` if there are none.
     pub(super) fn ingress(
         &self,
         question: &Question<'_>,
@@ -71,7 +70,7 @@ impl Answerer<'_> {
         Some(self.records_of(question, at, &instances, ttl))
     }
 
-    /// The records of some instances, in their order.
+    /// Builds the records for `instances`, preserving their order.
     pub(super) fn records_of(
         &self,
         question: &Question<'_>,
@@ -86,8 +85,8 @@ impl Answerer<'_> {
         self.complete(draft, question.zone)
     }
 
-    /// Each address once. A host name is given only when there is no
-    /// address: an alias stands alone.
+    /// Builds one record per distinct address. A host name is used only if there is no IP address,
+    /// because a CNAME must be the only record for its name.
     fn addresses(
         &self,
         question: &Question<'_>,
@@ -122,7 +121,8 @@ impl Answerer<'_> {
         draft
     }
 
-    /// One SRV record for each place where the service listens, and beside them how to reach it.
+    /// Builds one SRV record per distinct endpoint, with the targets' addresses in the additional
+    /// section.
     fn service_records(
         &self,
         question: &Question<'_>,
@@ -169,8 +169,8 @@ impl Answerer<'_> {
         address::of_instance(self.zone, instance, at.imported(), question.kind, question.name)
     }
 
-    /// The name under which a client finds the address. A node that has a name which DNS cannot
-    /// spell is reached by its address.
+    /// Returns the SRV target for an endpoint. Falls back to an `addr` name if the node's name is
+    /// not a valid domain name or resolves to another address.
     fn target(
         &self,
         reached: &Reached,
@@ -186,7 +186,7 @@ impl Answerer<'_> {
     }
 }
 
-/// The instance as if the named port were its only one; `None` if it has no such port.
+/// Returns the instance with the named port as its port, or `None` if it has no such port.
 fn at_port(mut instance: CheckServiceNode, name: &str) -> Option<CheckServiceNode> {
     let named = instance.service.port_named(name)?.clone();
     if !named.default {
@@ -200,19 +200,19 @@ fn at_port(mut instance: CheckServiceNode, name: &str) -> Option<CheckServiceNod
     Some(instance)
 }
 
-/// Services have no texts: a question for them is answered with the
-/// addresses, as official builds do.
+/// Returns `true` if `ip` answers a question of this type. Services have no TXT records, so TXT
+/// questions get the addresses, as in Consul.
 const fn wants(kind: RecordType, ip: IpAddr) -> bool {
     matches!(kind, RecordType::Txt) || kind.wants(ip)
 }
 
-/// The share of calls that an instance wants, by its health.
+/// Returns the instance's SRV weight for its health status.
 fn weight(instance: &CheckServiceNode) -> u16 {
     let weights = instance.service.weights;
     match instance.status() {
         CheckStatus::Passing => weights.passing,
         CheckStatus::Warning => weights.warning,
-        // Critical instances are never in an answer: these have a status that we do not know.
+        // Critical instances are filtered out earlier, so this is an unrecognized status.
         CheckStatus::Critical | CheckStatus::Maintenance => 1,
     }
 }

@@ -1,4 +1,4 @@
-//! Bytes of strangers → a question, or the records of a recursor's reply.
+//! Decodes untrusted packets: client queries and recursor replies.
 
 use hickory_proto::{
     op::Message,
@@ -14,31 +14,32 @@ use crate::{Data, Edns, Rcode, Record, RecordType, Request, Subnet};
 const RESPONSE: u8 = 0x80;
 const OPCODE: u8 = 0x78;
 
-/// A packet that asks nothing that can be answered.
+/// Handling of a packet that is not a valid query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejected {
-    /// Too short, or itself an answer: replying could make two servers talk for ever.
+    /// Drop the packet. It is too short or is itself a response, and replying could cause a loop
+    /// between two servers.
     Silently,
-    /// The sender is told.
+    /// Reply with an error.
     With {
-        /// Chosen by the client.
+        /// Message ID chosen by the client.
         id: u16,
-        /// The four bits of the client's operation.
+        /// The client's four-bit opcode.
         opcode: u8,
         /// The RD flag.
         recursion_desired: bool,
-        /// The AD and CD flags in their places: 0x20 and 0x10.
+        /// The AD (0x20) and CD (0x10) flags, in their header positions.
         dnssec: u8,
         /// FORMERR or NOTIMP.
         rcode: Rcode,
     },
 }
 
-/// Reads a question. The counts in the header are checked before anything is
-/// reserved for what they promise.
+/// Decodes a query. The header's record counts are validated before any memory is allocated for
+/// them.
 ///
 /// # Errors
-/// [`Rejected`] says whether the sender gets a reply.
+/// Returns a [`Rejected`] that specifies the reply, if any.
 pub fn decode(packet: &[u8]) -> Result<Request, Rejected> {
     let header: &[u8; HEADER] = packet.first_chunk().ok_or(Rejected::Silently)?;
     let [id, id_low, flags, more_flags, counts @ ..] = *header;
@@ -79,7 +80,8 @@ pub fn decode(packet: &[u8]) -> Result<Request, Rejected> {
     })
 }
 
-/// One question; at most one record where a question has none, and OPT and TSIG.
+/// Returns `true` for exactly one question, at most one answer and one authority record, and at
+/// most two additional records (OPT and TSIG).
 const fn plausible(counts: [u8; 8]) -> bool {
     let [q, questions, a, answers, n, authorities, x, additionals] = counts;
     q == 0
@@ -92,7 +94,8 @@ const fn plausible(counts: [u8; 8]) -> bool {
         && additionals <= 2
 }
 
-/// The addresses and aliases among the answers of a reply; empty when it cannot be read.
+/// Returns the A, AAAA and CNAME records in a reply's answer section, or none if the reply is
+/// malformed.
 pub fn decode_records(reply: &[u8]) -> Vec<Record> {
     let Ok(message) = Message::from_vec(reply) else { return Vec::new() };
     message

@@ -1,4 +1,4 @@
-//! An answer → bytes.
+//! Encodes DNS messages.
 
 use std::net::IpAddr;
 
@@ -7,16 +7,15 @@ use crate::{
     Data, DomainName, Draft, Edns, Record, RecordType, Request, Subnet, request::CLASS_IN,
 };
 
-/// Longest string inside a TXT record, in bytes.
+/// Maximum length of one string in a TXT record, in bytes.
 const MAX_STRING: usize = 255;
-/// Smallest datagram size that counts when a client states its own, in
-/// bytes (RFC 6891 section 6.2.3).
+/// Lower bound on the UDP payload size advertised by a client, in bytes (RFC 6891 section 6.2.3).
 const MIN_SIZE: u16 = 512;
-/// The type of the OPT record (RFC 6891).
+/// Record type of OPT (RFC 6891).
 const OPT: u16 = 41;
-/// The option that holds the client's network (RFC 7871).
+/// EDNS option code of Client Subnet (RFC 7871).
 const SUBNET: u16 = 8;
-/// The option that explains an error (RFC 8914), and its code for what has no code of its own.
+/// EDNS option code of Extended DNS Error (RFC 8914), and its info code "Other".
 const EXTENDED_ERROR: u16 = 15;
 const OTHER_ERROR: u16 = 0;
 /// Offset of the question's name in a message, right after the header.
@@ -24,10 +23,10 @@ const QUESTION_NAME: u16 = 12;
 /// Priority of every SRV record.
 const PRIORITY: u16 = 1;
 
-/// Whether names are compressed (RFC 1035 section 4.1.4).
+/// Name compression mode (RFC 1035 section 4.1.4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compression {
-    /// Names are compressed as far as they can be.
+    /// Names are compressed wherever possible.
     On,
     /// Every name is written in full.
     Off,
@@ -36,14 +35,14 @@ pub enum Compression {
 /// Header flags that do not depend on the records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// The TC flag: something was left out.
+    /// The TC flag: records were omitted.
     pub truncated: bool,
     /// The RA flag: recursors are configured.
     pub recursion_available: bool,
 }
 
-/// Encodes an answer with its question and, when the client sent one, an OPT record. `None` when it
-/// is longer than any message may be.
+/// Encodes a response, echoing the question and, if the client sent one, an OPT record. Returns
+/// `None` if it exceeds the maximum message size.
 pub fn encode(
     request: &Request,
     header: Header,
@@ -84,10 +83,10 @@ pub fn encode(
     writer.fits().then(|| writer.into_bytes())
 }
 
-/// A question to a recursor.
+/// Encodes a query for a recursor.
 pub fn encode_question(id: u16, name: &DomainName, kind: RecordType) -> Vec<u8> {
     let mut writer = Writer::new(Compression::Off);
-    // RD, and one question.
+    // Header: RD flag set, one question.
     for field in [id, 1 << 8, 1, 0, 0, 0] {
         writer.u16(field);
     }
@@ -95,7 +94,7 @@ pub fn encode_question(id: u16, name: &DomainName, kind: RecordType) -> Vec<u8> 
     writer.into_bytes()
 }
 
-/// The reply to a packet that is no question: a header alone. `None` when none is due.
+/// Encodes the header-only reply to an invalid packet, or returns `None` if it is dropped.
 pub fn encode_rejection(rejected: Rejected) -> Option<[u8; HEADER]> {
     let Rejected::With { id, opcode, recursion_desired, dnssec, rcode } = rejected else {
         return None;
@@ -124,7 +123,7 @@ fn write_record<'n>(
     record: &'n Record,
     compression: Compression,
 ) {
-    // A pointer to the question's name takes two bytes, however many records have that name.
+    // Fast path: most records are owned by the question's name, which is at a fixed offset.
     if compression == Compression::On && record.name == request.name && record.name.wire_len() > 1 {
         writer.pointer(QUESTION_NAME);
     } else {
@@ -148,7 +147,7 @@ fn write_data<'n>(writer: &mut Writer<'n>, data: &'n Data) {
             writer.whole_name(&service.target);
         }
         Data::Text(text) => {
-            // There is at least one string.
+            // A TXT record needs at least one string.
             if text.is_empty() {
                 writer.string(&[]);
             }
@@ -167,9 +166,9 @@ fn write_data<'n>(writer: &mut Writer<'n>, data: &'n Data) {
     }
 }
 
-/// The client's size and subnet, echoed, and what there is to say about a failure.
+/// Writes the OPT record, echoing the client's UDP size and subnet and adding any error hint.
 fn write_opt(writer: &mut Writer<'_>, edns: &Edns, rcode_high: u8, draft: &Draft) {
-    // The root's name.
+    // The owner is the root name.
     writer.bytes(&[0]);
     writer.u16(OPT);
     writer.u16(edns.udp_size.max(MIN_SIZE));
@@ -191,7 +190,8 @@ fn write_opt(writer: &mut Writer<'_>, edns: &Edns, rcode_high: u8, draft: &Draft
     });
 }
 
-/// `scope`: the bits of the network for which the answer holds; 0 for everybody.
+/// Writes a Client Subnet option. `scope` is the prefix length for which the answer is valid; 0
+/// means all clients.
 fn write_subnet(writer: &mut Writer<'_>, subnet: Subnet, scope: u8) {
     let mut write = |family, octets: &[u8]| {
         writer.u16(family);

@@ -1,10 +1,10 @@
-//! The library's names as ours.
+//! Conversion from `hickory_proto` names.
 
 use hickory_proto::rr::Name;
 
 use crate::DomainName;
 
-/// `None` for a name that is longer than names may be.
+/// Converts a name, returning `None` if it is too long.
 pub(super) fn ours(name: &Name) -> Option<DomainName> {
     DomainName::from_labels(name.iter())
 }

@@ -1,28 +1,28 @@
-//! The bytes of a message as they are laid out: numbers, lengths, and names with pointers to what
-//! stands there already (RFC 1035 section 4.1.4). Nothing is copied but into the message.
+//! Low-level message writer: integers, length prefixes and compressed names (RFC 1035 section
+//! 4.1.4). The compression table borrows names instead of copying them.
 
 use std::collections::BTreeMap;
 
 use super::Compression;
 use crate::DomainName;
 
-/// Number of names, and ends of names, that are compared one by one. Nearly all messages have
-/// fewer; the others of a large one are looked up.
+/// Number of name suffixes that are searched linearly. Nearly all messages have fewer; any further
+/// ones go in a map.
 const FEW: usize = 32;
-/// Greatest offset that a pointer can hold (14 bits).
+/// Maximum offset of a compression pointer (14 bits).
 const MAX_POINTER: u16 = 0x3FFF;
-/// Longest message, in bytes: over TCP its length is a number of two bytes.
+/// Maximum message size, in bytes, imposed by the two-byte length prefix on TCP.
 const MAX_MESSAGE: usize = 65_535;
-/// The two upper bits that mark a pointer.
+/// The two high bits that mark a compression pointer.
 const POINTER: u16 = 0xC000;
 
-/// A message that grows at its end.
+/// Append-only buffer for one message.
 pub(super) struct Writer<'n> {
     bytes: Vec<u8>,
     compression: Compression,
-    /// What stands in the message in full, with where it begins: the first ones.
+    /// The first [`FEW`] name suffixes written, with their offsets.
     places: Vec<(&'n [u8], u16)>,
-    /// The same of the later ones.
+    /// Offsets of any further suffixes.
     more_places: BTreeMap<&'n [u8], u16>,
 }
 
@@ -36,7 +36,7 @@ impl<'n> Writer<'n> {
         }
     }
 
-    /// Whether it is no longer than a message may be.
+    /// Returns `true` if the message is within the maximum size.
     pub(super) const fn fits(&self) -> bool {
         self.bytes.len() <= MAX_MESSAGE
     }
@@ -57,7 +57,7 @@ impl<'n> Writer<'n> {
         self.bytes(&number.to_be_bytes());
     }
 
-    /// At most 255 bytes, after their length.
+    /// Writes a length-prefixed string, truncated to 255 bytes.
     pub(super) fn string(&mut self, string: &[u8]) {
         let length = u8::try_from(string.len()).unwrap_or(u8::MAX);
         self.bytes(&[length]);
@@ -68,24 +68,25 @@ impl<'n> Writer<'n> {
         self.u16(POINTER | place);
     }
 
-    /// What `write` writes, after its length.
+    /// Runs `write` and prefixes its output with a 16-bit length.
     pub(super) fn measured(&mut self, write: impl FnOnce(&mut Self)) {
         let place = self.bytes.len();
         self.u16(0);
         write(self);
-        // What is longer makes the message too long.
+        // On overflow the whole message is too long and is discarded anyway.
         let written = u16::try_from(self.bytes.len() - place - 2).unwrap_or(u16::MAX);
         if let Some(length) = self.bytes.get_mut(place..place + 2) {
             length.copy_from_slice(&written.to_be_bytes());
         }
     }
 
-    /// A name, compressed if the message is.
+    /// Writes a name, compressed if compression is enabled.
     pub(super) fn name(&mut self, name: &'n DomainName) {
         self.write(name, self.compression == Compression::On);
     }
 
-    /// A name that must not be compressed, as in SRV records (RFC 2782). Others may point to it.
+    /// Writes a name uncompressed, as SRV targets require (RFC 2782). Later names may still point
+    /// to it.
     pub(super) fn whole_name(&mut self, name: &'n DomainName) {
         self.write(name, false);
     }
@@ -99,7 +100,7 @@ impl<'n> Writer<'n> {
                     self.bytes(head);
                     return self.pointer(place);
                 }
-                // Then its own ends are known too.
+                // Its shorter suffixes are already recorded.
                 Some(_) => break,
                 None => self.remember(end, start + whole.len()),
             }
@@ -113,7 +114,7 @@ impl<'n> Writer<'n> {
         early.or_else(|| self.more_places.get(end).copied())
     }
 
-    /// Notes that `end` stands right before the offset `behind`.
+    /// Records the position of the suffix `end`, which ends at offset `behind`.
     fn remember(&mut self, end: &'n [u8], behind: usize) {
         let place = u16::try_from(behind - end.len()).ok().filter(|place| *place <= MAX_POINTER);
         match place {

@@ -1,4 +1,4 @@
-//! Every official form of a name, and what is none of them.
+//! Tests for every name form that Consul supports, and for invalid names.
 
 use proptest::prelude::*;
 
@@ -33,7 +33,7 @@ fn peer(name: &str) -> Place {
     at(Cluster::Peer(name.into()))
 }
 
-/// Namespace `dev` in partition `team`.
+/// Adds namespace `dev` and partition `team`.
 fn dev_team(place: Place) -> Place {
     Place { partition: Some("team".into()), namespace: Some("dev".into()), ..place }
 }
@@ -43,7 +43,7 @@ fn team(place: Place) -> Place {
 }
 
 #[test]
-fn services_with_tags_and_places() {
+fn parses_service_with_tag_and_location() {
     assert_eq!(asked("web.service", false), service("web", None, here()));
     assert_eq!(asked("web.service.dc2", false), service("web", None, dc("dc2")));
     assert_eq!(asked("web.service.dc2.dc", false), service("web", None, dc("dc2")));
@@ -54,16 +54,16 @@ fn services_with_tags_and_places() {
 }
 
 #[test]
-fn rfc_2782() {
+fn parses_rfc_2782_names() {
     assert_eq!(asked("_web._tcp.service", true), service("web", None, here()));
     assert_eq!(asked("_web._TCP.service", false), service("web", None, here()));
     assert_eq!(asked("_web._v1.service.dc2", true), service("web", Some("v1"), dc("dc2")));
     assert_eq!(asked("_web._tcp", true), service("web", None, here()));
     assert_eq!(asked("_web._v1.east.peer", true), service("web", Some("v1"), peer("east")));
     assert_eq!(asked("_web._tcp.dc2", true), service("web", None, dc("dc2")));
-    // Without SRV the word is needed.
+    // The `service` keyword is optional only for SRV questions.
     assert_eq!(asked("_web._tcp", false), None);
-    // Two labels, of which one has no underscore, are a tag and a service.
+    // Unless both labels start with an underscore, they are a tag and a service.
     assert_eq!(asked("_a.web.service", true), service("web", Some("_a"), here()));
 }
 
@@ -78,7 +78,7 @@ fn connect_and_ingress_ignore_peers() {
 }
 
 #[test]
-fn a_bare_label_after_virtual_is_a_peer() {
+fn bare_label_after_virtual_is_a_peer() {
     let virtual_of = |place| Some(Asked::Virtual { name: "web".into(), place });
     assert_eq!(asked("web.virtual", false), virtual_of(here()));
     assert_eq!(asked("web.virtual.east", false), virtual_of(peer("east")));
@@ -90,7 +90,7 @@ fn a_bare_label_after_virtual_is_a_peer() {
 }
 
 #[test]
-fn partitions_and_namespaces() {
+fn parses_partitions_and_namespaces() {
     let dev = |tag, place| service("web", tag, dev_team(place));
     assert_eq!(asked("web.service.dev.ns.team.ap", false), dev(None, here()));
     assert_eq!(asked("v1.web.service.team.ap.dev.ns", false), dev(Some("v1"), here()));
@@ -114,7 +114,7 @@ fn nodes_are_in_the_default_namespace() {
 }
 
 #[test]
-fn places_may_be_called_like_kinds() {
+fn locations_may_be_named_like_keywords() {
     let partition = |name: &str, place| Place { partition: Some(name.into()), ..place };
     assert_eq!(asked("n1.node.node.ap", false), node("n1", partition("node", here())));
     let node_ap = partition("node", dc("dc1"));
@@ -124,7 +124,7 @@ fn places_may_be_called_like_kinds() {
     assert_eq!(asked("web.service.connect.ns", false), service("web", None, namespace));
     let query = partition("query", here());
     assert_eq!(asked("_web._tcp.query.ap", true), service("web", None, query));
-    // A datacenter may be called like the words of places, if nothing else is left.
+    // A datacenter may be named like a suffix keyword if no other parse is possible.
     assert_eq!(asked("web.service.peer", false), service("web", None, dc("peer")));
     assert_eq!(asked("_web._tcp.dc", true), service("web", None, dc("dc")));
     assert_eq!(asked("_web._tcp.service.dc", true), service("web", None, dc("dc")));
@@ -148,7 +148,7 @@ fn nodes_and_prepared_queries_may_have_dots() {
 }
 
 #[test]
-fn addresses_are_hexadecimal() {
+fn parses_hex_addresses() {
     let address = |text: &str| Some(Asked::Address(text.parse().unwrap()));
     assert_eq!(asked("7f000001.addr", false), address("127.0.0.1"));
     assert_eq!(asked("0A00002a.addr.dc1", false), address("10.0.0.42"));
@@ -163,7 +163,7 @@ fn addresses_are_hexadecimal() {
 }
 
 #[test]
-fn names_that_cannot_exist() {
+fn rejects_invalid_names() {
     for bad in [
         "",
         "web",
@@ -185,7 +185,7 @@ fn names_that_cannot_exist() {
 
 proptest! {
     #[test]
-    fn no_labels_panic(
+    fn parsing_never_panics(
         labels in prop::collection::vec(
             prop_oneof!["[a-zA-Z0-9_.é-]{0,5}", "service|node|addr|query|virtual|_tcp|peer|dc|ns|ap"], 0..9),
         srv: bool,

@@ -1,4 +1,4 @@
-//! Where instances are reached: families, tags, WAN addresses, host names.
+//! Address selection: IP families, tagged and WAN addresses, and host names.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use dns::RecordType::{A, Aaaa, Any, Cname, Srv};
 use crate::world::{Instance, World};
 
 #[test]
-fn both_families() {
+fn selects_address_by_ip_family() {
     let mut world = World::new();
     world.register(
         &Instance::new("n1", "10.0.0.1", "web", "")
@@ -27,7 +27,7 @@ fn both_families() {
 }
 
 #[test]
-fn wan_addresses_of_peers() {
+fn translates_wan_addresses_only_for_peers() {
     let mut world = World::new();
     let mut far = Instance::new("far", "10.0.0.1", "web", "10.0.0.2")
         .node_tagged("lan_ipv4", "10.0.0.1")
@@ -52,7 +52,7 @@ fn wan_addresses_of_peers() {
 }
 
 #[test]
-fn host_names_are_aliases() {
+fn host_name_addresses_become_cnames() {
     let mut world = World::new();
     world.config.service_ttl.insert("*".into(), Duration::from_secs(5));
     world.register(&Instance::new("n1", "10.0.0.1", "ext", "db.example.com"));
@@ -65,11 +65,11 @@ fn host_names_are_aliases() {
     }
     let srv = world.ask(name, Srv);
     assert_eq!(srv.values(), ["1 1 8080 db.example.com."]);
-    assert!(srv.additionals().is_empty(), "nobody to ask for it");
-    // An alias stands alone: with addresses there are none.
+    assert!(srv.additionals().is_empty(), "no recursors are configured");
+    // A CNAME must be the only record, so it is omitted if there are IP addresses.
     world.register(&Instance::new("n2", "10.0.0.2", "ext", ""));
     assert_eq!(world.ask(name, A).values(), ["10.0.0.2"]);
-    // A node may be a host name as well.
+    // A node's address may be a host name too.
     world.register(&Instance::new("n3", "host.example.com", "far", ""));
     assert_eq!(
         world.ask("n3.node.consul", A).answers(),
@@ -79,7 +79,7 @@ fn host_names_are_aliases() {
 }
 
 #[test]
-fn host_names_of_ours_are_followed() {
+fn follows_cnames_within_served_zone() {
     let mut world = World::new();
     world.register(&Instance::new("n1", "10.0.0.1", "web", "10.0.0.9").meta("k", "v"));
     world.register(&Instance::new("n1", "10.0.0.1", "front", "web.service.consul."));
@@ -98,23 +98,31 @@ fn host_names_of_ours_are_followed() {
     assert_eq!(world.ask("n2.node.consul", A).answers(), expected);
     world.register(&Instance::new("n1", "10.0.0.1", "web", "10.0.0.9").meta("k", "v"));
     let answers = world.ask("n2.node.consul", A).answers();
-    assert_eq!(answers[2..], ["n1.node.consul. 0 IN TXT \"k=v\""], "with the node's texts");
-    assert_eq!(world.ask("back.service.consul", A).answers().len(), 2, "without them");
+    assert_eq!(
+        answers[2..],
+        ["n1.node.consul. 0 IN TXT \"k=v\""],
+        "node lookups include TXT records"
+    );
+    assert_eq!(
+        world.ask("back.service.consul", A).answers().len(),
+        2,
+        "service lookups omit TXT records"
+    );
 }
 
 #[test]
-fn aliases_that_lead_nowhere_end() {
+fn handles_cname_loops_and_invalid_targets() {
     let mut world = World::new();
-    // To itself: the node's address is meant.
+    // A self-reference falls back to the node's address.
     world.register(&Instance::new("n1", "10.0.0.1", "web", "web.service.consul"));
     assert_eq!(world.ask("Web.service.consul", A).values(), ["10.0.0.1"]);
     let srv = world.ask("web.service.consul", Srv);
     assert_eq!(srv.values(), ["1 1 8080 n1.node.dc1.consul."]);
-    // In a circle.
+    // A cycle.
     world.register(&Instance::new("n1", "10.0.0.1", "a", "b.service.consul"));
     world.register(&Instance::new("n1", "10.0.0.1", "b", "a.service.consul"));
     assert!(world.ask("a.service.consul", A).answers().len() <= 4);
-    // To no name at all.
+    // An invalid name.
     world.register(&Instance::new("n1", "10.0.0.1", "bad", "not a..name"));
     let reply = world.ask("bad.service.consul", A);
     assert_eq!((reply.status().as_str(), reply.answers().len()), ("NOERROR", 0));

@@ -1,4 +1,4 @@
-//! SOA, NS and the zones themselves.
+//! SOA and NS records, and zone configuration.
 
 use std::{cell::Cell, time::Duration};
 
@@ -18,7 +18,7 @@ fn servers(names: &[&str]) -> World {
 }
 
 #[test]
-fn soa_with_its_servers() {
+fn soa_includes_name_servers_and_glue() {
     let mut world = servers(&["Server-1"]);
     world.config.soa = config::Soa { refresh: 1, retry: 2, expire: u32::MAX, min_ttl: 4 };
     let soa = "consul. 4 IN SOA ns.consul. hostmaster.consul. 1795381589 1 2";
@@ -35,7 +35,7 @@ fn soa_with_its_servers() {
 }
 
 #[test]
-fn at_most_three_servers_whose_names_are_host_names() {
+fn ns_returns_at_most_three_valid_host_names() {
     let mut world = servers(&["s1", "s2", "s3", "s4", "bad_name", "has.dot"]);
     let mut seen = std::collections::BTreeSet::new();
     for seed in 0..20 {
@@ -45,13 +45,17 @@ fn at_most_three_servers_whose_names_are_host_names() {
         seen.extend(reply.values());
     }
     let expected: Vec<String> = (1..=4).map(|n| format!("s{n}.node.dc1.consul.")).collect();
-    assert_eq!(seen.into_iter().collect::<Vec<_>>(), expected, "each is drawn at times");
+    assert_eq!(
+        seen.into_iter().collect::<Vec<_>>(),
+        expected,
+        "every valid server is eventually selected"
+    );
     let none = World::new().ask("consul", Ns);
     assert_eq!((none.status().as_str(), none.answers().len()), ("NOERROR", 0));
 }
 
 #[test]
-fn the_zone_itself() {
+fn zone_apex_rejects_transfers_and_has_no_addresses() {
     let world = servers(&["s1"]);
     assert_eq!(world.ask("consul", Axfr).status(), "NOTIMP");
     for kind in [Any, A, Ixfr] {
@@ -62,7 +66,7 @@ fn the_zone_itself() {
 }
 
 #[test]
-fn answers_keep_the_domain_that_was_asked() {
+fn answers_use_the_queried_domain() {
     let mut world = servers(&["s1"]);
     world.config.domain = "corp.example.com.".into();
     world.config.alt_domain = Some("alt.".into());
@@ -79,14 +83,14 @@ fn answers_keep_the_domain_that_was_asked() {
     }
     let refused = world.ask("web.service.consul", A);
     assert_eq!((refused.status().as_str(), refused.flags().as_str()), ("REFUSED", "qr rd"));
-    // One zone may lie in the other: the longer one is meant.
+    // With nested zones, the longer one wins.
     world.config.alt_domain = Some("service.corp.example.com.".into());
     assert_eq!(world.ask("web.service.corp.example.com", A).status(), "NXDOMAIN");
     assert_eq!(world.ask("web.service.service.corp.example.com", A).values(), ["10.1.0.1"]);
 }
 
 #[test]
-fn a_domain_that_is_none_is_refused_with_its_setting() {
+fn invalid_domain_error_names_the_setting() {
     let mut config = crate::world::defaults();
     config.alt_domain = Some("a..b.".into());
     let error = dns::Zone::new(config.into(), "dc1", "default", false).unwrap_err().to_string();
@@ -94,7 +98,7 @@ fn a_domain_that_is_none_is_refused_with_its_setting() {
 }
 
 #[test]
-fn the_zone_is_answered_for_though_the_agents_token_is_unknown() {
+fn serves_ns_and_soa_when_agent_token_is_unknown() {
     let (world, is_known) = (World::new(), Cell::new(false));
     for (kind, status) in [(Ns, "NOERROR"), (Soa, "NOERROR"), (A, "SERVFAIL")] {
         let packet = question("consul", kind, Edns::Size(1232));

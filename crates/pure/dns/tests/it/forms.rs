@@ -1,4 +1,4 @@
-//! Every form of a name, from question to records.
+//! End-to-end tests of every lookup form.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ fn shop() -> World {
 }
 
 #[test]
-fn services_of_this_datacenter() {
+fn resolves_local_services() {
     let world = shop();
     for name in [
         "web.service.consul",
@@ -38,7 +38,7 @@ fn services_of_this_datacenter() {
         let reply = world.ask(name, A);
         assert_eq!((reply.status().as_str(), reply.flags().as_str()), ("NOERROR", "qr aa rd"));
         assert_eq!(reply.values(), ["10.0.0.2", "10.1.0.1"], "{name}");
-        // The client's spelling comes back.
+        // The answer preserves the client's letter case.
         assert!(reply.answers().iter().all(|line| line.starts_with(&format!("{name}. "))));
     }
     for name in ["_web._tcp.consul", "_web._tcp.dc1.consul", "_web._tcp.service.consul"] {
@@ -48,7 +48,7 @@ fn services_of_this_datacenter() {
 }
 
 #[test]
-fn tags_choose_instances_without_case() {
+fn tag_filter_is_case_insensitive() {
     let world = shop();
     for name in ["v1.web.service.consul", "v1.2.web.service.consul", "_web._v1.service.consul"] {
         assert_eq!(world.ask(name, A).values(), ["10.1.0.1"], "{name}");
@@ -59,23 +59,27 @@ fn tags_choose_instances_without_case() {
 }
 
 #[test]
-fn imported_services_and_nodes() {
+fn resolves_imported_services_and_nodes() {
     let world = shop();
     for name in ["web.service.east.peer.consul", "v1.web.service.EAST.peer.consul"] {
         assert_eq!(world.ask(name, A).values(), ["10.9.0.2"], "{name}");
     }
     let reply = world.ask("_web._tcp.east.peer.consul", Srv);
-    assert_eq!(reply.values(), ["1 1 90 0a090002.addr.consul."], "no datacenter of ours");
+    assert_eq!(
+        reply.values(),
+        ["1 1 90 0a090002.addr.consul."],
+        "the target omits the local datacenter"
+    );
     assert_eq!(reply.additionals(), ["0a090002.addr.consul. 0 IN A 10.9.0.2"]);
     assert_eq!(world.ask("far.node.east.peer.consul", A).values(), ["10.9.0.1"]);
-    // A bare label is a datacenter; rows of peers are never mixed with ours.
+    // A bare label is a datacenter, and imported rows never appear in local lookups.
     assert_eq!(world.ask("web.service.east.consul", A).status(), "NXDOMAIN");
     assert_eq!(world.ask("far.node.consul", A).status(), "NXDOMAIN");
     assert_eq!(world.ask("web.service.west.peer.consul", A).status(), "NXDOMAIN");
 }
 
 #[test]
-fn names_that_do_not_exist() {
+fn unknown_names_are_nxdomain() {
     let world = shop();
     for name in [
         "absent.service.consul",
@@ -99,7 +103,7 @@ fn names_that_do_not_exist() {
 }
 
 #[test]
-fn nodes() {
+fn node_lookup_returns_address_and_metadata() {
     let mut world = shop();
     world.config.node_ttl = Duration::from_secs(7);
     world.register(
@@ -121,11 +125,15 @@ fn nodes() {
     assert_eq!(any.answers()[1..], texts);
     world.config.node_meta_txt = false;
     assert_eq!(world.ask("meta.node.consul", A).additionals(), [""; 0]);
-    assert_eq!(world.ask("meta.node.consul", Txt).answers(), texts, "asked for");
+    assert_eq!(
+        world.ask("meta.node.consul", Txt).answers(),
+        texts,
+        "explicit TXT queries are still answered"
+    );
 }
 
 #[test]
-fn a_type_that_a_name_has_not_is_no_data() {
+fn unsupported_record_type_is_nodata() {
     let world = shop();
     for (name, kind) in [
         ("web.service.consul", Aaaa),
@@ -139,14 +147,14 @@ fn a_type_that_a_name_has_not_is_no_data() {
 }
 
 #[test]
-fn of_a_node_no_data_comes_without_soa() {
+fn node_nodata_has_no_soa() {
     let world = shop();
     for (name, kind) in [
         ("n1.node.consul", Aaaa),
         ("n1.node.consul", Txt),
         ("n1.node.consul", Srv),
         ("n1.node.consul", Other(15)),
-        // Not looked for.
+        // These types are answered without a node lookup.
         ("absent.node.consul", Srv),
         ("n1.node.dc2.consul", Other(15)),
     ] {
@@ -155,16 +163,16 @@ fn of_a_node_no_data_comes_without_soa() {
         assert!(reply.authorities().is_empty(), "{name}");
     }
     assert_eq!(world.ask("absent.node.consul", Txt).status(), "NXDOMAIN");
-    assert_eq!(world.ask("n1.node.a.b.consul", Srv).status(), "NXDOMAIN", "no such form");
+    assert_eq!(world.ask("n1.node.a.b.consul", Srv).status(), "NXDOMAIN", "invalid name form");
 }
 
 #[test]
-fn a_question_for_texts_of_a_service_is_answered_with_its_addresses() {
+fn service_txt_query_returns_addresses() {
     assert_eq!(shop().ask("web.service.consul", Txt).values(), ["10.0.0.2", "10.1.0.1"]);
 }
 
 #[test]
-fn names_with_capitals_are_found_however_they_are_typed() {
+fn lookups_are_case_insensitive() {
     let mut world = World::new();
     world.register(&Instance::new("Big-Node", "10.0.0.1", "Web", ""));
     for name in ["Web.service.consul", "web.service.consul", "WEB.Service.consul"] {
@@ -174,11 +182,15 @@ fn names_with_capitals_are_found_however_they_are_typed() {
         assert_eq!(world.ask(name, A).values(), ["10.0.0.1"], "{name}");
     }
     let target = "1 1 8080 Big-Node.node.dc1.CONSUL.";
-    assert_eq!(world.ask("web.service.CONSUL", Srv).values(), [target], "as it is registered");
+    assert_eq!(
+        world.ask("web.service.CONSUL", Srv).values(),
+        [target],
+        "the node name keeps its registered case"
+    );
 }
 
 #[test]
-fn mesh_instances() {
+fn connect_lookup_returns_proxies() {
     let mut world = shop();
     let proxy =
         Instance::new("n1", "10.0.0.1", "web-sidecar-proxy", "").port(21000).proxy_for("web");
@@ -193,7 +205,7 @@ fn mesh_instances() {
 }
 
 #[test]
-fn virtual_addresses() {
+fn virtual_lookup_returns_virtual_ip() {
     let mut world = shop();
     world.apply(Command::RaiseApplyVersion { version: APPLY_VERSION });
     world.config.node_ttl = Duration::from_secs(9);
@@ -206,7 +218,7 @@ fn virtual_addresses() {
     assert_eq!(
         world.ask("web.virtual.consul", A).answers(),
         ["web.virtual.consul. 9 IN A 240.0.0.1"],
-        "whatever its health"
+        "regardless of health"
     );
     for name in ["web.virtual.east.consul", "web.virtual.east.peer.consul"] {
         assert_eq!(world.ask(name, A).values(), ["240.0.0.2"], "{name}");
@@ -226,7 +238,7 @@ fn virtual_addresses() {
 }
 
 #[test]
-fn addresses_that_are_spelled_out() {
+fn addr_lookup_decodes_hex_address() {
     let mut world = World::new();
     world.config.node_ttl = Duration::from_secs(3);
     let four = "0a00002a.addr.dc1.consul";
@@ -242,7 +254,7 @@ fn addresses_that_are_spelled_out() {
 }
 
 #[test]
-fn names_of_addresses() {
+fn reverse_lookup_returns_ptr() {
     let mut world = shop();
     let ptr = |world: &World, name: &str| world.ask(name, Ptr);
     let node = ptr(&world, "1.0.0.10.in-addr.arpa");
@@ -264,7 +276,7 @@ fn names_of_addresses() {
 }
 
 #[test]
-fn who_nearly_named_a_service_is_told_its_name() {
+fn nxdomain_hints_at_similar_service_name() {
     let mut world = World::new();
     world.import("cluster-a", "web", &[Instance::new("far", "10.9.0.1", "web", "")]);
     world.register(&Instance::new("n1", "10.0.0.1", "db", "").status("critical"));

@@ -1,5 +1,5 @@
-//! What `dig` printed of the official build 1.22 about imported
-//! services, reproduced to the byte count.
+//! Reproduces a `dig` transcript of imported services, recorded against Consul 1.22, down to the
+//! response sizes.
 
 use dns::{RecordType, Transport};
 
@@ -10,7 +10,7 @@ use crate::{
 
 const TRANSCRIPT: &str = include_str!("../data/dig-of-imported-services.txt");
 
-/// One question of the transcript and its answer.
+/// One query in the transcript, with its recorded response.
 struct Dig<'t> {
     name: &'t str,
     kind: RecordType,
@@ -28,7 +28,7 @@ fn between<'t>(text: &'t str, start: &str, end: &str) -> &'t str {
     rest.split_once(end).unwrap_or_else(|| panic!("no {end:?} after {start:?}")).0
 }
 
-/// The records of a section, one space between fields.
+/// Returns the records of a section, with whitespace normalized.
 fn section(text: &str, title: &str) -> Vec<String> {
     let Some((_, rest)) = text.split_once(&format!(";; {title} SECTION:\n")) else {
         return Vec::new();
@@ -59,8 +59,8 @@ fn read(text: &'static str) -> Dig<'static> {
     }
 }
 
-/// The importing cluster of the recording: its own server and service,
-/// and what `cluster-01` exports.
+/// Builds the recording's importing cluster: its server, a local service, and the export of
+/// `cluster-01`.
 fn beta() -> World {
     let mut world = World::new();
     world.datacenter = "dc2";
@@ -85,14 +85,14 @@ fn beta() -> World {
     world
 }
 
-/// The official build prints TXT records in any order.
+/// Sorts lines, because Consul returns TXT records in arbitrary order.
 fn sorted(mut lines: Vec<String>) -> Vec<String> {
     lines.sort();
     lines
 }
 
 #[test]
-fn the_recorded_answers_are_reproduced() {
+fn matches_recorded_consul_responses() {
     let world = beta();
     let digs: Vec<Dig<'_>> = TRANSCRIPT.split(">>> beta $ dig ").skip(1).map(read).collect();
     assert_eq!(digs.len(), 10);

@@ -1,4 +1,4 @@
-//! DNS from packet to packet, against a store that was filled by commands.
+//! Packet-level DNS tests against a real state store.
 
 mod addresses;
 mod authority;

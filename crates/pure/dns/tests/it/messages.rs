@@ -1,4 +1,4 @@
-//! Messages as they are laid out: the library reads what is written here.
+//! Property test: `hickory_proto` decodes every message that the encoder writes.
 
 use std::net::IpAddr;
 
@@ -13,7 +13,7 @@ use crate::reply::Reply;
 
 const HEADER: Header = Header { truncated: false, recursion_available: true };
 
-/// Names that have much in common.
+/// Generates names with many shared suffixes, to exercise compression.
 fn name() -> impl Strategy<Value = DomainName> {
     let label = prop::sample::select(vec!["a", "A", "b", "node", "consul", "web-1.node"]);
     vec(label, 0..6).prop_map(|labels| DomainName::parse(&labels.join(".")).unwrap())
@@ -80,7 +80,7 @@ fn request() -> impl Strategy<Value = Request> {
     })
 }
 
-/// The same record in the library's types.
+/// Converts a record to its `hickory_proto` equivalent.
 fn theirs(record: &Record) -> rr::Record {
     let name = |name: &DomainName| rr::Name::from_labels(name.labels()).unwrap();
     let data = match &record.data {
@@ -121,7 +121,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn the_library_reads_what_is_written(request in request(), draft in draft(60)) {
+    fn hickory_decodes_encoded_messages(request in request(), draft in draft(60)) {
         let written = |how| encode(&request, HEADER, &draft, how);
         let (Some(small), Some(plain)) = (written(Compression::On), written(Compression::Off))
         else {

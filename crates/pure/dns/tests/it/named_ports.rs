@@ -1,11 +1,11 @@
-//! `<service>.service.<port>.port`: the ports of multi-port services.
+//! Named port lookups (`<service>.service.<port>.port`) for multi-port services.
 
 use dns::RecordType::{A, Srv};
 use model::catalog::ServicePort;
 
 use crate::world::{Instance, World};
 
-/// An instance of `shop` whose first port is the default one.
+/// Builds an instance of `shop` whose first port is the default.
 fn shop(node: &str, address: &str, ports: &[(&str, u16)]) -> Instance {
     let mut instance = Instance::new(node, address, "shop", "").tags(&["v1"]).port(ports[0].1);
     let entry = |&(name, port): &(&str, u16)| ServicePort {
@@ -18,7 +18,7 @@ fn shop(node: &str, address: &str, ports: &[(&str, u16)]) -> Instance {
 }
 
 #[test]
-fn a_port_name_selects_the_instances_that_have_it_and_their_port() {
+fn port_name_selects_instances_and_srv_port() {
     let mut world = World::new();
     world.register(&shop("n1", "10.0.0.1", &[("http", 80), ("metrics", 9102), ("query", 7)]));
     world.register(&shop("n2", "10.0.0.2", &[("http", 81)]));
@@ -48,7 +48,7 @@ fn a_port_name_selects_the_instances_that_have_it_and_their_port() {
 }
 
 #[test]
-fn a_wan_address_translates_only_the_default_port_of_an_imported_instance() {
+fn wan_address_translates_only_default_port() {
     let mut world = World::new();
     world.translate_wan = true;
     let instance = shop("n1", "10.0.0.1", &[("http", 80), ("metrics", 9102)]);

@@ -1,11 +1,11 @@
-//! A node's ID in place of its name.
+//! Node lookups by ID.
 
 use dns::RecordType::A;
 
 use crate::world::{Instance, World};
 
 #[test]
-fn a_node_is_resolved_by_its_id_or_a_prefix_of_it() {
+fn resolves_node_by_id_or_id_prefix() {
     let id = "ab12cd34-2222-3333-4444-555555555555";
     let mut instance = Instance::new("n1", "10.0.0.1", "web", "");
     instance.node.id = id.into();

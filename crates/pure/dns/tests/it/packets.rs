@@ -1,4 +1,4 @@
-//! Packets of strangers: what is refused and how, EDNS, and that nothing panics.
+//! Untrusted packets: rejection of malformed queries, EDNS handling, and absence of panics.
 
 use dns::{
     RecordType::{A, Any, Srv},
@@ -27,7 +27,7 @@ fn reply(packet: &[u8]) -> Reply {
 }
 
 #[test]
-fn what_is_no_question_gets_no_answer_or_a_header() {
+fn invalid_packets_are_dropped_or_get_header_only_error() {
     let good = question("web.service.consul", A, Edns::None);
     let changed = |at: usize, byte: u8| {
         let mut packet = good.clone();
@@ -46,7 +46,7 @@ fn what_is_no_question_gets_no_answer_or_a_header() {
         changed(6, 255),
         changed(8, 1),
         changed(11, 3),
-        // A name that points to itself.
+        // A compression pointer to itself.
         [&good[..12], &[0xc0, 12, 0, 1, 0, 1]].concat(),
     ];
     for packet in malformed {
@@ -56,12 +56,12 @@ fn what_is_no_question_gets_no_answer_or_a_header() {
     }
     let notify = reply(&changed(2, 0x21));
     assert_eq!((notify.status().as_str(), notify.size), ("NOTIMP", 12));
-    assert_eq!(u8::from(notify.message.metadata.op_code), 4, "the client's own");
+    assert_eq!(u8::from(notify.message.metadata.op_code), 4, "the opcode is echoed");
     assert_eq!(notify.flags(), "qr rd");
     let flagged = reply(&[&changed(2, 0x21)[..3], &[0x30], &good[4..]].concat());
     assert_eq!(flagged.message.metadata.id, 0x4242);
     let flags = flagged.message.metadata;
-    assert!(flags.authentic_data && flags.checking_disabled, "come back");
+    assert!(flags.authentic_data && flags.checking_disabled, "AD and CD are echoed");
     let chaos = reply(&changed(good.len() - 1, 3));
     assert_eq!(chaos.status(), "REFUSED");
     assert_eq!(reply(&[&good[..good.len() - 1], &[255]].concat()).status(), "NOERROR");
@@ -83,7 +83,7 @@ fn edns_is_echoed() {
 }
 
 #[test]
-fn flags_of_the_client_come_back() {
+fn echoes_rd_and_cd_flags() {
     let mut packet = question("web.service.consul", A, Edns::None);
     packet[2] = 0;
     packet[3] = 0x30;
@@ -95,15 +95,15 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn no_packet_panics(packet in prop::collection::vec(any::<u8>(), 0..300), tcp: bool) {
+    fn random_packets_never_panic(packet in prop::collection::vec(any::<u8>(), 0..300), tcp: bool) {
         let transport = if tcp { Transport::Tcp } else { Transport::Udp };
         let _ = shop().step(&packet, transport);
         let _ = recurse::records(&packet);
     }
 
-    /// Damaged questions reach deeper than noise.
+    /// Corrupted valid queries reach deeper code paths than random bytes.
     #[test]
-    fn no_damaged_question_panics(
+    fn corrupted_queries_never_panic(
         name in prop_oneof![
             "[a-z_]{1,9}(\\.(service|node|web|n1|addr|virtual|peer|_tcp|consul)){1,5}",
             "[0-9]{1,3}(\\.[0-9]{1,3}){3}\\.in-addr\\.arpa",

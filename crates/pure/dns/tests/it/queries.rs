@@ -1,4 +1,4 @@
-//! Names of prepared queries.
+//! Prepared query lookups.
 
 use std::cell::RefCell;
 
@@ -12,7 +12,7 @@ use crate::{
     world::{Instance, World},
 };
 
-/// `web` on two nodes here, and on one at the peer `east`.
+/// Registers `web` on two local nodes, and on one node of peer `east`.
 fn world() -> World {
     let mut world = World::new();
     world.register(&Instance::new("n1", "10.0.0.1", "web", ""));
@@ -21,7 +21,8 @@ fn world() -> World {
     world
 }
 
-/// Answers as if the query `geo` had found the instances of `web` in this scope.
+/// Sends a query, with the prepared query `geo` stubbed to return the instances of `web` in
+/// `scope`. Also returns the arguments that the stub received.
 fn ask(world: &World, scope: &Scope, name: &str, kind: RecordType, edns: Edns) -> (Reply, String) {
     let asked = RefCell::new(String::new());
     let execute = |wanted: &Wanted<'_>| {
@@ -51,7 +52,7 @@ fn ask(world: &World, scope: &Scope, name: &str, kind: RecordType, edns: Edns) -
 }
 
 #[test]
-fn instances_stand_in_the_order_of_the_query_and_are_kept_as_long_as_it_says() {
+fn uses_order_and_ttl_of_prepared_query() {
     let (world, here) = (world(), Scope::default());
     for name in ["geo.query.consul", "geo.query.dc1.consul"] {
         let (reply, asked) = ask(&world, &here, name, RecordType::A, Edns::Size(1232));
@@ -65,14 +66,14 @@ fn instances_stand_in_the_order_of_the_query_and_are_kept_as_long_as_it_says() {
 }
 
 #[test]
-fn instances_of_a_peer_have_names_that_lead_there() {
+fn srv_targets_of_peer_instances_name_the_peer() {
     let (world, east) = (world(), Scope::peer("default", "east"));
     let (reply, _) = ask(&world, &east, "geo.query.consul", RecordType::Srv, Edns::Size(1232));
     assert_eq!(reply.values(), ["1 1 8080 e1.node.east.peer.consul."]);
 }
 
 #[test]
-fn an_answer_holds_for_the_network_for_which_the_resolver_asked() {
+fn answer_is_scoped_to_client_subnet() {
     let (world, here) = (world(), Scope::default());
     let network = [192, 0, 2, 0].into();
     let edns = Edns::Subnet(network);
@@ -84,7 +85,7 @@ fn an_answer_holds_for_the_network_for_which_the_resolver_asked() {
 }
 
 #[test]
-fn a_query_that_finds_nothing_is_no_name() {
+fn empty_or_unknown_query_is_nxdomain() {
     let (world, nowhere) = (world(), Scope::peer("default", "west"));
     for (scope, name) in [
         (&nowhere, "geo.query.consul"),

@@ -1,4 +1,4 @@
-//! Names outside the zones: recursors, and what they say of names that answers lead to.
+//! Forwarding of external names, and resolution of external CNAME targets.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ fn unfinished(world: &World, asked: &str, kind: dns::RecordType, edns: Edns) -> 
 }
 
 #[test]
-fn foreign_names_are_refused_or_handed_on() {
+fn external_names_are_refused_or_forwarded() {
     let mut world = World::new();
     let packet = question("example.com", A, Edns::None);
     let refused = world.ask_with("example.com", A, Edns::None, Transport::Udp);
@@ -38,7 +38,10 @@ fn foreign_names_are_refused_or_handed_on() {
     assert!(matches!(world.step(&reverse, Transport::Udp), Step::Forward(_)));
     world.register(&Instance::new("n1", "10.0.0.1", "web", ""));
     let signers = question("web.service.consul", Other(43), Edns::None);
-    assert!(matches!(world.step(&signers, Transport::Udp), Step::Forward(_)), "DS is the parent's");
+    assert!(
+        matches!(world.step(&signers, Transport::Udp), Step::Forward(_)),
+        "DS belongs to the parent zone"
+    );
     let known = world.ask("1.0.0.10.in-addr.arpa", Ptr);
     assert_eq!(
         (known.values(), known.flags()),
@@ -48,7 +51,7 @@ fn foreign_names_are_refused_or_handed_on() {
 }
 
 #[test]
-fn replies_of_recursors_are_judged() {
+fn classifies_recursor_replies() {
     let mut world = World::new();
     world.recursors();
     let packet = question("Example.com", A, Edns::Size(1232));
@@ -59,11 +62,11 @@ fn replies_of_recursors_are_judged() {
         (vec![1, 2], &packet[2..])
     );
     let mut reply = outgoing.packet().to_vec();
-    assert_eq!(outgoing.judge(&reply), Verdict::Stray, "a question");
+    assert_eq!(outgoing.judge(&reply), Verdict::Stray, "a query, not a response");
     reply[2] |= 0x80;
     assert_eq!(outgoing.judge(&reply), Verdict::Answer);
     reply[12 + 1] = b'e';
-    assert_eq!(outgoing.judge(&reply), Verdict::Answer, "case does not count");
+    assert_eq!(outgoing.judge(&reply), Verdict::Answer, "names are compared case-insensitively");
     reply[12 + 1] = b'f';
     assert_eq!(outgoing.judge(&reply), Verdict::Stray, "another question");
     reply[12 + 1] = b'E';
@@ -78,7 +81,7 @@ fn replies_of_recursors_are_judged() {
 }
 
 #[test]
-fn replies_are_relayed_under_the_id_of_the_client() {
+fn relays_replies_with_client_id() {
     let mut world = World::new();
     world.recursors();
     let Step::Forward(request) = world.step(&question("x.y", A, Edns::None), Transport::Udp) else {
@@ -94,7 +97,7 @@ fn replies_are_relayed_under_the_id_of_the_client() {
 }
 
 #[test]
-fn answers_that_lead_outside_are_finished_with_what_recursors_say() {
+fn completes_external_cname_with_recursor_records() {
     let mut world = World::new();
     world.recursors();
     world.config.service_ttl.insert("*".into(), Duration::from_secs(5));
@@ -135,12 +138,12 @@ fn answers_that_lead_outside_are_finished_with_what_recursors_say() {
     assert_eq!(srv.additionals()[1], "real.example.com. 60 IN A 192.0.2.1");
     let few = finish(&unfinished(&world, asked, Srv, Edns::None), &resolved);
     assert_eq!(few.additionals().len(), 5, "without EDNS");
-    // Nobody knew: the alias is all there is.
+    // If the target is unresolved, only the CNAME is returned.
     assert_eq!(finish(&pending, &Resolved::new()).answers().len(), 1);
 }
 
 #[test]
-fn a_chain_reaches_its_addresses_whatever_the_limits() {
+fn cname_chain_survives_record_limits() {
     let mut world = World::new();
     world.recursors();
     world.config.a_record_limit = 2;
@@ -161,12 +164,12 @@ fn a_chain_reaches_its_addresses_whatever_the_limits() {
         Reply::read(&bytes).answers()
     };
     let answers = finish(Transport::Udp);
-    assert_eq!(answers.len(), 6, "five aliases and an address: {answers:#?}");
+    assert_eq!(answers.len(), 6, "five CNAMEs and an address: {answers:#?}");
     assert_eq!(answers[5], "step-4.cdn.example.net. 60 IN A 192.0.2.1");
 }
 
 #[test]
-fn an_answer_is_finished_with_the_instance_whose_name_was_asked_for() {
+fn second_pass_selects_same_instance_as_first() {
     let mut world = World::new();
     world.recursors();
     for host in ["a.example", "b.example", "c.example"] {
@@ -185,14 +188,14 @@ fn an_answer_is_finished_with_the_instance_whose_name_was_asked_for() {
         let resolved = Resolved::from([(pending.names[0].clone(), vec![record])]);
         let finish = |r: &dns::Responder<'_>| r.finish(&pending.request, &resolved, Transport::Udp);
         let reply = Reply::read(&world.with_seed(pending.moment.seed, finish).unwrap());
-        assert_eq!(reply.answers().len(), 2, "the alias and its address");
+        assert_eq!(reply.answers().len(), 2, "the CNAME and its address");
         names.extend(pending.names.clone());
     }
-    assert_eq!(names.len(), 3, "each is chosen at times");
+    assert_eq!(names.len(), 3, "every host is eventually selected");
 }
 
 #[test]
-fn only_so_many_names_are_asked_for() {
+fn limits_number_of_external_lookups() {
     let mut world = World::new();
     world.recursors();
     for n in 0..40 {
@@ -204,7 +207,7 @@ fn only_so_many_names_are_asked_for() {
 }
 
 #[test]
-fn records_of_a_reply_are_read() {
+fn decodes_records_from_reply() {
     let mut world = World::new();
     world.register(&Instance::new("n1", "10.0.0.1", "a", "b.service.consul"));
     world.register(&Instance::new("n1", "10.0.0.1", "b", "2001:db8::1"));

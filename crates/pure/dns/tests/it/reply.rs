@@ -1,4 +1,4 @@
-//! Questions as a client sends them and replies as `dig` prints them, by the library's own reader.
+//! Builds client queries, and decodes replies with `hickory_proto` into `dig`-style text.
 
 use std::net::IpAddr;
 
@@ -8,18 +8,18 @@ use hickory_proto::{
     rr::{RData, Record, rdata::opt::EdnsCode},
 };
 
-/// What a client says of itself.
+/// EDNS options of a test query.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Edns {
     None,
     Size(u16),
-    /// EDNS of version 1, which is unknown.
+    /// EDNS version 1, which is unsupported.
     Unknown,
-    /// With a client subnet of 24 bits, or 56.
+    /// A Client Subnet option: /24 for IPv4, /56 for IPv6.
     Subnet(IpAddr),
 }
 
-/// A question, with RD set as every client sets it.
+/// Encodes a query with the RD flag set.
 pub(crate) fn question(name: &str, kind: RecordType, edns: Edns) -> Vec<u8> {
     let name = DomainName::parse(name).unwrap();
     let mut packet = dns::codec::encode_question(0x4242, &name, kind);
@@ -45,7 +45,7 @@ pub(crate) fn question(name: &str, kind: RecordType, edns: Edns) -> Vec<u8> {
     packet
 }
 
-/// A reply, read.
+/// A decoded reply and its size in bytes.
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) message: Message,
@@ -57,7 +57,7 @@ impl Reply {
         Self { message: Message::from_vec(bytes).unwrap(), size: bytes.len() }
     }
 
-    /// `NOERROR`, `NXDOMAIN`, …
+    /// Returns the name of the response code, such as `NOERROR`.
     pub(crate) fn status(&self) -> String {
         let code = u16::from(self.message.metadata.response_code);
         match code {
@@ -73,7 +73,7 @@ impl Reply {
         .to_owned()
     }
 
-    /// `qr aa rd`, as `dig` prints them.
+    /// Returns the flags as `dig` prints them, such as `qr aa rd`.
     pub(crate) fn flags(&self) -> String {
         let flags = &self.message.metadata;
         let all = [
@@ -98,14 +98,14 @@ impl Reply {
         self.message.additionals.iter().map(line).collect()
     }
 
-    /// The values of the answers, sorted.
+    /// Returns the data of the answer records, sorted.
     pub(crate) fn values(&self) -> Vec<String> {
         let mut values: Vec<String> = self.message.answers.iter().map(|r| value(&r.data)).collect();
         values.sort();
         values
     }
 
-    /// The text of an Extended DNS Error.
+    /// Returns the text of the Extended DNS Error.
     pub(crate) fn hint(&self) -> Option<String> {
         use hickory_proto::rr::rdata::opt::EdnsOption::Unknown;
         match self.message.edns.as_ref()?.option(EdnsCode::Unknown(15))? {
@@ -114,7 +114,7 @@ impl Reply {
         }
     }
 
-    /// The client subnet option: address, source and scope prefix.
+    /// Returns the Client Subnet option: address, source prefix and scope prefix.
     pub(crate) fn subnet(&self) -> Option<(IpAddr, u8, u8)> {
         use hickory_proto::rr::rdata::opt::EdnsOption::Subnet;
         match self.message.edns.as_ref()?.option(EdnsCode::Subnet)? {
@@ -124,7 +124,7 @@ impl Reply {
     }
 }
 
-/// `name ttl IN TYPE value`, one space between.
+/// Formats a record as `name ttl IN TYPE value`.
 fn line(record: &Record) -> String {
     format!("{} {} IN {} {}", record.name, record.ttl, record.record_type(), value(&record.data))
 }

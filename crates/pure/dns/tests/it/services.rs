@@ -1,4 +1,4 @@
-//! The records of a service: health, weights, order, duplicates, limits, TTLs.
+//! Service records: health filtering, weights, ordering, deduplication, limits and TTLs.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -11,7 +11,7 @@ fn web(node: &str, address: &str) -> Instance {
 }
 
 #[test]
-fn health_chooses_and_weighs() {
+fn health_filters_instances_and_sets_weights() {
     let mut world = World::new();
     world.register(&web("n1", "10.0.0.1").weights(10, 3));
     world.register(&web("n2", "10.0.0.2").weights(10, 3).status("warning"));
@@ -25,11 +25,11 @@ fn health_chooses_and_weighs() {
 
     let mut world = World::new();
     world.register(&web("n1", "10.0.0.1").status("critical"));
-    assert_eq!(world.ask("web.service.consul", A).status(), "NXDOMAIN", "nobody may be called");
+    assert_eq!(world.ask("web.service.consul", A).status(), "NXDOMAIN", "no healthy instance");
 }
 
 #[test]
-fn each_place_once() {
+fn deduplicates_endpoints() {
     let mut world = World::new();
     world.register(&web("n1", "10.0.0.1").id("a").port(80).meta("k", "v"));
     world.register(&web("n1", "10.0.0.1").id("b").port(81).meta("k", "v"));
@@ -40,13 +40,13 @@ fn each_place_once() {
     assert_eq!(
         reply.additionals(),
         ["n1.node.dc1.consul. 0 IN A 10.0.0.1", "n1.node.dc1.consul. 0 IN TXT \"k=v\""],
-        "what helps is said once"
+        "additional records are deduplicated"
     );
     assert_eq!(world.ask("web.service.consul", Any).values(), ["10.0.0.1"], "no metadata");
 }
 
 #[test]
-fn the_seed_draws_the_order() {
+fn seed_determines_record_order() {
     let mut world = World::new();
     for n in 1..=8 {
         world.register(&web(&format!("n{n}"), &format!("10.0.0.{n}")));
@@ -61,11 +61,11 @@ fn the_seed_draws_the_order() {
         orders.insert(order);
     }
     assert!(orders.len() > 60, "{}", orders.len());
-    assert_eq!(first.len(), 8, "everybody is first at times");
+    assert_eq!(first.len(), 8, "every instance is eventually first");
 }
 
 #[test]
-fn a_record_limit_counts_addresses_only() {
+fn a_record_limit_does_not_apply_to_srv() {
     let mut world = World::new();
     world.config.a_record_limit = 2;
     for n in 1..=5 {
@@ -77,12 +77,12 @@ fn a_record_limit_counts_addresses_only() {
     assert_eq!(
         world.ask("web.service.consul", dns::RecordType::Aaaa).values(),
         ["2001:db8::1"],
-        "found behind those of the other family"
+        "addresses of the other family do not count against the limit"
     );
 }
 
 #[test]
-fn service_ttl_is_that_of_the_name_or_of_the_longest_prefix() {
+fn service_ttl_prefers_exact_then_longest_prefix() {
     let mut world = World::new();
     for (pattern, seconds) in [("*", 1), ("web*", 2), ("web-a*", 3), ("web-api", 4)] {
         world.config.service_ttl.insert(pattern.into(), Duration::from_secs(seconds));
@@ -100,7 +100,7 @@ fn service_ttl_is_that_of_the_name_or_of_the_longest_prefix() {
 }
 
 #[test]
-fn a_node_that_dns_cannot_spell_is_reached_by_its_address() {
+fn invalid_node_name_uses_addr_target() {
     let mut world = World::new();
     let (long, empty) = ("x".repeat(64), "a..b");
     world.register(&web(&long, "10.0.0.1").meta("k", "v"));
@@ -108,5 +108,5 @@ fn a_node_that_dns_cannot_spell_is_reached_by_its_address() {
     let reply = world.ask("web.service.consul", Srv);
     let targets = ["1 1 8080 0a000001.addr.dc1.consul.", "1 1 8080 0a000002.addr.dc1.consul."];
     assert_eq!(reply.values(), targets);
-    assert_eq!(reply.additionals().len(), 2, "no metadata under a name that is none");
+    assert_eq!(reply.additionals().len(), 2, "no TXT records for an invalid node name");
 }

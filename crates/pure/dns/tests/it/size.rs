@@ -1,4 +1,4 @@
-//! Answers that are too large.
+//! Truncation of large answers.
 
 use dns::{
     RecordType::{self, A, Any, Ns, Srv, Txt},
@@ -30,10 +30,14 @@ fn udp(world: &World, kind: RecordType, edns: Edns) -> Reply {
 }
 
 #[test]
-fn without_edns_there_are_few_answers() {
+fn udp_answer_limit_applies_without_edns() {
     let mut world = many(20, 0);
     assert_eq!(udp(&world, A, Edns::None).answers().len(), 3);
-    assert_eq!(udp(&world, A, Edns::Size(512)).answers().len(), 3, "no larger than without");
+    assert_eq!(
+        udp(&world, A, Edns::Size(512)).answers().len(),
+        3,
+        "512 bytes is the same as no EDNS"
+    );
     world.config.udp_answer_limit = 5;
     assert_eq!(udp(&world, A, Edns::None).answers().len(), 5);
     world.config.udp_answer_limit = 100;
@@ -42,7 +46,7 @@ fn without_edns_there_are_few_answers() {
     world.config.enable_truncate = true;
     assert_eq!(udp(&world, A, Edns::None).flags(), "qr aa tc rd");
     assert_eq!(udp(&many(2, 0), A, Edns::None).answers().len(), 2);
-    // An answer of nothing would say that there is nothing.
+    // Without TC, an empty answer would look like NODATA.
     world.config.enable_truncate = false;
     world.config.udp_answer_limit = 0;
     let none = udp(&world, A, Edns::None);
@@ -50,7 +54,7 @@ fn without_edns_there_are_few_answers() {
 }
 
 #[test]
-fn the_limit_of_records_is_measured_without_compression() {
+fn limited_answer_is_measured_uncompressed() {
     let mut world = many(20, 0);
     world.config.udp_answer_limit = 8;
     let reply = udp(&world, Srv, Edns::None);
@@ -64,7 +68,7 @@ fn the_limit_of_records_is_measured_without_compression() {
 }
 
 #[test]
-fn edns_sizes_are_filled() {
+fn fills_advertised_edns_size() {
     let mut world = many(200, 0);
     let reply = udp(&world, A, Edns::Size(1_232));
     assert_eq!(reply.answers().len(), (1_232 - 8 - 12 - 24 - 11) / 16);
@@ -76,7 +80,7 @@ fn edns_sizes_are_filled() {
 }
 
 #[test]
-fn help_is_left_out_before_answers() {
+fn drops_additional_records_before_answers() {
     let world = many(6, 10);
     let reply = udp(&world, Srv, Edns::Size(1_232));
     assert_eq!(reply.answers().len(), 6);
@@ -84,7 +88,7 @@ fn help_is_left_out_before_answers() {
     assert!(additionals.iter().all(|line| line.contains(" IN A ")), "{additionals:?}");
     assert_eq!(additionals.len(), 6);
     assert!(udp(&world, Srv, Edns::Size(4_096)).additionals().len() > 60);
-    // Each answer that is left has the address that it leads to.
+    // Each remaining answer keeps its glue record.
     let cut = udp(&many(40, 10), Srv, Edns::Size(1_232));
     for record in &cut.message.answers {
         let target = record.data.to_string();
@@ -95,7 +99,7 @@ fn help_is_left_out_before_answers() {
 }
 
 #[test]
-fn one_record_that_is_too_large_for_a_datagram() {
+fn record_too_large_for_udp_sets_tc() {
     let mut world = many(1, 0);
     let mut node = Instance::new("node-0", "10.0.0.0", "web", "");
     for key in 0..3 {
@@ -115,7 +119,7 @@ fn one_record_that_is_too_large_for_a_datagram() {
 }
 
 #[test]
-fn tcp_has_limits_too() {
+fn enforces_tcp_size_and_record_limits() {
     let world = many(5_000, 0);
     let tcp = |kind| world.ask_with("web.service.consul", kind, Edns::None, Transport::Tcp);
     let reply = tcp(A);
@@ -129,7 +133,7 @@ fn tcp_has_limits_too() {
 }
 
 #[test]
-fn a_load_balancer_reads_500_servers_from_one_answer() {
+fn tcp_response_holds_500_srv_records() {
     let mut world = World::new();
     for n in 0..500_u16 {
         let [high, low] = n.to_be_bytes();
@@ -139,7 +143,7 @@ fn a_load_balancer_reads_500_servers_from_one_answer() {
     let reply = world.ask_with("api.service.consul", Srv, Edns::None, Transport::Tcp);
     assert_eq!((reply.answers().len(), reply.flags().as_str()), (500, "qr aa rd"));
     assert_eq!(reply.additionals().len(), 500, "each with its address");
-    // What does not fit is told.
+    // TC is set when answers are dropped.
     let cut = many(5_000, 0).ask_with("web.service.consul", Srv, Edns::None, Transport::Tcp);
     assert_eq!(cut.flags(), "qr aa tc rd");
 }
@@ -148,7 +152,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn every_answer_fits(
+    fn responses_never_exceed_udp_size(
         count in 0_u16..60,
         meta in 0_usize..12,
         long_domain: bool,
@@ -185,7 +189,7 @@ proptest! {
         let (kept, all) = (reply.answers().len(), whole.answers().len());
         let flagged = reply.message.metadata.truncation;
         prop_assert_eq!(flagged, kept < all && (truncate || kept == 0));
-        // Answers are left out from the end, so what is kept is the beginning.
+        // Answers are dropped from the end, so the rest is a prefix.
         prop_assert_eq!(&whole.answers()[..kept], &reply.answers()[..]);
     }
 }

@@ -1,4 +1,4 @@
-//! Partitions and namespaces in names and in answers.
+//! Partitions and namespaces in queried names and in answers.
 
 use dns::RecordType::{A, Aaaa, Ns, Other, Ptr, Srv, Txt};
 use state::{APPLY_VERSION, Command};
@@ -10,7 +10,7 @@ use crate::{
 
 const SOA: &str = "consul. 0 IN SOA ns.consul. hostmaster.consul. 1795381589 3600 600 86400 0";
 
-/// `web` in four places: the last number of each address says where.
+/// Registers `web` in four tenancies, distinguished by the last octet of its address.
 fn offices() -> World {
     let mut world = World::new();
     world.partition("team");
@@ -24,7 +24,7 @@ fn offices() -> World {
     world
 }
 
-/// Every name that an answer leads to has the address that the answer gives for it.
+/// Asserts that each target in the reply resolves to the address in its glue record.
 fn assert_leads_back(world: &World, reply: &Reply) {
     let mut targets: Vec<String> = reply.values();
     targets.sort();
@@ -34,7 +34,7 @@ fn assert_leads_back(world: &World, reply: &Reply) {
             .iter()
             .filter_map(|line| line.strip_prefix(&format!("{target} 0 IN A ")).map(String::from))
             .collect();
-        assert_eq!(glue.len(), 1, "{target} has its address beside it");
+        assert_eq!(glue.len(), 1, "{target} has one glue record");
         assert_eq!(world.ask(target, A).values(), glue, "{target}");
     }
 }
@@ -49,7 +49,7 @@ fn assert_absent(world: &World, name: &str) {
 }
 
 #[test]
-fn services_are_found_where_the_name_says() {
+fn resolves_services_in_named_tenancy() {
     let world = offices();
     for (suffix, expected) in [
         ("", "10.0.0.1"),
@@ -81,7 +81,7 @@ fn services_are_found_where_the_name_says() {
 }
 
 #[test]
-fn nodes_are_found_in_the_partition_that_the_name_says() {
+fn resolves_nodes_in_named_partition() {
     let world = offices();
     for (name, expected) in [
         ("n1.node.consul", "10.0.0.1"),
@@ -95,12 +95,12 @@ fn nodes_are_found_in_the_partition_that_the_name_says() {
     for name in ["n3.node.consul", "n1.node.team.ap.consul", "n3.node.team.ap.dc2.dc.consul"] {
         assert_eq!(world.ask(name, A).status(), "NXDOMAIN", "{name}");
     }
-    // Nodes are in no other namespace, even if it is there.
+    // Nodes are never in a non-default namespace, even one that exists.
     assert_absent(&world, "n2.node.dev.ns.consul");
 }
 
 #[test]
-fn what_is_in_no_partition_or_namespace_does_not_exist() {
+fn unknown_partition_or_namespace_is_nxdomain() {
     let world = offices();
     for place in ["absent.ap", "absent.ns", "absent.ns.team.ap", "dev.ns.absent.ap", "group.sg"] {
         for name in
@@ -112,12 +112,12 @@ fn what_is_in_no_partition_or_namespace_does_not_exist() {
     assert_absent(&world, "n1.node.absent.ap.consul");
     assert_absent(&world, "n1.node.absent.ap.dc1.dc.consul");
     assert_absent(&world, "web.virtual.absent.ap.east.peer.consul");
-    // One that is there without the service.
+    // An existing tenancy without the service.
     assert_absent(&world, "absent.service.dev.ns.team.ap.consul");
 }
 
 #[test]
-fn targets_say_the_partition_and_lead_back() {
+fn srv_targets_include_partition_and_resolve() {
     let mut world = offices();
     for (name, target) in [
         ("web.service.consul", "n1.node.dc1.consul."),
@@ -131,7 +131,7 @@ fn targets_say_the_partition_and_lead_back() {
     }
     let texts = world.ask("web.service.dev.ns.team.ap.consul", Srv).additionals();
     assert_eq!(texts[1], "n4.node.team.ap.dc1.dc.consul. 0 IN TXT \"k=v\"");
-    // An address of its own is in no partition.
+    // An `addr` target has no partition.
     world.register_in("team", "default", &Instance::new("n3", "10.0.0.3", "own", "10.1.0.3"));
     let own = world.ask("own.service.team.ap.consul", Srv);
     assert_eq!(own.values(), ["1 1 8080 0a010003.addr.dc1.consul."]);
@@ -139,7 +139,7 @@ fn targets_say_the_partition_and_lead_back() {
 }
 
 #[test]
-fn names_that_say_no_partition_mean_the_agents() {
+fn partition_defaults_to_agent_partition() {
     let mut world = offices();
     world.register(&Instance::new("s1", "10.0.0.9", "consul", ""));
     world.partition = "team";
@@ -164,7 +164,7 @@ fn names_that_say_no_partition_mean_the_agents() {
 }
 
 #[test]
-fn addresses_belong_to_rows_of_the_agents_partition() {
+fn reverse_lookups_use_agent_partition() {
     let mut world = offices();
     let own = Instance::new("n4", "10.0.0.4", "own", "10.1.0.4");
     world.register_in("team", "dev", &own);
@@ -187,11 +187,11 @@ fn addresses_belong_to_rows_of_the_agents_partition() {
 }
 
 #[test]
-fn each_partition_has_its_own_peers() {
+fn peers_are_scoped_to_partition() {
     let mut world = offices();
     let far = |node, address| Instance::new(node, address, "web", "");
     world.import_into("team", "default", "east", "web", &[far("far", "10.9.0.1")]);
-    // The peer's namespaces need not be here.
+    // The peer's namespaces need not exist locally.
     world.import_into("team", "sales", "west", "web", &[far("far", "10.9.0.2").port(90)]);
     for name in ["web.service.east.peer.team.ap.consul", "web.service.team.ap.east.peer.consul"] {
         assert_eq!(world.ask(name, A).values(), ["10.9.0.1"], "{name}");
@@ -208,7 +208,7 @@ fn each_partition_has_its_own_peers() {
 }
 
 #[test]
-fn mesh_instances_and_virtual_addresses_by_tenancy() {
+fn connect_and_virtual_lookups_respect_tenancy() {
     let mut world = offices();
     world.apply(Command::RaiseApplyVersion { version: APPLY_VERSION });
     let proxy =
@@ -221,13 +221,13 @@ fn mesh_instances_and_virtual_addresses_by_tenancy() {
     assert_eq!(world.ask("web.connect.team.ap.consul", A).status(), "NXDOMAIN");
     assert_eq!(world.ask("web.virtual.consul", A).values(), ["240.0.0.1"]);
     assert_eq!(world.ask("web.virtual.dev.ns.team.ap.consul", A).values(), ["240.0.0.2"]);
-    // There, without a virtual address.
+    // The tenancy exists, but the service has no virtual IP in it.
     let none = world.ask("web.virtual.team.ap.consul", A);
     assert_eq!((none.status().as_str(), none.answers().len()), ("NOERROR", 0));
 }
 
 #[test]
-fn places_called_like_kinds_lead_back() {
+fn targets_resolve_when_tenancy_is_named_like_keyword() {
     let mut world = World::new();
     world.partition("node");
     world.namespace("node", "service");
@@ -243,7 +243,7 @@ fn places_called_like_kinds_lead_back() {
 }
 
 #[test]
-fn aliases_between_partitions_are_followed() {
+fn follows_cnames_across_partitions() {
     let mut world = offices();
     let host = "web.service.dev.ns.team.ap.consul";
     world.register(&Instance::new("n1", "10.0.0.1", "front", host));

@@ -1,4 +1,4 @@
-//! A cluster in memory and a resolver in front of it.
+//! Test fixture: an in-memory store with a DNS responder.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -14,10 +14,10 @@ use state::{Command, Envelope, FORMAT, ImportedService, Reply as Applied, Reques
 
 use crate::reply::{Edns, Reply, question};
 
-/// The serial number of every zone here.
+/// Fixed Unix time, which is also the serial number of every zone.
 pub(crate) const NOW: u64 = 1_795_381_589;
 
-/// The DNS settings of an agent that sets nothing.
+/// Returns an agent's default DNS settings.
 pub(crate) fn defaults() -> DnsConfig {
     DnsConfig {
         domain: "consul.".into(),
@@ -47,7 +47,7 @@ pub(crate) struct World {
     pub(crate) seed: u64,
 }
 
-/// An instance to be registered.
+/// Builder for a service instance.
 #[derive(Clone)]
 pub(crate) struct Instance {
     pub(crate) node: Node,
@@ -56,7 +56,7 @@ pub(crate) struct Instance {
 }
 
 impl Instance {
-    /// An instance; with an empty `address` it is reached at its node's.
+    /// Creates an instance. With an empty `address`, the node's address applies.
     pub(crate) fn new(node: &str, node_address: &str, service: &str, address: &str) -> Self {
         let json = json!({"Node": node, "Address": node_address, "Datacenter": "dc1"});
         let id = format!("{service}-{node}");
@@ -252,7 +252,7 @@ impl World {
         }
     }
 
-    /// By UDP, from a client like `dig`.
+    /// Sends a query over UDP with `dig`'s default EDNS size.
     pub(crate) fn ask(&self, name: &str, kind: RecordType) -> Reply {
         self.ask_with(name, kind, Edns::Size(1232), Transport::Udp)
     }

@@ -1,4 +1,4 @@
-//! The table of calls, decided by the plan of the called service's proxy.
+//! Runs the cases in `calls.json` against the plan of the destination's proxy.
 
 use mesh::DefaultPolicy;
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ fn policy(group: &Value) -> DefaultPolicy {
 }
 
 #[test]
-fn every_call_of_the_table_is_decided_as_it_says() {
+fn decisions_match_call_table() {
     let table: Value = serde_json::from_str(TABLE).unwrap();
     for group in table["groups"].as_array().unwrap() {
         let mut cluster = Cluster::new();

@@ -1,11 +1,11 @@
-//! A store with one CA, filled by commands as a cluster's is.
+//! Test fixture: a state store with a CA, populated through commands.
 
 use mesh::{DefaultPolicy, Question, Who};
 use model::Tenancy;
 use serde_json::{Value, json};
 use state::{Command, Envelope, FORMAT, Reader, Reply, RequestId, Store};
 
-/// The id of every peering is its name; its stream begins when its roots come.
+/// A test cluster. Each peering's ID equals its name, and its import starts with its trust bundle.
 pub(crate) struct Cluster {
     pub(crate) store: Store,
 }
@@ -37,7 +37,7 @@ impl Cluster {
         reply
     }
 
-    /// Registers an instance of the shape of `/v1/catalog/register` at a node of dc1.
+    /// Registers an instance, given as in `/v1/catalog/register`, on a node in dc1.
     pub(crate) fn register(&mut self, node: &str, service: &Value, status: &str) {
         self.run(&json!({"Register": {
             "scope": {"partition": "default", "peer": ""},
@@ -47,7 +47,7 @@ impl Cluster {
         }}));
     }
 
-    /// Writes a config entry as it is typed.
+    /// Writes a config entry given in its user-facing JSON form.
     pub(crate) fn write(&mut self, typed: &Value) {
         let mut entry = model::ConfigEntry::decode(typed).unwrap();
         entry.set_tenancy(&Tenancy::default());
@@ -57,7 +57,7 @@ impl Cluster {
         self.run(&json!({"ConfigPut": {"tenancy": tenancy, "entry": entry}}));
     }
 
-    /// Peers with `name`, whose trust domain is `domain`; returns the stream's epoch.
+    /// Creates a peering with `name`, whose trust domain is `domain`, and returns the import epoch.
     pub(crate) fn peer(&mut self, name: &str, domain: &str) -> u64 {
         self.run(&json!({"PeeringGenerate": {
             "peering": {"peering": {"ID": name, "Name": name, "Partition": "default", "State": "PENDING"}},
@@ -85,7 +85,7 @@ impl Cluster {
     }
 }
 
-/// The question of the proxy `id` at `node-1`.
+/// Returns the plan query for proxy `id` on `node-1`.
 pub(crate) fn question(id: &str) -> Question {
     let who = Who::Registered { tenancy: Tenancy::default(), node: "node-1".into(), id: id.into() };
     Question { who, default: DefaultPolicy::Implied(true) }

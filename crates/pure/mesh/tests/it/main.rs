@@ -1,4 +1,4 @@
-//! The plan and its decisions, from a store that commands made.
+//! Tests of plans and authorization against a real state store.
 
 mod calls;
 mod cluster;

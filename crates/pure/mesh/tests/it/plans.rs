@@ -1,4 +1,4 @@
-//! What a plan says, and which changes make another.
+//! Contents of a plan, and the changes that invalidate it.
 
 use mesh::{Application, NoPlan, Obstacle, Plan, Upstream};
 use serde_json::{Value, json};
@@ -33,7 +33,7 @@ fn ports(upstream: &Upstream) -> Vec<(u16, u16)> {
 }
 
 #[test]
-fn a_registered_proxy_is_told_everything() {
+fn plan_of_registered_proxy_is_complete() {
     let mut cluster = Cluster::new();
     let upstreams = json!([{"DestinationName": "DB", "LocalBindPort": 9191}]);
     cluster.register("node-1", &web(&upstreams), "passing");
@@ -61,7 +61,7 @@ fn a_registered_proxy_is_told_everything() {
 }
 
 #[test]
-fn a_service_outside_the_mesh_is_called_through_its_gateway() {
+fn external_service_is_reached_through_terminating_gateway() {
     let mut cluster = Cluster::new();
     let upstreams = json!([{"DestinationName": "mail", "LocalBindPort": 9191}]);
     cluster.register("node-1", &web(&upstreams), "passing");
@@ -81,7 +81,7 @@ fn a_service_outside_the_mesh_is_called_through_its_gateway() {
 }
 
 #[test]
-fn an_imported_service_is_called_as_its_exporter_says() {
+fn imported_upstream_uses_exporter_sni_and_address() {
     let mut cluster = Cluster::new();
     let wanted =
         |peer: &str| json!({"DestinationName": "api", "DestinationPeer": peer, "LocalBindPort": 1});
@@ -116,11 +116,15 @@ fn an_imported_service_is_called_as_its_exporter_says() {
     assert_eq!(plan.trust.of_called("east").unwrap().root_pems, ["east root"]);
     assert_eq!(plan.upstreams[1].obstacle, Some(Obstacle::NoPeer));
     assert_eq!(plan.upstreams[2].obstacle, Some(Obstacle::FalseBundle));
-    assert_eq!(plan.trust.of_callers().len(), 1, "who is called may not call");
+    assert_eq!(
+        plan.trust.of_callers().len(),
+        1,
+        "an upstream peer is not trusted for inbound connections"
+    );
 }
 
 #[test]
-fn what_is_missing_is_waited_for() {
+fn missing_proxy_registers_a_watch() {
     let cluster = Cluster::new();
     let reader = cluster.reader();
     let missing = mesh::plan(&reader, &question("web-sidecar-proxy"));
@@ -129,7 +133,7 @@ fn what_is_missing_is_waited_for() {
 }
 
 #[test]
-fn a_plan_wakes_for_what_concerns_it_only() {
+fn plan_index_changes_only_for_relevant_writes() {
     let mut cluster = Cluster::new();
     cluster.register(
         "node-1",

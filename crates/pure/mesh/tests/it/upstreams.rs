@@ -1,4 +1,4 @@
-//! Upstreams in a plan: what ACLs hide, prepared queries, Unix sockets, and warnings.
+//! Upstreams in a plan: ACL filtering, prepared queries, Unix sockets and warnings.
 
 use mesh::{Bind, NoPlan, Obstacle, Plan};
 use model::acl::{Authorizer, DefaultPolicy, Rules};
@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, question};
 const WEB: &str = r#"service "web" { policy = "write" }"#;
 const SERVICES: &str = r#"service_prefix "" { policy = "read" }"#;
 
-/// The sidecar of `web`, and one of `db` on each of `node-2` (port 2) and `node-3` (port 3).
+/// Registers the sidecar of `web`, and sidecars of `db` on `node-2` (port 2) and `node-3` (port 3).
 fn cluster(mut proxy: Value) -> Cluster {
     let mut cluster = Cluster::new();
     proxy["DestinationServiceName"] = json!("web");
@@ -108,11 +108,15 @@ fn a_prepared_query_fails_over_to_a_peer() {
     assert_eq!(ports(&plan), Ok(vec![9]));
     let roots = plan.trust.of_called(&plan.upstreams[0].wanted.peer).unwrap();
     assert_eq!(roots.root_pems, ["east root"]);
-    assert_eq!(plan.trust.of_callers().len(), 1, "a peer that is called may not call");
+    assert_eq!(
+        plan.trust.of_callers().len(),
+        1,
+        "an upstream peer is not trusted for inbound connections"
+    );
 }
 
 #[test]
-fn a_unix_socket_is_bound_and_unsupported_settings_are_named() {
+fn binds_unix_socket_and_warns_of_unsupported_settings() {
     let plan = plan(&cluster(json!({
         "Mode": "transparent", "MeshGateway": {"Mode": "none"},
         "Upstreams": [
@@ -137,7 +141,7 @@ fn a_unix_socket_is_bound_and_unsupported_settings_are_named() {
 }
 
 #[test]
-fn a_config_entry_names_the_settings_that_no_plan_applies() {
+fn config_entry_warns_of_ignored_settings() {
     let warning = |typed: Value| {
         let mut entry = model::ConfigEntry::decode(&typed).unwrap();
         entry.set_tenancy(&model::Tenancy::default());

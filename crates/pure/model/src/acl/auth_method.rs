@@ -1,4 +1,4 @@
-//! An auth method: whom to ask whether somebody is who they say, before they get a token.
+//! ACL auth methods, which delegate authentication to an identity provider.
 
 use std::fmt;
 
@@ -10,9 +10,9 @@ use super::{InvalidObject, SHORTEST_TOKEN_TTL, name::is_method, place::object, t
 use crate::{Str, shape, stored_times::duration_text};
 
 object! {
-    /// A way to log in.
+    /// An ACL auth method.
     pub struct AuthMethod {
-        /// For how long the tokens of its logins are good; for ever if zero.
+        /// TTL of the tokens issued at login. Zero means they never expire.
         #[serde(
             rename = "MaxTokenTTL",
             default,
@@ -20,31 +20,29 @@ object! {
             skip_serializing_if = "shape::is_zero"
         )]
         pub max_token_ttl: GoDuration,
-        /// Its name, unique in its namespace.
+        /// Unique within the namespace.
         pub name: Str,
         /// `jwt`, `kubernetes`, `aws-iam` or `oidc`.
         #[serde(rename = "Type")]
         pub kind: Str,
-        /// Its name for people.
         #[serde(default, skip_serializing_if = "str::is_empty")]
         pub display_name: Str,
-        /// For people.
         #[serde(default, skip_serializing_if = "str::is_empty")]
         pub description: Str,
-        /// `global` if its tokens hold in all datacenters, else `local` or empty.
+        /// `global` if issued tokens are valid in all datacenters; otherwise `local` or empty.
         #[serde(default, skip_serializing_if = "str::is_empty")]
         pub token_locality: Str,
-        /// Template for the names of its tokens; without one they have no name.
+        /// Template for the names of issued tokens. If empty, tokens are unnamed.
         #[serde(default, skip_serializing_if = "str::is_empty")]
         pub token_name_format: Str,
-        /// What its type needs to know.
+        /// Type-specific configuration.
         #[serde(default)]
         pub config: MethodConfig,
     }
 }
 
-/// The settings of an auth method, as they were written. Some are secrets, so `Debug` shows only
-/// which there are.
+/// Raw configuration of an auth method. `Debug` prints only the keys, because some values are
+/// secrets.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct MethodConfig(pub Map<String, Value>);
@@ -55,7 +53,7 @@ impl fmt::Debug for MethodConfig {
     }
 }
 
-/// The settings that are secrets, at any depth and in any spelling that the decoder accepts.
+/// Keys whose values are secrets, matched at any depth and in any spelling the decoder accepts.
 const SECRETS: [&str; 3] = ["OIDCClientSecret", "ServiceAccountJWT", "PemKey"];
 
 fn is_secret(setting: &str) -> bool {
@@ -80,7 +78,7 @@ fn redact(value: &mut Value) {
     }
 }
 
-/// The first secret setting that holds the placeholder instead of a secret.
+/// Returns the first secret key whose value is the redaction placeholder.
 fn redacted_setting(settings: &Map<String, Value>) -> Option<&str> {
     settings.iter().find_map(|(setting, value)| match value {
         _ if is_secret(setting) && *value == REDACTED => Some(setting.as_str()),
@@ -91,7 +89,7 @@ fn redacted_setting(settings: &Map<String, Value>) -> Option<&str> {
 }
 
 impl AuthMethod {
-    /// The same for those who may not see its secrets.
+    /// Returns a copy with all secrets redacted.
     #[must_use]
     pub fn redacted(&self) -> Self {
         let mut method = self.clone();
@@ -99,17 +97,14 @@ impl AuthMethod {
         method
     }
 
-    /// What its writer is told, though it is written as it is.
+    /// Returns a non-fatal warning to report when the method is written.
     pub fn warning(&self) -> Option<&'static str> {
         (self.max_token_ttl == GoDuration::ZERO).then_some(
-            "the tokens of its logins never end, and pile up unless everybody logs out: set MaxTokenTTL",
+            "tokens issued by this auth method never expire and accumulate unless clients log out: set MaxTokenTTL",
         )
     }
 
-    /// Checks all but the type's own settings.
-    ///
-    /// # Errors
-    /// The official reason.
+    /// Validates everything except the type-specific configuration.
     pub fn validate(&self) -> Result<(), InvalidObject> {
         let invalid =
             |reason: &str| InvalidObject::because(format!("Invalid Auth Method: {reason}"));
@@ -124,10 +119,10 @@ impl AuthMethod {
             let text = format!("MaxTokenTTL {ttl} cannot be less than {SHORTEST_TOKEN_TTL}");
             return InvalidObject::because(text);
         }
-        // Who read it without the right to its secrets would write them away.
+        // Writing back a redacted read would overwrite the secrets with the placeholder.
         if let Some(setting) = redacted_setting(&self.config.0) {
             return invalid(&format!(
-                "{setting} is {REDACTED:?}, which only stands for the secret; write the secret itself"
+                "{setting} is {REDACTED:?}, the placeholder for a redacted secret; write the secret itself"
             ));
         }
         match &*self.token_locality {
@@ -145,7 +140,7 @@ mod tests {
     use crate::Tenancy;
 
     #[test]
-    fn its_settings_are_stored_and_not_shown() {
+    fn config_round_trips_and_debug_omits_values() {
         let mut method = AuthMethod { name: "m".into(), ..AuthMethod::new(&Tenancy::default()) };
         method.max_token_ttl = GoDuration::from_secs(300);
         method.config.0.insert("OIDCClientSecret".to_owned(), json!("hunter2"));
@@ -158,7 +153,7 @@ mod tests {
 
     /// acl/A-27
     #[test]
-    fn secrets_are_hidden_in_any_case_and_what_hides_them_is_not_written() {
+    fn redacts_secrets_in_any_case_and_rejects_placeholder() {
         let mut method = AuthMethod { name: "m".into(), ..AuthMethod::new(&Tenancy::default()) };
         for setting in ["OIDCClientSecret", "serviceaccountjwt", "Host"] {
             method.config.0.insert(setting.to_owned(), json!("hunter2"));
@@ -174,7 +169,7 @@ mod tests {
 
     /// acl/A-35
     #[test]
-    fn tokens_without_an_end_are_pointed_out() {
+    fn warns_when_tokens_never_expire() {
         let method = AuthMethod::new(&Tenancy::default());
         assert!(method.warning().unwrap().contains("set MaxTokenTTL"));
         let ending = AuthMethod { max_token_ttl: GoDuration::from_secs(60), ..method };
@@ -182,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_the_official_ones() {
+    fn validation_errors_match_consul() {
         let refused = |name: &str, seconds, locality: &str| {
             let method = AuthMethod {
                 name: name.into(),

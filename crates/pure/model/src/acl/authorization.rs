@@ -1,5 +1,13 @@
-//! Rights: what a request needs. Each command, question and operation says it in an exhaustive
-//! `requires`, so that a new one does not compile without.
+//! ACL permissions and their enforcement.
+//!
+//! A [`Right`] is an [`Access`] level on some [`Names`] of a [`Resource`]. Every command, query and
+//! operation declares what it needs as a [`Required`] in an exhaustive `requires` method, so a new
+//! one does not compile without a declaration.
+//!
+//! Policy text is parsed into [`Rules`]. The rules of all of a token's policies are merged and
+//! turned into an [`Authorizer`], which decides each permission and falls back to the
+//! [`DefaultPolicy`] where no rule matches. A failed check yields a [`Lack`], which formats
+//! Consul's "Permission denied" message.
 
 mod authorizer;
 mod labels;
@@ -19,107 +27,103 @@ pub use rules::{Rewritten, Rules, RulesError};
 
 use crate::{Caller, Str, Tenancy};
 
-/// What a right is about.
+/// An ACL resource type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Resource {
-    /// Policies, roles, tokens and logins; with them whole snapshots.
+    /// Policies, roles, tokens and auth methods, and therefore also snapshots.
     Acl,
-    /// What an agent says and does of itself, by the name of its node.
+    /// Agent endpoints, by node name.
     Agent,
-    /// Events that users fire.
+    /// User events.
     Event,
-    /// Who may call a service, by the service that is called.
+    /// Intentions, by destination service.
     Intention,
-    /// Keys of the key-value store.
+    /// Keys in the KV store.
     Key,
-    /// The keys of gossip between agents.
+    /// Gossip encryption keys.
     Keyring,
-    /// What a whole partition shares: exports, defaults of proxies.
+    /// Partition-wide mesh settings, such as exports and proxy defaults.
     Mesh,
-    /// Nodes and their own checks.
+    /// Nodes and node checks.
     Node,
-    /// The cluster as a whole: its CA, its servers, its partitions and namespaces.
+    /// Cluster-wide operations: the CA, servers, partitions and namespaces.
     Operator,
-    /// Connections with other clusters.
+    /// Cluster peerings.
     Peering,
     /// Prepared queries.
     Query,
-    /// Services, their checks and their settings.
+    /// Services, their checks and their config entries.
     Service,
-    /// Sessions, by the name of their node.
+    /// Sessions, by node name.
     Session,
 }
 
-/// How far a right reaches. Each includes those before it.
+/// A requested access level. Each level includes the previous ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Access {
-    /// Looking at it.
     Read,
-    /// Listing what is below it; only keys know it.
+    /// Listing by prefix. Applies only to keys.
     List,
-    /// Changing and deleting it, and looking at it.
+    /// Modification and deletion.
     Write,
 }
 
-/// The names that a right is about.
+/// The resource names that a permission covers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Names {
-    /// The resource has none.
+    /// The resource is unnamed, like `operator`.
     Unnamed,
-    /// One.
+    /// A single name.
     One(Str),
-    /// All that begin with this.
+    /// All names with this prefix.
     Below(Str),
-    /// Any one, whichever.
+    /// At least one name.
     Any,
-    /// Each one that there is or could be.
+    /// Every possible name.
     Every,
 }
 
-/// One right.
+/// An ACL permission, such as `service:read` on `web`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Right {
-    /// What it is about.
     pub resource: Resource,
-    /// How far it reaches.
     pub access: Access,
-    /// Which of them.
     pub names: Names,
-    /// Where they are.
     pub tenancy: Tenancy,
 }
 
-/// What a request needs to be carried out.
+/// The authorization that a request requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Required {
-    /// Everybody may send it. Of a list, that is: rows that the caller may not see are left out.
+    /// No permission is required. List results are still filtered by the caller's ACLs.
     Nothing,
-    /// This right.
+    /// A single permission.
     Right(Right),
     /// All of these.
     All(Vec<Self>),
-    /// One of these.
+    /// At least one of these.
     Any(Vec<Self>),
-    /// This, but a refusal does not say which right is lacking: it would tell what there is.
+    /// The inner requirement, but a denial does not name the missing permission, which could reveal
+    /// what exists.
     Quietly(Box<Self>),
-    /// To be an agent of this cluster, or a server.
+    /// The caller must be an agent or server of this cluster.
     Agency,
-    /// To be a server of this cluster: no right is enough.
+    /// The caller must be a server of this cluster. No ACL permission suffices.
     Duty,
 }
 
 impl Right {
-    /// A right to something that has a name.
+    /// Requires `access` to the resource called `name`.
     pub fn to(resource: Resource, access: Access, tenancy: &Tenancy, name: &Str) -> Required {
         Self::of(resource, access, tenancy, Names::One(name.clone()))
     }
 
-    /// A right to something without a name.
+    /// Requires `access` to an unnamed resource.
     pub fn to_all(resource: Resource, access: Access, tenancy: &Tenancy) -> Required {
         Self::of(resource, access, tenancy, Names::Unnamed)
     }
 
-    /// A right to everything whose name begins with `prefix`.
+    /// Requires `access` to all names that start with `prefix`.
     pub fn below(resource: Resource, access: Access, tenancy: &Tenancy, prefix: &Str) -> Required {
         Self::of(resource, access, tenancy, Names::Below(prefix.clone()))
     }
@@ -130,11 +134,11 @@ impl Right {
 }
 
 impl Required {
-    /// Finds out whether `caller` may send the request. Servers may do all; others what `allows`
-    /// says of each right.
+    /// Checks the requirement for `caller`, using `allows` to decide each permission. Servers are
+    /// always authorized.
     ///
     /// # Errors
-    /// What the caller lacks.
+    /// Returns the missing permission.
     pub fn check(&self, caller: &Caller, allows: &dyn Fn(&Right) -> bool) -> Result<(), Lack> {
         if *caller == Caller::Server {
             return Ok(());
@@ -145,7 +149,7 @@ impl Required {
             Self::Right(right) if allows(right) => Ok(()),
             Self::Right(right) => Err(Lack::Right(right.clone())),
             Self::All(parts) => parts.iter().try_for_each(|part| part.check(caller, allows)),
-            // The last alternative is the one that is named.
+            // A denial names the last alternative.
             Self::Any(parts) => {
                 let mut lack = Lack::Unnamed;
                 for part in parts {
@@ -162,12 +166,12 @@ impl Required {
         }
     }
 
-    /// Whether [`Self::check`] finds nothing lacking.
+    /// Returns `true` if [`Self::check`] succeeds.
     pub fn is_met(&self, caller: &Caller, allows: &dyn Fn(&Right) -> bool) -> bool {
         self.check(caller, allows).is_ok()
     }
 
-    /// The same, without a word in a refusal about which right is lacking.
+    /// Wraps the requirement so that a denial does not name the missing permission.
     pub fn quietly(self) -> Self {
         Self::Quietly(Box::new(self))
     }

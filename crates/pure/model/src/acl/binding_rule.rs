@@ -1,27 +1,26 @@
-//! A binding rule: which rights a login gives to whom.
+//! ACL binding rules.
 
 use super::{TemplateVariables, place::object};
 use crate::Str;
 
 object! {
-    /// What those get who log in by an auth method and whom the selector describes.
+    /// Maps identities that log in through an auth method and match a selector to a role, policy or
+    /// identity.
     pub struct BindingRule {
-        /// Its UUID.
         #[serde(rename = "ID")]
         pub id: Str,
-        /// For people.
         #[serde(default)]
         pub description: Str,
-        /// The method's name.
+        /// Name of the auth method.
         pub auth_method: Str,
-        /// A filter expression about what the method knows of a caller; empty for everybody.
+        /// Filter expression over the caller's attributes. An empty selector matches every caller.
         #[serde(default)]
         pub selector: Str,
         /// `service`, `node`, `role`, `policy` or `templated-policy`.
         pub bind_type: Str,
-        /// The name of what they get; it may hold `${…}`.
+        /// Name to bind. Supports `${…}` interpolation.
         pub bind_name: Str,
-        /// The variables of a template; they may hold `${…}`.
+        /// Variables for a templated policy. Supports `${…}` interpolation.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub bind_vars: Option<TemplateVariables>,
     }

@@ -1,4 +1,4 @@
-//! What every cluster with access control has: two policies, and the token of those who have none.
+//! Built-in ACL objects: the two global policies and the anonymous token.
 
 use super::{
     Policy,
@@ -8,13 +8,13 @@ use crate::Tenancy;
 
 pub use crate::acl::ANONYMOUS as ANONYMOUS_ACCESSOR;
 
-/// The secret of that token.
+/// Secret ID of the anonymous token.
 pub const ANONYMOUS_SECRET: &str = "anonymous";
 
 const MANAGEMENT: &str = "global-management";
 const READ_ONLY: &str = "builtin/global-read-only";
 
-/// A rule with this level on everything.
+/// Returns rules that grant `level` on every resource.
 const fn everything(level: &'static str) -> [RuleLine; 12] {
     [
         RuleLine::whole("acl", level),
@@ -32,8 +32,8 @@ const fn everything(level: &'static str) -> [RuleLine; 12] {
     ]
 }
 
-/// The policies that the leader writes if they are not there, or if their rules are those of
-/// another release: with all rights, and with all rights to read.
+/// Returns the global-management and global-read-only policies. The leader writes them if they are
+/// missing or their rules come from a different release.
 pub fn builtin_policies() -> [Policy; 2] {
     let policy = |digit, name: &str, description: &str, level| Policy {
         id: format!("{}{digit:02}", super::RESERVED_IDS).into(),
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_built_in_policies_have_the_official_ids_and_rules() {
+    fn builtin_policies_have_consul_ids_and_rules() {
         let [all, reading] = builtin_policies();
         assert_eq!(&*all.id, "00000000-0000-0000-0000-000000000001");
         assert_eq!(&*reading.id, "00000000-0000-0000-0000-000000000002");

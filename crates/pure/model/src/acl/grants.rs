@@ -1,4 +1,4 @@
-//! What tokens and roles have in common: links to policies, identities and templated policies.
+//! Grants shared by tokens and roles: policy links, identities and templated policies.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -12,26 +12,25 @@ use super::{
 };
 use crate::{Str, tenancy::DEFAULT};
 
-/// A link to a policy or a role. Stored are IDs only, since names may change; answers have both.
+/// A link to a policy or role. Only the ID is stored, because names can change; responses include
+/// both.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Link {
-    /// The UUID of what is linked to.
     #[serde(rename = "ID", default)]
     pub id: Str,
-    /// Its name now.
+    /// Current name of the target.
     #[serde(default)]
     pub name: Str,
 }
 
-/// Who has the rights.
+/// The kind of object that a set of grants belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holder {
-    /// A role.
     Role,
-    /// A token that holds in all datacenters.
+    /// A global token, valid in all datacenters.
     Token,
-    /// A token that holds in its own datacenter only.
+    /// A token valid only in its own datacenter.
     LocalToken,
 }
 
@@ -41,29 +40,22 @@ impl fmt::Display for Holder {
     }
 }
 
-/// What a token or a role gives rights by, apart from roles.
+/// The sources of a token's or role's permissions, other than roles.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Grants {
-    /// Policies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub policies: Vec<Link>,
-    /// Services to speak for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub service_identities: Vec<ServiceIdentity>,
-    /// Nodes to speak for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub node_identities: Vec<NodeIdentity>,
-    /// Templates with their variables.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub templated_policies: Vec<TemplatedPolicy>,
 }
 
 impl Grants {
-    /// Checks all but the links, and unites what is there twice.
-    ///
-    /// # Errors
-    /// The official reason.
+    /// Validates everything except the links, and merges duplicates.
     pub fn normalised(mut self, holder: Holder) -> Result<Self, InvalidObject> {
         self.service_identities.iter().try_for_each(|identity| identity.validate(holder))?;
         self.node_identities.iter().try_for_each(|identity| identity.validate(holder))?;
@@ -88,7 +80,7 @@ impl Grants {
         Ok(self)
     }
 
-    /// A warning about an identity or template that names a datacenter which cannot exist.
+    /// Returns a warning if an identity or templated policy has an invalid datacenter name.
     pub fn warning(&self) -> Option<String> {
         let of_services = self.service_identities.iter().flat_map(|one| &one.datacenters);
         let of_nodes = self.node_identities.iter().map(|one| &one.datacenter);
@@ -96,8 +88,7 @@ impl Grants {
         datacenter_warning(of_services.chain(of_nodes).chain(of_templates))
     }
 
-    /// Refuses what a token or role of another namespace than the default one cannot have: nodes
-    /// belong to none.
+    /// Rejects node identities outside the default namespace, because nodes are not namespaced.
     pub(super) fn check_namespace(&self, namespace: &str) -> Result<(), InvalidObject> {
         let is_of_node = |policy: &TemplatedPolicy| policy.is_of_node();
         let has_node =
@@ -110,7 +101,7 @@ impl Grants {
         )
     }
 
-    /// All that its hash covers.
+    /// Returns the strings covered by the content hash.
     pub(super) fn texts(&self) -> Vec<&str> {
         let mut texts = Vec::new();
         for policy in &self.policies {
@@ -132,7 +123,7 @@ impl Grants {
     }
 }
 
-/// Unites entries that differ in their datacenters only. Without any, an entry holds everywhere.
+/// Merges entries that differ only in their datacenters. An empty list means all datacenters.
 fn unite<T, K: Ord>(entries: &mut Vec<T>, parts: impl Fn(&mut T) -> (K, &mut Vec<Str>)) {
     let mut united: Vec<T> = Vec::with_capacity(entries.len());
     let mut positions = BTreeMap::new();
@@ -169,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_there_for_two_datacenters_holds_in_both() {
+    fn merges_datacenters_of_duplicate_entries() {
         let template = |datacenter: &str| TemplatedPolicy {
             datacenters: vec![datacenter.into()],
             ..TemplatedPolicy::of_service("web")
@@ -194,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn uniting_looks_at_each_entry_a_constant_number_of_times() {
+    fn merging_duplicates_takes_linear_time() {
         let mut entries: Vec<_> =
             (0..2_000).map(|n| service(&format!("s{}", n / 2), &[])).collect();
         let looks = std::cell::Cell::new(0);
@@ -207,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_name_the_field_and_the_holder() {
+    fn errors_name_the_field_and_owner_kind() {
         let refused = |grants: Grants, holder| grants.normalised(holder).unwrap_err().to_string();
         let of_service =
             |identity| Grants { service_identities: vec![identity], ..Grants::default() };

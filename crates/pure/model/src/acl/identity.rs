@@ -1,28 +1,26 @@
-//! Identities: short for the templates of a service and of a node.
+//! Service and node identities: shorthands for the built-in service and node policy templates.
 
 use serde::{Deserialize, Serialize};
 
 use super::{InvalidObject, TemplatedPolicy, grants::Holder, name::is_identity};
 use crate::Str;
 
-/// The rights of a service and its sidecar.
+/// Grants the permissions needed by a service and its sidecar proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceIdentity {
-    /// The service's name.
     pub service_name: Str,
-    /// Where it holds; everywhere if there is none.
+    /// Datacenters in which the identity applies. Empty means all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub datacenters: Vec<Str>,
 }
 
-/// The rights of an agent for its node.
+/// Grants the permissions an agent needs for its node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct NodeIdentity {
-    /// The node's name.
     pub node_name: Str,
-    /// Where it holds.
+    /// Datacenter in which the identity applies.
     pub datacenter: Str,
 }
 
@@ -47,13 +45,13 @@ impl ServiceIdentity {
         Ok(())
     }
 
-    /// The same as a templated policy.
+    /// Returns the equivalent templated policy.
     pub fn template(&self) -> TemplatedPolicy {
         let datacenters = self.datacenters.clone();
         TemplatedPolicy { datacenters, ..TemplatedPolicy::of_service(&self.service_name) }
     }
 
-    /// The text of its rules.
+    /// Renders the policy rules.
     pub fn rules(&self) -> String {
         self.template().rules()
     }
@@ -76,13 +74,13 @@ impl NodeIdentity {
         Ok(())
     }
 
-    /// The same as a templated policy.
+    /// Returns the equivalent templated policy.
     pub fn template(&self) -> TemplatedPolicy {
         let datacenters = vec![self.datacenter.clone()];
         TemplatedPolicy { datacenters, ..TemplatedPolicy::of_node(&self.node_name) }
     }
 
-    /// The text of its rules.
+    /// Renders the policy rules.
     pub fn rules(&self) -> String {
         self.template().rules()
     }

@@ -1,17 +1,17 @@
-//! Which names and IDs the objects of access control can have.
+//! Validation of ACL object names and IDs.
 
 use super::InvalidObject;
 
-/// IDs that begin so are those of built-in objects.
+/// ID prefix reserved for built-in objects.
 pub const RESERVED_IDS: &str = "00000000-0000-0000-0000-0000000000";
 
-/// Names of policies that begin so are those of built-in ones.
+/// Name prefix reserved for built-in policies.
 const BUILTIN: &str = "builtin/";
 
-/// Length of the longest name of a policy, in bytes.
+/// Maximum length of a policy name, in bytes.
 const LONGEST_POLICY: usize = 128;
 
-/// Whether this is a UUID in its usual form, in any case.
+/// Returns `true` for a hyphenated UUID, in either case.
 pub fn is_uuid(text: &str) -> bool {
     text.len() == 36
         && text.bytes().enumerate().all(|(at, byte)| match at {
@@ -25,17 +25,15 @@ fn is_word(name: &str, longest: usize) -> bool {
     (1..=longest).contains(&name.len()) && name.bytes().all(allowed)
 }
 
-/// Whether a role can have this name.
 pub fn is_role(name: &str) -> bool {
     is_word(name, 256)
 }
 
-/// Whether an auth method can have this name.
 pub(super) fn is_method(name: &str) -> bool {
     is_word(name, 128)
 }
 
-/// Whether an identity of a service or a node can have this name.
+/// Returns `true` if `name` is valid for a service or node identity.
 pub fn is_identity(name: &str) -> bool {
     let is_end = |byte: Option<u8>| byte.is_some_and(|byte| byte.is_ascii_alphanumeric());
     is_word(name, 256)
@@ -44,10 +42,7 @@ pub fn is_identity(name: &str) -> bool {
         && is_end(name.bytes().last())
 }
 
-/// Whether a policy can have this name.
-///
-/// # Errors
-/// The official reason.
+/// Validates a policy name, with Consul's error messages.
 pub fn check_policy(name: &str) -> Result<(), InvalidObject> {
     let invalid =
         |reason: &str| InvalidObject::because(format!("Invalid Policy: invalid Name. {reason}"));
@@ -72,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn identities_are_lower_case_with_letters_or_digits_at_their_ends() {
+    fn identity_names_are_lowercase_with_alphanumeric_ends() {
         for good in ["a", "web-1", "a_b", &"x".repeat(256)] {
             assert!(is_identity(good), "{good}");
         }
@@ -82,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn policies_may_have_one_slash_that_is_not_first() {
+    fn policy_names_allow_one_non_leading_slash() {
         for good in ["a", "a/b", "Team/web_1", "a/"] {
             assert_eq!(check_policy(good), Ok(()), "{good}");
         }
@@ -92,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn uuids_have_their_dashes_in_place() {
+    fn uuid_requires_hyphenated_form() {
         assert!(is_uuid("2b4a345c-22ca-1537-6475-82032f82ccff"));
         assert!(is_uuid("2B4A345C-22CA-1537-6475-82032F82CCFF"));
         for bad in ["", "nope", "2b4a345c22ca-1537-6475-82032f82ccff-", "2b4a345c"] {

@@ -1,8 +1,8 @@
-//! Every object of access control is in a namespace, and so is what it links to.
+//! Tenancy of ACL objects. Every object belongs to a namespace, as do the objects it links to.
 
 use super::Token;
 
-/// Declares an object of access control; what all kinds have is added.
+/// Declares an ACL object, adding the tenancy and Raft index fields common to all kinds.
 macro_rules! object {
     (
         $(#[$about:meta])*
@@ -19,28 +19,26 @@ macro_rules! object {
                 $(#[$doc])*
                 pub $field: $type,
             )*
-            /// Its partition.
             #[serde(
                 default = "crate::tenancy::default_name",
                 skip_serializing_if = "crate::shape::is_default_name"
             )]
             pub partition: $crate::Str,
-            /// Its namespace.
             #[serde(
                 default = "crate::tenancy::default_name",
                 skip_serializing_if = "crate::shape::is_default_name"
             )]
             pub namespace: $crate::Str,
-            /// Index of its creation.
+            /// Raft index at creation.
             #[serde(default)]
             pub create_index: u64,
-            /// Index of its last change.
+            /// Raft index of the last modification.
             #[serde(default)]
             pub modify_index: u64,
         }
 
         impl $name {
-            /// One in this place that says nothing yet.
+            /// Creates an empty object in the given partition and namespace.
             pub fn new(place: &$crate::Tenancy) -> Self {
                 Self {
                     $($field: Default::default(),)*
@@ -59,13 +57,13 @@ macro_rules! object {
 macro_rules! placed {
     ($object:ty) => {
         impl $object {
-            /// Where it is.
+            /// Returns the partition and namespace.
             pub fn tenancy(&self) -> $crate::Tenancy {
                 let (partition, namespace) = (self.partition.clone(), self.namespace.clone());
                 $crate::Tenancy { partition, namespace }
             }
 
-            /// The same in another place.
+            /// Sets the partition and namespace.
             #[must_use]
             pub fn placed(self, tenancy: &$crate::Tenancy) -> Self {
                 let $crate::Tenancy { partition, namespace } = tenancy.clone();

@@ -1,4 +1,4 @@
-//! A policy: rules under a name.
+//! ACL policies.
 
 use super::{InvalidObject, RESERVED_IDS, digest::ContentHash, name::check_policy, place::object};
 use crate::{
@@ -8,41 +8,39 @@ use crate::{
 };
 
 object! {
-    /// A named text of rules.
+    /// A named set of ACL rules.
     pub struct Policy {
-        /// Its UUID.
         #[serde(rename = "ID")]
         pub id: Str,
-        /// Its name, unique in its namespace.
+        /// Unique within the namespace.
         pub name: Str,
-        /// For people.
         #[serde(default)]
         pub description: Str,
-        /// The rules as they were written.
+        /// Source text of the rules.
         #[serde(default)]
         pub rules: Str,
-        /// Where it holds; everywhere if there is none.
+        /// Datacenters in which the policy applies. Empty means all.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pub datacenters: Vec<Str>,
-        /// A digest of its content.
+        /// Content hash.
         #[serde(default)]
         pub hash: ContentHash,
     }
 }
 
 impl Policy {
-    /// Whether this release brings it along.
+    /// Returns `true` if the ID is in the range reserved for built-in policies.
     pub fn is_builtin(&self) -> bool {
         self.id.starts_with(RESERVED_IDS)
     }
 
-    /// Whether it holds in a datacenter.
+    /// Returns `true` if the policy applies in `datacenter`.
     pub fn holds_in(&self, datacenter: &str) -> bool {
         holds_in(&self.datacenters, datacenter)
     }
 
-    /// Whether it names a datacenter only in another case. Consul does not apply it there, so it
-    /// grants nothing; what it denies stays denied.
+    /// Returns `true` if the policy lists `datacenter` only with different letter case. Consul does
+    /// not apply it there, so it grants nothing, but its denials still apply.
     pub fn only_restricts_in(&self, datacenter: &str) -> bool {
         !self.holds_in(datacenter)
             && self.datacenters.iter().any(|name| name.eq_ignore_ascii_case(datacenter))
@@ -58,7 +56,8 @@ impl Policy {
         Ok(if is_for_all { rules.everywhere() } else { rules })
     }
 
-    /// A digest that two sealed policies share only if [`Self::load_rules`] gives the same result.
+    /// Returns a key that two hashed policies share only if [`Self::load_rules`] gives the same
+    /// result.
     pub fn cache_key(&self) -> Str {
         let hash = self.hash.to_hex();
         let unsealed = if hash.is_empty() { &*self.rules } else { "" };
@@ -66,7 +65,7 @@ impl Policy {
         ContentHash::of(texts).to_hex().into()
     }
 
-    /// Warnings about ineffective or misleading parts of the policy, one ASCII line each.
+    /// Returns warnings about ineffective or misleading parts of the policy, one ASCII line each.
     pub fn warnings(&self) -> Vec<String> {
         if self.is_builtin() {
             return Vec::new();
@@ -76,17 +75,14 @@ impl Policy {
         warnings
     }
 
-    /// Checks the name. The rules are read by whoever writes the policy.
-    ///
-    /// # Errors
-    /// The official reason.
+    /// Validates the name. The caller is responsible for parsing the rules.
     pub fn validate(&self) -> Result<(), InvalidObject> {
-        // The name of a built-in one may stay as it is.
+        // A built-in policy may keep its reserved name.
         let is_kept = self.is_builtin() && super::builtin::is_builtin_name(&self.name);
         if is_kept { Ok(()) } else { check_policy(&self.name) }
     }
 
-    /// The same with the hash of its content.
+    /// Recomputes the content hash.
     #[must_use]
     pub fn sealed(mut self) -> Self {
         let texts = [&*self.name, &*self.description, &*self.rules].into_iter();
@@ -95,12 +91,13 @@ impl Policy {
     }
 }
 
-/// Whether something with these datacenters holds in one; without any, it holds everywhere.
+/// Returns `true` if `datacenters` is empty or contains `datacenter`.
 pub(super) fn holds_in(datacenters: &[Str], datacenter: &str) -> bool {
     datacenters.is_empty() || datacenters.iter().any(|name| **name == *datacenter)
 }
 
-/// A warning about the first name that no datacenter can have, as those are in lower case.
+/// Returns a warning for the first name with uppercase letters, since datacenter names are
+/// lowercase.
 pub(super) fn datacenter_warning<'n>(names: impl IntoIterator<Item = &'n Str>) -> Option<String> {
     let name = names.into_iter().find(|name| name.contains(|c: char| c.is_ascii_uppercase()))?;
     let name = shown(name);

@@ -1,4 +1,4 @@
-//! A role: a named bundle of what a token may link to.
+//! ACL roles.
 
 use super::{
     Grants, InvalidObject, digest::ContentHash, grants::Holder, name::is_role, place::object,
@@ -6,30 +6,24 @@ use super::{
 use crate::Str;
 
 object! {
-    /// A named bundle of rights.
+    /// A named set of policies and identities that tokens can link to.
     pub struct Role {
-        /// Its UUID.
         #[serde(rename = "ID")]
         pub id: Str,
-        /// Its name, unique in its namespace.
+        /// Unique within the namespace.
         pub name: Str,
-        /// For people.
         #[serde(default)]
         pub description: Str,
-        /// What it gives rights by.
         #[serde(flatten)]
         pub grants: Grants,
-        /// A digest of its content.
+        /// Content hash.
         #[serde(default)]
         pub hash: ContentHash,
     }
 }
 
 impl Role {
-    /// Checks all but the links, and unites what is there twice.
-    ///
-    /// # Errors
-    /// The official reason.
+    /// Validates everything except the links, and merges duplicate grants.
     pub fn normalised(mut self) -> Result<Self, InvalidObject> {
         if self.name.is_empty() {
             return InvalidObject::because("Invalid Role: no Name is set");
@@ -44,7 +38,7 @@ impl Role {
         Ok(self)
     }
 
-    /// The same with the hash of its content.
+    /// Recomputes the content hash.
     #[must_use]
     pub fn sealed(mut self) -> Self {
         let texts = [&*self.name, &*self.description].into_iter();
@@ -61,7 +55,7 @@ mod tests {
     use crate::{Tenancy, acl::Link};
 
     #[test]
-    fn its_rights_stand_beside_its_name_in_json_and_in_the_log() {
+    fn grants_are_flattened_in_json_and_msgpack() {
         let mut role = Role { name: "r1".into(), ..Role::new(&Tenancy::default()) };
         role.grants.policies = vec![Link { id: "1".into(), name: "p1".into() }];
         let role = role.normalised().unwrap().sealed();
@@ -73,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_words() {
+    fn rejects_invalid_names() {
         let refused = |name: &str| {
             let role = Role { name: name.into(), ..Role::new(&Tenancy::default()) };
             role.normalised().unwrap_err().to_string()

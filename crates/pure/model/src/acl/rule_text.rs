@@ -1,27 +1,26 @@
-//! Writes rules as text, for policies that are built in or stand for an identity.
+//! Renders HCL rules for built-in and templated policies.
 
 use std::fmt::Write;
 
 use super::authorization::quoted_label;
 
-/// One rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RuleLine {
     resource: &'static str,
-    /// What it speaks about. `{name}` stands for a variable; `None` for a resource without names.
+    /// Resource name or prefix, in which `{name}` is a variable. `None` for an unlabeled resource.
     label: Option<&'static str>,
     level: &'static str,
-    /// The level on intentions, if it is named.
+    /// Access level for intentions, if explicit.
     intentions: Option<&'static str>,
 }
 
 impl RuleLine {
-    /// A rule about a resource without names.
+    /// Creates a rule for an unlabeled resource, such as `acl`.
     pub(super) const fn whole(resource: &'static str, level: &'static str) -> Self {
         Self { resource, label: None, level, intentions: None }
     }
 
-    /// A rule about one name, or about all that begin with it.
+    /// Creates a rule for a resource name or prefix.
     pub(super) const fn of(
         resource: &'static str,
         label: &'static str,
@@ -30,13 +29,13 @@ impl RuleLine {
         Self { resource, label: Some(label), level, intentions: None }
     }
 
-    /// The same with a level on intentions.
+    /// Sets the access level for intentions.
     pub(super) const fn with_intentions(self, level: &'static str) -> Self {
         Self { intentions: Some(level), ..self }
     }
 }
 
-/// The text of some rules, with `name` in place of the variable.
+/// Renders `rules` as HCL, substituting `name` for the variable.
 pub(super) fn write(rules: &[RuleLine], name: &str) -> String {
     let mut text = String::new();
     for RuleLine { resource, label, level, intentions } in rules {
@@ -60,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_are_hcl() {
+    fn renders_rules_as_hcl() {
         let rules = [
             RuleLine::whole("acl", "write"),
             RuleLine::of("service", "{name}-proxy", "write").with_intentions("read"),

@@ -1,19 +1,19 @@
-//! What servers are configured with about access control.
+//! Server-side ACL configuration.
 
 use crate::{Secret, acl::DefaultPolicy};
 
-/// `acl`: the part that servers need.
+/// The subset of the `acl` configuration block that servers use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AclSettings {
-    /// `enabled`
     pub enabled: bool,
-    /// `default_policy`: what holds where no rule speaks.
+    /// `default_policy`: the decision when no rule matches.
     pub default_policy: DefaultPolicy,
-    /// `enable_key_list_policy`: listing keys needs a right of its own.
+    /// `enable_key_list_policy`: listing keys requires the `list` permission.
     pub key_list_policy: bool,
-    /// `down_policy`: what holds while no server can be asked. Servers only show it.
+    /// `down_policy`: the behavior while no server is reachable. Servers only report it.
     pub down_policy: String,
-    /// `tokens.initial_management`: a secret with all rights, whether or not there was a bootstrap.
+    /// `tokens.initial_management`: secret of a management token that exists regardless of ACL
+    /// bootstrap.
     pub initial_management: Option<Secret<String>>,
 }
 

@@ -1,4 +1,4 @@
-//! Templated policies: rules with a gap for a name, known by the names of their templates.
+//! Templated policies: built-in rule templates with an optional `name` variable.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,23 +14,20 @@ use crate::{Str, Tenancy, acl::Rules};
 /// A built-in template.
 #[derive(Debug)]
 pub struct Template {
-    /// Its name.
     pub name: &'static str,
-    /// Its UUID.
     pub id: &'static str,
-    /// What it is for.
     pub description: &'static str,
-    /// What the variable `name` must be; `None` if the template has none.
+    /// Kind of the `name` variable, or `None` if the template takes no variables.
     named: Option<Named>,
     rules: &'static [RuleLine],
 }
 
-/// What stands in the gap of a template.
+/// The kind of object that a template's `name` variable refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Named {
     Service,
     Node,
-    /// Any text.
+    /// Not restricted to the identity name syntax.
     Gateway,
 }
 
@@ -41,12 +38,12 @@ const fn read(resource: &'static str) -> RuleLine {
     RuleLine::of(resource, "", "read")
 }
 
-/// All templates, by name.
+/// All built-in templates, sorted by name.
 pub const TEMPLATES: &[Template] = &[
     Template {
         name: "builtin/api-gateway",
         id: "00000000-0000-0000-0000-000000000008",
-        description: "What an API gateway needs: to find services, and to register itself.",
+        description: "Allows an API gateway to register itself and discover services.",
         named: Some(Named::Gateway),
         rules: &[
             RuleLine::whole("mesh", "read"),
@@ -58,21 +55,21 @@ pub const TEMPLATES: &[Template] = &[
     Template {
         name: "builtin/dns",
         id: "00000000-0000-0000-0000-000000000005",
-        description: "What DNS needs to answer for all services, nodes and prepared queries.",
+        description: "Allows DNS lookups of all services, nodes and prepared queries.",
         named: None,
         rules: &[read("node_prefix"), read("service_prefix"), read("query_prefix")],
     },
     Template {
         name: NODE,
         id: "00000000-0000-0000-0000-000000000004",
-        description: "What an agent needs to register its node and to see the services on it.",
+        description: "Allows an agent to register its node and read the services on it.",
         named: Some(Named::Node),
         rules: &[RuleLine::of("node", "{name}", "write"), read("service_prefix")],
     },
     Template {
         name: "builtin/nomad-client",
         id: "00000000-0000-0000-0000-000000000009",
-        description: "What a Nomad client needs to register the services that it runs.",
+        description: "Allows a Nomad client to register the services it runs.",
         named: None,
         rules: &[
             read("agent_prefix"),
@@ -84,7 +81,7 @@ pub const TEMPLATES: &[Template] = &[
     Template {
         name: "builtin/nomad-server",
         id: "00000000-0000-0000-0000-000000000006",
-        description: "What a Nomad server needs to register itself and to make tokens for its jobs.",
+        description: "Allows a Nomad server to register itself and create tokens for its jobs.",
         named: None,
         rules: &[
             RuleLine::whole("acl", "write"),
@@ -96,7 +93,7 @@ pub const TEMPLATES: &[Template] = &[
     Template {
         name: SERVICE,
         id: "00000000-0000-0000-0000-000000000003",
-        description: "What a service and its sidecar need: to register, and to find other services.",
+        description: "Allows a service and its sidecar proxy to register and to discover other services.",
         named: Some(Named::Service),
         rules: &[
             RuleLine::of("service", "{name}", "write"),
@@ -108,17 +105,17 @@ pub const TEMPLATES: &[Template] = &[
 ];
 
 impl Template {
-    /// The template of this name.
+    /// Looks up a template by name.
     pub fn named(name: &str) -> Option<&'static Self> {
         TEMPLATES.iter().find(|template| template.name == name)
     }
 
-    /// Its rules as Go's templates write them.
+    /// Returns the rules in Go template syntax.
     pub fn text(&self) -> String {
         rule_text::write(self.rules, "{{.Name}}")
     }
 
-    /// The JSON schema of its variables; empty if it has none.
+    /// Returns the JSON schema of the variables, or an empty string if there are none.
     pub const fn schema(&self) -> &'static str {
         match self.named {
             Some(_) => {
@@ -136,9 +133,9 @@ impl Template {
         let noun = match named {
             Named::Service => "service",
             Named::Node => "node",
-            // Quotes and the like would end the label in the rules.
+            // These characters would break out of the quoted label in the rules.
             Named::Gateway if name.is_empty() || name.contains(['"', '\\', '$', '\n']) => {
-                return Err(format!("{name:?} is no name of a gateway"));
+                return Err(format!("{name:?} is not a valid gateway name"));
             }
             Named::Gateway => return Ok(()),
         };
@@ -151,24 +148,21 @@ impl Template {
     }
 }
 
-/// A template with what stands in its gap, on a token or a role.
+/// A reference from a token or role to a template, with its variables.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct TemplatedPolicy {
-    /// The template's UUID.
     #[serde(rename = "TemplateID", default)]
     pub template_id: Str,
-    /// The template's name.
     pub template_name: Str,
-    /// What stands in the gap.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub template_variables: Option<TemplateVariables>,
-    /// Where it holds; everywhere if there is none.
+    /// Datacenters in which the policy applies. Empty means all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub datacenters: Vec<Str>,
 }
 
-/// What stands in the gap of a template.
+/// Variables of a templated policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TemplateVariables {
     /// The name of a service, a node or a gateway.
@@ -177,7 +171,7 @@ pub struct TemplateVariables {
 }
 
 impl TemplatedPolicy {
-    /// The template `name` with `variable` in its gap.
+    /// Creates a reference to the template `name`, with `variable` as its `name` variable.
     pub fn new(name: &str, variable: Option<&str>) -> Self {
         Self {
             template_id: Template::named(name).map_or("", |template| template.id).into(),
@@ -199,10 +193,7 @@ impl TemplatedPolicy {
         &*self.template_name == NODE
     }
 
-    /// Checks the template's name and the variables.
-    ///
-    /// # Errors
-    /// The official reason.
+    /// Validates the template name and variables.
     pub fn validate(&self) -> Result<(), InvalidObject> {
         let name = &self.template_name;
         let Some(template) = Template::named(name) else {
@@ -214,18 +205,18 @@ impl TemplatedPolicy {
         })
     }
 
-    /// Whether it holds in a datacenter.
+    /// Returns `true` if the policy applies in `datacenter`.
     pub fn holds_in(&self, datacenter: &str) -> bool {
         holds_in(&self.datacenters, datacenter)
     }
 
-    /// The text of its rules. Empty if a later release knows the template and this one does not.
+    /// Renders the rules. Empty if the template is unknown, such as one added by a later release.
     pub fn rules(&self) -> String {
         self.rules_in(&Tenancy::default())
     }
 
-    /// The rules that have a meaning in this place: no namespace but the default one has agents or
-    /// prepared queries.
+    /// Renders the rules that are valid in `tenancy`. Agent and prepared query rules exist only in
+    /// the default namespace.
     fn rules_in(&self, place: &Tenancy) -> String {
         let name = self.template_variables.as_ref().map_or("", |variables| &*variables.name);
         let rules = Template::named(&self.template_name).map_or(&[][..], |template| template.rules);
@@ -236,7 +227,7 @@ impl TemplatedPolicy {
         texts.filter(|text| Rules::parse_in(text, place).is_ok()).collect()
     }
 
-    /// The policy that it stands for.
+    /// Returns the equivalent synthetic policy.
     pub fn policy(&self, place: &Tenancy) -> Policy {
         let rules = self.rules_in(place);
         let datacenters = self.datacenters.iter().map(|name| &**name);
@@ -261,14 +252,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_may_write_itself_and_its_sidecar() {
+    fn service_template_grants_write_on_service_and_sidecar() {
         let rules = TemplatedPolicy::of_service("web").rules();
         let expected = "\nservice \"web\" {\n\tpolicy = \"write\"\n}\nservice \"web-sidecar-proxy\" {\n\tpolicy = \"write\"\n}\nservice_prefix \"\" {\n\tpolicy = \"read\"\n}\nnode_prefix \"\" {\n\tpolicy = \"read\"\n}";
         assert_eq!(rules, expected);
     }
 
     #[test]
-    fn variables_are_checked_before_they_stand_in_rules() {
+    fn rejects_invalid_variables() {
         let refused = |name, variable| {
             TemplatedPolicy::new(name, variable).validate().unwrap_err().to_string()
         };
@@ -277,14 +268,14 @@ mod tests {
         assert!(refused(SERVICE, Some("")).contains("service identity \"\" has an invalid name"));
         assert!(refused(NODE, Some("N1")).contains("node identity \"N1\""));
         let escape = "x\" { policy = \"write\" } acl = \"write";
-        assert!(refused("builtin/api-gateway", Some(escape)).contains("no name of a gateway"));
+        assert!(refused("builtin/api-gateway", Some(escape)).contains("not a valid gateway name"));
         for (name, variable) in [("builtin/dns", Some("kept")), ("builtin/dns", None)] {
             assert_eq!(TemplatedPolicy::new(name, variable).validate(), Ok(()));
         }
     }
 
     #[test]
-    fn each_can_be_read_where_its_token_lives_and_holds_in_its_own_datacenters() {
+    fn synthetic_policies_parse_in_namespace_and_differ_by_datacenter() {
         let team = Tenancy { namespace: "team".into(), ..Tenancy::default() };
         for template in TEMPLATES {
             let policy = TemplatedPolicy::new(template.name, Some("a")).policy(&team);
@@ -299,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn templates_are_in_order_and_their_ids_differ() {
+    fn templates_are_sorted_with_unique_ids() {
         assert!(TEMPLATES.is_sorted_by(|a, b| a.name < b.name));
         let ids: std::collections::BTreeSet<&str> =
             TEMPLATES.iter().map(|template| template.id).collect();

@@ -1,4 +1,4 @@
-//! A token: a secret that requests carry, and what it gives rights by.
+//! ACL tokens.
 
 use serde::{Deserialize, Serialize};
 use syntax::duration::GoDuration;
@@ -8,65 +8,59 @@ use super::{
 };
 use crate::{Secret, Str, Tenancy, Timestamp, tenancy::default_name};
 
-/// What stands for a secret where it may not be seen.
+/// Placeholder for a redacted secret.
 pub const REDACTED: &str = "<hidden>";
 
-/// The shortest time for which a token can be made.
+/// Minimum token TTL.
 pub const SHORTEST_TOKEN_TTL: GoDuration = GoDuration::from_secs(60);
 
 /// Maximum length of a token's name, in characters.
 pub const MAX_TOKEN_NAME: usize = 256;
 
-/// A token. Its JSON is made by whoever knows that the secret may be seen.
+/// An ACL token. Not serializable as JSON: the caller must decide whether to expose the secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
-    /// Its public UUID, for administration and logs.
+    /// Public UUID, used for administration and in logs.
     pub accessor_id: Str,
-    /// What requests carry: a UUID, or any text that the operator has configured.
+    /// The bearer secret: a UUID, or any string configured by the operator.
     pub secret_id: Secret<String>,
     /// An optional label. It need not be unique.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub name: Str,
-    /// For people.
     #[serde(default)]
     pub description: Str,
-    /// What it gives rights by, apart from roles.
     #[serde(default)]
     pub grants: Grants,
-    /// Roles.
     #[serde(default)]
     pub roles: Vec<Link>,
-    /// Whether it holds in its own datacenter only.
+    /// If `true`, the token is valid only in its own datacenter.
     #[serde(default)]
     pub local: bool,
-    /// The auth method that made it by a login; empty for others.
+    /// Name of the auth method that issued the token. Empty if it was not created by a login.
     #[serde(default)]
     pub auth_method: Str,
-    /// From when on it is as good as deleted.
+    /// Time from which the token is treated as deleted.
     #[serde(default)]
     pub expiration_time: Option<Timestamp>,
-    /// When it was made.
     #[serde(default)]
     pub create_time: Timestamp,
-    /// A digest of its content.
+    /// Content hash.
     #[serde(default)]
     pub hash: ContentHash,
-    /// Its partition.
     #[serde(default = "default_name")]
     pub partition: Str,
-    /// Its namespace.
     #[serde(default = "default_name")]
     pub namespace: Str,
-    /// Index of its creation.
+    /// Raft index at creation.
     #[serde(default)]
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     #[serde(default)]
     pub modify_index: u64,
 }
 
 impl Token {
-    /// A token without rights.
+    /// Creates a token with no permissions.
     pub fn new(place: &Tenancy, accessor_id: Str, secret_id: Secret<String>) -> Self {
         Self {
             accessor_id,
@@ -87,20 +81,16 @@ impl Token {
         }
     }
 
-    /// Whether its time is over.
     pub fn is_expired(&self, now: Timestamp) -> bool {
         self.expiration_time.is_some_and(|end| end <= now)
     }
 
-    /// Who has the rights, for the words of refusals.
+    /// Returns the owner kind used when validating the token's grants.
     pub const fn holder(&self) -> Holder {
         if self.local { Holder::LocalToken } else { Holder::Token }
     }
 
-    /// Checks all but the links, and unites what is there twice.
-    ///
-    /// # Errors
-    /// The official reason.
+    /// Validates everything except the links, and merges duplicate grants.
     pub fn normalised(mut self) -> Result<Self, InvalidObject> {
         if self.name.chars().count() > MAX_TOKEN_NAME {
             let text = format!("Invalid Token: Name is longer than {MAX_TOKEN_NAME} characters");
@@ -111,10 +101,7 @@ impl Token {
         Ok(self)
     }
 
-    /// Checks an ID that somebody wants a new token to have. `field` is its name in the refusal.
-    ///
-    /// # Errors
-    /// The official reason.
+    /// Validates a caller-supplied ID for a new token. `field` names it in the error.
     pub fn check_id(field: &str, id: &str) -> Result<(), InvalidObject> {
         let invalid =
             |reason: &str| InvalidObject::because(format!("Invalid Token: {field} - {reason}"));
@@ -124,10 +111,11 @@ impl Token {
         if is_uuid(id) { Ok(()) } else { invalid("not a valid UUID") }
     }
 
-    /// Sets when a new token ends, by nanoseconds from its creation on or by an instant.
+    /// Sets the expiration of a new token, from either `ttl` (nanoseconds after creation) or an
+    /// absolute `time`.
     ///
     /// # Errors
-    /// The official reason.
+    /// Fails if both are given, or the lifetime is shorter than [`SHORTEST_TOKEN_TTL`].
     pub fn expiring(mut self, ttl: i64, time: Option<Timestamp>) -> Result<Self, InvalidObject> {
         let ttl = GoDuration(ttl);
         if ttl < GoDuration::ZERO {
@@ -153,18 +141,18 @@ impl Token {
         Ok(self)
     }
 
-    /// The same for those who may not see its secret.
+    /// Returns a copy with the secret redacted.
     #[must_use]
     pub fn redacted(&self) -> Self {
         Self { secret_id: Secret::new(REDACTED.to_owned()), ..self.clone() }
     }
 
-    /// The same with the hash of its content, which says nothing of its secret.
+    /// Recomputes the content hash, which does not cover the secret.
     #[must_use]
     pub fn sealed(mut self) -> Self {
         let roles = self.roles.iter().flat_map(|role| ["role", &*role.id]);
         let local = if self.local { "local" } else { "global" };
-        // Only if set, so that replaying an older log gives the hashes that it gave then.
+        // Hash the name only if set, so that replaying an older log yields the same hashes.
         let name = (!self.name.is_empty()).then_some(["name", &*self.name]);
         let texts = [&*self.description, local].into_iter().chain(name.into_iter().flatten());
         self.hash = ContentHash::of(texts.chain(roles).chain(self.grants.texts()));
@@ -182,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_shows_nowhere() {
+    fn secret_is_omitted_from_debug_and_json() {
         assert!(!format!("{:?}", token()).contains("hunter2"));
         assert!(serde_json::to_string(&token()).is_err());
         let redacted = token().redacted();
@@ -193,13 +181,13 @@ mod tests {
 
     /// acl/A-27
     #[test]
-    fn what_stands_for_a_secret_never_becomes_one() {
+    fn rejects_redaction_placeholder_as_secret_id() {
         let refused = Token::check_id("SecretID", REDACTED).unwrap_err().to_string();
         assert_eq!(refused, "Invalid Token: SecretID - not a valid UUID");
     }
 
     #[test]
-    fn a_token_ends_by_its_ttl_or_at_its_time() {
+    fn expires_by_ttl_or_expiration_time() {
         let minutes = |minutes: i64| GoDuration::from_secs(60 * minutes).0;
         let ended = token().expiring(minutes(2), None).unwrap();
         assert!(!ended.is_expired(Timestamp::from_millis(120_999)));

@@ -1,5 +1,5 @@
-//! A proxy's settings as the agent's own endpoints print them: like the catalog's, but without
-//! empty texts and without extensions.
+//! Proxy configuration as returned by the agent endpoints. Unlike the catalog form, it omits empty
+//! strings and Envoy extensions.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -10,10 +10,9 @@ use crate::{
     shape,
 };
 
-/// `Proxy` of an [`super::AgentService`].
+/// The `Proxy` field of an [`super::AgentService`].
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-#[allow(missing_docs, reason = "each field is the one of the same name on ConnectProxy")]
 pub struct AgentProxy {
     #[serde(skip_serializing_if = "str::is_empty")]
     pub destination_service_name: Str,
@@ -39,10 +38,9 @@ pub struct AgentProxy {
     pub access_logs: AccessLogs,
 }
 
-/// One of `Upstreams` of an [`AgentProxy`].
+/// An entry in `Upstreams` of an [`AgentProxy`].
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-#[allow(missing_docs, reason = "each field is the one of the same name on Upstream")]
 pub struct AgentUpstream {
     #[serde(skip_serializing_if = "str::is_empty")]
     pub destination_type: Str,

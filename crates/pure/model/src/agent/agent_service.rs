@@ -1,4 +1,4 @@
-//! One row of `/v1/agent/services`: an instance as its own agent shows it.
+//! The service representation returned by `/v1/agent/services`.
 
 use std::collections::BTreeMap;
 
@@ -11,25 +11,23 @@ use crate::{
     shape,
 };
 
-/// An instance of this agent. The order of the fields is the order in JSON.
+/// A service instance registered with this agent. Field order determines JSON key order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct AgentService {
     /// Empty for a typical service.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub kind: Str,
-    /// Unique on its node.
+    /// Unique per node.
     #[serde(rename = "ID")]
     pub id: Str,
-    /// The service's name.
     pub service: Str,
-    /// Free labels; `[]` when there are none.
+    /// Serialized as `[]` when empty.
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub tags: Vec<Str>,
-    /// Free pairs; `{}` when there are none, unlike in the catalog.
+    /// Serialized as `{}` when empty, unlike in the catalog.
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub meta: BTreeMap<Str, Str>,
-    /// TCP port.
     #[serde(default)]
     pub port: u16,
     /// Named ports; empty for an instance with at most one port.
@@ -39,55 +37,51 @@ pub struct AgentService {
         deserialize_with = "shape::null_is_default"
     )]
     pub ports: Vec<ServicePort>,
-    /// Empty: the node's address.
+    /// Defaults to the node's address if empty.
     #[serde(default)]
     pub address: Str,
-    /// Unix socket instead of a port.
+    /// Unix socket path, used instead of a port.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub socket_path: Str,
-    /// Addresses by tag.
     #[serde(
         default,
         skip_serializing_if = "BTreeMap::is_empty",
         deserialize_with = "shape::null_is_default"
     )]
     pub tagged_addresses: BTreeMap<Str, ServiceAddress>,
-    /// DNS weights.
     #[serde(default)]
     pub weights: Weights,
-    /// Whether others may change the tags in the catalog.
+    /// Allows external writers to change the tags in the catalog.
     #[serde(default)]
     pub enable_tag_override: bool,
-    /// Hash of the other fields, for `?hash=`; only when one service is asked for.
+    /// Hash of the other fields, for `?hash=` blocking queries. Set only when reading a single
+    /// service.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub content_hash: Str,
-    /// Settings of a proxy or gateway; absent for others.
+    /// Present only for proxies and gateways.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<AgentProxy>,
-    /// Present when the instance speaks mTLS itself.
+    /// Present only for Connect-native instances.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connect: Option<AgentConnect>,
-    /// Printed when not `default`.
+    /// Omitted when `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub namespace: Str,
-    /// Printed when not `default`.
+    /// Omitted when `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
-    /// The agent's datacenter.
     #[serde(default)]
     pub datacenter: Str,
-    /// Where the instance runs, when it was said of the instance itself.
+    /// Present only if set on the instance itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub locality: Option<AgentLocality>,
 }
 
-/// `Locality` of an [`AgentService`]: both names are printed, also empty ones.
+/// The `Locality` field of an [`AgentService`]. Both keys are serialized even when empty.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AgentLocality {
-    /// The region.
     pub region: Str,
-    /// The zone within the region.
     pub zone: Str,
 }
 
@@ -97,7 +91,7 @@ impl From<&Locality> for AgentLocality {
     }
 }
 
-/// `Connect` of an [`AgentService`].
+/// The `Connect` field of an [`AgentService`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct AgentConnect {
@@ -107,7 +101,7 @@ pub struct AgentConnect {
 }
 
 impl AgentService {
-    /// How an agent of `datacenter` shows `row`, without a hash.
+    /// Builds the agent's view of `row`, without a content hash.
     pub fn new(row: &NodeService, datacenter: &Str) -> Self {
         let proxied = &*row.kind == CONNECT_PROXY || is_gateway(&row.kind);
         Self {
@@ -133,7 +127,7 @@ impl AgentService {
         }
     }
 
-    /// The same with its hash, as `/v1/agent/service/:id` shows it.
+    /// Sets the content hash, as returned by `/v1/agent/service/:id`.
     pub fn hashed(mut self) -> Self {
         self.content_hash = format!("{:x}", content_hash(&self)).into();
         self
@@ -152,7 +146,7 @@ mod tests {
         AgentService::new(&ServiceDefinition::decode(&body).unwrap().instance(), &"dc1".into())
     }
 
-    /// As Consul 1.22 answered.
+    /// The registration behind the responses recorded from Consul 1.22.
     fn backend() -> Value {
         json!({
             "Name": "backend-service", "ID": "backend-1", "Port": 9001, "Address": "127.0.0.1",
@@ -162,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn the_official_shape() {
+    fn json_matches_consul() {
         let expected = r#"{"ID":"backend-1","Service":"backend-service","Tags":["v1","primary"],"Meta":{"version":"1.2.3"},"Port":9001,"Address":"127.0.0.1","TaggedAddresses":{"lan_ipv4":{"Address":"127.0.0.1","Port":9001},"wan_ipv4":{"Address":"127.0.0.1","Port":9001}},"Weights":{"Passing":1,"Warning":1},"EnableTagOverride":false,"Datacenter":"dc1"}"#;
         let service = shown(backend());
         let text = serde_json::to_string(&service).unwrap();
@@ -171,21 +165,21 @@ mod tests {
     }
 
     #[test]
-    fn empty_tags_and_meta_are_printed() {
+    fn serializes_empty_tags_and_meta() {
         let json = serde_json::to_value(shown(json!({"Name": "db", "Port": 5432}))).unwrap();
         assert_eq!((&json["Tags"], &json["Meta"]), (&json!([]), &json!({})));
         assert_eq!(json.get("Proxy"), None);
     }
 
     #[test]
-    fn localities_are_printed_with_both_names() {
+    fn locality_serializes_both_keys() {
         let service = shown(json!({"Name": "db", "Locality": {"Region": "r"}}));
         let json = serde_json::to_value(&service).unwrap();
         assert_eq!(json["Locality"], json!({"Region": "r", "Zone": ""}));
     }
 
     #[test]
-    fn the_official_shape_of_a_sidecar() {
+    fn sidecar_json_matches_consul() {
         let mut sidecar = ServiceDefinition::decode(&backend()).unwrap().sidecar().unwrap();
         sidecar.port = 21000;
         let shown = AgentService::new(&sidecar.instance(), &"dc1".into());
@@ -198,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn hashes_are_those_of_the_official_build() {
+    fn content_hashes_match_consul() {
         assert_eq!(&*shown(backend()).hashed().content_hash, "eeac2337e1e8ca21");
         let foo = json!({"Name": "foo", "Tags": ["bar", "baz"], "Port": 8000});
         assert_eq!(&*shown(foo).hashed().content_hash, "3e352f348d44f7eb");

@@ -1,5 +1,5 @@
-//! A check as it is typed: in a service's `Check` and `Checks`, in `check/register`, in `check`
-//! blocks.
+//! Check definitions, as given in a service's `Check` and `Checks`, in `check/register`, or in a
+//! `check` block.
 
 use std::collections::BTreeMap;
 
@@ -11,77 +11,74 @@ use syntax::{
 
 use crate::{Secret, Str};
 
-/// What a user says of a check. Every field may be empty or zero; [`CheckDefinition::validate`]
-/// says what must not be, [`CheckDefinition::kind`] what the fields mean together.
+/// A user-supplied check definition. Any field may be empty or zero; [`CheckDefinition::validate`]
+/// checks consistency and [`CheckDefinition::kind`] derives the check type.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct CheckDefinition {
-    /// Unique on its node; by default derived from the service or the name.
+    /// Unique per node. By default derived from the service or the name.
     pub id: Str,
-    /// A label for people.
     pub name: Str,
-    /// The status before the first run; empty means critical.
+    /// Initial status. Empty means critical.
     pub status: Str,
-    /// Free text of the operator.
     pub notes: Str,
-    /// The service instance it belongs to, for checks that are registered on their own.
+    /// ID of the associated service instance, for standalone checks.
     pub service_id: Str,
-    /// The ACL token for its registration; empty when none was given.
+    /// ACL token used for registration. Empty if none was given.
     pub token: Secret<String>,
-    /// A program and its arguments.
+    /// Command and arguments of a script check.
     pub script_args: Vec<Str>,
-    /// A URL to request.
+    /// URL of an HTTP check.
     pub http: Str,
-    /// Headers of that request; they may hold credentials.
+    /// HTTP request headers. May contain credentials.
     pub header: Secret<BTreeMap<String, Vec<String>>>,
-    /// Method of that request; empty means `GET`.
+    /// HTTP method. Empty means `GET`.
     pub method: Str,
-    /// Body of that request; it may hold credentials.
+    /// HTTP request body. May contain credentials.
     pub body: Secret<String>,
-    /// Take a redirect as the answer.
+    /// Treats a redirect as the final response instead of following it.
     pub disable_redirects: bool,
     /// `host:port` to connect to.
     pub tcp: Str,
-    /// With a TLS handshake.
     pub tcp_use_tls: bool,
     /// `host:port` to send a datagram to.
     pub udp: Str,
     /// `host:port[/service]` of a gRPC health service.
     pub grpc: Str,
-    /// Over TLS.
     pub grpc_use_tls: bool,
     /// `host:port` to ping over HTTP/2.
     pub h2ping: Str,
-    /// Over TLS; the default when `h2ping` is given.
+    /// Defaults to `true` when `h2ping` is set.
     pub h2ping_use_tls: bool,
     /// The container to run the script in.
     pub docker_container_id: Str,
-    /// The shell in that container.
+    /// Shell to use in the container.
     pub shell: Str,
-    /// The node whose health is copied.
+    /// Node whose health an alias check mirrors.
     pub alias_node: Str,
-    /// The service instance whose health is copied.
+    /// Service instance whose health an alias check mirrors.
     pub alias_service: Str,
-    /// A service of the operating system.
+    /// Name of the OS service to check.
     pub os_service: Str,
-    /// Name that a TLS server must prove.
+    /// Server name for SNI and certificate verification.
     pub tls_server_name: Str,
-    /// Accept any certificate.
+    /// Disables certificate verification.
     pub tls_skip_verify: bool,
-    /// Time between two runs.
+    /// Time between runs.
     pub interval: GoDuration,
-    /// Longest run; zero means the kind's default.
+    /// Maximum duration of a run. Zero selects the default for the check type.
     pub timeout: GoDuration,
-    /// Time without news after which the check is critical.
+    /// Time without an update after which the check becomes critical.
     pub ttl: GoDuration,
-    /// Consecutive successes that make it passing.
+    /// Consecutive successes required to become passing.
     pub success_before_passing: i64,
-    /// Consecutive failures that make it warning; zero means as [`Self::failures_before_critical`].
+    /// Consecutive failures required to become warning. Zero means the same as
+    /// [`Self::failures_before_critical`].
     pub failures_before_warning: i64,
-    /// Consecutive failures that make it critical.
+    /// Consecutive failures required to become critical.
     pub failures_before_critical: i64,
     /// Time in critical state after which its service is deregistered; zero means never.
     pub deregister_critical_service_after: GoDuration,
-    /// Most bytes of output to keep; zero means the agent's limit.
+    /// Maximum size of the stored output, in bytes. Zero selects the agent's limit.
     pub output_max_size: i64,
     /// Empty means `default`.
     pub partition: Str,
@@ -90,18 +87,17 @@ pub struct CheckDefinition {
 }
 
 impl CheckDefinition {
-    /// The definition that a body or a `check` block gives.
+    /// Decodes a request body or `check` block.
     ///
     /// # Errors
-    /// The first key that is unknown or has a value of the wrong kind.
+    /// Returns the first unknown key or type mismatch.
     pub fn decode(json: &Value) -> Result<Self, Problem> {
         decode(json, Self::read)
     }
 
-    /// Reads every key of the official API in any official spelling.
+    /// Reads all keys of Consul's API, in any spelling that Consul accepts.
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {
-        // Set by agents when a proxy exposes a check; a client that sends back what it read may
-        // send them.
+        // Agents set these when a proxy exposes a check, and clients may echo them back.
         fields.ignore(&["ProxyHTTP", "ProxyGRPC"]);
         let h2ping = fields.text("H2PING");
         Self {
@@ -164,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_official_spelling_is_read() {
+    fn accepts_camel_and_snake_case_keys() {
         let camel = json!({
             "ID": "c", "Args": ["a"], "DockerContainerID": "d", "TLSServerName": "n", "TLSSkipVerify": true,
             "TCPUseTLS": true, "GRPCUseTLS": true, "ServiceID": "s", "DisableRedirects": true,
@@ -183,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_duration_is_the_same_as_none() {
+    fn empty_duration_is_unset() {
         for name in ["Interval", "Timeout", "TTL", "DeregisterCriticalServiceAfter"] {
             assert_eq!(CheckDefinition::decode(&json!({name: ""})), Ok(CheckDefinition::default()));
             assert!(CheckDefinition::decode(&json!({name: " "})).is_err());
@@ -191,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_is_the_default_of_http2_pings() {
+    fn h2ping_defaults_to_tls() {
         let read = |json| CheckDefinition::decode(&json).unwrap().h2ping_use_tls;
         assert!(read(json!({"H2PING": "a:1"})));
         assert!(!read(json!({"H2PING": "a:1", "h2ping_use_tls": false})));
@@ -199,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn debug_tells_no_secret() {
+    fn debug_omits_secrets() {
         let json =
             json!({"Token": "t0ken", "Header": {"Authorization": ["b3arer"]}, "Body": "passw0rd"});
         let text = format!("{:?}", CheckDefinition::decode(&json).unwrap());

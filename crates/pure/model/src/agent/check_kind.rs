@@ -1,4 +1,4 @@
-//! What kind of check a definition describes, and which fields go together.
+//! Check types and validation of field combinations.
 
 use std::fmt;
 
@@ -6,20 +6,20 @@ use syntax::duration::GoDuration;
 
 use super::CheckDefinition;
 
-/// How a check learns its status. The texts are those of `HealthCheck.Type`.
+/// The type of a check, as reported in `HealthCheck.Type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckKind {
-    /// Asks a gRPC health service.
+    /// Calls a gRPC health service.
     Grpc,
-    /// Requests a URL.
+    /// Sends an HTTP request.
     Http,
-    /// Is told from outside, and critical when not told for too long.
+    /// Updated externally; becomes critical if the TTL elapses without an update.
     Ttl,
-    /// Connects.
+    /// Opens a TCP connection.
     Tcp,
     /// Sends a datagram.
     Udp,
-    /// Copies the health of another service.
+    /// Mirrors the health of another service or node.
     Alias,
     /// Runs a program in a container.
     Docker,
@@ -27,12 +27,12 @@ pub enum CheckKind {
     Script,
     /// Pings over HTTP/2.
     H2Ping,
-    /// Asks the operating system's service manager.
+    /// Queries the operating system's service manager.
     OsService,
 }
 
 impl CheckKind {
-    /// The word in `HealthCheck.Type`.
+    /// Returns the value of `HealthCheck.Type`.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Grpc => "grpc",
@@ -55,10 +55,9 @@ impl fmt::Display for CheckKind {
     }
 }
 
-/// Fields of a check that contradict each other or are missing. The texts are what clients of the
-/// official build see after `Invalid check: `.
+/// Conflicting or missing fields in a check definition. The messages match those that Consul
+/// appends to `Invalid check: `.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "each text says it")]
 pub enum CheckInvalid {
     #[error("Interval and TTL cannot both be specified")]
     IntervalAndTtl,
@@ -77,11 +76,11 @@ pub enum CheckInvalid {
 }
 
 impl CheckDefinition {
-    /// What the fields mean together; `None` when they name nothing to watch.
+    /// Derives the check type from the fields. Returns `None` if they define no check.
     pub fn kind(&self) -> Option<CheckKind> {
         let runs = self.interval > GoDuration::ZERO;
         let script = !self.script_args.is_empty();
-        // The order decides for definitions with several targets.
+        // If several targets are set, the first match wins.
         let kinds = [
             (runs && !self.grpc.is_empty(), CheckKind::Grpc),
             (runs && !self.http.is_empty(), CheckKind::Http),
@@ -97,7 +96,7 @@ impl CheckDefinition {
         kinds.into_iter().find_map(|(holds, kind)| holds.then_some(kind))
     }
 
-    /// Whether the definition starts a program, which needs the operator's consent.
+    /// Returns `true` if the check runs a program, which the operator must explicitly enable.
     pub fn is_script(&self) -> bool {
         !self.script_args.is_empty()
     }
@@ -112,10 +111,7 @@ impl CheckDefinition {
         self.is_script() || targets.iter().any(|target| !target.is_empty())
     }
 
-    /// Checks that the fields agree.
-    ///
-    /// # Errors
-    /// The first rule that is broken.
+    /// Checks that the fields are consistent, returning the first violation.
     pub fn validate(&self) -> Result<(), CheckInvalid> {
         let has_ttl = self.ttl > GoDuration::ZERO;
         let has_interval = self.interval > GoDuration::ZERO;
@@ -147,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds() {
+    fn derives_kind_from_fields() {
         let cases = [
             (json!({"TTL": "1s"}), Some(CheckKind::Ttl)),
             (json!({"HTTP": "http://x", "Interval": "1s"}), Some(CheckKind::Http)),
@@ -171,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn rules() {
+    fn rejects_inconsistent_fields() {
         let cases = [
             (json!({"TTL": "1s"}), None),
             (json!({"TTL": "1s", "Interval": "1s"}), Some(CheckInvalid::IntervalAndTtl)),

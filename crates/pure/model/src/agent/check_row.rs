@@ -1,4 +1,4 @@
-//! From a definition to the `HealthCheck` row that the agent shows and the catalog holds.
+//! Conversion of a check definition into its `HealthCheck` catalog row.
 
 use syntax::duration::GoDuration;
 
@@ -10,31 +10,27 @@ use crate::{
     tenancy,
 };
 
-/// Why a check that is registered on its own is refused.
+/// An invalid standalone check registration. All variants map to HTTP 400.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CheckRegistrationError {
-    /// No name; 400.
     #[error("Missing check name")]
     NoName,
-    /// A status other than passing, warning and critical; 400.
+    /// The status is not passing, warning or critical.
     #[error("Bad check status")]
     BadStatus,
-    /// Fields that do not go together; 400.
+    /// The fields are inconsistent.
     #[error("Invalid check: {0}")]
     Invalid(#[from] CheckInvalid),
-    /// An ID that the agent uses itself; 400.
+    /// The ID is reserved for the agent.
     #[error("Invalid check: {0}")]
     Reserved(ReservedCheckId),
-    /// A namespace that there cannot be; 400.
+    /// The namespace name is invalid.
     #[error("Invalid check: {0}")]
     Namespace(#[from] InvalidTenancyName),
 }
 
 impl CheckDefinition {
-    /// Checks a definition that is registered on its own.
-    ///
-    /// # Errors
-    /// The first rule that is broken.
+    /// Validates a standalone check registration, returning the first violation.
     pub fn validate_registration(&self) -> Result<(), CheckRegistrationError> {
         if self.name.is_empty() {
             return Err(CheckRegistrationError::NoName);
@@ -49,13 +45,13 @@ impl CheckDefinition {
         Ok(self.validate()?)
     }
 
-    /// Whether `Status` is absent or one that a client may set.
+    /// Returns `true` if `Status` is empty or a value that clients may set.
     pub(super) fn has_settable_status(&self) -> bool {
         self.status.is_empty() || CheckStatus::parse_settable(&self.status).is_some()
     }
 
-    /// The id of a check that is registered on its own: by default its name. Checks of the node are
-    /// in the default namespace, whatever they say.
+    /// Returns the ID of a standalone check, which defaults to its name. Node checks always belong
+    /// to the default namespace.
     pub fn row_id(&self) -> RowId {
         let id = if self.id.is_empty() { &self.name } else { &self.id };
         let of_node = self.service_id.is_empty();
@@ -63,26 +59,25 @@ impl CheckDefinition {
         RowId { namespace, id: id.clone() }
     }
 
-    /// The instance that a check belongs to that is registered on its own; the id is empty when
-    /// there is none.
+    /// Returns the ID of the instance that a standalone check belongs to. The ID is empty for a
+    /// node check.
     pub fn service_row_id(&self) -> RowId {
         RowId { namespace: self.row_id().namespace, id: self.service_id.clone() }
     }
 
-    /// The row of a check that is registered on its own. `service` is the instance that it belongs
-    /// to, if any.
+    /// Builds the row of a standalone check. `service` is the instance it belongs to, if any.
     pub fn row(&self, node: &str, service: Option<&NodeService>) -> HealthCheck {
         let mut row = self.fill(HealthCheck::new(node.into(), self.row_id().id), service);
         row.name = self.name.clone();
-        // The official build prints zero spans here, and none in checks that came with their
+        // Consul reports zero durations as `0s` here, but omits them for checks embedded in a
         // service.
         row.interval = self.interval.to_string().into();
         row.timeout = self.timeout.to_string().into();
         row
     }
 
-    /// The row of one of the checks that came with `service`; `number` counts from 1 when there are
-    /// several.
+    /// Builds the row of a check embedded in `service`. `number` is its 1-based position if there
+    /// are several.
     pub(super) fn row_of_service(
         &self,
         node: &str,
@@ -127,7 +122,7 @@ pub(super) fn or_default(name: &Str) -> Str {
     if name.is_empty() { tenancy::default_name() } else { name.clone() }
 }
 
-/// A namespace that is named must be one that there can be.
+/// Validates a namespace name, unless it is empty.
 pub(super) fn validate_namespace(name: &Str) -> Result<(), InvalidTenancyName> {
     if name.is_empty() {
         return Ok(());
@@ -146,7 +141,7 @@ mod tests {
     use crate::agent::{CheckDefinition, RowId};
 
     #[test]
-    fn registrations_need_a_name_and_a_sane_status() {
+    fn registration_requires_name_and_valid_status() {
         let text = |json| {
             CheckDefinition::decode(&json).unwrap().validate_registration().unwrap_err().to_string()
         };
@@ -156,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_on_its_own_is_named_by_its_name() {
+    fn standalone_check_id_defaults_to_name() {
         let json = json!({"Name": "mem", "TTL": "15s", "Notes": "n"});
         let row = CheckDefinition::decode(&json).unwrap().row("n1", None);
         assert_eq!((&*row.check_id, &*row.name, &*row.status), ("mem", "mem", "critical"));
@@ -165,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn checks_of_the_node_belong_to_no_namespace() {
+    fn node_checks_use_default_namespace() {
         let check = |json| CheckDefinition::decode(&json).unwrap();
         let of_node = check(json!({"Name": "mem", "TTL": "1s", "Namespace": "team"}));
         assert_eq!(of_node.row_id(), RowId::plain("mem"));

@@ -1,4 +1,4 @@
-//! The hash in `ContentHash`. Clients store it and give it back in `?hash=`.
+//! Computes `ContentHash`, which clients pass back in `?hash=` blocking queries.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::{
     struct_hash::{Struct, flag, list, map, nil, number, object, text},
 };
 
-/// The hash of every field but `ContentHash`, the tenancy and the datacenter.
+/// Hashes every field except `ContentHash`, the tenancy and the datacenter.
 pub fn content_hash(service: &AgentService) -> u64 {
     let connect = service.connect.map(|connect| native(connect.native));
     let fields = Struct::named("AgentService")
@@ -33,7 +33,7 @@ pub fn content_hash(service: &AgentService) -> u64 {
         .field("Proxy", service.proxy.as_ref().map(proxy).unwrap_or_else(nil))
         .field("Connect", connect.unwrap_or_else(nil))
         .field("PeerName", text(""));
-    // Left out when empty, so that the hashes of single-port services stay as clients know them.
+    // Omitted when empty, so that the hashes of single-port services stay unchanged.
     if service.ports.is_empty() {
         return fields.hash;
     }
@@ -90,7 +90,7 @@ fn proxy(proxy: &AgentProxy) -> u64 {
         .hash
 }
 
-/// Settings that say nothing are absent.
+/// Default settings hash as `nil`.
 fn transparent_proxy(settings: &TransparentProxy) -> u64 {
     if *settings == TransparentProxy::default() {
         return nil();

@@ -1,4 +1,4 @@
-//! From a definition to the instance and the checks that the catalog will hold.
+//! Conversion of a service definition into its catalog instance and checks.
 
 use std::net::IpAddr;
 
@@ -8,23 +8,21 @@ use crate::{
     catalog::{ServiceAddress, Weights},
 };
 
-/// A check to be: its row before the first run, and how it runs.
+/// A check to be registered: its initial row and its definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedCheck {
-    /// The row.
     pub row: HealthCheck,
-    /// What was typed.
     pub definition: CheckDefinition,
 }
 
 impl ServiceDefinition {
-    /// The id, by default the name.
+    /// Returns the instance ID, which defaults to the service name.
     pub(crate) fn instance_id(&self) -> &crate::Str {
         if self.id.is_empty() { &self.name } else { &self.id }
     }
 
-    /// The row of the instance: id and weights by default, `lan_ipv4` and the like from the
-    /// address. The definition must be valid; weights out of range are cut to it.
+    /// Builds the instance's catalog row, filling in the default ID, weights and tagged addresses
+    /// such as `lan_ipv4`. The definition must be valid; out-of-range weights are clamped.
     pub fn instance(&self) -> NodeService {
         let mut row = NodeService::new(self.instance_id().clone(), self.name.clone());
         row.kind = self.kind.clone();
@@ -46,14 +44,13 @@ impl ServiceDefinition {
         row
     }
 
-    /// The rows of the checks that came with `instance`, which [`Self::instance`] made, on the node
-    /// called `node`.
+    /// Returns the embedded checks of `instance`, as built by [`Self::instance`], on `node`.
     pub fn planned_checks(&self, node: &str, instance: &NodeService) -> Vec<PlannedCheck> {
         plan_checks(&self.checks, node, instance)
     }
 }
 
-/// The rows of `checks`, numbered when there are several.
+/// Builds the rows of `checks`, numbering their default IDs if there are several.
 pub(super) fn plan_checks(
     checks: &[CheckDefinition],
     node: &str,
@@ -72,7 +69,7 @@ fn in_range(weights: TypedWeights) -> Weights {
     Weights { passing: cut(weights.passing), warning: cut(weights.warning) }
 }
 
-/// An IP address is also listed under its family, unless the user listed another.
+/// Adds an IP address to the LAN and WAN tags of its family, unless they are already set.
 fn tag_own_address(row: &mut NodeService) {
     let Ok(ip) = row.address.parse::<IpAddr>() else { return };
     let tags = if ip.to_canonical().is_ipv4() {
@@ -107,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn given_tags_are_kept() {
+    fn keeps_explicit_tagged_addresses() {
         let json = json!({"Name": "a", "Address": "10.0.0.1", "Port": 7,
                           "TaggedAddresses": {"wan_ipv4": {"Address": "1.2.3.4", "Port": 8}}});
         let row = ServiceDefinition::decode(&json).unwrap().instance();

@@ -1,22 +1,19 @@
-//! Several problems in one text, in the list form that clients of the official build know.
+//! Multiple errors formatted as one message, in the list format that Consul uses.
 
 use syntax::multierror::format_errors;
 
-/// Problems found together. Prints `N errors occurred:` and one line each; never empty.
+/// A non-empty list of errors. Displays as `N errors occurred:` followed by one line each.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", format_errors(.0))]
 pub struct Several(Vec<String>);
 
 impl Several {
-    /// `Err` when there are problems.
-    ///
-    /// # Errors
-    /// All of them.
+    /// Returns `Err` with all `problems`, or `Ok` if there are none.
     pub(super) fn unless_empty(problems: Vec<String>) -> Result<(), Self> {
         if problems.is_empty() { Ok(()) } else { Err(Self(problems)) }
     }
 
-    /// The problems, in the order they were found.
+    /// Returns the messages in the order they were found.
     pub fn texts(&self) -> &[String] {
         &self.0
     }

@@ -1,4 +1,4 @@
-//! What a proxy or gateway must and must not say.
+//! Validation of proxy and gateway definitions.
 
 use std::collections::BTreeSet;
 
@@ -8,12 +8,12 @@ use crate::{
     tenancy::DEFAULT,
 };
 
-/// Whether instances of `kind` are gateways.
+/// Returns `true` if `kind` is a gateway kind.
 pub(super) fn is_gateway(kind: &str) -> bool {
     GATEWAYS.contains(&kind)
 }
 
-/// The broken rules of a `connect-proxy`.
+/// Returns the validation errors of a `connect-proxy`.
 pub(super) fn proxy_problems(service: &ServiceDefinition) -> Vec<String> {
     let mut problems = Vec::new();
     let mut say = |text: &str| problems.push(text.to_owned());
@@ -137,7 +137,7 @@ fn expose_problems(service: &ServiceDefinition) -> Vec<String> {
     problems
 }
 
-/// The broken rules of a gateway.
+/// Returns the validation errors of a gateway.
 pub(super) fn gateway_problems(service: &ServiceDefinition) -> Vec<String> {
     let (kind, proxy) = (&service.kind, &service.proxy);
     let mut problems = Vec::new();

@@ -1,4 +1,4 @@
-//! What tells the services, or the checks, of one node apart: an id within a namespace.
+//! Namespaced IDs of the services and checks on a node.
 
 use std::fmt;
 
@@ -7,49 +7,48 @@ use crate::{
     tenancy::{DEFAULT, default_name},
 };
 
-/// An instance's or a check's id with its namespace: unique on a node.
+/// The ID of a service instance or check together with its namespace. Unique per node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RowId {
-    /// The namespace's name.
     pub namespace: Str,
-    /// The id; empty for the node itself where an instance's id is expected.
+    /// As an instance ID, the empty string denotes the node itself.
     pub id: Str,
 }
 
 impl RowId {
-    /// An id in a namespace.
     pub fn new(namespace: &str, id: &str) -> Self {
         Self { namespace: namespace.into(), id: id.into() }
     }
 
-    /// An id in the default namespace.
+    /// Creates an ID in the default namespace.
     pub fn plain(id: &str) -> Self {
         Self { namespace: default_name(), id: id.into() }
     }
 
-    /// An instance's.
+    /// Returns the ID of a service instance.
     pub fn of_service(row: &NodeService) -> Self {
         Self { namespace: row.namespace.clone(), id: row.id.clone() }
     }
 
-    /// A check's.
+    /// Returns the ID of a check.
     pub fn of_check(row: &HealthCheck) -> Self {
         Self { namespace: row.namespace.clone(), id: row.check_id.clone() }
     }
 
-    /// Whether the catalog takes both for one: there, case makes no difference.
+    /// Returns `true` if both refer to the same catalog row. The catalog compares IDs
+    /// case-insensitively.
     pub fn is_alike(&self, other: &Self) -> bool {
         self.namespace == other.namespace && self.id.to_lowercase() == other.id.to_lowercase()
     }
 
-    /// That of the instance that a check belongs to; the id is empty for a check of the node.
+    /// Returns the ID of the instance that a check belongs to. The ID is empty for a node check.
     pub fn of_service_of(row: &HealthCheck) -> Self {
         Self { namespace: row.namespace.clone(), id: row.service_id.clone() }
     }
 }
 
 impl fmt::Display for RowId {
-    /// `web`, or `team/web` outside of the default namespace.
+    /// Formats as `web`, or as `team/web` outside the default namespace.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if &*self.namespace != DEFAULT {
             write!(f, "{}/", self.namespace)?;
@@ -63,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_namespace_is_not_printed() {
+    fn display_omits_default_namespace() {
         assert_eq!(RowId::plain("web").to_string(), "web");
         assert_eq!(RowId::new("team", "web").to_string(), "team/web");
     }

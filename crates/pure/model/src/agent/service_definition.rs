@@ -1,4 +1,4 @@
-//! A service as it is typed: the body of `service/register` and the `service` block.
+//! Service definitions, as given in `service/register` or in a `service` block.
 
 use std::collections::BTreeMap;
 
@@ -11,44 +11,37 @@ use crate::{
     catalog::{ConnectProxy, Locality, ServiceAddress, ServicePort},
 };
 
-/// What a user says of a service instance.
+/// A user-supplied definition of a service instance.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct ServiceDefinition {
     /// Empty for a typical service; `connect-proxy`, `mesh-gateway`, …
     pub kind: Str,
-    /// Unique on its node; by default the name.
+    /// Unique per node. Defaults to the name.
     pub id: Str,
-    /// The service's name.
     pub name: Str,
-    /// Free labels.
     pub tags: Vec<Str>,
-    /// Whether `Tags` was written as `[]`.
+    /// Set if `Tags` was explicitly `[]`.
     pub has_empty_tags: bool,
     /// IP address or host name; empty means the node's.
     pub address: Str,
-    /// Addresses by tag.
     pub tagged_addresses: BTreeMap<Str, ServiceAddress>,
-    /// Free pairs.
     pub meta: Nullable<BTreeMap<Str, Str>>,
-    /// TCP port, 0 for none; the default one of `ports` if there are any.
+    /// TCP port, or 0 for none. If `ports` is set, this is its default port.
     pub port: u16,
-    /// Named ports.
     pub ports: Vec<ServicePort>,
-    /// Unix socket instead of a port.
+    /// Unix socket path, used instead of a port.
     pub socket_path: Str,
-    /// `Check` (unless it is empty) and then `Checks`.
+    /// `Check`, unless it is empty, followed by `Checks`.
     pub checks: Vec<CheckDefinition>,
-    /// DNS weights as typed.
+    /// DNS weights, not yet range-checked.
     pub weights: Option<TypedWeights>,
-    /// The ACL token for its registration; empty when none was given.
+    /// ACL token used for registration. Empty if none was given.
     pub token: Secret<String>,
-    /// Whether others may change the tags in the catalog.
+    /// Allows external writers to change the tags in the catalog.
     pub enable_tag_override: bool,
-    /// Where it runs, if elsewhere than its node.
+    /// Overrides the node's locality.
     pub locality: Option<Locality>,
-    /// Settings of a proxy.
     pub proxy: ConnectProxy,
-    /// Mesh membership.
     pub connect: ConnectDefinition,
     /// Empty means `default`.
     pub partition: Str,
@@ -68,22 +61,22 @@ pub struct TypedWeights {
 /// The `Connect` object.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct ConnectDefinition {
-    /// The instance speaks mTLS itself.
+    /// The service is Connect-native and handles mTLS itself.
     pub native: bool,
-    /// A proxy to register beside the instance.
+    /// Sidecar proxy to register alongside the instance.
     pub sidecar_service: Option<Box<ServiceDefinition>>,
 }
 
 impl ServiceDefinition {
-    /// The definition that a body or a `service` block gives.
+    /// Decodes a request body or `service` block.
     ///
     /// # Errors
-    /// The first key that is unknown or has a value of the wrong kind.
+    /// Returns the first unknown key or type mismatch.
     pub fn decode(json: &Value) -> Result<Self, Problem> {
         decode(json, Self::read)
     }
 
-    /// Reads every key of the official API in any official spelling.
+    /// Reads all keys of Consul's API, in any spelling that Consul accepts.
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {
         let single = fields.nested("Check", CheckDefinition::read);
         let single = single.filter(|check| *check != CheckDefinition::default());
@@ -120,7 +113,7 @@ impl ServiceDefinition {
     }
 }
 
-/// An agent says what the catalog leaves open: an upstream without a type is a service.
+/// Reads `Proxy`. Unlike the catalog, the agent defaults an upstream's type to `service`.
 fn read_proxy(fields: &mut Fields<'_, '_>) -> ConnectProxy {
     let mut proxy = ConnectProxy::read(fields);
     for upstream in &mut proxy.upstreams {

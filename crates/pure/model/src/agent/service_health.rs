@@ -1,4 +1,4 @@
-//! The answers of `/v1/agent/health/service/id/…` and `…/name/…`.
+//! Responses of `/v1/agent/health/service/id/…` and `…/name/…`.
 
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -13,12 +13,11 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct AgentServiceHealth {
-    /// The worst status, in JSON its word.
+    /// The worst status among `checks`.
     #[serde(serialize_with = "word")]
     pub aggregated_status: CheckStatus,
-    /// The instance.
     pub service: AgentService,
-    /// Its checks and the node's own, by check id.
+    /// The instance's checks and the node checks, ordered by check ID.
     pub checks: Vec<AgentCheck>,
 }
 
@@ -27,7 +26,7 @@ fn word<S: serde::Serializer>(status: &CheckStatus, to: S) -> Result<S::Ok, S::E
 }
 
 impl AgentServiceHealth {
-    /// Joins an instance with `checks`, its own and the node's.
+    /// Combines an instance with `checks`, which include the node checks.
     pub fn new<'a>(service: AgentService, checks: impl Iterator<Item = &'a HealthCheck>) -> Self {
         let checks: Vec<&HealthCheck> = checks.collect();
         Self {
@@ -37,7 +36,8 @@ impl AgentServiceHealth {
         }
     }
 
-    /// For an instance whose `Tags` were written as `[]`: its checks print that instead of `null`.
+    /// Serializes `ServiceTags` as `[]` instead of `null`, for an instance registered with `"Tags":
+    /// []`.
     #[must_use]
     pub fn with_empty_tags(mut self) -> Self {
         for check in self.checks.iter_mut().filter(|check| !check.service_id.is_empty()) {
@@ -47,8 +47,8 @@ impl AgentServiceHealth {
     }
 }
 
-/// The worst status of some checks. A maintenance check counts as maintenance, the worst of all;
-/// none at all pass.
+/// Returns the worst status among `checks`, or passing if there are none. A maintenance check
+/// outranks all others.
 pub fn aggregated_status<'a>(checks: impl Iterator<Item = &'a HealthCheck>) -> CheckStatus {
     checks.map(status_of).max().unwrap_or(CheckStatus::Passing)
 }
@@ -61,10 +61,9 @@ fn status_of(check: &HealthCheck) -> CheckStatus {
     CheckStatus::parse(&check.status).unwrap_or(CheckStatus::Critical)
 }
 
-/// A check as these two endpoints print it: some fields are always empty there.
+/// A check as returned by these endpoints, which always leave some fields empty.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "PascalCase")]
-#[allow(missing_docs, reason = "each field is the one of the same name on HealthCheck")]
 pub struct AgentCheck {
     pub node: Str,
     #[serde(rename = "CheckID")]
@@ -128,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_status_counts() {
+    fn aggregates_to_worst_status() {
         let worst = |checks: &[HealthCheck]| aggregated_status(checks.iter()).as_str();
         assert_eq!(worst(&[]), "passing");
         assert_eq!(worst(&[check("a", "passing"), check("b", "warning")]), "warning");
@@ -137,9 +136,9 @@ mod tests {
         assert_eq!(worst(&maintained), "maintenance");
     }
 
-    /// As Consul 1.22 answered `/v1/agent/health/service/name/backend-service`.
+    /// Recorded from Consul 1.22: `/v1/agent/health/service/name/backend-service`.
     #[test]
-    fn the_official_shape() {
+    fn json_matches_consul() {
         let definition = ServiceDefinition::decode(&json!({
             "Name": "backend-service", "ID": "backend-2", "Port": 9002, "Address": "127.0.0.1", "Tags": ["v2"],
             "Check": {"TTL": "10m", "Status": "critical", "Notes": "kept failing"},

@@ -1,4 +1,4 @@
-//! What a service definition must and must not say, in the official words and order.
+//! Validation of service definitions, with Consul's messages and order of checks.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -16,47 +16,46 @@ use crate::{
     partitions::InvalidTenancyName,
 };
 
-/// The key with the reserved prefix that mesh gateways may set.
+/// Metadata key that mesh gateways may set despite its reserved prefix.
 const WAN_FEDERATION: &str = "consul-wan-federation";
 
-/// Why a service definition is refused. All are the client's fault (400), but
-/// [`Self::TaggedAddress`] is a 500 in the official build.
+/// An invalid service definition. All variants are client errors (400), although Consul returns 500
+/// for [`Self::TaggedAddress`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DefinitionError {
-    /// No name.
     #[error("Missing service name")]
     NoName,
-    /// `0.0.0.0` or `::`.
+    /// The address is `0.0.0.0` or `::`.
     #[error("Invalid service address")]
     AnyAddress,
     /// DNS weights out of range.
     #[error("Invalid Weights: {0}")]
     Weights(&'static str),
-    /// A metadata pair beyond its limits.
+    /// Invalid service metadata.
     #[error("Invalid Service Meta: {0}")]
     Meta(MetaError),
-    /// Rules of proxies, gateways and the mesh.
+    /// Invalid proxy, gateway or Connect settings.
     #[error("Validation failed: {0}")]
     Service(Several),
-    /// A check whose fields do not go together.
+    /// A check has inconsistent fields.
     #[error("Invalid check: {0}")]
     Check(CheckInvalid),
-    /// The same, of the sidecar.
+    /// A sidecar check has inconsistent fields.
     #[error("Invalid check in sidecar_service: {0}")]
     SidecarCheck(CheckInvalid),
-    /// A check with an ID that the agent uses itself.
+    /// A check ID is reserved for the agent.
     #[error("Invalid check: {0}")]
     ReservedCheck(ReservedCheckId),
-    /// A check's status that no client may set.
+    /// A check has a status that clients may not set.
     #[error("Status for checks must 'passing', 'warning', 'critical'")]
     CheckStatus,
-    /// A metadata pair of the sidecar beyond its limits.
+    /// Invalid sidecar metadata.
     #[error("Invalid SidecarService: {0}")]
     Sidecar(MetaError),
-    /// Rules that the completed sidecar breaks.
+    /// The sidecar is invalid after defaults are applied.
     #[error("Failed Validation: {0}")]
     SidecarRules(Several),
-    /// A namespace that there cannot be.
+    /// The namespace name is invalid.
     #[error("Invalid service: {0}")]
     Namespace(#[from] InvalidTenancyName),
     /// An address of the wrong family.
@@ -64,7 +63,7 @@ pub enum DefinitionError {
     TaggedAddress(#[from] TaggedAddressError),
 }
 
-/// An entry of `TaggedAddresses` whose tag promises another family.
+/// An entry of `TaggedAddresses` that does not match the address family in its tag.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Service tagged address \"{tag}\" must be a valid {family} address")]
 pub struct TaggedAddressError {
@@ -73,10 +72,10 @@ pub struct TaggedAddressError {
 }
 
 impl ServiceDefinition {
-    /// Checks everything that can be checked without knowing the agent.
+    /// Runs all validation that does not depend on agent state.
     ///
     /// # Errors
-    /// The first rule that is broken; rules of one kind come together.
+    /// Returns the first violation. Proxy, gateway and Connect violations are reported together.
     pub fn validate(&self) -> Result<(), DefinitionError> {
         if self.name.is_empty() {
             return Err(DefinitionError::NoName);
@@ -95,7 +94,7 @@ impl ServiceDefinition {
         self.validate_sidecar()
     }
 
-    /// The rules that hold for a row of the catalog, too.
+    /// Runs the validation shared with direct catalog registration.
     fn validate_row(&self) -> Result<(), Several> {
         let mut problems: Vec<String> =
             self.locality.iter().filter_map(Locality::problem).map(str::to_owned).collect();
@@ -122,7 +121,7 @@ impl ServiceDefinition {
         self.port == 0 && self.socket_path.is_empty()
     }
 
-    /// The rules that hold also for a sidecar whose port the agent will choose.
+    /// Returns violations of the rules that also apply to a sidecar whose port is not yet assigned.
     fn rule_problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         if !self.ports.is_empty() && !self.kind.is_empty() {
@@ -153,10 +152,7 @@ impl ServiceDefinition {
     }
 }
 
-/// Checks an instance that comes into the catalog without an agent.
-///
-/// # Errors
-/// All rules that it breaks.
+/// Validates an instance registered directly in the catalog, returning all violations.
 pub fn validate_instance(row: &NodeService) -> Result<(), Several> {
     let definition = ServiceDefinition {
         kind: row.kind.clone(),
@@ -172,10 +168,10 @@ pub fn validate_instance(row: &NodeService) -> Result<(), Several> {
     definition.validate_row()
 }
 
-/// Checks the metadata of an instance that a transaction writes.
+/// Validates the metadata of an instance written by a transaction.
 ///
 /// # Errors
-/// The official words for the first pair that breaks a rule.
+/// Returns Consul's message for the first invalid pair.
 pub fn validate_instance_meta(node: &str, row: &NodeService) -> Result<(), String> {
     validate_service_meta(&row.kind, &row.meta).map_err(|error| {
         format!("Invalid Service Meta for node {node} and serviceID {}: {error}", row.kept_id())

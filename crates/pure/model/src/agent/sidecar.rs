@@ -1,4 +1,4 @@
-//! `Connect.SidecarService`: the proxy that is registered along with an instance.
+//! `Connect.SidecarService`: a proxy registered together with its parent service instance.
 
 use syntax::duration::GoDuration;
 
@@ -8,18 +8,19 @@ use crate::{
     catalog::{CONNECT_PROXY, SIDECAR_SUFFIX},
 };
 
-/// The name of the check that connects to a sidecar.
+/// Name of the default TCP check on a sidecar's listener.
 pub const SIDECAR_LISTENING: &str = "Connect Sidecar Listening";
 
 impl ServiceDefinition {
-    /// The definition of the sidecar with everything filled in that follows from its instance. Its
-    /// port is still 0 when the user gave none: the agent picks one of its range. It has no checks
-    /// when the user gave none: [`default_sidecar_checks`] need the port.
+    /// Returns the sidecar's definition with defaults inherited from the parent instance.
+    ///
+    /// An unset port stays 0 for the agent to assign from its range. Default checks are not added
+    /// here, because [`default_sidecar_checks`] needs that port.
     pub fn sidecar(&self) -> Option<Self> {
         let mut sidecar = Self::clone(self.connect.sidecar_service.as_ref()?);
         let id = self.instance_id();
         sidecar.id = format!("{id}{SIDECAR_SUFFIX}").into();
-        // Nested once only: validation has refused more.
+        // Validation has already rejected nested sidecars.
         sidecar.connect.sidecar_service = None;
         sidecar.partition = self.partition.clone();
         sidecar.namespace = self.namespace.clone();
@@ -73,8 +74,8 @@ impl ServiceDefinition {
     }
 }
 
-/// The checks of a sidecar for which the user gave none: that it listens, and that its instance is
-/// healthy.
+/// Returns the checks for a sidecar that defines none: a TCP check on its listener and an alias of
+/// its parent instance.
 pub fn default_sidecar_checks(sidecar: &NodeService) -> Vec<CheckDefinition> {
     let host = match &*sidecar.address {
         "" => &sidecar.proxy.local_service_address,
@@ -115,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_follows_from_the_instance() {
+    fn inherits_defaults_from_parent() {
         let sidecar = sidecar(json!({
             "Name": "web", "ID": "web-1", "Port": 80, "Address": "10.0.0.1", "Tags": ["a"], "Meta": {"k": "v"},
             "Token": "secret", "Connect": {"SidecarService": {}},
@@ -136,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_is_kept() {
+    fn keeps_explicit_settings() {
         let sidecar = sidecar(json!({
             "Name": "web", "Port": 80, "Tags": ["a"], "Connect": {"SidecarService": {
                 "Name": "p", "Port": 2, "Tags": ["b"], "Token": "own",
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_is_inherited() {
+    fn inherits_socket_path() {
         let sidecar = sidecar(json!({
             "Name": "web", "SocketPath": "/run/web", "Connect": {"SidecarService": {}},
         }));
@@ -160,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn default_checks_watch_the_port_and_the_instance() {
+    fn default_checks_cover_listener_and_parent() {
         let definition =
             sidecar(json!({"Name": "web", "Connect": {"SidecarService": {"Port": 21000}}}));
         let checks = default_sidecar_checks(&definition.instance());

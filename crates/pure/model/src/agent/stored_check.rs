@@ -1,5 +1,5 @@
-//! A check definition as the agent's data directory keeps it: the keys and units of the official
-//! build's files, so that its data directories can be read.
+//! On-disk format of check definitions in the agent's data directory. It uses Consul's keys and
+//! units, so that Consul data directories can be read.
 
 use serde_json::{Map, Value};
 use syntax::{
@@ -10,8 +10,8 @@ use syntax::{
 use super::CheckDefinition;
 
 impl CheckDefinition {
-    /// The definition as JSON, durations in nanoseconds, empty fields left out. **Secrets in header
-    /// and body are readable in it**; the token is not part of it.
+    /// Serializes the definition as JSON, with durations in nanoseconds and empty fields omitted.
+    /// **Secrets in the header and body are stored in plain text**; the token is not included.
     pub fn to_stored(&self) -> Value {
         let mut map = Map::new();
         self.put_texts(&mut map);
@@ -85,18 +85,17 @@ impl CheckDefinition {
         }
     }
 
-    /// Reads what [`Self::to_stored`] or an official build wrote. Keys of other versions are passed
-    /// over.
+    /// Parses a definition written by [`Self::to_stored`] or by Consul, ignoring unknown keys.
     ///
     /// # Errors
-    /// A value of the wrong kind.
+    /// Fails if a value has the wrong type.
     pub fn from_stored(stored: &Value) -> Result<Self, Problem> {
         let mut problems = Vec::new();
         let mut check = Self::read(&mut Fields::of("", stored, &mut problems));
         if let Some(problem) = problems.into_iter().next() {
             return Err(problem);
         }
-        // Official files hold `false` for every absent flag, this one included.
+        // Consul writes `false` for every unset flag, including this one.
         check.h2ping_use_tls &= !check.h2ping.is_empty();
         if check.interval < GoDuration::ZERO {
             check.interval = GoDuration::ZERO;
@@ -113,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_official_file_is_read() {
+    fn reads_check_persisted_by_consul() {
         let official = json!({
             "CheckID": "web", "Name": "", "Status": "passing", "Notes": "", "ScriptArgs": null, "HTTP": "http://x",
             "H2PING": "", "H2PingUseTLS": false, "Header": {"A": ["b"]}, "Method": "", "Body": "",
@@ -134,7 +133,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_stored_is_read_back(
+        fn stored_definition_round_trips(
             texts in prop::collection::vec("[a-z:/]{0,6}", 10),
             numbers in prop::collection::vec(0..5i64, 4),
             flags in prop::collection::vec(any::<bool>(), 5),

@@ -1,4 +1,4 @@
-//! A health check of a node or of one service instance.
+//! Health checks of nodes and service instances.
 
 use std::fmt;
 
@@ -7,28 +7,27 @@ use serde_json::{Map, Value};
 
 use crate::{Str, shape};
 
-/// The check that says whether a member's agent is alive.
+/// ID of the check that reports whether a node's agent is alive.
 pub const SERF_HEALTH: &str = "serfHealth";
-/// Check id of a node in maintenance.
+/// ID of the node maintenance check.
 pub const NODE_MAINTENANCE: &str = "_node_maintenance";
-/// Beginning of the check id of a service instance in maintenance; the service id follows a colon.
+/// ID prefix of service maintenance checks. It is followed by a colon and the service ID.
 pub const SERVICE_MAINTENANCE_PREFIX: &str = "_service_maintenance";
 
-/// How a check stands. Ordered from best to worst.
+/// Status of a check, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CheckStatus {
-    /// Healthy.
     Passing,
-    /// Degraded: still answered by DNS unless `only_passing`.
+    /// Degraded. Still included in DNS answers unless `only_passing` is set.
     Warning,
-    /// Unhealthy: never answered by DNS.
+    /// Unhealthy. Never included in DNS answers.
     Critical,
-    /// Set by a peer whose instance is in maintenance; treated as critical.
+    /// Reported by a peer for an instance in maintenance. Treated as critical.
     Maintenance,
 }
 
 impl CheckStatus {
-    /// The word used in JSON.
+    /// Returns the string used in JSON.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Passing => "passing",
@@ -38,14 +37,14 @@ impl CheckStatus {
         }
     }
 
-    /// Reads the word; `None` for any other.
+    /// Parses a status string, returning `None` if it is unknown.
     pub fn parse(word: &str) -> Option<Self> {
         [Self::Passing, Self::Warning, Self::Critical, Self::Maintenance]
             .into_iter()
             .find(|status| status.as_str() == word)
     }
 
-    /// The three that a client may set itself.
+    /// Like [`Self::parse`], but accepts only the three statuses that clients may set.
     pub fn parse_settable(word: &str) -> Option<Self> {
         Self::parse(word).filter(|status| *status != Self::Maintenance)
     }
@@ -57,44 +56,39 @@ impl fmt::Display for CheckStatus {
     }
 }
 
-/// One check. `status` stays text because peers may send words that we do not know: official builds
-/// send `maintenance`, which no catalog has of its own.
+/// A health check row. `status` is a string because peers may send other values: Consul sends
+/// `maintenance`, which never occurs on local checks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct HealthCheck {
-    /// The node's name.
     pub node: Str,
-    /// Unique on its node.
+    /// Unique per node.
     #[serde(rename = "CheckID")]
     pub check_id: Str,
-    /// A label for people.
     #[serde(default)]
     pub name: Str,
     /// `passing`, `warning`, `critical` (or a peer's `maintenance`).
     #[serde(default)]
     pub status: Str,
-    /// Free text of the operator.
     #[serde(default)]
     pub notes: Str,
-    /// The last run's output.
+    /// Output of the last run.
     #[serde(default)]
     pub output: Str,
-    /// Empty for a check of the node.
+    /// Empty for a node check.
     #[serde(rename = "ServiceID", default)]
     pub service_id: Str,
-    /// Name of that service.
     #[serde(default)]
     pub service_name: Str,
-    /// Tags of that service.
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub service_tags: Vec<Str>,
     /// `http`, `ttl`, `tcp`, …
     #[serde(rename = "Type", default)]
     pub kind: Str,
-    /// How often it runs, a Go duration; empty when it does not run by itself.
+    /// Time between runs, as a Go duration. Empty for checks that are not periodic.
     #[serde(default)]
     pub interval: Str,
-    /// How long a run may take, a Go duration.
+    /// Maximum duration of a run, as a Go duration.
     #[serde(default)]
     pub timeout: Str,
     /// Port on which a proxy exposes the checked path.
@@ -103,30 +97,30 @@ pub struct HealthCheck {
     /// The peer that the check was imported from.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub peer_name: Str,
-    /// What an external agent needs to run it; `{}` for checks of agents.
+    /// Definition for an external monitor to run. `{}` for checks run by agents.
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub definition: Map<String, Value>,
-    /// Printed when not `default`.
+    /// Omitted when `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
-    /// Printed when not `default`.
+    /// Omitted when `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub namespace: Str,
-    /// Index of the row's creation.
+    /// Raft index at creation.
     #[serde(default)]
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     #[serde(default)]
     pub modify_index: u64,
 }
 
 impl HealthCheck {
-    /// The id under which the check is kept: its name if it has no other.
+    /// Returns the check ID, falling back to the name.
     pub fn kept_id(&self) -> &Str {
         if self.check_id.is_empty() { &self.name } else { &self.check_id }
     }
 
-    /// An otherwise empty check of `node`.
+    /// Creates a critical check on `node`, named after its ID.
     pub fn new(node: Str, check_id: Str) -> Self {
         Self {
             node,

@@ -1,11 +1,11 @@
-//! Where a node or an instance runs.
+//! Locality of a node or service instance.
 
 use serde::{Deserialize, Serialize};
 use syntax::decoder::Fields;
 
 use crate::Str;
 
-/// A region and a zone within it, in the words of whoever runs the machines.
+/// An operator-defined region and zone.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Locality {
@@ -18,12 +18,12 @@ pub struct Locality {
 }
 
 impl Locality {
-    /// Reads `Locality` in any official spelling.
+    /// Reads `Locality` in any spelling that Consul accepts.
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self { region: fields.text("Region"), zone: fields.text("Zone") }
     }
 
-    /// What is wrong with it: a zone lies in a region.
+    /// Returns an error message if a zone is set without a region.
     pub fn problem(&self) -> Option<&'static str> {
         let homeless = self.region.is_empty() && !self.zone.is_empty();
         homeless.then_some("zone cannot be set without region")
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_zone_needs_a_region() {
+    fn zone_requires_region() {
         let problem = |region: &str, zone: &str| {
             Locality { region: region.into(), zone: zone.into() }.problem()
         };

@@ -1,4 +1,4 @@
-//! Limits of metadata maps on nodes, services and peerings.
+//! Validation of metadata maps on nodes, services and peerings.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,12 @@ const MAX_KEY: usize = 128;
 const MAX_VALUE: usize = 512;
 const RESERVED_PREFIX: &str = "consul-";
 
-/// Why a metadata map is refused.
+/// An invalid metadata map.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetaError {
     /// More than 64 pairs.
     #[error("Node metadata cannot contain more than {MAX_PAIRS} key/value pairs")]
     TooMany,
-    /// An empty key.
     #[error("Couldn't load metadata pair ('', '{0}'): Key cannot be blank")]
     BlankKey(String),
     /// A character outside `[A-Za-z0-9_-]`.
@@ -38,18 +37,12 @@ pub enum MetaError {
     LongValue(String, String),
 }
 
-/// Checks a map that a user gave.
-///
-/// # Errors
-/// The first pair that breaks a limit, in key order.
+/// Validates user-supplied metadata, returning the first violation in key order.
 pub fn validate_meta(meta: &BTreeMap<Str, Str>) -> Result<(), MetaError> {
     validate_pairs(meta, false)
 }
 
-/// Checks a map of pairs that a user looks for: those that Consul sets itself are among them.
-///
-/// # Errors
-/// As [`validate_meta`].
+/// Like [`validate_meta`], but for a metadata filter, which may use reserved `consul-` keys.
 pub fn validate_wanted_meta(meta: &BTreeMap<Str, Str>) -> Result<(), MetaError> {
     validate_pairs(meta, true)
 }

@@ -1,4 +1,4 @@
-//! A node: one agent's machine, or any machine that somebody registered.
+//! Catalog nodes.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::Locality;
 use crate::{Nullable, Str, shape};
 
-/// A node of the catalog, ours or imported.
+/// A local or imported catalog node. It need not run an agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Node {
@@ -22,7 +22,7 @@ pub struct Node {
     /// Datacenter of the cluster that owns the node.
     #[serde(default)]
     pub datacenter: Str,
-    /// Printed when not `default`.
+    /// Omitted when `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
     /// The peer that the node was imported from.
@@ -31,16 +31,15 @@ pub struct Node {
     /// `lan`, `lan_ipv4`, `wan`, `wan_ipv4`, …
     #[serde(default)]
     pub tagged_addresses: Nullable<BTreeMap<Str, Str>>,
-    /// Free pairs; limits in [`super::validate_meta`].
+    /// User metadata, limited by [`super::validate_meta`].
     #[serde(default)]
     pub meta: Nullable<BTreeMap<Str, Str>>,
-    /// Where it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub locality: Option<Locality>,
-    /// Index of the row's creation.
+    /// Raft index at creation.
     #[serde(default)]
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     #[serde(default)]
     pub modify_index: u64,
 }

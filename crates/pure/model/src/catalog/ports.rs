@@ -15,11 +15,11 @@ pub struct ServicePort {
     pub name: Str,
     /// TCP port, never 0.
     pub port: u16,
-    /// Whether clients that name no port get this one; true for exactly one entry.
+    /// Marks the port used by clients that do not name one. Set on exactly one entry.
     pub default: bool,
 }
 
-/// Why a list of named ports is invalid.
+/// An invalid list of named ports.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PortsError {
     /// An entry whose name is empty or blank.
@@ -28,13 +28,11 @@ pub enum PortsError {
     /// An entry without a port number.
     #[error("Ports.Port must be non-zero")]
     ZeroPort,
-    /// Two entries with one name, which is cut to 64 characters here.
+    /// Two entries have the same name, truncated here to 64 characters.
     #[error("Ports.Name {0:?} has to be unique")]
     DuplicateName(String),
-    /// More than one default.
     #[error("only one port can be marked as default")]
     SeveralDefaults,
-    /// No default.
     #[error("one of the Ports must be marked as Default")]
     NoDefault,
     /// `Port` is set too, and contradicts the list.
@@ -42,14 +40,14 @@ pub enum PortsError {
     OtherPort {
         /// The value of `Port`.
         port: u16,
-        /// The number of the default entry.
+        /// Port number of the default entry.
         default: u16,
     },
 }
 
 impl ServicePort {
-    /// Reads `Port` and `Ports` of an instance. Without `Port`, the first is the default port, so
-    /// that code and clients that know only one port reach the instance.
+    /// Reads `Port` and `Ports`. A missing `Port` is taken from the default entry, so that
+    /// single-port clients can still reach the instance.
     pub fn read_all(fields: &mut Fields<'_, '_>) -> (u16, Vec<Self>) {
         let port = fields.number("Port");
         let ports = fields.objects("Ports", |entry| Self {
@@ -61,16 +59,13 @@ impl ServicePort {
     }
 }
 
-/// `port`, or the default of `ports` if it is 0.
+/// Returns `port`, or the default of `ports` if it is 0.
 pub(super) fn port_or_default(port: u16, ports: &[ServicePort]) -> u16 {
     let default = ports.iter().find(|entry| entry.default).filter(|_| port == 0);
     default.map_or(port, |entry| entry.port)
 }
 
-/// Validates `Ports` against `Port`, which may be 0 or repeat the default, as responses do.
-///
-/// # Errors
-/// The first rule that is broken.
+/// Validates `Ports` against `Port`, which may be 0 or repeat the default, as it does in responses.
 pub fn validate_ports(port: u16, ports: &[ServicePort]) -> Result<(), PortsError> {
     let (mut names, mut default) = (BTreeSet::new(), None);
     for entry in ports {
@@ -114,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_port_is_the_port_of_the_instance_and_the_target_of_its_sidecar() {
+    fn default_port_is_instance_port_and_sidecar_target() {
         let ports = json!([entry("metrics", 9102, false), entry("http", 8080, true)]);
         let body = json!({"Name": "shop", "Address": "10.0.0.1", "Ports": ports,
             "Connect": {"SidecarService": {}}});
@@ -127,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_any_port_changes_the_content_hash() {
+    fn content_hash_covers_all_ports() {
         let hash = |metrics| {
             let ports = [entry("http", 8080, true), entry("metrics", metrics, false)];
             let row = definition(&json!({"Name": "shop", "Ports": ports})).unwrap().instance();
@@ -137,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_ports_are_rejected_with_the_rule_they_break() {
+    fn rejects_invalid_ports() {
         let http = || entry("http", 80, true);
         for (mut body, expected) in [
             (json!({"Ports": [entry(" ", 80, true)]}), "Ports.Name cannot be empty"),
@@ -158,7 +153,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_accepted_list_has_one_default_which_is_the_port(
+        fn valid_list_has_one_default_equal_to_port(
             port in 0..3_u16,
             entries in prop::collection::vec(("[ ab]?", 0..3_u16, any::<bool>()), 1..4),
         ) {

@@ -1,4 +1,4 @@
-//! What a proxy instance says of itself and of the services it stands for.
+//! Proxy and Connect settings of a service instance.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -6,21 +6,18 @@ use serde_json::{Map, Value};
 use super::proxy_settings::{AccessLogs, EnvoyExtension, TransparentProxy};
 use crate::{Str, shape};
 
-/// What is added to a service's name, and to an instance's id, for the proxy beside it.
+/// Suffix appended to a service name or instance ID to name its sidecar proxy.
 pub const SIDECAR_SUFFIX: &str = "-sidecar-proxy";
 
 /// Settings of a `connect-proxy` or gateway instance. `Mode`, `MeshGateway` and `Expose` are always
-/// printed.
+/// serialized.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ConnectProxy {
-    /// How it captures the traffic of its service.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub transparent_proxy: TransparentProxy,
-    /// What it writes about the connections that it serves.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub access_logs: AccessLogs,
-    /// What patches its configuration.
     #[serde(
         default,
         skip_serializing_if = "Vec::is_empty",
@@ -30,16 +27,15 @@ pub struct ConnectProxy {
     /// The service that the proxy accepts connections for.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub destination_service_name: Str,
-    /// The instance it stands beside.
+    /// ID of the instance that the proxy is a sidecar for.
     #[serde(rename = "DestinationServiceID", default, skip_serializing_if = "str::is_empty")]
     pub destination_service_id: Str,
-    /// Where the proxy reaches that instance.
+    /// Address at which the proxy reaches the local instance.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub local_service_address: Str,
-    /// Port of that address.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub local_service_port: u16,
-    /// Unix socket instead.
+    /// Unix socket path, used instead of the address and port.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub local_service_socket_path: Str,
     /// `""`, `direct` or `transparent`.
@@ -59,7 +55,7 @@ pub struct ConnectProxy {
         deserialize_with = "shape::null_is_default"
     )]
     pub upstreams: Vec<Upstream>,
-    /// Through which mesh gateways calls to other clusters go.
+    /// Default mesh gateway mode for the upstreams.
     #[serde(default)]
     pub mesh_gateway: MeshGatewayMode,
     /// Paths that are served without mTLS.
@@ -67,7 +63,7 @@ pub struct ConnectProxy {
     pub expose: Expose,
 }
 
-/// Through which mesh gateways calls to other clusters go.
+/// Selects the mesh gateways that carry traffic to other clusters.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct MeshGatewayMode {
@@ -80,10 +76,9 @@ pub struct MeshGatewayMode {
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Expose {
-    /// All HTTP and gRPC checks.
+    /// Exposes the paths of all HTTP and gRPC checks.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub checks: bool,
-    /// These paths.
     #[serde(
         default,
         skip_serializing_if = "Vec::is_empty",
@@ -96,13 +91,12 @@ pub struct Expose {
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ExposePath {
-    /// Where the proxy listens.
+    /// Port on which the proxy listens.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub listener_port: u16,
-    /// The HTTP path.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub path: Str,
-    /// Where the service listens.
+    /// Port on which the local service serves the path.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub local_path_port: u16,
     /// `http` or `http2`.
@@ -117,31 +111,28 @@ pub struct Upstream {
     /// `service` or `prepared_query`.
     #[serde(default)]
     pub destination_type: Str,
-    /// Its namespace, when not the caller's.
+    /// Defaults to the namespace of the calling service.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub destination_namespace: Str,
-    /// Its partition, when not the caller's.
+    /// Defaults to the partition of the calling service.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub destination_partition: Str,
     /// The peer that it is imported from.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub destination_peer: Str,
-    /// Its name.
     #[serde(default)]
     pub destination_name: Str,
-    /// Its datacenter.
     #[serde(default)]
     pub datacenter: Str,
-    /// Where the proxy listens for the caller.
+    /// Address on which the proxy listens for the local application.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub local_bind_address: Str,
-    /// Port of that address.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub local_bind_port: u16,
-    /// Unix socket instead.
+    /// Unix socket path, used instead of the address and port.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub local_bind_socket_path: Str,
-    /// Permissions of that socket.
+    /// File mode of the Unix socket.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub local_bind_socket_mode: Str,
     /// Opaque settings for the proxy.
@@ -151,28 +142,28 @@ pub struct Upstream {
         deserialize_with = "shape::null_is_default"
     )]
     pub config: Map<String, Value>,
-    /// Through which mesh gateways.
+    /// Mesh gateway mode for this upstream.
     #[serde(default)]
     pub mesh_gateway: MeshGatewayMode,
-    /// Whether only config entries name it; never stored.
+    /// Set if the upstream is defined only by config entries. Never stored.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub centrally_configured: bool,
 }
 
-/// Mesh membership of an instance.
+/// Service mesh settings of an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Connect {
-    /// The instance speaks mTLS itself.
+    /// The instance is Connect-native and handles mTLS itself.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub native: bool,
-    /// How to call an imported instance; only on rows that came from a peer.
+    /// Present only on instances imported from a peer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_meta: Option<PeerMeta>,
 }
 
-/// How to call an imported instance: the peer says which names and identities its gateway, or the
-/// instance behind it, will show.
+/// Peer-supplied details for dialing an imported instance: the SNI to send and the identities to
+/// expect from its gateway or the instance behind it.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct PeerMeta {
@@ -184,7 +175,7 @@ pub struct PeerMeta {
         deserialize_with = "shape::null_is_default"
     )]
     pub sni: Vec<Str>,
-    /// SPIFFE IDs that the other end may show.
+    /// SPIFFE IDs that the remote end may present.
     #[serde(
         rename = "SpiffeID",
         default,

@@ -1,5 +1,5 @@
-//! Reading a proxy's settings in any official spelling, of an agent's definition or of a catalog
-//! registration.
+//! Decoding of proxy settings from agent definitions and catalog registrations, in any spelling
+//! that Consul accepts.
 
 use syntax::decoder::Fields;
 
@@ -9,12 +9,12 @@ use super::{
 };
 
 impl ConnectProxy {
-    /// Reads `Proxy`. Nothing is filled in.
+    /// Reads `Proxy` without applying defaults.
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {
-        // The official build makes it of config entries, and readers send back what they got.
+        // Consul derives this from config entries, and clients may echo it back.
         fields.ignore(&["MutualTLSMode"]);
         let expose = fields.nested("Expose", |fields| {
-            // Official builds accept it in configuration files, but no release gave it a meaning.
+            // Consul accepts this in configuration files, but no release has used it.
             fields.ignore(&["Port"]);
             Expose::read(fields)
         });
@@ -41,7 +41,7 @@ impl ConnectProxy {
 
 impl Upstream {
     fn read(fields: &mut Fields<'_, '_>) -> Self {
-        // Set by the official build on upstreams that it made from config entries.
+        // Consul sets this on upstreams derived from config entries.
         fields.ignore(&["CentrallyConfigured"]);
         fields.unsupported("DestinationPort");
         Self {
@@ -63,7 +63,7 @@ impl Upstream {
 }
 
 impl MeshGatewayMode {
-    /// Reads the `MeshGateway` of the object that holds it.
+    /// Reads the `MeshGateway` key of the enclosing object.
     pub(crate) fn read_in(fields: &mut Fields<'_, '_>) -> Self {
         let mode = fields.nested("MeshGateway", |fields| Self { mode: fields.text("Mode") });
         mode.unwrap_or_default()
@@ -71,12 +71,11 @@ impl MeshGatewayMode {
 }
 
 impl Expose {
-    /// Reads `Expose`.
     pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
             checks: fields.flag("Checks").unwrap_or_default(),
             paths: fields.objects("Paths", |fields| {
-                // Agents set it on paths that they made from checks.
+                // Agents set this on paths derived from checks.
                 fields.ignore(&["ParsedFromCheck"]);
                 ExposePath {
                     listener_port: fields.number("ListenerPort"),

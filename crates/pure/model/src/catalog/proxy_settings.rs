@@ -1,4 +1,4 @@
-//! Settings of proxies that instances and config entries share.
+//! Proxy settings shared by service instances and config entries.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -6,60 +6,59 @@ use syntax::decoder::Fields;
 
 use crate::{Str, shape};
 
-/// How proxies capture the traffic of their service.
+/// Transparent proxy settings.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TransparentProxy {
-    /// Where outbound traffic is redirected to.
+    /// Port that outbound traffic is redirected to.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub outbound_listener_port: u16,
-    /// Whether the instance may be called by its own address.
+    /// Allows the instance to be dialed by its own IP address.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub dialed_directly: bool,
 }
 
-/// What proxies write about the connections that they serve.
+/// Envoy access log settings.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AccessLogs {
-    /// Whether they write at all.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub enabled: bool,
-    /// Whether connections that no filter chain matches are left out.
+    /// Disables logging of connections that match no filter chain.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub disable_listener_logs: bool,
     /// `""`, `stdout`, `stderr` or `file`.
     #[serde(rename = "Type", skip_serializing_if = "str::is_empty")]
     pub sink: Str,
-    /// The file.
+    /// Log file path, for the `file` sink.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub path: Str,
-    /// A line as a JSON object.
+    /// Format of a log line as a JSON object.
     #[serde(rename = "JSONFormat", skip_serializing_if = "str::is_empty")]
     pub json_format: Str,
-    /// A line as text.
+    /// Format of a log line as plain text.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub text_format: Str,
 }
 
-/// One extension that patches what a proxy is told.
+/// An extension that patches the generated Envoy configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct EnvoyExtension {
-    /// One of the official build's extensions, such as `builtin/lua`.
+    /// Name of a built-in Consul extension, such as `builtin/lua`.
     pub name: Str,
-    /// Whether a proxy that it cannot be applied to gets no configuration at all.
+    /// If `true`, a proxy receives no configuration when the extension cannot be applied.
     pub required: bool,
-    /// Its settings, opaque here; `null` when absent.
+    /// Opaque extension settings. Serialized as `null` when absent.
     pub arguments: Option<Map<String, Value>>,
-    /// For which versions of Consul, as `>= 1.15.0, < 2`; empty for all.
+    /// Consul version constraint, such as `>= 1.15.0, < 2`. Empty matches all versions.
     pub consul_version: Str,
-    /// For which versions of Envoy.
+    /// Envoy version constraint.
     pub envoy_version: Str,
 }
 
 impl TransparentProxy {
-    /// Reads `TransparentProxy` in any official spelling.
+    /// Reads `TransparentProxy` in any spelling that Consul accepts.
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
             outbound_listener_port: fields.number("OutboundListenerPort"),
@@ -69,7 +68,7 @@ impl TransparentProxy {
 }
 
 impl AccessLogs {
-    /// Reads `AccessLogs` in any official spelling.
+    /// Reads `AccessLogs` in any spelling that Consul accepts.
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
             enabled: fields.flag("Enabled").unwrap_or_default(),
@@ -83,8 +82,8 @@ impl AccessLogs {
 }
 
 impl EnvoyExtension {
-    /// Reads one of a proxy's `EnvoyExtensions` in any official spelling. Empty arguments count as
-    /// none.
+    /// Reads an entry of `EnvoyExtensions` in any spelling that Consul accepts. Empty arguments are
+    /// treated as absent.
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {
         let arguments = fields.object("Arguments");
         Self {

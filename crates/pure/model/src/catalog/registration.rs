@@ -1,21 +1,20 @@
-//! What is written to the catalog in one step, and its validation.
+//! Catalog registrations and deregistrations, and their validation.
 
 use serde::{Deserialize, Serialize};
 
 use super::{HealthCheck, Locality, Node, NodeService};
 use crate::{Scope, Str};
 
-/// A node with, optionally, one instance and any number of checks: one entry of the log.
+/// A node, an optional service instance and any number of checks, written as one Raft log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {
-    /// Whose rows.
+    /// Partition and peer that the rows belong to.
     pub scope: Scope,
-    /// The node, complete; with `skip_node_update` only its name matters.
+    /// The full node. With `skip_node_update`, only its name matters.
     pub node: Node,
-    /// Keep the stored node as it is if there is one.
+    /// Leaves an existing node unchanged.
     #[serde(default)]
     pub skip_node_update: bool,
-    /// The instance.
     #[serde(default)]
     pub service: Option<NodeService>,
     /// Checks of the node or of its instances.
@@ -23,48 +22,45 @@ pub struct Registration {
     pub checks: Vec<HealthCheck>,
 }
 
-/// What is removed from the catalog in one step: a check, an instance with its checks, or a node
-/// with everything.
+/// An atomic removal of a check, an instance with its checks, or a node with all its rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deregistration {
-    /// Whose rows.
+    /// Partition and peer that the rows belong to.
     pub scope: Scope,
-    /// The node's name.
     pub node: Str,
     /// Namespace of the instance.
     pub namespace: Str,
-    /// The instance, or empty.
+    /// ID of the instance to remove, or empty.
     #[serde(default)]
     pub service_id: Str,
-    /// The check, or empty.
+    /// ID of the check to remove, or empty.
     #[serde(default)]
     pub check_id: Str,
 }
 
-/// Why a registration is refused.
+/// An invalid registration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegistrationError {
-    /// No node name.
     #[error("Must provide node")]
     NoNode,
-    /// A node's UUID that is none.
+    /// The node ID is not a UUID.
     #[error("Bad node ID: {0}")]
     BadNodeId(&'static str),
-    /// No address and no existing node to keep.
+    /// The address is missing and `SkipNodeUpdate` is not set.
     #[error("Must provide address if SkipNodeUpdate is not set")]
     NoAddress,
-    /// An instance's locality with a zone of no region.
+    /// The instance's locality has a zone but no region.
     #[error("1 error occurred:\n\t* {0}\n\n")]
     Locality(&'static str),
     /// An instance without a name.
     #[error("Must provide service name (Service.Service) when service ID is provided")]
     NoServiceName,
-    /// A check of another node.
+    /// A check refers to a different node.
     #[error("check node \"{check}\" does not match node \"{node}\"")]
     OtherNode {
-        /// The node that the check names.
+        /// The node named by the check.
         check: Str,
-        /// The node that is registered.
+        /// The node being registered.
         node: Str,
     },
     /// `0.0.0.0` or `::` as an instance's address.
@@ -73,15 +69,16 @@ pub enum RegistrationError {
 }
 
 impl Registration {
-    /// Fills what may be left out (ids from names, the node's name in checks) and checks the rest.
+    /// Fills in defaults, such as IDs from names and the node name in checks, and validates the
+    /// rest.
     ///
     /// # Errors
-    /// The first field that is missing or impossible.
+    /// Returns the first missing or invalid field.
     pub fn normalise(&mut self) -> Result<(), RegistrationError> {
         if self.node.node.is_empty() {
             return Err(RegistrationError::NoNode);
         }
-        // What a peer calls its nodes is the peer's business.
+        // Node IDs imported from a peer are not validated.
         if let (true, Some(problem)) = (self.scope.peer.is_empty(), uuid_problem(&self.node.id)) {
             return Err(RegistrationError::BadNodeId(problem));
         }
@@ -129,7 +126,7 @@ impl Registration {
     }
 }
 
-/// Why a text is no UUID; none at all may be left out.
+/// Returns an error message if `id` is neither empty nor a UUID.
 fn uuid_problem(id: &str) -> Option<&'static str> {
     const HYPHENS: [usize; 4] = [8, 13, 18, 23];
     let right = |(at, byte): (usize, u8)| match HYPHENS.contains(&at) {
@@ -149,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn node_ids_are_uuids_or_left_out() {
+    fn node_id_is_uuid_or_empty() {
         assert_eq!(uuid_problem(""), None);
         assert_eq!(uuid_problem("11111111-aAbB-1111-1111-111111111111"), None);
         assert_eq!(uuid_problem("11111111"), Some("uuid string is wrong length"));

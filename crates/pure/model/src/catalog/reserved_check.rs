@@ -1,4 +1,4 @@
-//! Check IDs that have a meaning for the agent and the servers.
+//! Check IDs reserved for agents and servers.
 
 use super::{NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX};
 use crate::Str;
@@ -17,7 +17,7 @@ pub enum ReservedCheckId {
 }
 
 impl ReservedCheckId {
-    /// `Some` if `id` is reserved. Case is ignored, as in the catalog's keys.
+    /// Returns `Some` if `id` is reserved. Case is ignored, as in catalog keys.
     pub fn of(id: &str) -> Option<Self> {
         let folded = id.to_lowercase();
         if folded.eq_ignore_ascii_case(SERF_HEALTH) {
@@ -27,8 +27,8 @@ impl ReservedCheckId {
             .then(|| Self::Maintenance(id.into()))
     }
 
-    /// Whether `id` is reserved for the node or for another instance than `service_id`. Writing
-    /// such a check requires `node:write`, even if no check has the ID yet.
+    /// Returns `true` if `id` is reserved for the node or for an instance other than `service_id`.
+    /// Writing such a check requires `node:write`, even if no check has the ID yet.
     pub fn is_foreign(id: &str, service_id: &str) -> bool {
         let own = || format!("{SERVICE_MAINTENANCE_PREFIX}:{service_id}").to_lowercase();
         Self::of(id).is_some() && id.to_lowercase() != own()
@@ -43,7 +43,7 @@ mod tests {
     use crate::agent::{CheckDefinition, ServiceDefinition};
 
     #[test]
-    fn no_definition_can_take_a_reserved_id() {
+    fn definitions_reject_reserved_ids() {
         for id in ["serfHealth", "SERFHEALTH", "_Node_Maintenance", "_service_maintenance:db"] {
             let check = json!({"CheckID": id, "Name": "c", "TTL": "1s"});
             let of_service = |body| ServiceDefinition::decode(&body).unwrap().validate();
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn an_instance_owns_only_its_own_maintenance_id() {
+    fn instance_owns_only_its_maintenance_id() {
         assert!(!ReservedCheckId::is_foreign("_service_maintenance:web", "Web"));
         assert!(!ReservedCheckId::is_foreign("service:db", "web"));
         for id in ["_service_maintenance:db", "_node_maintenance", "serfHealth"] {

@@ -1,4 +1,4 @@
-//! A service instance: one thing that listens, on one node.
+//! Service instances in the catalog.
 
 use std::collections::BTreeMap;
 
@@ -12,26 +12,25 @@ use super::{
 };
 use crate::{Nullable, Str, shape};
 
-/// The name of the service that every server is an instance of.
+/// Name of the service that every server registers.
 pub const CONSUL: &str = "consul";
 
-/// The kind of a proxy that stands beside one instance.
+/// Service kind of a sidecar proxy.
 pub const CONNECT_PROXY: &str = "connect-proxy";
 
-/// The kind of a gateway through which clusters call each other's services.
+/// Service kind of a gateway that routes mesh traffic between clusters.
 pub const MESH_GATEWAY: &str = "mesh-gateway";
 
-/// The kind of a gateway to services outside the mesh.
+/// Service kind of a gateway to services outside the mesh.
 pub const TERMINATING_GATEWAY: &str = "terminating-gateway";
 
-/// The kind of a gateway for callers from outside the mesh.
+/// Service kind of a gateway for traffic entering the mesh.
 pub const INGRESS_GATEWAY: &str = "ingress-gateway";
 
-/// The kinds of instances that are gateways.
+/// All gateway service kinds.
 pub const GATEWAYS: [&str; 4] = [MESH_GATEWAY, TERMINATING_GATEWAY, INGRESS_GATEWAY, "api-gateway"];
 
-/// The tagged address at which proxies and native instances answer for their service, whatever its
-/// instances are.
+/// Tagged address key for a service's virtual IP, set on its proxies and Connect-native instances.
 pub const VIRTUAL_ADDRESS: &str = "consul-virtual";
 
 /// An address of an instance under a tag such as `lan_ipv4` or `wan`.
@@ -41,7 +40,6 @@ pub struct ServiceAddress {
     /// IP address or host name.
     #[serde(default)]
     pub address: Str,
-    /// TCP port.
     #[serde(default)]
     pub port: u16,
 }
@@ -71,36 +69,34 @@ impl Default for Weights {
     }
 }
 
-/// A service instance as the catalog holds it. Its node is part of the row's key.
+/// A service instance in the catalog. Its node is part of the row's key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct NodeService {
     /// Empty for a typical service; `connect-proxy`, `mesh-gateway`, …
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub kind: Str,
-    /// Unique on its node.
+    /// Unique per node.
     #[serde(rename = "ID", default)]
     pub id: Str,
     /// The service's name, shared by its instances.
     #[serde(default)]
     pub service: Str,
-    /// Free labels.
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub tags: Vec<Str>,
-    /// Empty: the node's address.
+    /// Defaults to the node's address if empty.
     #[serde(default)]
     pub address: Str,
-    /// Addresses by tag.
     #[serde(
         default,
         skip_serializing_if = "BTreeMap::is_empty",
         deserialize_with = "shape::null_is_default"
     )]
     pub tagged_addresses: BTreeMap<Str, ServiceAddress>,
-    /// Free pairs; limits in [`super::validate_meta`].
+    /// User metadata, limited by [`super::validate_meta`].
     #[serde(default)]
     pub meta: Nullable<BTreeMap<Str, Str>>,
-    /// TCP port, 0 for none; the default one of `ports` if there are any.
+    /// TCP port, or 0 for none. If `ports` is set, this is its default port.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub port: u16,
     /// Named ports; empty for an instance with at most one port.
@@ -110,64 +106,62 @@ pub struct NodeService {
         deserialize_with = "shape::null_is_default"
     )]
     pub ports: Vec<ServicePort>,
-    /// Unix socket instead of a port.
+    /// Unix socket path, used instead of a port.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub socket_path: Str,
     /// DNS weights.
     #[serde(default)]
     pub weights: Weights,
-    /// Whether others may change the tags in the catalog.
+    /// Allows external writers to change the tags in the catalog.
     #[serde(default)]
     pub enable_tag_override: bool,
-    /// Where it runs, if elsewhere than its node.
+    /// Overrides the node's locality.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub locality: Option<Locality>,
-    /// Settings of a proxy.
     #[serde(default)]
     pub proxy: ConnectProxy,
-    /// Mesh membership.
     #[serde(default)]
     pub connect: Connect,
-    /// Printed when not `default`.
+    /// Omitted when `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
-    /// Printed when not `default`.
+    /// Omitted when `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub namespace: Str,
-    /// The peer that the instance was imported from; printed also when empty.
+    /// The peer that the instance was imported from. Serialized even when empty.
     #[serde(default)]
     pub peer_name: Str,
-    /// Index of the row's creation.
+    /// Raft index at creation.
     #[serde(default)]
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     #[serde(default)]
     pub modify_index: u64,
 }
 
 impl NodeService {
-    /// The id under which the instance is kept: its name if it has no other.
+    /// Returns the instance ID, falling back to the service name.
     pub fn kept_id(&self) -> &Str {
         if self.id.is_empty() { &self.service } else { &self.id }
     }
 
-    /// Sets `port` from `ports` in a row that names only those, as Consul's stored rows may.
+    /// Sets `port` from the default of `ports` if it is 0, as it may be in rows stored by Consul.
     pub fn fill_default_port(&mut self) {
         self.port = port_or_default(self.port, &self.ports);
     }
 
-    /// The named port. Case matters only where it tells two ports apart, since DNS ignores it.
+    /// Looks up a port by name. An exact match is preferred; otherwise case is ignored, as in DNS.
     pub fn port_named(&self, name: &str) -> Option<&ServicePort> {
         let exact = self.ports.iter().find(|entry| &*entry.name == name);
         exact.or_else(|| self.ports.iter().find(|entry| entry.name.eq_ignore_ascii_case(name)))
     }
 
-    /// Every port number of the instance; one may repeat.
+    /// Returns all port numbers of the instance, possibly with duplicates.
     pub fn port_numbers(&self) -> impl Iterator<Item = u16> {
         self.ports.iter().map(|entry| entry.port).chain([self.port])
     }
 
-    /// A typical service without tags, checks or proxy.
+    /// Creates a typical service with default settings.
     pub fn new(id: Str, service: Str) -> Self {
         Self {
             kind: "".into(),

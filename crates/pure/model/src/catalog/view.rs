@@ -1,4 +1,4 @@
-//! Rows joined for readers: an instance with its node and its checks.
+//! Joined catalog rows: an instance with its node and checks.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -14,18 +14,16 @@ use crate::{Nullable, Str, shape};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CheckServiceNode {
-    /// The node.
     pub node: Arc<Node>,
-    /// The instance.
     pub service: Arc<NodeService>,
-    /// The node's checks and the instance's, sorted by check id.
+    /// Node and instance checks, sorted by check ID.
     #[serde(deserialize_with = "shape::null_is_default")]
     pub checks: Vec<Arc<HealthCheck>>,
 }
 
 impl CheckServiceNode {
-    /// The worst status among the checks; an instance without checks passes. Words that we do not
-    /// know count as critical.
+    /// Returns the worst status among the checks, or passing if there are none. Unknown statuses
+    /// count as critical.
     pub fn status(&self) -> CheckStatus {
         self.checks
             .iter()
@@ -38,7 +36,6 @@ impl CheckServiceNode {
 /// One row of `/v1/catalog/service/…`: node and instance in one flat object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-#[allow(missing_docs, reason = "each field is the one of the same name on Node or NodeService")]
 pub struct ServiceNode {
     #[serde(rename = "ID")]
     pub id: Str,
@@ -112,13 +109,13 @@ impl ServiceNode {
     }
 }
 
-/// Size of an instance's, its node's and its check's field names and fixed fields in named msgpack,
-/// in bytes.
+/// Approximate size of the field names and fixed-size fields of a row in named MessagePack, in
+/// bytes.
 const FIXED_BYTES: usize = 1_024;
 
 impl CheckServiceNode {
-    /// The approximate size in the log, in bytes: the texts that the sender chooses, and a constant
-    /// for the rest. Limits on imported data count with it.
+    /// Estimates the size in the Raft log, in bytes: all sender-controlled strings plus a fixed
+    /// overhead. Used to enforce limits on imported data.
     pub fn approximate_bytes(&self) -> usize {
         let Self { node, service, checks } = self;
         let proxied =
@@ -137,7 +134,7 @@ impl CheckServiceNode {
             + texts([&service.address, &service.socket_path])
             + pairs(&service.meta)
             + service.ports.iter().map(|entry| entry.name.len() + 32).sum::<usize>()
-            // Each check has them again.
+            // Checks repeat the tags.
             + 2 * texts(&service.tags)
             + tagged_addresses.map(|(key, at)| key.len() + at.address.len() + 64).sum::<usize>()
             + locality(service.locality.as_ref())
@@ -173,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_text_counts() {
+    fn approximate_size_covers_every_string() {
         let long = "x".repeat(10_000);
         let (pairs, at) = (json!({ &long: &long }), json!({ "Region": &long, "Zone": &long }));
         let row: CheckServiceNode = serde_json::from_value(json!({

@@ -1,5 +1,5 @@
-//! Virtual addresses. Each service of the mesh has one of its own, so that a proxy that captures
-//! all traffic can tell for whom a connection is.
+//! Virtual IPs. Each mesh service has its own, so that a transparent proxy can identify a
+//! connection's destination.
 
 use std::net::Ipv4Addr;
 
@@ -8,58 +8,52 @@ use serde::{Deserialize, Serialize};
 use super::ServiceName;
 use crate::Str;
 
-/// The address before the first one.
+/// Base of the virtual IP range. Allocation starts at the next address.
 const BASE: u32 = u32::from_be_bytes([240, 0, 0, 0]);
 
-/// What answers for one service, ours or a peer's.
+/// The virtual IPs of a local or imported service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct VirtualAddress {
-    /// The service.
     pub service: PeeredName,
-    /// The number of its own address, from 1.
+    /// Offset of the allocated address from the base, starting at 1.
     pub number: u32,
-    /// Other addresses that somebody gave to it, sorted.
+    /// Manually assigned addresses, sorted.
     #[serde(default)]
     pub manual: Vec<Str>,
-    /// Index of the row's creation.
+    /// Raft index at creation.
     #[serde(default)]
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     #[serde(default)]
     pub modify_index: u64,
 }
 
-/// A service, ours or a peer's.
+/// The name of a local or imported service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct PeeredName {
-    /// The service.
     pub service_name: ServiceName,
-    /// Our name for the peer that it is imported from; empty for our own.
+    /// Local name of the exporting peer. Empty for a local service.
     #[serde(default)]
     pub peer: Str,
 }
 
-/// How many addresses people can give to one service.
+/// Maximum number of manual virtual IPs per service.
 const MAX_MANUAL: usize = 8;
 
-/// Why a service does not get the addresses that somebody gives to it.
+/// An invalid list of manual virtual IPs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum VirtualAddressError {
-    /// Too many.
     #[error("cannot associate more than {MAX_MANUAL} manual virtual IPs with the same service")]
     TooMany,
-    /// Something else than an address.
+    /// The value is not an IPv4 address.
     #[error("{0:?} is not a valid IPv4 address")]
     NoAddress(Str),
 }
 
 impl VirtualAddress {
-    /// Addresses as a service holds them: sorted, each once.
-    ///
-    /// # Errors
-    /// See [`VirtualAddressError`].
+    /// Validates, sorts and deduplicates manual virtual IPs.
     pub fn manual_of(addresses: &[Str]) -> Result<Vec<Str>, VirtualAddressError> {
         if addresses.len() > MAX_MANUAL {
             return Err(VirtualAddressError::TooMany);
@@ -74,10 +68,10 @@ impl VirtualAddress {
         Ok(addresses)
     }
 
-    /// How many services can have one.
+    /// Number of virtual IPs available for allocation.
     pub const COUNT: u32 = u32::from_be_bytes([15, 255, 255, 254]) - 1;
 
-    /// The address that was drawn.
+    /// Returns the allocated address.
     pub const fn address(&self) -> Ipv4Addr {
         Ipv4Addr::from_bits(BASE.saturating_add(self.number))
     }

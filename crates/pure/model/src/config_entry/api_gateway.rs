@@ -1,4 +1,4 @@
-//! `api-gateway`: the listeners of a gateway to which routes are bound.
+//! The `api-gateway` config entry, which defines the listeners that routes bind to.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,57 +10,54 @@ use super::{
 };
 use crate::{Nullable, Str, shape::is_zero};
 
-/// The kinds of entries that hold a certificate.
+/// Entry kinds that hold a certificate.
 const CERTIFICATES: [&str; 2] = ["inline-certificate", "file-system-certificate"];
 
 entry! {
-    /// One gateway; the name is that of its service.
+    /// An API gateway. The entry's name is the gateway's service name.
     pub struct ApiGateway {
-        /// The ports, each with a name.
         listeners: Nullable<Vec<ApiGatewayListener>> as "Listeners",
-        /// What became of it.
+        /// Reconciliation status, written by the servers.
         status: Status as "Status",
     }
 }
 
 settings! {
-    /// One port.
+    /// A listener of an API gateway.
     pub struct ApiGatewayListener {
-        /// By which routes mean it.
+        /// Listener name, referenced by routes.
         name: Str as "Name",
-        /// The host that callers name; empty for any.
+        /// Hostname to match. Empty matches any host.
         hostname: Str as "Hostname",
-        /// The port's number.
         port: i64 as "Port",
         /// `http` or `tcp`.
         protocol: Str as "Protocol",
-        /// TLS of this port.
         tls: ApiGatewayTls as "TLS",
-        /// What holds whatever a route says.
+        /// Policy that takes precedence over route settings.
         overrides: Option<ApiGatewayPolicy> as "Override" unless "is_zero",
-        /// What holds unless a route says otherwise.
+        /// Policy that applies unless a route overrides it.
         defaults: Option<ApiGatewayPolicy> as "Default" unless "is_zero",
     }
 
-    /// TLS of a listener.
+    /// TLS settings of a listener.
     pub struct ApiGatewayTls {
-        /// Entries that hold its certificates; without one it speaks no TLS.
+        /// References to certificate entries. If empty, TLS is disabled.
         certificates: Nullable<Vec<ResourceReference>> as "Certificates",
-        /// The newest version; empty, `TLS_AUTO`, or `TLSv1_0` to `TLSv1_3`.
+        /// Maximum TLS version: empty, `TLS_AUTO`, or `TLSv1_0` to `TLSv1_3`.
         max_version: Str as "MaxVersion",
-        /// The oldest version, likewise.
+        /// Minimum TLS version, with the same values as `max_version`.
         min_version: Str as "MinVersion",
-        /// IANA names; of TLS 1.2 and older only.
+        /// IANA cipher suite names. Applies only to TLS 1.2 and older.
         cipher_suites: Nullable<Vec<Str>> as "CipherSuites",
     }
 
-    /// What is asked of requests to a listener.
+    /// Requirements on requests to a listener.
     pub struct ApiGatewayPolicy {
-        /// The tokens that they must carry.
+        /// JWT authentication requirements.
         jwt: Option<GatewayJwt> as "JWT" unless "is_zero",
     }
 
-    /// Tokens that a gateway asks for. Community builds have no settings for them.
+    /// JWT requirements of a gateway. Consul Community Edition defines no fields here.
     pub struct GatewayJwt {}
 }
 
@@ -95,7 +92,7 @@ impl ApiGateway {
         })
     }
 
-    /// Listeners of one port must be alike: they become one.
+    /// Listeners on the same port are merged, so they must have the same hostname and protocol.
     fn port_problem(&self) -> Option<String> {
         let mut ports: BTreeMap<i64, &ApiGatewayListener> = BTreeMap::new();
         self.listeners.iter().find_map(|listener| {
@@ -144,7 +141,7 @@ impl ApiGatewayListener {
     }
 }
 
-/// Labels of lower-case letters, digits and dashes, with dots between them.
+/// Returns `true` for dot-separated labels of lowercase letters, digits and inner dashes.
 fn is_listener_name(name: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     name.split('.').all(|label| {

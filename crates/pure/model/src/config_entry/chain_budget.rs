@@ -5,23 +5,20 @@ use std::cell::Cell;
 
 use super::refusal::{InvalidEntry, refuse};
 
-/// The size up to which a chain costs nothing, so that any number of ordinary chains may lead to a
-/// service. A size is the number of services, failover targets, redirects and nested splits.
+/// Chain size that is not charged, so that any number of ordinary chains may lead to a service.
+/// Size is the number of services, failover targets, redirects and nested splits.
 const FREE_SIZE: usize = 200;
 
-/// Maximum total of the sizes beyond that. A write may compile one chain of the maximum size
+/// Maximum total size in excess of `FREE_SIZE`. A write may compile one chain of the maximum size
 /// several times.
 const MAX_EXCESS: usize = 60_000;
 
-/// The work that large chains have caused so far.
+/// Tracks the cost of the large chains compiled so far.
 #[derive(Debug, Default)]
 pub struct ChainBudget(Cell<usize>);
 
 impl ChainBudget {
-    /// Whether a further chain may be compiled.
-    ///
-    /// # Errors
-    /// Once the budget is exceeded.
+    /// Fails once the budget is exceeded and no further chain may be compiled.
     pub fn check(&self) -> Result<(), InvalidEntry> {
         if self.0.get() <= MAX_EXCESS {
             return Ok(());

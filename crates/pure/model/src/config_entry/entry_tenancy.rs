@@ -1,12 +1,12 @@
-//! Where an entry lives.
+//! Tenancy of a config entry.
 
 use serde::{Deserialize, Serialize};
 use syntax::decoder::Fields;
 
 use crate::{Str, Tenancy, shape, tenancy::default_name};
 
-/// Partition and namespace of an entry. Each is printed only when it is not `default`, as community
-/// builds print none. As read from a body each may be empty, which means that of the request.
+/// Partition and namespace of an entry. Each is omitted when `default`, as in Consul Community
+/// Edition. After decoding, an empty value means that of the request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct EntryTenancy {
@@ -27,7 +27,6 @@ impl EntryTenancy {
         Self { partition: fields.text("Partition"), namespace: fields.text("Namespace") }
     }
 
-    /// The same place.
     pub fn of(tenancy: &Tenancy) -> Self {
         Self { partition: tenancy.partition.clone(), namespace: tenancy.namespace.clone() }
     }
@@ -40,12 +39,10 @@ impl EntryTenancy {
         }
     }
 
-    /// The partition.
     pub const fn partition(&self) -> &Str {
         &self.partition
     }
 
-    /// The namespace.
     pub const fn namespace(&self) -> &Str {
         &self.namespace
     }

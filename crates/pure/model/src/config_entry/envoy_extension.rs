@@ -1,4 +1,4 @@
-//! Extensions that patch what a proxy is told, named in `proxy-defaults` and `service-defaults`.
+//! Decoding and validation of `EnvoyExtensions` in `proxy-defaults` and `service-defaults`.
 
 use syntax::decoder::{Fields, Problem};
 
@@ -14,10 +14,9 @@ const BUILT_IN: [&str; 6] = [
     "builtin/wasm",
 ];
 
-/// The operators of version constraints. Where one begins with another, the longer one is first.
+/// Version constraint operators. Longer operators precede their prefixes.
 const COMPARISONS: [&str; 7] = ["!=", ">=", "<=", "~>", "=", ">", "<"];
 
-/// Reads `EnvoyExtensions`.
 pub(super) fn read_extensions(
     fields: &mut Fields<'_, '_>,
     more: &mut Vec<Problem>,
@@ -31,7 +30,7 @@ pub(super) fn read_extensions(
     })
 }
 
-/// What is wrong with some extensions; their arguments are left to whoever applies them.
+/// Validates extension names and version constraints. Arguments are not checked.
 pub(super) fn extension_problems(extensions: &[EnvoyExtension]) -> Vec<String> {
     let problem = |(i, extension): (usize, &EnvoyExtension)| {
         let EnvoyExtension { name, envoy_version, consul_version, .. } = extension;
@@ -53,7 +52,7 @@ pub(super) fn extension_problems(extensions: &[EnvoyExtension]) -> Vec<String> {
     extensions.iter().enumerate().filter_map(problem).collect()
 }
 
-/// The first part of a constraint that is none; parts are separated by commas.
+/// Returns the first malformed part of a comma-separated version constraint.
 fn malformed_constraint(text: &str) -> Option<&str> {
     let is_constraint = |part: &&str| {
         let part = part.trim();
@@ -63,8 +62,8 @@ fn malformed_constraint(text: &str) -> Option<&str> {
     if text.is_empty() { None } else { text.split(',').find(|part| !is_constraint(part)) }
 }
 
-/// `1.2`, `v1.2.3-beta1+build`: whole numbers with dots between them, then perhaps a pre-release
-/// and a build.
+/// Returns `true` for dot-separated integers with optional pre-release and build parts, such as
+/// `1.2` or `v1.2.3-beta1+build`.
 fn is_version(text: &str) -> bool {
     let text = text.strip_prefix('v').unwrap_or(text);
     let (text, build) = text.split_once('+').map_or((text, None), |(rest, b)| (rest, Some(b)));
@@ -84,7 +83,7 @@ mod tests {
     use super::malformed_constraint;
 
     #[test]
-    fn constraints_are_those_of_the_official_build() {
+    fn constraint_syntax_matches_consul() {
         for good in
             ["", "1", ">= 1.15.0", "~>1.2, != v1.2.3-beta.1", "=1.0.0+ent", " < 2 ", "1.2rc1"]
         {

@@ -1,4 +1,5 @@
-//! `exported-services`: which services which peers may see.
+//! The `exported-services` config entry, which makes services visible to peers and other
+//! partitions.
 
 use std::collections::BTreeMap;
 
@@ -11,61 +12,56 @@ use super::{
 };
 use crate::{Str, shape, tenancy::DEFAULT};
 
-/// The exports of one partition; the entry's name is the partition's, so there is one for each.
+/// The exports of one partition. The entry is named after the partition, so each has at most one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ExportedServices {
-    /// The partition.
+    /// Name of the partition.
     pub name: Str,
-    /// What is exported to whom.
     #[serde(
         default,
         skip_serializing_if = "Vec::is_empty",
         deserialize_with = "shape::null_is_default"
     )]
     pub services: Vec<ExportedService>,
-    /// Free pairs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub meta: BTreeMap<Str, Str>,
-    /// Where the entry lives.
     #[serde(flatten)]
     pub tenancy: EntryTenancy,
-    /// Index of the entry's creation.
+    /// Raft index at creation.
     #[serde(default)]
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     #[serde(default)]
     pub modify_index: u64,
 }
 
-/// One service, or `*`, and who may see it.
+/// An exported service, or the `*` wildcard, with its consumers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ExportedService {
-    /// The service's name; `*` for all but `consul`.
+    /// Service name, or `*` for all services except `consul`.
     pub name: Str,
-    /// Its namespace; empty means `default`.
+    /// Empty means `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub namespace: Str,
-    /// Who may see it.
     #[serde(
         default,
         skip_serializing_if = "Vec::is_empty",
         deserialize_with = "shape::null_is_default"
     )]
     pub consumers: Vec<Consumer>,
-    /// The first consumer that names a sameness group. There are none: such an entry is refused, so
-    /// that the group itself need not be kept.
+    /// Index of the first consumer that names a sameness group. These are unsupported and fail
+    /// validation, so the group's name is not stored.
     #[serde(skip)]
     sameness_consumer: Option<usize>,
 }
 
-/// Who may see a service: a peer or a partition.
+/// A peer or partition that a service is exported to.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Consumer {
-    /// The peer, by the name that this cluster gave it. It is compared byte for byte, as in
-    /// official builds (peering/T-21).
+    /// Local name of the peer. Compared case-sensitively, as in Consul (peering/T-21).
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub peer: Str,
     /// A partition of this cluster.
@@ -111,7 +107,6 @@ impl ExportedServices {
 }
 
 impl ExportedService {
-    /// A service that these may see.
     pub(crate) const fn new(name: Str, namespace: Str, consumers: Vec<Consumer>) -> Self {
         Self { name, namespace, consumers, sameness_consumer: None }
     }
@@ -133,7 +128,7 @@ impl ExportedService {
         }
     }
 
-    /// Consumers that are sameness groups are refused: there are none.
+    /// Rejects sameness group consumers, which are unsupported.
     fn sameness_problem(&self) -> Option<String> {
         let j = self.sameness_consumer?;
         Some(format!(".Consumers[{j}]: sameness-groups are an enterprise-only feature"))
@@ -165,9 +160,8 @@ impl ExportedService {
 }
 
 impl Consumer {
-    /// Reads a consumer. The peer is `Peer` since Consul 1.14 and `PeerName` in 1.13 and in guides
-    /// of that time. Both are read; different values under both are a problem, since nobody can
-    /// tell which one is meant.
+    /// Reads a consumer. The peer key is `Peer` since Consul 1.14 and `PeerName` in 1.13. Both are
+    /// accepted, but conflicting values are an error.
     fn read(fields: &mut Fields<'_, '_>) -> Self {
         let (peer, peer_name) = (fields.text("Peer"), fields.text("PeerName"));
         if !peer.is_empty() && !peer_name.is_empty() && peer != peer_name {

@@ -1,14 +1,14 @@
-//! `file-system-certificate`: where an API gateway finds a certificate on its own machine.
+//! The `file-system-certificate` config entry.
 
 use super::{InvalidEntry, refusal::check_meta, settings::entry};
 use crate::Str;
 
 entry! {
-    /// One certificate.
+    /// A certificate that an API gateway loads from its local file system.
     pub struct FileSystemCertificate {
-        /// The path of the certificate.
+        /// Path of the certificate file.
         certificate: Str as "Certificate",
-        /// The path of its key.
+        /// Path of the private key file.
         private_key: Str as "PrivateKey",
     }
 }

@@ -1,4 +1,4 @@
-//! How an entry is printed: its own fields and, before the indexes, a hash of its content.
+//! Serialization of config entries. The JSON form includes a content hash before the indexes.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::Error};
 use serde_json::{Value, value};
@@ -8,9 +8,8 @@ use super::ConfigEntry;
 const INDEXES: [&str; 2] = ["CreateIndex", "ModifyIndex"];
 
 impl ConfigEntry {
-    /// A hash of everything but the indexes and the `Status`, which servers write: FNV-1a, 64 bits,
-    /// over the JSON without white space and with sorted keys. Entries of equal content have equal
-    /// hashes; the official build computes other numbers.
+    /// Hashes everything except the indexes and the server-written `Status`, using 64-bit FNV-1a
+    /// over compact JSON with sorted keys. The values differ from Consul's.
     pub fn content_hash(&self) -> u64 {
         self.fields().map_or(0, |fields| hash_of(&fields))
     }
@@ -20,7 +19,7 @@ impl ConfigEntry {
     }
 }
 
-/// For people and programs with `Hash`, for the log and snapshots without.
+/// Includes `Hash` in human-readable formats, but not in the Raft log or snapshots.
 impl Serialize for ConfigEntry {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if !serializer.is_human_readable() {

@@ -1,4 +1,4 @@
-//! What a proxy changes in the headers of a request or response.
+//! Header modifications that a proxy applies to requests or responses.
 
 use std::collections::BTreeMap;
 
@@ -6,24 +6,24 @@ use super::settings::settings;
 use crate::{Str, shape::is_zero};
 
 settings! {
-    /// Changes of headers.
+    /// Headers to add, set or remove.
     pub struct HeaderModifiers {
-        /// Headers that are added, beside those of the same name.
+        /// Headers to append, keeping existing values.
         add: BTreeMap<Str, Str> as "Add" unless "is_zero",
-        /// Headers that replace those of the same name.
+        /// Headers to set, replacing existing values.
         set: BTreeMap<Str, Str> as "Set" unless "is_zero",
-        /// Names of headers that are taken away.
+        /// Names of headers to remove.
         remove: Vec<Str> as "Remove" unless "is_zero",
     }
 }
 
 impl HeaderModifiers {
-    /// How many headers are changed.
+    /// Returns the total number of modifications.
     pub(crate) fn count(&self) -> usize {
         self.add.len() + self.set.len() + self.remove.len()
     }
 
-    /// Both changes as one; where they contradict each other, those of `later` hold.
+    /// Merges two sets of modifications. `later` wins on conflicts.
     pub(crate) fn merged(first: Option<&Self>, later: Option<&Self>) -> Option<Self> {
         let is_there = |changes: &&Self| **changes != Self::default();
         let (first, later) = (first.filter(is_there), later.filter(is_there));

@@ -1,11 +1,12 @@
-//! Whether a text can be the name of a host.
+//! Hostname validation.
 
-/// The longest name, in bytes, without the dot at its end.
+/// Maximum length of a name without the trailing dot, in bytes.
 const MAX_NAME: usize = 253;
-/// The longest label, in bytes.
+/// Maximum length of a label, in bytes.
 const MAX_LABEL: usize = 63;
 
-/// What the DNS can carry; any character is allowed but the dot between labels.
+/// Returns `true` if `name` fits the DNS length limits. Labels may contain any character except a
+/// dot.
 pub(super) fn is_domain_name(name: &str) -> bool {
     let name = name.strip_suffix('.').unwrap_or(name);
     let mut labels = name.split('.');

@@ -1,4 +1,4 @@
-//! `http-route`: which services answer the HTTP requests that reach an API gateway.
+//! The `http-route` config entry, which routes HTTP requests from an API gateway to services.
 
 mod filters;
 mod matches;
@@ -18,45 +18,39 @@ use super::{
 use crate::{Nullable, Str, shape::is_zero};
 
 entry! {
-    /// One route.
+    /// An HTTP route of an API gateway.
     pub struct HttpRoute {
-        /// The gateways, or listeners of them, to which it is bound.
+        /// The gateways or listeners that the route binds to.
         parents: Nullable<Vec<ResourceReference>> as "Parents",
-        /// What happens to requests.
         rules: Nullable<Vec<HttpRouteRule>> as "Rules",
-        /// The hosts that callers name; without one, any.
+        /// Hostnames to match. Empty matches any host.
         hostnames: Nullable<Vec<Str>> as "Hostnames",
-        /// What became of it.
+        /// Reconciliation status, written by the servers.
         status: Status as "Status",
     }
 }
 
 settings! {
-    /// What happens to some requests.
+    /// A routing rule: match conditions, filters and backend services.
     pub struct HttpRouteRule {
-        /// Changes of a request on its way.
         filters: HttpFilters as "Filters",
-        /// Changes of the response.
         response_filters: HttpResponseFilters as "ResponseFilters",
-        /// Which requests: those that match one of these.
+        /// The rule applies if any of these match.
         matches: Nullable<Vec<HttpMatch>> as "Matches",
-        /// Who answers.
+        /// Backend services.
         services: Nullable<Vec<HttpService>> as "Services",
     }
 
-    /// A service that answers requests.
+    /// A backend service of a rule.
     pub struct HttpService {
-        /// Its name.
         name: Str as "Name",
-        /// Its share, beside those of the other services; at least 1.
+        /// Relative share of the traffic, at least 1.
         weight: i64 as "Weight",
-        /// Changes of a request on its way.
         filters: HttpFilters as "Filters",
-        /// Changes of the response.
         response_filters: HttpResponseFilters as "ResponseFilters",
-        /// The namespace; empty for the route's.
+        /// Defaults to the route's namespace.
         namespace: Str as "Namespace" unless "is_zero",
-        /// The partition; empty for the route's.
+        /// Defaults to the route's partition.
         partition: Str as "Partition" unless "is_zero",
     }
 }

@@ -50,11 +50,11 @@ const OF_MESH: &[&str] = &[
 ];
 const OF_REGISTRATION: &[&str] = &["Upstreams.MeshGateway.Mode"];
 
-/// Modes that ask for what the built-in proxy does anyway.
+/// Modes that match the built-in proxy's behavior.
 const SUPPORTED_MODES: [&str; 3] = ["direct", "none", "strict"];
 
 impl ConfigEntry {
-    /// A warning that names the entry's settings that have no effect, if it has any.
+    /// Returns a warning listing the entry's settings that have no effect, if any.
     pub(super) fn ignored_settings(&self) -> Option<String> {
         const PROXY: &str = "the built-in proxy does not support these settings";
         let (paths, reason): (&[&[&str]], _) = match self {
@@ -82,7 +82,7 @@ impl ConfigEntry {
 }
 
 impl ConnectProxy {
-    /// Names of the settings of this registration that the built-in proxy does not support.
+    /// Returns the settings of this registration that the built-in proxy does not support.
     pub fn ignored_settings(&self) -> Vec<&'static str> {
         let json = serde_json::to_value(self).unwrap_or_default();
         set_among(&json, &[OF_ANY_PROXY, OF_REGISTRATION])
@@ -93,7 +93,8 @@ fn set_among(json: &Value, paths: &[&[&'static str]]) -> Vec<&'static str> {
     paths.iter().flat_map(|paths| paths.iter().copied()).filter(|path| is_set(json, path)).collect()
 }
 
-/// Whether anything at a dotted path differs from its default. Lists are searched item by item.
+/// Returns `true` if the value at a dotted path differs from its default. Lists are searched item
+/// by item.
 fn is_set(json: &Value, path: &str) -> bool {
     if let Value::Array(items) = json {
         return items.iter().any(|item| is_set(item, path));

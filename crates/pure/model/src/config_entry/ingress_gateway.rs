@@ -1,4 +1,4 @@
-//! `ingress-gateway`: on which ports a gateway lets callers from outside the mesh in, and to whom.
+//! The `ingress-gateway` config entry, which exposes mesh services to external traffic.
 
 mod tls;
 
@@ -15,71 +15,64 @@ use super::{
 };
 use crate::{Nullable, Str, shape::is_zero};
 
-/// Stands for every service.
+/// Wildcard that matches every service or host.
 const ANY: &str = "*";
 
 entry! {
-    /// The listeners of one gateway; the name is that of its service.
+    /// An ingress gateway. The entry's name is the gateway's service name.
     pub struct IngressGateway {
-        /// TLS of all listeners.
+        /// Default TLS settings for all listeners.
         tls: GatewayTls as "TLS",
-        /// The ports.
         listeners: Nullable<Vec<IngressListener>> as "Listeners",
-        /// What holds for the connections to every service.
+        /// Default limits for all upstream services.
         defaults: Option<IngressDefaults> as "Defaults" unless "is_zero",
     }
 }
 
 settings! {
-    /// How much may be under way from a gateway to one service; zero for the default.
+    /// Limits on traffic from a gateway to each service. Zero selects the default.
     pub struct IngressDefaults {
-        /// Connections.
         max_connections: u32 as "MaxConnections",
-        /// Requests that wait for a connection.
+        /// Maximum number of requests waiting for a connection.
         max_pending_requests: u32 as "MaxPendingRequests",
-        /// Requests.
         max_concurrent_requests: u32 as "MaxConcurrentRequests",
-        /// When an instance is left out because it failed.
+        /// Outlier detection settings.
         passive_health_check: Option<PassiveHealthCheck> as "PassiveHealthCheck" unless "is_zero",
     }
 
-    /// One port.
+    /// A listener of an ingress gateway.
     pub struct IngressListener {
-        /// Its number.
         port: i64 as "Port",
         /// `tcp`, `http`, `http2` or `grpc`.
         protocol: Str as "Protocol",
-        /// TLS of this port.
+        /// Overrides the gateway's TLS settings.
         tls: Option<GatewayTls> as "TLS" unless "is_zero",
-        /// Who is called; with `tcp` it is one service.
+        /// Upstream services. A `tcp` listener has exactly one.
         services: Nullable<Vec<IngressService>> as "Services",
     }
 
-    /// A service behind a port.
+    /// A service exposed on a listener.
     pub struct IngressService {
-        /// Its name; `*` for all.
+        /// Service name, or `*` for all services.
         name: Str as "Name",
-        /// The hosts by which callers mean it.
+        /// Hostnames routed to this service.
         hosts: Nullable<Vec<Str>> as "Hosts",
-        /// The certificate for these hosts.
+        /// Certificate settings for `hosts`.
         tls: Option<IngressServiceTls> as "TLS" unless "is_zero",
-        /// Changes of a request's headers.
         request_headers: Option<HeaderModifiers> as "RequestHeaders" unless "is_zero",
-        /// Changes of a response's headers.
         response_headers: Option<HeaderModifiers> as "ResponseHeaders" unless "is_zero",
-        /// Connections at a time; zero for the gateway's default.
+        /// Maximum number of connections. Zero selects the gateway's default.
         max_connections: u32 as "MaxConnections" unless "is_zero",
-        /// Requests that wait for a connection.
+        /// Maximum number of requests waiting for a connection.
         max_pending_requests: u32 as "MaxPendingRequests" unless "is_zero",
-        /// Requests at a time.
+        /// Maximum number of concurrent requests.
         max_concurrent_requests: u32 as "MaxConcurrentRequests" unless "is_zero",
-        /// When an instance is left out because it failed.
+        /// Outlier detection settings.
         passive_health_check: Option<PassiveHealthCheck> as "PassiveHealthCheck" unless "is_zero",
-        /// Free pairs.
         meta: BTreeMap<Str, Str> as "Meta" unless "is_zero",
-        /// The namespace; empty for the gateway's.
+        /// Defaults to the gateway's namespace.
         namespace: Str as "Namespace" unless "is_zero",
-        /// The partition; empty for the gateway's.
+        /// Defaults to the gateway's partition.
         partition: Str as "Partition" unless "is_zero",
     }
 }
@@ -105,7 +98,7 @@ impl IngressGateway {
         problem.map_or(Ok(()), refuse)
     }
 
-    /// What is wrong with the services of a listener, one by one.
+    /// Returns the first validation error among a listener's services.
     fn problem_behind(&self, listener: &IngressListener) -> Option<String> {
         let (mut names, mut hosts) = (BTreeSet::new(), BTreeSet::new());
         let port = listener.port;
@@ -166,7 +159,7 @@ impl IngressListener {
 }
 
 impl IngressService {
-    /// Which headers are changed behind a listener that knows of none.
+    /// Returns `request` or `response` if those headers are modified on a non-HTTP listener.
     fn headers_out_of_place(&self, listener: &IngressListener) -> Option<&'static str> {
         let headers = [("request", &self.request_headers), ("response", &self.response_headers)];
         let is_given = |headers: &Option<HeaderModifiers>| {
@@ -176,7 +169,7 @@ impl IngressService {
         given.filter(|_| !is_http_like(&listener.protocol)).map(|(which, _)| which)
     }
 
-    /// What is wrong with it behind `listener`, whose port the caller names.
+    /// Validates the service for `listener`. The caller appends the port to the message.
     fn problem(&self, listener: &IngressListener) -> Option<String> {
         let (name, is_tcp) = (&*self.name, &*listener.protocol == "tcp");
         let text = if is_tcp && name == ANY {

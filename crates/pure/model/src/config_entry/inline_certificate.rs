@@ -1,4 +1,4 @@
-//! `inline-certificate`: a certificate with its key, for the listeners of an API gateway.
+//! The `inline-certificate` config entry.
 
 use std::fmt;
 
@@ -14,17 +14,17 @@ use super::{
 use crate::Str;
 
 entry! {
-    /// One certificate.
+    /// A certificate and private key for API gateway listeners.
     pub struct InlineCertificate {
-        /// In PEM; what follows the first certificate are those that signed it.
+        /// PEM certificate chain, leaf first.
         certificate: Str as "Certificate",
-        /// Its key, in PEM.
+        /// PEM private key.
         private_key: PrivateKey as "PrivateKey",
     }
 }
 
-/// A private key. Whoever may read the entry is given it, as by official agents; a log or a message
-/// never holds it.
+/// A private key. As in Consul, it is returned to anyone who may read the entry, but `Debug`
+/// redacts it to keep it out of logs.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct PrivateKey(Str);
@@ -42,7 +42,7 @@ impl Setting for PrivateKey {
 }
 
 impl PrivateKey {
-    /// The key itself.
+    /// Returns the unredacted key.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -61,7 +61,8 @@ impl InlineCertificate {
     }
 }
 
-/// Whether the text holds a block of PEM whose label ends so (keys name their algorithm before it).
+/// Returns `true` if `text` contains a PEM block whose label ends with `label`. Key labels may
+/// start with the algorithm.
 fn has_pem(text: &str, label: &str) -> bool {
     let mut lines = text.lines().map(str::trim_end);
     while let Some(line) = lines.next() {
@@ -73,7 +74,7 @@ fn has_pem(text: &str, label: &str) -> bool {
             if line == end {
                 return !body.is_empty() && STANDARD.decode(body).is_ok();
             }
-            // Headers of old keys, such as `Proc-Type`.
+            // Skip legacy PEM headers such as `Proc-Type`.
             if !line.contains(':') {
                 body.push_str(line);
             }

@@ -1,4 +1,5 @@
-//! `jwt-provider`: who issues the tokens that intentions ask for, and where requests carry them.
+//! The `jwt-provider` config entry, which configures validation of the JWTs that intentions
+//! require.
 
 mod key_set;
 
@@ -14,67 +15,62 @@ use super::{
 };
 use crate::{Str, shape::is_zero};
 
-/// How far clocks may differ unless the entry says so, in seconds.
+/// Default clock skew tolerance, in seconds.
 const CLOCK_SKEW: i64 = 30;
 
 entry! {
-    /// One issuer of tokens.
+    /// A `jwt-provider` entry.
     pub struct JwtIssuer {
-        /// The keys that it signs with.
+        /// Keys that verify token signatures.
         key_set: Option<JsonWebKeySet> as "JSONWebKeySet" unless "is_zero",
-        /// What `iss` must be in its tokens; empty for anything.
+        /// Required `iss` claim. Empty accepts any issuer.
         issuer: Str as "Issuer" unless "is_zero",
-        /// The audiences of which `aud` must name one; empty for anything.
+        /// Accepted `aud` values. Empty accepts any audience.
         audiences: Vec<Str> as "Audiences" unless "is_zero",
-        /// Where requests carry tokens; without one, in `Authorization` or `access_token`.
+        /// Request locations to search for a token. Defaults to the `Authorization` header and the
+        /// `access_token` parameter.
         locations: Vec<JwtLocation> as "Locations" unless "is_zero",
-        /// Whether the service is shown the token.
+        /// Forwards the verified token to the service.
         forwarding: Option<JwtForwarding> as "Forwarding" unless "is_zero",
-        /// How far clocks may differ, in seconds.
+        /// Tolerated clock skew, in seconds.
         clock_skew_seconds: i64 as "ClockSkewSeconds" unless "is_zero",
-        /// How many verified tokens are remembered.
         cache_config: Option<JwtCache> as "CacheConfig" unless "is_zero",
     }
 }
 
 settings! {
-    /// Where a request carries a token: one of the three.
+    /// Location of a token in a request. Exactly one field must be set.
     pub struct JwtLocation {
-        /// In a header.
         header: Option<JwtHeader> as "Header" unless "is_zero",
-        /// In a parameter.
         query_param: Option<JwtName> as "QueryParam" unless "is_zero",
-        /// In a cookie.
         cookie: Option<JwtName> as "Cookie" unless "is_zero",
     }
 
     /// A header that carries a token.
     pub struct JwtHeader {
-        /// Its name.
         name: Str as "Name" unless "is_zero",
-        /// What stands before the token, such as `Bearer `.
+        /// Prefix before the token, such as `Bearer `.
         value_prefix: Str as "ValuePrefix" unless "is_zero",
-        /// Whether the service is sent the header too.
+        /// Keeps the header in the request sent to the service.
         forward: bool as "Forward" unless "is_zero",
     }
 
-    /// A parameter or a cookie that carries a token.
+    /// A query parameter or cookie that carries a token.
     pub struct JwtName {
-        /// Its name.
         name: Str as "Name" unless "is_zero",
     }
 
-    /// How the service is shown a token.
+    /// Settings for forwarding a verified token to the service.
     pub struct JwtForwarding {
-        /// The header that holds its content.
+        /// Header that carries the token's payload.
         header_name: Str as "HeaderName" unless "is_zero",
-        /// Whether the content's base64 is padded.
+        /// Adds padding to the base64-encoded payload.
         pad_forward_payload_header: bool as "PadForwardPayloadHeader",
     }
 
-    /// Verified tokens that are remembered.
+    /// Cache of verified tokens.
     pub struct JwtCache {
-        /// How many; zero for none.
+        /// Maximum number of cached tokens. Zero disables the cache.
         size: i64 as "Size" unless "is_zero",
     }
 }

@@ -1,4 +1,5 @@
-//! The kinds of config entries, one row each. What all kinds have in common follows from the rows.
+//! The table of config entry kinds, from which [`ConfigEntry`] and its common methods are
+//! generated.
 
 use serde::{Deserialize, Serialize};
 use syntax::decoder::{Fields, Problem};
@@ -11,12 +12,12 @@ use super::{
 };
 use crate::{Indexed, Str, acl::Resource};
 
-/// The settings of one kind of entries.
+/// Implemented by the type of each config entry kind.
 pub trait EntryKind: Sized {
-    /// What `Kind` says in such an entry.
+    /// Value of `Kind` for this type.
     const KIND: &'static str;
 
-    /// The settings in `entry`, if it is of this kind.
+    /// Downcasts `entry`, returning `None` if it is of another kind.
     fn of(entry: &ConfigEntry) -> Option<&Self>;
 }
 
@@ -34,8 +35,8 @@ macro_rules! kinds {
         /// The kinds that this build stores.
         pub const KINDS: [&str; [$($kind),*].len()] = [$($kind),*];
 
-        /// One entry. In JSON the first key is `Kind`, and `Hash` ([`Self::content_hash`]) stands
-        /// before the indexes; msgpack has no `Hash`.
+        /// A config entry of any kind. In JSON, `Kind` comes first and `Hash`
+        /// ([`Self::content_hash`]) precedes the indexes; MessagePack omits `Hash`.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(remote = "Self", tag = "Kind")]
         pub enum ConfigEntry {
@@ -69,7 +70,7 @@ macro_rules! kinds {
         }
 
         impl ConfigEntry {
-            /// Whether all namespaces of a partition share the entries of a kind: those are in its
+            /// Returns `true` if entries of `kind` are partition-wide. These are stored in the
             /// default namespace.
             pub fn is_shared_kind(kind: &str) -> bool {
                 match kind {
@@ -78,8 +79,8 @@ macro_rules! kinds {
                 }
             }
 
-            /// The resource to which a caller needs rights for entries of this kind. For a kind
-            /// that nobody writes, it is the whole mesh.
+            /// Returns the ACL resource that guards entries of `kind`. Unwritable and unknown kinds
+            /// map to `mesh`.
             pub fn resource_of_kind(kind: &str) -> Resource {
                 match kind {
                     $($kind => Resource::$resource,)*
@@ -87,21 +88,20 @@ macro_rules! kinds {
                 }
             }
 
-            /// The entry's kind.
             pub const fn kind(&self) -> &'static str {
                 match self {
                     $(Self::$entry(_) => $kind,)*
                 }
             }
 
-            /// The entry's name, unique in its kind.
+            /// Returns the name, which is unique within the kind and namespace.
             pub const fn name(&self) -> &Str {
                 match self {
                     $(Self::$entry(entry) => &entry.name,)*
                 }
             }
 
-            /// Where the entry lives; as read from a body, each part may be empty.
+            /// Returns the tenancy. Directly after decoding, either part may be empty.
             pub const fn tenancy(&self) -> &EntryTenancy {
                 match self {
                     $(Self::$entry(entry) => &entry.tenancy,)*
@@ -114,7 +114,8 @@ macro_rules! kinds {
                 }
             }
 
-            /// Reads the fields of an entry of this kind; `None` if no row has it.
+            /// Reads the fields of an entry of `kind`. Returns `None` if the kind is not in the
+            /// table.
             pub(super) fn read(
                 kind: &str,
                 fields: &mut Fields<'_, '_>,
@@ -126,7 +127,7 @@ macro_rules! kinds {
                 }
             }
 
-            /// What the entry's own kind fills in and checks.
+            /// Applies the kind's defaults and validation.
             pub(super) fn normalise_kind(&mut self) -> Result<(), InvalidEntry> {
                 match self {
                     $(Self::$entry(entry) => entry.normalise(),)*
@@ -136,39 +137,39 @@ macro_rules! kinds {
     };
 }
 
-// `of a partition`: all of its namespaces share the entries. `guarded as`: what a right to them is
-// about. The type is in a file of its own, with `read` and `normalise`.
+// `of a partition` marks partition-wide kinds, and `guarded as` names the ACL resource. Each type
+// has its own module with `read` and `normalise`.
 kinds! {
-    /// Which requests from outside the mesh reach a gateway to which routes are bound.
+    /// Listeners of an API gateway.
     "api-gateway": ApiGateway of a namespace, guarded as Mesh,
-    /// Which services which peers may see.
+    /// Services exported to peers and other partitions.
     "exported-services": ExportedServices of a partition, guarded as Mesh,
-    /// Where a gateway finds a certificate.
+    /// A certificate on an API gateway's file system.
     "file-system-certificate": FileSystemCertificate of a namespace, guarded as Mesh,
-    /// Which services answer HTTP requests to a gateway.
+    /// An HTTP route from an API gateway to services.
     "http-route": HttpRoute of a namespace, guarded as Mesh,
-    /// Which services a gateway shows to callers from outside the mesh.
+    /// Listeners and services of an ingress gateway.
     "ingress-gateway": IngressGateway of a namespace, guarded as Mesh,
-    /// A certificate for a gateway.
+    /// A certificate and private key for an API gateway.
     "inline-certificate": InlineCertificate of a namespace, guarded as Mesh,
-    /// Who issues the tokens that intentions ask for.
+    /// An issuer of the JWTs that intentions require.
     "jwt-provider": JwtIssuer of a partition, guarded as Mesh,
-    /// Settings of the whole mesh.
+    /// Mesh-wide settings.
     "mesh": Mesh of a partition, guarded as Mesh,
-    /// Defaults of all proxies.
+    /// Defaults for all proxies.
     "proxy-defaults": ProxyDefaults of a partition, guarded as Mesh,
-    /// Defaults of a service.
+    /// Defaults for one service.
     "service-defaults": ServiceDefaults of a namespace, guarded as Service,
-    /// Who may call a service.
+    /// Intentions for one destination service.
     "service-intentions": ServiceIntentions of a namespace, guarded as Intention,
-    /// Which instances stand for a service.
+    /// Subsets, redirects and failover of a service.
     "service-resolver": ServiceResolver of a namespace, guarded as Service,
-    /// Which requests to a service go elsewhere.
+    /// L7 routes of a service.
     "service-router": ServiceRouter of a namespace, guarded as Service,
-    /// How the calls of a service are shared out.
+    /// Weighted traffic splits of a service.
     "service-splitter": ServiceSplitter of a namespace, guarded as Service,
-    /// Which service answers connections to a gateway.
+    /// A TCP route from an API gateway to a service.
     "tcp-route": TcpRoute of a namespace, guarded as Mesh,
-    /// Which services outside the mesh a gateway calls.
+    /// External services behind a terminating gateway.
     "terminating-gateway": TerminatingGateway of a namespace, guarded as Mesh,
 }

@@ -1,4 +1,4 @@
-//! `mesh`: what holds for the whole mesh of a cluster.
+//! The `mesh` config entry.
 
 mod http;
 mod tls;
@@ -16,55 +16,49 @@ use syntax::decoder::{Fields, Problem};
 use super::{EntryKind, EntryTenancy, InvalidEntry, read_tail, reading::flag, refusal::check_meta};
 use crate::{Str, shape};
 
-/// Settings of the mesh.
+/// Mesh-wide settings of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Mesh {
-    /// Always `mesh`; neither read nor printed.
+    /// Always `mesh`. Never serialized or deserialized.
     #[serde(skip, default = "kind")]
     pub(super) name: Str,
-    /// What transparent proxies let through.
     pub transparent_proxy: MeshTransparentProxy,
-    /// Whether other entries may set `MutualTLSMode` to `permissive`.
+    /// Allows other entries to set `MutualTLSMode` to `permissive`.
     #[serde(rename = "AllowEnablingPermissiveMutualTLS", skip_serializing_if = "shape::is_zero")]
     pub allow_enabling_permissive_mutual_tls: bool,
-    /// Whether a route to an unknown cluster makes the whole route table invalid.
+    /// Makes a route table invalid if any route refers to an unknown cluster.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub validate_clusters: bool,
-    /// Which TLS proxies speak.
     #[serde(rename = "TLS", skip_serializing_if = "Option::is_none")]
     pub tls: Option<MeshTls>,
-    /// How proxies treat HTTP requests.
     #[serde(rename = "HTTP", skip_serializing_if = "Option::is_none")]
     pub http: Option<MeshHttp>,
-    /// How clusters reach each other.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peering: Option<MeshPeering>,
-    /// Free pairs.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub meta: BTreeMap<Str, Str>,
-    /// Where the entry lives.
     #[serde(flatten)]
     pub tenancy: EntryTenancy,
-    /// Index of the entry's creation.
+    /// Raft index at creation.
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     pub modify_index: u64,
 }
 
-/// What transparent proxies let through.
+/// Mesh-wide transparent proxy settings.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MeshTransparentProxy {
-    /// Whether destinations outside the mesh are out of reach.
+    /// Blocks traffic to destinations outside the mesh.
     pub mesh_destinations_only: bool,
 }
 
-/// How clusters reach each other.
+/// Cluster peering settings.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MeshPeering {
-    /// Whether servers are dialed, and dial, through mesh gateways: then only those need to be
+    /// Routes peering control traffic through mesh gateways, so that only the gateways need to be
     /// reachable.
     pub peer_through_mesh_gateways: bool,
 }
@@ -92,7 +86,7 @@ impl Default for Mesh {
 }
 
 impl Mesh {
-    /// Whether servers are dialed, and dial, through mesh gateways; no if the entry does not say.
+    /// Returns `true` if peering control traffic is configured to go through mesh gateways.
     pub fn peer_through_mesh_gateways(&self) -> bool {
         self.peering.as_ref().is_some_and(|peering| peering.peer_through_mesh_gateways)
     }

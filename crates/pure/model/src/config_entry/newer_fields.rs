@@ -1,14 +1,14 @@
-//! Fields that Consul's Go client v1.34.5 has in config entries, and that are not supported.
+//! Config entry fields that exist in Consul's Go client v1.34.5 but are not supported.
 //!
 //! The client sends some of them even when they are unset, so an unset field is dropped. A set one
-//! is rejected: ignoring `ExtAuthz` or `Invert` would change which requests are let through.
+//! is rejected: ignoring `ExtAuthz` or `Invert` would change which requests are allowed.
 
 use std::borrow::Cow;
 
 use serde_json::Value;
 use syntax::decoder::{Problem, is_spelling_of, is_zero_value};
 
-/// The kinds of that client that are not supported.
+/// Unsupported entry kinds of that client.
 pub(super) const NEWER_KINDS: [&str; 1] = ["rate-limit"];
 
 /// Kind, paths of the enclosing objects (lists are transparent), and field names.
@@ -48,7 +48,7 @@ const OUTLIER_DETECTION: &[&str] =
 /// `{"Enabled": false}` are settings.
 const UNSET_WHEN_ZERO: [&str; 3] = ["TLS", "ExtProc", "Invert"];
 
-/// The entry without the newer fields of its kind. Each one that is set adds a problem.
+/// Strips the unsupported fields from `entry`, reporting a problem for each one that is set.
 pub(super) fn without_newer_fields<'v>(
     kind: &str,
     entry: &'v Value,
@@ -104,7 +104,7 @@ mod tests {
     use crate::config_entry::ConfigEntry;
 
     #[test]
-    fn unset_fields_of_the_newer_client_are_accepted() {
+    fn accepts_unset_unsupported_fields() {
         let filters = json!({"Headers": null, "JWT": null, "ExtProc": null, "ExtAuthz": null});
         let rule = json!({"Filters": filters, "Services": [{"Name": "web", "Filters": filters}]});
         for (newer, older) in [
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn set_fields_of_the_newer_client_are_not_supported() {
+    fn rejects_set_unsupported_fields() {
         let check = json!({"passive_health_check": {"consecutive_5xx": 0}});
         for (kind, mut entry, path) in [
             ("api-gateway", json!({"TLS": {"Enabled": true}}), "TLS"),

@@ -1,4 +1,4 @@
-//! `proxy-defaults`: what holds for every proxy unless its service says otherwise.
+//! The `proxy-defaults` config entry.
 
 use std::collections::BTreeMap;
 
@@ -20,50 +20,44 @@ use crate::{
     catalog::{AccessLogs, EnvoyExtension},
 };
 
-/// The only name of such an entry.
+/// The only valid name of a `proxy-defaults` entry.
 pub(super) const GLOBAL: &str = "global";
 const SOCKET_DIR: &str = "envoy_hcp_metrics_bind_socket_dir";
-/// Longest directory for sockets, in bytes. It leaves room for the file's name within the 104 bytes
-/// that every system allows a socket's path.
+/// Maximum length of the socket directory, in bytes. Leaves space for the file name within the
+/// portable 104-byte limit on socket paths.
 const MAX_SOCKET_DIR: usize = 70;
 
-/// Defaults of all proxies.
+/// Defaults for all proxies of a partition, unless overridden per service.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProxyDefaults {
     /// Always `global`.
     pub name: Str,
-    /// Opaque settings for proxies, such as `protocol`; `null` when absent.
+    /// Opaque proxy settings, such as `protocol`. Serialized as `null` when absent.
     pub config: Option<Map<String, Value>>,
-    /// What proxies do unless they say otherwise.
     #[serde(flatten)]
     pub proxy: ProxySettings,
-    /// What proxies log.
     pub access_logs: AccessLogs,
     /// Extensions, in the order in which they are applied.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub envoy_extensions: Vec<EnvoyExtension>,
-    /// In which order failover targets are tried.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failover_policy: Option<FailoverPolicy>,
-    /// Whether near instances are preferred.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prioritize_by_locality: Option<PrioritizeByLocality>,
-    /// Free pairs.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub meta: BTreeMap<Str, Str>,
-    /// Where the entry lives.
     #[serde(flatten)]
     pub tenancy: EntryTenancy,
-    /// Index of the entry's creation.
+    /// Raft index at creation.
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     pub modify_index: u64,
 }
 
 impl ProxyDefaults {
-    /// The protocol that services speak unless their `service-defaults` say so; empty when not
-    /// given.
+    /// Returns the default protocol for services whose `service-defaults` set none. Empty if not
+    /// configured.
     pub fn protocol(&self) -> &str {
         let given =
             self.config.iter().flatten().find(|(key, _)| key.eq_ignore_ascii_case("protocol"));

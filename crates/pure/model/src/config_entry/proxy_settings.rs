@@ -1,4 +1,4 @@
-//! Settings of proxies that `proxy-defaults` and `service-defaults` share.
+//! Proxy settings shared by `proxy-defaults` and `service-defaults`.
 
 use serde::{Deserialize, Serialize};
 use syntax::decoder::Fields;
@@ -11,31 +11,29 @@ use crate::{
 
 const PERMISSIVE: &str = "permissive";
 
-/// What both kinds of entries say of proxies: of all, or of those of one service.
+/// Proxy settings that can be set globally or per service.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProxySettings {
     /// `""`, `direct` or `transparent`.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub mode: Str,
-    /// How traffic is captured.
     pub transparent_proxy: TransparentProxy,
-    /// `""`, `strict`, or `permissive`: callers without mutual TLS are let in too.
+    /// `""`, `strict`, or `permissive`, which also accepts connections without mTLS.
     #[serde(rename = "MutualTLSMode", skip_serializing_if = "str::is_empty")]
     pub mutual_tls_mode: Str,
-    /// Through which mesh gateways calls to other clusters go.
     pub mesh_gateway: MeshGatewayMode,
     /// Paths that are served without mTLS.
     pub expose: Expose,
 }
 
 impl ProxySettings {
-    /// Whether callers without mutual TLS are let in.
+    /// Returns `true` if connections without mTLS are accepted.
     pub fn is_permissive(&self) -> bool {
         &*self.mutual_tls_mode == PERMISSIVE
     }
 
-    /// These settings, and for what they leave open those of `general`.
+    /// Returns these settings with unset values taken from `fallback`.
     pub(crate) fn or(&self, general: &Self) -> Self {
         let or = |own: &Str, general: &Str| if own.is_empty() { general } else { own }.clone();
         let (ports, paths) = (&self.transparent_proxy, &self.expose.paths);
@@ -81,7 +79,7 @@ impl ProxySettings {
     }
 }
 
-/// Checks `AccessLogs`.
+/// Validates `AccessLogs`.
 pub(super) fn check_access_logs(logs: &AccessLogs) -> Result<(), InvalidEntry> {
     match &*logs.sink {
         "" | "stderr" | "stdout" => {}

@@ -8,8 +8,8 @@ use syntax::decoder::{Fields, Problem, read_object};
 
 use crate::{Str, Timestamp};
 
-/// A map from the user's own keys to objects. Problems go to `more`, since a cursor walks keys that
-/// it knows.
+/// Reads a map from user-defined keys to objects. Errors go to `problems`, because the field cursor
+/// tracks only known keys.
 pub(super) fn members<T>(
     fields: &mut Fields<'_, '_>,
     name: &'static str,
@@ -27,10 +27,10 @@ pub(super) fn members<T>(
     members
 }
 
-/// An object that nobody here looks into; `None` when it is absent.
+/// Reads an opaque object, or returns `None` if it is absent.
 ///
-/// Lists of one, which HCL makes of every block, become their element as in the official build:
-/// under the object's own keys, and from there on down.
+/// HCL turns every block into a one-element list. As in Consul, such lists are unwrapped under the
+/// object's own keys, and recursively within them.
 pub(super) fn opaque(
     fields: &mut Fields<'_, '_>,
     name: &'static str,
@@ -64,7 +64,7 @@ fn without_blocks(value: &Value) -> Value {
     }
 }
 
-/// The maps of `value`: itself, or each element of a list of them.
+/// Iterates over `value` if it is an object, or over its elements if it is a list of objects.
 fn maps<'a>(
     path: &str,
     value: &'a Value,
@@ -80,7 +80,7 @@ fn maps<'a>(
     list.iter().filter_map(Value::as_object)
 }
 
-/// An instant in RFC 3339, if there is one.
+/// Reads an optional RFC 3339 timestamp.
 pub(super) fn time(
     fields: &mut Fields<'_, '_>,
     name: &'static str,
@@ -94,12 +94,12 @@ pub(super) fn time(
     time.map(Timestamp)
 }
 
-/// A boolean, `false` when absent.
+/// Reads a boolean, defaulting to `false`.
 pub(super) fn flag(fields: &mut Fields<'_, '_>, name: &'static str) -> bool {
     fields.flag(name).unwrap_or_default()
 }
 
-/// A number, `None` when absent.
+/// Reads an optional number.
 pub(super) fn number<N: FromStr>(fields: &mut Fields<'_, '_>, name: &'static str) -> Option<N> {
     fields.number::<Given<N>>(name).0
 }

@@ -1,4 +1,4 @@
-//! Why a decoded entry is refused, and the rule that all kinds share: the limits of `Meta`.
+//! Config entry validation errors, and the `Meta` limits shared by all kinds.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +8,16 @@ use crate::Str;
 
 const MAX_META_PAIRS: usize = 64;
 const MAX_META_KEY: usize = 128;
-/// The longest value of `Meta`, in bytes; descriptions have the same limit.
+/// Maximum length of a `Meta` value or a description, in bytes.
 pub(super) const MAX_META_VALUE: usize = 512;
 
-/// Why a decoded entry is refused. The texts are the official ones.
+/// A config entry validation error. Messages follow Consul's wording.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidEntry(pub String);
 
-/// Refuses with one reason, or with a list of them. The text may repeat control characters of the
-/// entry: all are escaped but those that a list is made with.
+/// Returns `Err` with the given message. It may quote user input, so control characters are
+/// escaped, except for the newlines and tabs that format error lists.
 pub(crate) fn refuse<T>(reason: impl Into<String>) -> Result<T, InvalidEntry> {
     let mut reason = reason.into();
     let is_raw = |c: char| c.is_control() && !matches!(c, '\n' | '\t');
@@ -28,12 +28,12 @@ pub(crate) fn refuse<T>(reason: impl Into<String>) -> Result<T, InvalidEntry> {
     Err(InvalidEntry(reason))
 }
 
-/// Refuses with all reasons, if there are any.
+/// Returns `Err` listing all `reasons`, or `Ok` if there are none.
 pub(crate) fn refuse_all(reasons: &[String]) -> Result<(), InvalidEntry> {
     if reasons.is_empty() { Ok(()) } else { refuse(format_errors(reasons)) }
 }
 
-/// What is wrong with an entry's `Meta`.
+/// Returns all violations of the `Meta` limits.
 pub(super) fn meta_problems(meta: &BTreeMap<Str, Str>) -> Vec<String> {
     let mut problems = Vec::new();
     if meta.len() > MAX_META_PAIRS {
@@ -52,7 +52,7 @@ pub(super) fn meta_problems(meta: &BTreeMap<Str, Str>) -> Vec<String> {
     problems
 }
 
-/// Refuses an entry for its `Meta`.
+/// Validates an entry's `Meta`.
 pub(super) fn check_meta(meta: &BTreeMap<Str, Str>) -> Result<(), InvalidEntry> {
     refuse_all(&meta_problems(meta))
 }
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_holds_no_control_characters_but_those_of_a_list() {
+    fn escapes_control_characters_except_newline_and_tab() {
         let InvalidEntry(text) = refuse::<()>("\t* a\r\0 is wrong\n").unwrap_err();
         assert_eq!(text, "\t* a\\r\\u{0} is wrong\n");
     }

@@ -1,26 +1,24 @@
-//! How the entries of an API gateway name each other.
+//! References between API gateway config entries.
 
 use super::settings::settings;
 use crate::{Str, shape::is_zero};
 
 settings! {
-    /// Names an entry, or a part of it.
+    /// A reference to a config entry or to a section of one.
     pub struct ResourceReference {
-        /// The entry's kind.
         kind: Str as "Kind",
-        /// Its name.
         name: Str as "Name",
-        /// A part, such as a gateway's listener; empty for the whole.
+        /// A section such as a gateway listener. Empty refers to the whole entry.
         section_name: Str as "SectionName",
-        /// The partition; empty for the same.
+        /// Defaults to the partition of the referring entry.
         partition: Str as "Partition" unless "is_zero",
-        /// The namespace; empty for the same.
+        /// Defaults to the namespace of the referring entry.
         namespace: Str as "Namespace" unless "is_zero",
     }
 }
 
 impl ResourceReference {
-    /// Names an entry of this kind unless another one is given.
+    /// Sets the kind if it is empty.
     pub(super) fn default_to(&mut self, kind: &str) {
         if self.kind.is_empty() {
             self.kind = kind.into();
@@ -28,7 +26,7 @@ impl ResourceReference {
     }
 }
 
-/// Why the gateways that a route names cannot be its parents.
+/// Returns an error message unless a route's parents are distinct API gateway references.
 pub(super) fn parents_problem(parents: &[ResourceReference]) -> Option<String> {
     for (i, parent) in parents.iter().enumerate() {
         if &*parent.kind != "api-gateway" {

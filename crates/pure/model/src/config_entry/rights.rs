@@ -1,4 +1,4 @@
-//! What a caller needs to read, write and delete config entries, by kind.
+//! ACL permissions required to read, write and delete each kind of config entry.
 
 use super::{
     ApiGateway, ConfigEntry, EntryKind, IngressGateway, JwtIssuer, Mesh, ProxyDefaults,
@@ -9,20 +9,20 @@ use crate::{
     acl::{Access, Names, Required, Resource, Right},
 };
 
-/// Kinds without a noun of that name here.
+/// Kinds that have no Rust type in this crate.
 const BOUND_GATEWAY: &str = "bound-api-gateway";
 const SAMENESS_GROUP: &str = "sameness-group";
 
-/// Reading one entry.
+/// Returns the permissions required to read an entry.
 pub fn to_read(tenancy: &Tenancy, kind: &str, name: &Str) -> Required {
     match kind {
-        // Every proxy needs them.
+        // Every proxy needs these entries.
         ProxyDefaults::KIND | Mesh::KIND | SAMENESS_GROUP => Required::Nothing,
-        // Whoever sees a gateway's service sees its settings; writing them is about the whole mesh.
+        // Reading requires `service:read` on the gateway, while writing is guarded by `mesh`.
         ApiGateway::KIND | BOUND_GATEWAY | IngressGateway::KIND | TerminatingGateway::KIND => {
             Right::to(Resource::Service, Access::Read, tenancy, name)
         }
-        // Whoever speaks for a service checks the tokens of its callers.
+        // Any proxy with `service:write` needs these entries to validate its callers' JWTs.
         JwtIssuer::KIND => {
             let any_service = Right {
                 resource: Resource::Service,
@@ -39,8 +39,8 @@ pub fn to_read(tenancy: &Tenancy, kind: &str, name: &Str) -> Required {
     }
 }
 
-/// Writing an entry. One that sends calls elsewhere needs to see where; what a peer has is the
-/// peer's to show.
+/// Returns the permissions required to write an entry. Routing traffic to another service also
+/// requires `service:read` on it, unless it is imported from a peer.
 pub fn to_write(tenancy: &Tenancy, entry: &ConfigEntry) -> Required {
     let own = own(tenancy, entry.kind(), entry.name(), Access::Write);
     let none = Str::from("");
@@ -71,7 +71,8 @@ pub fn to_write(tenancy: &Tenancy, entry: &ConfigEntry) -> Required {
     Required::All([own].into_iter().chain(seen).collect())
 }
 
-/// Where a resolver leads: service, namespace, partition and peer, each of them empty for the same.
+/// Returns a resolver's targets as service, namespace, partition and peer. Empty parts default to
+/// those of the entry.
 fn targets_of<'e>(resolver: &'e ServiceResolver, none: &'e Str) -> Vec<[&'e Str; 4]> {
     let redirects = resolver.redirect.iter();
     let mut targets: Vec<[&Str; 4]> =
@@ -84,7 +85,7 @@ fn targets_of<'e>(resolver: &'e ServiceResolver, none: &'e Str) -> Vec<[&'e Str;
     targets
 }
 
-/// Deleting an entry.
+/// Returns the permissions required to delete an entry.
 pub fn to_delete(tenancy: &Tenancy, kind: &str, name: &Str) -> Required {
     own(tenancy, kind, name, Access::Write)
 }
@@ -105,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_sends_calls_elsewhere_must_see_where_they_go() {
+    fn write_requires_read_on_routing_targets() {
         let tenancy = Tenancy::default();
         let entry = ConfigEntry::decode(&json!({
             "Kind": "service-resolver", "Name": "web",
@@ -129,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_has_its_own_resource() {
+    fn each_kind_maps_to_its_acl_resource() {
         let resource = |kind: &str| match to_delete(&Tenancy::default(), kind, &"x".into()) {
             Required::Right(right) => right.resource,
             other => panic!("{other:?}"),

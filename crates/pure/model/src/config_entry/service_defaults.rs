@@ -1,4 +1,4 @@
-//! `service-defaults`: what holds for every instance of a service and for calls to and from it.
+//! The `service-defaults` config entry.
 
 mod destination;
 mod rate_limits;
@@ -26,58 +26,53 @@ use super::{
 };
 use crate::{Str, catalog::EnvoyExtension, shape};
 
-/// Whether single requests can be told apart in a protocol.
+/// Returns `true` for protocols that support L7 features.
 pub fn is_http_like(protocol: &str) -> bool {
     matches!(protocol, "http" | "http2" | "grpc")
 }
 
-/// Defaults of one service.
+/// Defaults for a service's instances and their inbound and outbound traffic.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceDefaults {
-    /// The service.
     pub name: Str,
     /// `""`, `tcp`, `http`, `http2` or `grpc`.
     pub protocol: Str,
-    /// What its proxies do unless they say otherwise.
     #[serde(flatten)]
     pub proxy: ProxySettings,
-    /// The server name for TLS to the service outside the mesh.
+    /// SNI to use when connecting to the service outside the mesh.
     #[serde(rename = "ExternalSNI", skip_serializing_if = "str::is_empty")]
     pub external_sni: Str,
-    /// How the service calls others.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upstream_config: Option<UpstreamConfiguration>,
-    /// Where the service is when it is outside the mesh.
+    /// Addresses of an external service reached through a terminating gateway.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub destination: Option<Destination>,
-    /// Connections that a proxy accepts at a time; zero for no limit.
+    /// Maximum number of concurrent inbound connections per proxy. Zero means unlimited.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub max_inbound_connections: i64,
-    /// Milliseconds for a connection from the proxy to its service; zero for the default.
+    /// Timeout for connecting to the local service, in milliseconds. Zero selects the default.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub local_connect_timeout_ms: i64,
-    /// Milliseconds for an HTTP request to its service; zero for the default.
+    /// Timeout for HTTP requests to the local service, in milliseconds. Zero selects the default.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub local_request_timeout_ms: i64,
-    /// `""` or `exact_balance`: how connections are spread over a proxy's threads.
+    /// Balancing of connections across proxy threads: `""` or `exact_balance`.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub balance_inbound_connections: Str,
-    /// Refused when given, as by the official community build.
+    /// Rejected if set, as in Consul Community Edition.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate_limits: Option<RateLimits>,
     /// Extensions, in the order in which they are applied.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub envoy_extensions: Vec<EnvoyExtension>,
-    /// Free pairs.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub meta: BTreeMap<Str, Str>,
-    /// Where the entry lives.
     #[serde(flatten)]
     pub tenancy: EntryTenancy,
-    /// Index of the entry's creation.
+    /// Raft index at creation.
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     pub modify_index: u64,
 }
 
@@ -147,7 +142,7 @@ impl ServiceDefaults {
     }
 }
 
-/// Whether this is a way to spread connections over threads.
+/// Returns `true` if `text` is a valid connection balancing strategy.
 fn is_balance(text: &str) -> bool {
     matches!(text, "" | "exact_balance")
 }

@@ -1,4 +1,4 @@
-//! `service-intentions`: who may call a service.
+//! The `service-intentions` config entry, which authorizes traffic to a service.
 
 mod jwt;
 mod permission;
@@ -30,28 +30,26 @@ use crate::Str;
 pub struct ServiceIntentions {
     /// The destination service; `*` for all.
     pub name: Str,
-    /// Who may or may not call it, highest precedence first.
+    /// Sources, sorted by descending precedence.
     pub sources: Vec<Source>,
-    /// The tokens that every request must carry, whatever its source.
+    /// JWT requirement for all requests, regardless of source.
     #[serde(rename = "JWT", default, skip_serializing_if = "Option::is_none")]
     pub jwt: Option<JwtRequirement>,
-    /// Free pairs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub meta: BTreeMap<Str, Str>,
-    /// Where the entry lives.
     #[serde(flatten)]
     pub tenancy: EntryTenancy,
-    /// Index of the entry's creation.
+    /// Raft index at creation.
     #[serde(default)]
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     #[serde(default)]
     pub modify_index: u64,
 }
 
 impl ServiceIntentions {
-    /// The `jwt-provider` entries that this one names; the official build refuses it unless all of
-    /// them exist.
+    /// Returns the names of the referenced `jwt-provider` entries. Consul rejects the entry unless
+    /// all of them exist.
     pub(crate) fn jwt_providers(&self) -> BTreeSet<&Str> {
         let permissions = self.sources.iter().flat_map(|source| &source.permissions);
         let requirements = permissions.filter_map(|permission| permission.jwt.as_ref());
@@ -75,7 +73,7 @@ impl ServiceIntentions {
         for source in &mut self.sources {
             source.normalise(&self.name, &self.tenancy);
         }
-        // First of all: the places that messages name are those of the sorted list.
+        // Sort first: indexes in error messages refer to the sorted list.
         self.sources.sort_by_key(|source| Reverse(source.precedence));
         if self.name.is_empty() {
             return refuse("Name is required");
@@ -105,7 +103,7 @@ impl ServiceIntentions {
     }
 }
 
-/// The precedence of a caller and a destination: the more exact both names are, the higher.
+/// Returns the precedence of an intention. Exact names rank above wildcards.
 fn precedence(namespace: &str, source: &str, destination: &str) -> u8 {
     let of_names = match (source == "*", destination == "*") {
         (false, false) => 9,

@@ -1,4 +1,5 @@
-//! `service-resolver`: which instances stand for a service, here or in other clusters.
+//! The `service-resolver` config entry, which selects the local or remote instances that serve a
+//! service's traffic.
 
 mod failover;
 mod load_balancer;
@@ -28,45 +29,40 @@ use super::{
 };
 use crate::{Str, shape, stored_times::duration_text};
 
-/// How one service is resolved.
+/// Subsets, redirects, failover and load balancing of one service.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceResolver {
-    /// The service.
     pub name: Str,
-    /// The subset that is meant when a caller names none; empty for all instances.
+    /// Subset used when none is requested. Empty selects all instances.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub default_subset: Str,
-    /// Groups of instances by name.
+    /// Named subsets of the instances.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub subsets: BTreeMap<Str, Subset>,
-    /// What is resolved instead.
+    /// Resolves another target instead of this service.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub redirect: Option<Redirect>,
-    /// Where to go when no instance is healthy, by subset; `*` for all that are not named.
+    /// Failover settings by subset name. `*` applies to subsets without their own.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub failover: BTreeMap<Str, Failover>,
-    /// Whether near instances are preferred.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prioritize_by_locality: Option<PrioritizeByLocality>,
-    /// How long a new connection may take; zero for the default.
+    /// Timeout for new connections. Zero selects the default.
     #[serde(with = "duration_text", skip_serializing_if = "shape::is_zero")]
     pub connect_timeout: GoDuration,
-    /// How long an HTTP request may take; zero for the default.
+    /// Timeout for HTTP requests. Zero selects the default.
     #[serde(with = "duration_text", skip_serializing_if = "shape::is_zero")]
     pub request_timeout: GoDuration,
-    /// How callers choose among instances.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub load_balancer: Option<LoadBalancer>,
-    /// Free pairs.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub meta: BTreeMap<Str, Str>,
-    /// Where the entry lives.
     #[serde(flatten)]
     pub tenancy: EntryTenancy,
-    /// Index of the entry's creation.
+    /// Raft index at creation.
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index of the last modification.
     pub modify_index: u64,
 }
 
@@ -121,7 +117,7 @@ impl ServiceResolver {
         self.load_balancer.as_ref().map_or(Ok(()), LoadBalancer::check)
     }
 
-    /// Whether it says nothing: such a service is resolved as one without a resolver.
+    /// Returns `true` if the resolver has no settings, making it equivalent to having none.
     pub(crate) fn is_default(&self) -> bool {
         let Self { name, meta, tenancy, create_index, modify_index, .. } = self.clone();
         *self == Self { name, meta, tenancy, create_index, modify_index, ..Self::default() }
@@ -131,8 +127,8 @@ impl ServiceResolver {
         self.subsets.contains_key(name)
     }
 
-    /// Whether `subset` of `service` (empty for this one) is missing here; subsets of other
-    /// services are checked with those.
+    /// Returns `true` if `service` is this service (or empty) and `subset` is not defined. Subsets
+    /// of other services are not checked here.
     fn lacks(&self, service: &str, subset: &str) -> bool {
         let own = service.is_empty() || service == &*self.name;
         !subset.is_empty() && own && !self.has_subset(subset)

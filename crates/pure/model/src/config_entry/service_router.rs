@@ -1,5 +1,5 @@
-//! `service-router`: which HTTP requests to a service go elsewhere, by path, header, parameter and
-//! method.
+//! The `service-router` config entry, which routes HTTP requests by path, header, query parameter
+//! and method.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{Nullable, Str, shape::is_zero, stored_times::duration_text};
 
-/// When a request may be tried again, in Envoy's words.
+/// Valid Envoy retry conditions.
 const RETRY_CONDITIONS: [&str; 12] = [
     "5xx",
     "gateway-error",
@@ -30,105 +30,91 @@ const RETRY_CONDITIONS: [&str; 12] = [
 ];
 
 entry! {
-    /// The routes of one service.
+    /// The L7 routes of one service.
     pub struct ServiceRouter {
-        /// The first that matches decides; without one, a request goes to the service itself.
+        /// The first matching route wins. Unmatched requests go to the service itself.
         routes: Nullable<Vec<ServiceRoute>> as "Routes",
     }
 }
 
 settings! {
-    /// One route.
+    /// A match condition and its destination.
     pub struct ServiceRoute {
-        /// Which requests; without it all.
+        /// Matches all requests if absent.
         matching: Option<RouteMatch> as "Match" unless "is_zero",
-        /// Where they go; without it to the service itself.
+        /// Defaults to the service itself.
         destination: Option<RouteDestination> as "Destination" unless "is_zero",
     }
 
-    /// Which requests take a route.
+    /// The match condition of a route.
     pub struct RouteMatch {
-        /// Requests of HTTP.
         http: Option<HttpRouteMatch> as "HTTP" unless "is_zero",
     }
 
-    /// Requests that match all that is given.
+    /// Conditions that an HTTP request must all satisfy.
     pub struct HttpRouteMatch {
-        /// This path; at most one of the three paths is given.
+        /// At most one of the three path matchers may be set.
         path_exact: Str as "PathExact" unless "is_zero",
-        /// Paths that begin so.
         path_prefix: Str as "PathPrefix" unless "is_zero",
-        /// Paths that match.
         path_regex: Str as "PathRegex" unless "is_zero",
-        /// Whether upper and lower case are the same in paths.
+        /// Matches paths case-insensitively.
         case_insensitive: bool as "CaseInsensitive" unless "is_zero",
-        /// Headers, all of which must match.
+        /// Header conditions, all of which must match.
         header: Vec<RouteHeader> as "Header" unless "is_zero",
-        /// Parameters, all of which must match.
+        /// Query parameter conditions, all of which must match.
         query_param: Vec<RouteParameter> as "QueryParam" unless "is_zero",
-        /// Methods, one of which must be the request's; upper case.
+        /// Uppercase HTTP methods, one of which must match.
         methods: Vec<Str> as "Methods" unless "is_zero",
     }
 
-    /// A header and the one thing that is asked of it.
+    /// A condition on a request header. Exactly one matcher must be set.
     pub struct RouteHeader {
-        /// Its name.
         name: Str as "Name",
-        /// It is there.
+        /// Matches if the header is present, with any value.
         present: bool as "Present" unless "is_zero",
-        /// It is this text.
         exact: Str as "Exact" unless "is_zero",
-        /// It begins so.
         prefix: Str as "Prefix" unless "is_zero",
-        /// It ends so.
         suffix: Str as "Suffix" unless "is_zero",
-        /// It matches.
         regex: Str as "Regex" unless "is_zero",
-        /// The contrary is asked.
+        /// Negates the match.
         invert: bool as "Invert" unless "is_zero",
     }
 
-    /// A parameter and the one thing that is asked of it.
+    /// A condition on a query parameter. Exactly one matcher must be set.
     pub struct RouteParameter {
-        /// Its name.
         name: Str as "Name",
-        /// It is there.
+        /// Matches if the parameter is present, with any value.
         present: bool as "Present" unless "is_zero",
-        /// It is this text.
         exact: Str as "Exact" unless "is_zero",
-        /// It matches.
         regex: Str as "Regex" unless "is_zero",
     }
 
-    /// Where requests go, and what happens to them on the way.
+    /// The target of a route, with its timeouts, retries and rewrites.
     pub struct RouteDestination {
-        /// How long a request may take with all its retries; zero for the default.
+        /// Total time allowed for a request, including retries. Zero selects the default.
         #[serde(with = "duration_text")]
         request_timeout: GoDuration as "RequestTimeout" unless "is_zero",
-        /// How long nothing may be sent; zero for the default.
+        /// Maximum time without activity. Zero selects the default.
         #[serde(with = "duration_text")]
         idle_timeout: GoDuration as "IdleTimeout" unless "is_zero",
-        /// The service; empty for the router's.
+        /// Defaults to the router's service.
         service: Str as "Service" unless "is_zero",
-        /// One of its subsets.
         service_subset: Str as "ServiceSubset" unless "is_zero",
-        /// The namespace; empty for the same.
+        /// Defaults to the router's namespace.
         namespace: Str as "Namespace" unless "is_zero",
-        /// The partition; empty for the same.
+        /// Defaults to the router's partition.
         partition: Str as "Partition" unless "is_zero",
-        /// What stands in place of the part of the path that matched.
+        /// Replacement for the matched part of the path.
         prefix_rewrite: Str as "PrefixRewrite" unless "is_zero",
-        /// How often a request is tried again.
+        /// Maximum number of retries.
         num_retries: u32 as "NumRetries" unless "is_zero",
-        /// Whether it is when no connection was made.
+        /// Retries if the connection could not be established.
         retry_on_connect_failure: bool as "RetryOnConnectFailure" unless "is_zero",
-        /// When it is, in Envoy's words.
+        /// Envoy retry conditions.
         retry_on: Vec<Str> as "RetryOn" unless "is_zero",
-        /// After which statuses it is.
+        /// HTTP status codes that trigger a retry.
         retry_on_status_codes: Vec<u32> as "RetryOnStatusCodes" unless "is_zero",
-        /// Changes of the request's headers.
         request_headers: Option<HeaderModifiers> as "RequestHeaders" unless "is_zero",
-        /// Changes of the response's headers.
         response_headers: Option<HeaderModifiers> as "ResponseHeaders" unless "is_zero",
     }
 }

@@ -1,4 +1,4 @@
-//! `service-splitter`: how the calls of a service are shared out among subsets and other services.
+//! The `service-splitter` config entry, which splits traffic by weight across subsets and services.
 
 mod weight;
 
@@ -17,30 +17,27 @@ use crate::{
 };
 
 entry! {
-    /// The shares of one service's calls.
+    /// The traffic splits of one service.
     pub struct ServiceSplitter {
-        /// Each with a weight; together they weigh 100.
+        /// The weights must sum to 100.
         #[serde(with = "null_when_empty_list")]
         splits: Vec<ServiceSplit> as "Splits",
     }
 }
 
 settings! {
-    /// One share.
+    /// A weighted destination.
     pub struct ServiceSplit {
-        /// Its size in percent.
+        /// Share of the traffic, in percent.
         weight: Weight as "Weight",
-        /// The service; empty for the splitter's.
+        /// Defaults to the splitter's service.
         service: Str as "Service" unless "is_zero",
-        /// One of its subsets.
         service_subset: Str as "ServiceSubset" unless "is_zero",
-        /// The namespace; empty for the same.
+        /// Defaults to the splitter's namespace.
         namespace: Str as "Namespace" unless "is_zero",
-        /// The partition; empty for the same.
+        /// Defaults to the splitter's partition.
         partition: Str as "Partition" unless "is_zero",
-        /// Changes of a request's headers.
         request_headers: Option<HeaderModifiers> as "RequestHeaders" unless "is_zero",
-        /// Changes of a response's headers.
         response_headers: Option<HeaderModifiers> as "ResponseHeaders" unless "is_zero",
     }
 }
@@ -59,7 +56,7 @@ impl ServiceSplitter {
             let service = if split.service.is_empty() { &self.name } else { &split.service };
             let (subset, namespace) = (&*split.service_subset, &*split.namespace);
             let partition = &*split.partition;
-            // Shares of one destination may differ in what they do to headers.
+            // A destination may repeat if its splits modify headers.
             let is_plain = split.request_headers.is_none() && split.response_headers.is_none();
             if is_plain && !seen.insert((&**service, subset, namespace, partition)) {
                 let service = &**service;

@@ -1,6 +1,8 @@
-//! Settings of an entry, declared once: the struct, its JSON and how it is read follow from one row
-//! for each. `unless "is_zero"` leaves a setting out of the JSON while it has no value; others are
-//! always there, a `Nullable` list or map as it was written.
+//! Macros that derive a config entry struct, its serialization and its decoder from one declaration
+//! per field.
+//!
+//! `unless "is_zero"` omits a field from the JSON while it is unset. Other fields are always
+//! serialized; a `Nullable` list or map keeps the form in which it was written.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +11,12 @@ use syntax::{decoder::Fields, duration::GoDuration};
 use super::PassiveHealthCheck;
 use crate::{Nullable, Str};
 
-/// What a setting can be, and how it is read from under its official name.
+/// A field type that can be decoded from the key `name`.
 pub(super) trait Setting {
     fn read(fields: &mut Fields<'_, '_>, name: &'static str) -> Self;
 }
 
-/// An object of settings.
+/// A nested object within a config entry.
 pub(super) trait Part: Default {
     fn parts(fields: &mut Fields<'_, '_>) -> Self;
 }
@@ -64,7 +66,7 @@ impl Part for PassiveHealthCheck {
     }
 }
 
-/// Declares objects of settings.
+/// Declares nested objects of config entries.
 macro_rules! settings {
     ($(
         $(#[$about:meta])*
@@ -84,7 +86,7 @@ macro_rules! settings {
 
         impl $crate::config_entry::settings::Part for $name {
             fn parts(fields: &mut syntax::decoder::Fields<'_, '_>) -> Self {
-                // An object without settings has no use for the cursor.
+                // Avoids an unused variable warning for structs without fields.
                 let _ = &fields;
                 Self {$(
                     $field: $crate::config_entry::settings::Setting::read(fields, $key),
@@ -101,7 +103,7 @@ macro_rules! settings {
     )*};
 }
 
-/// Declares the settings of a kind of entries; what all kinds have is added.
+/// Declares a config entry kind, adding the fields common to all kinds.
 macro_rules! entry {
     (
         $(#[$about:meta])*
@@ -114,22 +116,20 @@ macro_rules! entry {
         #[derive(Clone, Debug, PartialEq, Eq, Default, serde::Serialize, serde::Deserialize)]
         #[serde(rename_all = "PascalCase", default)]
         pub struct $name {
-            /// The name, unique in its kind.
+            /// Unique within the kind and namespace.
             pub name: $crate::Str,
             $(
                 $(#[$doc])*
                 #[serde(rename = $key $(, skip_serializing_if = $absent)?)]
                 pub $field: $type,
             )*
-            /// Free pairs.
             #[serde(skip_serializing_if = "std::collections::BTreeMap::is_empty")]
             pub meta: std::collections::BTreeMap<$crate::Str, $crate::Str>,
-            /// Where the entry lives.
             #[serde(flatten)]
             pub tenancy: $crate::config_entry::EntryTenancy,
-            /// Index of the entry's creation.
+            /// Raft index at creation.
             pub create_index: u64,
-            /// Index of its last change.
+            /// Raft index of the last modification.
             pub modify_index: u64,
         }
 

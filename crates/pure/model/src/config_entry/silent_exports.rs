@@ -1,17 +1,17 @@
-//! Exports that are valid and show nobody anything: a misspelled service or peer, which nothing
-//! else would ever point out.
+//! Warnings for exports that are valid but have no effect, such as a misspelled service or peer
+//! name.
 
 use syntax::spelling::proposal;
 
 use super::ExportedServices;
 use crate::{catalog::CONSUL, peering::validate_name, shown};
 
-/// How many warnings one entry gets at most; they travel in headers.
+/// Maximum number of warnings per entry, since they are sent in response headers.
 const MOST: usize = 10;
 
 impl ExportedServices {
-    /// Why parts of the entry have no effect, a line each. `services` are the names in the catalog,
-    /// `peers` those of the peerings. It may be meant so: both can come later.
+    /// Returns one warning per name that has no effect. `services` are the catalog's service names
+    /// and `peers` the peering names. These are not errors, because either may be created later.
     pub fn without_effect(&self, services: &[&str], peers: &[&str]) -> Vec<String> {
         let (mut warnings, mut about) = (Vec::new(), Vec::new());
         let mut warn = |name: &str, text: String| {
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_be_seen_by_a_peer_is_not_mentioned() {
+    fn no_warnings_for_effective_exports() {
         let to = |peer: &str| json!([{ "Peer": peer }]);
         assert!(
             warnings(json!([
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leads_nowhere_is_named_once_with_what_may_be_meant() {
+    fn warns_once_per_unknown_name_with_suggestion() {
         let to = |peer: &str| json!([{ "Peer": peer }]);
         assert_eq!(
             warnings(json!([

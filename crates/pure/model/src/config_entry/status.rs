@@ -1,5 +1,5 @@
-//! What became of a gateway or a route. Servers write it; clients send back what they read, which
-//! is ignored.
+//! Status of API gateways and routes. Servers write it; a status echoed back by a client is
+//! ignored.
 
 use serde::{Deserialize, Serialize};
 use syntax::decoder::Fields;
@@ -7,31 +7,31 @@ use syntax::decoder::Fields;
 use super::{ConfigEntry, ResourceReference, settings::Setting};
 use crate::{Str, Timestamp, shape::null_when_empty_list, stored_times::optional_time_text};
 
-/// What became of an entry.
+/// Reconciliation status of an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Status {
-    /// One for each thing that can be said of the entry or of one of its parts.
     #[serde(with = "null_when_empty_list")]
     pub conditions: Vec<Condition>,
 }
 
-/// Something that is true or false of an entry, or of a part of it.
+/// A status condition of an entry or one of its parts.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Condition {
-    /// What is said: `Accepted`, `Bound`, `Conflicted` or `ResolvedRefs`.
+    /// `Accepted`, `Bound`, `Conflicted` or `ResolvedRefs`.
     #[serde(rename = "Type")]
     pub kind: Str,
     /// `True` or `False`.
     pub status: Str,
-    /// Why, in one word that programs know.
+    /// Machine-readable reason.
     pub reason: Str,
-    /// Why, for people.
+    /// Human-readable explanation.
     pub message: Str,
-    /// The part, or the gateway to which a route is bound; without a name it is the entry.
+    /// The listener or parent gateway that the condition concerns. An empty name means the entry
+    /// itself.
     pub resource: ResourceReference,
-    /// Since when that is so.
+    /// Time at which the condition last changed.
     #[serde(with = "optional_time_text")]
     pub last_transition_time: Option<Timestamp>,
 }
@@ -44,7 +44,7 @@ impl Setting for Status {
 }
 
 impl Condition {
-    /// Whether both say the same, whenever they began to.
+    /// Compares two conditions, ignoring their transition times.
     fn says_what(&self, other: &Self) -> bool {
         let last_transition_time = self.last_transition_time;
         *self == Self { last_transition_time, ..other.clone() }
@@ -52,7 +52,7 @@ impl Condition {
 }
 
 impl ConfigEntry {
-    /// What became of it; `None` for kinds that have no status.
+    /// Returns the status, or `None` for kinds that have none.
     pub const fn status(&self) -> Option<&Status> {
         match self {
             Self::ApiGateway(entry) => Some(&entry.status),
@@ -71,15 +71,15 @@ impl ConfigEntry {
         }
     }
 
-    /// Takes over what became of `stored`, which this entry is to replace.
+    /// Copies the status from `stored`, the entry that this one replaces.
     pub fn keep_status_of(&mut self, stored: &Self) {
         if let (Some(status), Some(kept)) = (self.status_mut(), stored.status()) {
             status.clone_from(kept);
         }
     }
 
-    /// The entry with these conditions, each dated `now` unless it held before. `None` if the entry
-    /// has them already.
+    /// Returns a copy with the given conditions, or `None` if they are unchanged. New conditions
+    /// get `now` as their transition time.
     pub(crate) fn with_conditions(
         &self,
         mut conditions: Vec<Condition>,

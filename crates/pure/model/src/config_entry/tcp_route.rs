@@ -1,4 +1,4 @@
-//! `tcp-route`: which service answers the connections that reach an API gateway.
+//! The `tcp-route` config entry, which routes TCP connections from an API gateway to a service.
 
 use super::{
     InvalidEntry, ResourceReference, Status,
@@ -9,25 +9,24 @@ use super::{
 use crate::{Nullable, Str, shape::is_zero};
 
 entry! {
-    /// One route.
+    /// A TCP route of an API gateway.
     pub struct TcpRoute {
-        /// The gateways, or listeners of them, to which it is bound.
+        /// The gateways or listeners that the route binds to.
         parents: Nullable<Vec<ResourceReference>> as "Parents",
-        /// Who answers; at most one.
+        /// The backend service. At most one is supported.
         services: Nullable<Vec<TcpService>> as "Services",
-        /// What became of it.
+        /// Reconciliation status, written by the servers.
         status: Status as "Status",
     }
 }
 
 settings! {
-    /// A service that answers connections.
+    /// The backend service of a TCP route.
     pub struct TcpService {
-        /// Its name.
         name: Str as "Name",
-        /// The namespace; empty for the route's.
+        /// Defaults to the route's namespace.
         namespace: Str as "Namespace" unless "is_zero",
-        /// The partition; empty for the route's.
+        /// Defaults to the route's partition.
         partition: Str as "Partition" unless "is_zero",
     }
 }

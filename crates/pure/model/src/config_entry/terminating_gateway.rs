@@ -1,4 +1,4 @@
-//! `terminating-gateway`: which services outside the mesh a gateway calls for those in it.
+//! The `terminating-gateway` config entry, which links external services to a gateway.
 
 use std::collections::BTreeSet;
 
@@ -10,31 +10,31 @@ use super::{
 use crate::{Nullable, Str, shape::is_zero};
 
 entry! {
-    /// The services behind one gateway; the name is that of its service.
+    /// A terminating gateway. The entry's name is the gateway's service name.
     pub struct TerminatingGateway {
-        /// Each once.
+        /// Linked services, without duplicates.
         services: Nullable<Vec<LinkedService>> as "Services",
     }
 }
 
 settings! {
-    /// A service behind a gateway. The files are on the gateway's machine.
+    /// An external service behind a gateway. File paths refer to the gateway's host.
     pub struct LinkedService {
-        /// Its name; `*` for all of a namespace.
+        /// Service name, or `*` for all services in the namespace.
         name: Str as "Name" unless "is_zero",
-        /// The CA that signed its certificate.
+        /// CA bundle that verifies the service's certificate.
         ca_file: Str as "CAFile" unless "is_zero",
-        /// The gateway's certificate towards it.
+        /// Client certificate that the gateway presents.
         cert_file: Str as "CertFile" unless "is_zero",
-        /// The key of that certificate.
+        /// Private key of the client certificate.
         key_file: Str as "KeyFile" unless "is_zero",
-        /// The server name that is asked for.
+        /// SNI to send to the service.
         sni: Str as "SNI" unless "is_zero",
-        /// Whether requests keep the host that the caller named.
+        /// Keeps the original `Host` header of requests.
         disable_auto_host_rewrite: bool as "DisableAutoHostRewrite" unless "is_zero",
-        /// The namespace; empty for the gateway's.
+        /// Defaults to the gateway's namespace.
         namespace: Str as "Namespace" unless "is_zero",
-        /// The partition; empty for the gateway's.
+        /// Defaults to the gateway's partition.
         partition: Str as "Partition" unless "is_zero",
     }
 }

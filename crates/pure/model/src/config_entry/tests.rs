@@ -1,4 +1,4 @@
-//! Entries as users write them: files as guides show them, official spellings, and what is refused.
+//! Tests for decoding and validating config entries, including examples from Consul's guides.
 
 mod any_input;
 mod gateways;
@@ -37,26 +37,26 @@ fn hcl(text: &str) -> Result<ConfigEntry, DecodeError> {
     ConfigEntry::decode(&syntax::hcl::parse(text).unwrap())
 }
 
-/// A decoded and normalised entry.
+/// Decodes and normalises an entry.
 fn entry(json: Value) -> ConfigEntry {
     let mut entry = ConfigEntry::decode(&json).unwrap();
     entry.normalise().unwrap();
     entry
 }
 
-/// Why an entry is refused.
+/// Returns the validation error of an entry.
 fn refusal(json: Value) -> String {
     ConfigEntry::decode(&json).unwrap().normalise().unwrap_err().to_string()
 }
 
-/// A list of reasons, as several rules give it.
+/// Formats `reasons` as a multi-error list.
 fn list(reasons: &[&str]) -> String {
     let reasons: Vec<String> = reasons.iter().map(|reason| (*reason).to_owned()).collect();
     format_errors(&reasons)
 }
 
 #[test]
-fn the_seeds_export_is_read_and_written_with_peer() {
+fn peer_name_is_accepted_and_serialized_as_peer() {
     let mut entry = hcl(GUIDE_EXPORT).unwrap();
     entry.normalise().unwrap();
     assert_eq!(
@@ -90,7 +90,7 @@ fn every_unknown_key_is_named() {
 }
 
 #[test]
-fn kinds_are_told_apart() {
+fn rejects_unknown_and_unwritable_kinds() {
     let decode = |kind: &str| ConfigEntry::decode(&json!({"Kind": kind})).unwrap_err().to_string();
     assert_eq!(decode("nosuch"), "invalid config entry kind: nosuch");
     assert_eq!(decode("sameness-group"), "sameness-groups are an enterprise-only feature");
@@ -103,7 +103,7 @@ fn kinds_are_told_apart() {
 }
 
 #[test]
-fn intentions_get_precedence_and_order() {
+fn sorts_intention_sources_by_precedence() {
     let mut entry = hcl(
         r#"Kind = "service-intentions" Name = "backend-service"
            Sources = [{Name = "*" Action = "deny"}, {Name = "frontend-service" Peer = "cluster-02" Action = "allow"}]"#,
@@ -116,7 +116,7 @@ fn intentions_get_precedence_and_order() {
 }
 
 #[test]
-fn refusals_use_the_official_words() {
+fn validation_errors_match_consul() {
     let intention = |sources: Value| {
         let mut entry = ConfigEntry::decode(
             &json!({"Kind": "service-intentions", "Name": "b", "Sources": sources}),
@@ -143,7 +143,7 @@ fn refusals_use_the_official_words() {
 }
 
 #[test]
-fn exports_are_refused_in_the_official_order() {
+fn export_errors_match_consul() {
     let export =
         |services: Value| refusal(json!({"Kind": "exported-services", "Services": services}));
     let to = |consumers: Value| export(json!([{"Name": "web", "Consumers": consumers}]));
@@ -178,7 +178,7 @@ fn exports_are_refused_in_the_official_order() {
 }
 
 #[test]
-fn meta_has_limits_in_every_kind() {
+fn every_kind_enforces_meta_limits() {
     let long = "x".repeat(600);
     for kind in KINDS {
         let json = json!({"Kind": kind, "Meta": {"a": long, "b": "fine"}});
@@ -198,7 +198,7 @@ fn meta_has_limits_in_every_kind() {
 }
 
 #[test]
-fn a_refused_kind_is_told_its_space() {
+fn unknown_kind_error_mentions_stray_space() {
     let refused = ConfigEntry::decode(&json!({"Kind": "mesh "})).unwrap_err();
     assert!(refused.to_string().contains("(with a space at its"), "{refused}");
 }

@@ -1,27 +1,26 @@
-//! Kinds that official builds know and that nobody can write in a community build.
+//! Entry kinds that Consul recognizes but that cannot be written in Community Edition.
 
 use thiserror::Error;
 
-/// Such a kind; the text is what a writer is told, in the official words.
+/// A known kind that cannot be written. Displays as Consul's error message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum UnwritableKind {
-    /// Written by servers alone, for gateways that they run.
+    /// Written only by servers, for API gateways.
     #[error("Permission denied: only writeable by controller")]
     BoundApiGateway,
-    /// Limits for callers by their address: not in community builds.
+    /// Per-IP request rate limits. Enterprise only.
     #[error("invalid config entry kind: control-plane-request-limit")]
     ControlPlaneRequestLimit,
-    /// Clusters and partitions that stand for each other: not in community builds.
+    /// Groups of interchangeable partitions and peers. Enterprise only.
     #[error("sameness-groups are an enterprise-only feature")]
     SamenessGroup,
 }
 
 impl UnwritableKind {
-    /// All of them.
     pub const ALL: [Self; 3] =
         [Self::BoundApiGateway, Self::ControlPlaneRequestLimit, Self::SamenessGroup];
 
-    /// What `Kind` says in such an entry.
+    /// Returns the value of `Kind`.
     pub const fn kind(self) -> &'static str {
         match self {
             Self::BoundApiGateway => "bound-api-gateway",
@@ -30,7 +29,7 @@ impl UnwritableKind {
         }
     }
 
-    /// The kind of this name, if it is one of them.
+    /// Looks up an unwritable kind by name.
     pub fn named(kind: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|unwritable| unwritable.kind() == kind)
     }

@@ -1,5 +1,5 @@
-//! What an operator may set of the built-in CA: `connect.ca_config` of the first server's
-//! configuration, and `/v1/connect/ca/configuration`.
+//! Settings of the built-in CA, from `connect.ca_config` on the first server or from
+//! `/v1/connect/ca/configuration`.
 
 use std::{collections::BTreeMap, str::FromStr};
 
@@ -12,24 +12,25 @@ use syntax::{
 
 use crate::{Secret, Str, stored_times::duration_text};
 
-/// Shown in place of the operator's own private key. When it is sent back, the stored key is kept.
+/// Placeholder returned instead of an operator-supplied private key. Writing it back keeps the
+/// stored key.
 pub const KEPT_KEY: &str = "(kept)";
 
-/// What a CA keeps for itself is shown as its `State`. The built-in one has nothing to keep, but
-/// gives back what stands under this name, as officially.
+/// Config key whose value is returned as the provider's `State`, as in Consul. The built-in CA has
+/// no other provider state.
 pub const CA_STATE: &str = "test_state";
 
 const MAX_PER_SECOND: &str = "CSRMaxPerSecond";
 const MAX_CONCURRENT: &str = "CSRMaxConcurrent";
-/// The official default of `CSRMaxPerSecond`.
+/// Consul's default for `CSRMaxPerSecond`.
 const USUAL_RATE: f64 = 50.0;
 
 const HOUR: i64 = 3600;
-/// The shortest and the longest life of a leaf.
+/// Minimum and maximum leaf certificate TTL.
 const LEAF_TTL: [GoDuration; 2] = [GoDuration::from_secs(HOUR), GoDuration::from_secs(8760 * HOUR)];
 const MIN_INTERMEDIATE_TTL: GoDuration = GoDuration::from_secs(3 * HOUR);
 
-/// The kinds of key that a root may have.
+/// Key algorithm and size of a root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CaKeyKind {
     /// ECDSA on P-256, the default.
@@ -38,53 +39,53 @@ pub enum CaKeyKind {
     P384,
     /// ECDSA on P-521.
     P521,
-    /// RSA with 2048 bits, the default of its type.
+    /// RSA with 2048 bits, the default for RSA.
     Rsa2048,
     /// RSA with 4096 bits.
     Rsa4096,
 }
 
-/// The settings, with the official defaults for what is not given.
+/// CA settings, with Consul's defaults for unset values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaSettings {
-    /// `LeafCertTTL`: how long certificates of servers and services hold.
+    /// `LeafCertTTL`: lifetime of server and service certificates.
     #[serde(with = "duration_text")]
     pub leaf_cert_ttl: GoDuration,
     /// `IntermediateCertTTL`; the built-in CA of a primary datacenter has no intermediates.
     #[serde(with = "duration_text")]
     pub intermediate_cert_ttl: GoDuration,
-    /// `RootCertTTL`: how long a root holds that is made here.
+    /// `RootCertTTL`: lifetime of a generated root.
     #[serde(with = "duration_text")]
     pub root_cert_ttl: GoDuration,
-    /// `PrivateKeyType` and `PrivateKeyBits`: of a key that is made here.
+    /// `PrivateKeyType` and `PrivateKeyBits` of a generated key.
     pub key_kind: CaKeyKind,
-    /// `PrivateKey`: an own key, PEM, or [`KEPT_KEY`].
+    /// `PrivateKey`: an operator-supplied PEM key, or [`KEPT_KEY`].
     pub private_key: Option<Secret<String>>,
-    /// `RootCert`: the own key's own certificate, PEM.
+    /// `RootCert`: the PEM certificate for the operator-supplied key.
     pub root_cert: Option<String>,
-    /// What is stored and shown of it: values as they were given, under their official names, and
-    /// [`KEPT_KEY`] for a key.
+    /// The configuration as stored and returned: the given values under their canonical names, with
+    /// [`KEPT_KEY`] in place of a private key.
     pub config: BTreeMap<Str, Value>,
 }
 
-/// How fast certificates of services are signed.
+/// Limit on signing service certificates.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum SigningLimit {
-    /// As fast as it goes.
+    /// Unlimited.
     None,
-    /// This many in a second, evenly.
+    /// Maximum rate, in evenly spaced signatures per second.
     PerSecond(f64),
-    /// This many at the same time.
+    /// Maximum number of concurrent signing operations.
     AtATime(u32),
 }
 
-/// Settings that cannot be.
+/// Invalid CA settings.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CaSettingsError {
-    /// A key is unknown, or its value of the wrong kind.
+    /// An unknown key or a type mismatch.
     #[error("{0}")]
     Field(#[from] Problem),
-    /// A certificate alone cannot sign.
+    /// `RootCert` is set without `PrivateKey`.
     #[error("must provide a private key when providing a root cert: set PrivateKey as well")]
     RootWithoutKey,
     /// `LeafCertTTL` is out of range.
@@ -98,7 +99,7 @@ pub enum CaSettingsError {
     /// `RootCertTTL` is too short.
     #[error("RootCertTTL is {0}: it must be at least IntermediateCertTTL ({1})")]
     RootTtl(GoDuration, GoDuration),
-    /// No such key.
+    /// Unsupported key type or size.
     #[error("PrivateKeyType {0:?} with PrivateKeyBits {1} is not possible: {2}")]
     KeyKind(Str, u32, &'static str),
 }
@@ -110,17 +111,17 @@ impl CaKeyKind {
             ("" | "ec", 0 | 256) => Ok(Self::P256),
             ("" | "ec", 384) => Ok(Self::P384),
             ("" | "ec", 521) => Ok(Self::P521),
-            // Official builds take it, and nobody who follows RFC 8446 can verify with it.
+            // Consul accepts P-224, but no RFC 8446 implementation can verify with it.
             ("" | "ec", 224) => refused("TLS 1.3 has no P-224; use 256, 384 or 521"),
-            ("" | "ec", _) => refused("an \"ec\" key has 256, 384 or 521 bits"),
+            ("" | "ec", _) => refused("an \"ec\" key must have 256, 384 or 521 bits"),
             ("rsa", 0 | 2048) => Ok(Self::Rsa2048),
             ("rsa", 4096) => Ok(Self::Rsa4096),
-            ("rsa", _) => refused("an \"rsa\" key has 2048 or 4096 bits"),
-            _ => refused("the type is \"ec\" or \"rsa\""),
+            ("rsa", _) => refused("an \"rsa\" key must have 2048 or 4096 bits"),
+            _ => refused("the type must be \"ec\" or \"rsa\""),
         }
     }
 
-    /// `ec` or `rsa`, and the bits, as a root's description has them.
+    /// Returns the key type (`ec` or `rsa`) and size in bits, as reported for a root.
     pub const fn describe(self) -> (&'static str, u32) {
         match self {
             Self::P256 => ("ec", 256),
@@ -148,16 +149,16 @@ impl Default for CaSettings {
 }
 
 impl CaSettings {
-    /// Reads and checks the object at `path`, in any official spelling of its keys.
+    /// Decodes and validates the object at `path`, in any key spelling that Consul accepts.
     ///
     /// # Errors
-    /// The first thing that is wrong with it. No text repeats a key.
+    /// Returns the first problem. Messages never include the private key.
     pub fn read(path: &str, config: &Value) -> Result<Self, CaSettingsError> {
         let mut problems = Vec::new();
         let (settings, kind, bits) = read_object(path, config, &mut problems, |fields| {
-            // These mean nothing to official builds either, and stand in older settings.
+            // These appear in older configurations and have no effect in Consul either.
             fields.ignore(&["RotationPeriod", "SkipValidate", CA_STATE]);
-            // Read for their problems only: `signing_limit` takes them from what is shown.
+            // Read only to validate them: `signing_limit` takes the values from `config`.
             let _: (f64, u32) = (fields.number(MAX_PER_SECOND), fields.number(MAX_CONCURRENT));
             let Self { leaf_cert_ttl, intermediate_cert_ttl, root_cert_ttl, key_kind, .. } =
                 Self::default();
@@ -181,8 +182,7 @@ impl CaSettings {
         Self { key_kind: CaKeyKind::of(&kind, bits)?, config, ..settings }.checked()
     }
 
-    /// How fast certificates of services are signed: by `CSRMaxPerSecond` or, where that is 0, by
-    /// `CSRMaxConcurrent`.
+    /// Returns the signing limit: `CSRMaxPerSecond`, or `CSRMaxConcurrent` if that is 0.
     pub fn signing_limit(&self) -> SigningLimit {
         let rate = self.number(MAX_PER_SECOND).unwrap_or(USUAL_RATE);
         match self.number(MAX_CONCURRENT) {
@@ -192,7 +192,7 @@ impl CaSettings {
         }
     }
 
-    /// A number as it was given, perhaps as text.
+    /// Parses a numeric setting, which may have been given as a string.
     fn number<N: FromStr>(&self, name: &str) -> Option<N> {
         match self.config.get(name)? {
             Value::String(text) => text.parse().ok(),
@@ -200,14 +200,13 @@ impl CaSettings {
         }
     }
 
-    /// How long a root that was replaced stays among the trusted ones: until the last leaf that it
-    /// signed has been gone for as long as it lived.
+    /// Returns the time a replaced root stays trusted: twice the leaf TTL.
     pub const fn overlap(&self) -> GoDuration {
         GoDuration(self.leaf_cert_ttl.0.saturating_mul(2))
     }
 
-    /// What is shown of the settings, with the defaults of those that were not given. `key` is the
-    /// kind and size of the active root's.
+    /// Returns the configuration with defaults filled in. `key` is the type and size of the active
+    /// root's key.
     pub fn in_force(&self, key: (&str, u32)) -> BTreeMap<Str, Value> {
         let mut config = self.config.clone();
         let ttls = [
@@ -218,7 +217,7 @@ impl CaSettings {
         for (name, ttl) in ttls {
             config.entry(name.into()).or_insert_with(|| ttl.to_string().into());
         }
-        // An own key is what it is.
+        // The key type settings do not apply to an operator-supplied key.
         if self.private_key.is_none() {
             config.entry("PrivateKeyType".into()).or_insert_with(|| key.0.into());
             config.entry("PrivateKeyBits".into()).or_insert_with(|| key.1.into());
@@ -244,8 +243,8 @@ impl CaSettings {
     }
 }
 
-/// The first certificate's block of a PEM text that may hold other things, such as a key; empty
-/// when there is none.
+/// Returns the first certificate block of a PEM text that may also contain a key. Empty if there is
+/// none.
 fn first_certificate(text: &str) -> &str {
     const END: &str = "-----END CERTIFICATE-----";
     let block = text.find("-----BEGIN CERTIFICATE-----").and_then(|begin| text.get(begin..));
@@ -253,7 +252,7 @@ fn first_certificate(text: &str) -> &str {
     block.and_then(|block| block.get(..end(block)?)).unwrap_or_default()
 }
 
-/// An empty text is the same as none.
+/// Reads a string, treating an empty one as absent.
 fn text(fields: &mut Fields<'_, '_>, name: &'static str) -> Option<String> {
     let text = fields.text(name);
     (!text.is_empty()).then(|| text.to_string())
@@ -288,7 +287,7 @@ fn shown(config: &Value, settings: &CaSettings) -> BTreeMap<Str, Value> {
     shown
 }
 
-/// The settings of a cluster that nobody set anything for, as they are shown.
+/// Returns the stored configuration of a cluster with default CA settings.
 pub(super) fn default_config() -> BTreeMap<Str, Value> {
     let ttls =
         [("IntermediateCertTTL", "8760h"), ("LeafCertTTL", "72h"), ("RootCertTTL", "87600h")];

@@ -1,11 +1,10 @@
-//! Server names in the handshakes of proxies.
+//! SNI names used between mesh proxies.
 
 use super::ServiceId;
 use crate::{Tenancy, tenancy::DEFAULT};
 
-/// The server name by which a service of this cluster is called:
-/// `NAME.NAMESPACE.DATACENTER.internal.TRUST_DOMAIN`, and with its partition outside of the default
-/// one.
+/// Returns the SNI of a local service: `NAME.NAMESPACE.DATACENTER.internal.TRUST_DOMAIN`. Outside
+/// the default partition, it also includes the partition and uses `internal-v1`.
 pub fn service_sni(id: &ServiceId) -> String {
     let ServiceId { host, partition, namespace, datacenter, name } = id;
     match &**partition {
@@ -14,8 +13,8 @@ pub fn service_sni(id: &ServiceId) -> String {
     }
 }
 
-/// The server name by which the peer `peer`, as its exporter calls it, calls a service of that
-/// exporter. Importers never make it: it comes with each imported instance.
+/// Returns the SNI with which a peer reaches an exported service. `peer` is the exporter's name for
+/// the importer. Importers never compute it, but receive it with each imported instance.
 pub fn peered_sni(name: &str, tenancy: &Tenancy, peer: &str, trust_domain: &str) -> String {
     let Tenancy { partition, namespace } = tenancy;
     format!("{name}.{namespace}.{partition}.{peer}.external.{trust_domain}")

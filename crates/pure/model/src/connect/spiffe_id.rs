@@ -1,36 +1,31 @@
-//! SPIFFE ids: the URIs by which certificates of the mesh name their holders.
+//! SPIFFE IDs: the URIs that identify the subjects of mesh certificates.
 
 use percent_encoding::percent_decode_str;
 
 use crate::{Str, tenancy::DEFAULT};
 
-/// Whom a certificate's URI names.
+/// The identity in a certificate's URI SAN.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SpiffeId {
-    /// A service.
     Service(ServiceId),
     /// An agent, a gateway, or the trust domain itself.
     Other,
 }
 
-/// A service as its certificates name it:
-/// `spiffe://HOST[/ap/PARTITION]/ns/NAMESPACE/dc/DATACENTER/svc/NAME`.
+/// A service identity: `spiffe://HOST[/ap/PARTITION]/ns/NAMESPACE/dc/DATACENTER/svc/NAME`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceId {
     /// The trust domain.
     pub host: Str,
-    /// `default` when the URI names none; in lower case.
+    /// Lowercased. `default` if the URI has no partition.
     pub partition: Str,
-    /// As written.
     pub namespace: Str,
-    /// As written.
     pub datacenter: Str,
-    /// The service's name.
     pub name: Str,
 }
 
 impl SpiffeId {
-    /// Reads a URI; `None` for one that is no identity of the mesh.
+    /// Parses a URI, returning `None` if it is not a mesh identity.
     pub fn parse(uri: &str) -> Option<Self> {
         let (scheme, rest) = uri.split_once("://")?;
         if !scheme.eq_ignore_ascii_case("spiffe") {
@@ -67,7 +62,7 @@ impl SpiffeId {
     }
 }
 
-/// Percent-decodes one part of a path.
+/// Percent-decodes one path segment.
 fn decoded(part: &str) -> Option<String> {
     // `percent_decode_str` passes malformed escapes through; Consul rejects them.
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
@@ -97,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn services_are_named_with_their_tenancy() {
+    fn parses_service_ids_with_tenancy() {
         let uri = "spiffe://1.consul/ns/default/dc/dc1/svc/web";
         assert_eq!(service(uri), names("default", "default", "web"));
         let uri = "spiffe://1.consul/ap/Team/ns/a/dc/dc1/svc/w%2Fb";
@@ -105,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn other_identities_are_told_from_nonsense() {
+    fn accepts_other_identities_and_rejects_invalid_uris() {
         for uri in [
             "spiffe://1.consul",
             "spiffe://1.consul/agent/server/dc/dc1",
@@ -128,7 +123,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_makes_it_panic(tail in ".*") {
+        fn parse_never_panics(tail in ".*") {
             let _ = SpiffeId::parse(&tail);
             let _ = SpiffeId::parse(&format!("spiffe://{tail}"));
         }

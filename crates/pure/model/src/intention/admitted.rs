@@ -1,20 +1,20 @@
-//! The intentions that let callers of one peer in, by the service that is called. Whoever asks for
-//! each of thousands of exported services would otherwise go through all intentions each time.
+//! An index of the intentions that allow a peer's services, by destination. Avoids scanning all
+//! intentions for each of thousands of exported services.
 
 use std::collections::BTreeMap;
 
 use super::{ANY, Intention, Service, sorted, unsorted};
 use crate::ConfigEntry;
 
-/// The intentions about callers of one peer that allow all of their calls, or some requests.
+/// The intentions of one peer that allow all traffic or have L7 permissions.
 #[derive(Debug)]
 pub struct Admitted<'e> {
-    /// By the name of the destination in lower case, which may be `*`.
+    /// Keyed by lowercased destination name, which may be `*`.
     by_destination: BTreeMap<String, Vec<Intention<'e>>>,
 }
 
 impl<'e> Admitted<'e> {
-    /// Those among the intentions of `entries`.
+    /// Indexes the intentions in `entries` whose source is `peer`.
     pub fn of(entries: impl IntoIterator<Item = &'e ConfigEntry>, peer: &str) -> Self {
         let admits = |one: &Intention<'e>| {
             *one.source.peer == *peer && (one.allows() || !one.source.permissions.is_empty())
@@ -26,7 +26,7 @@ impl<'e> Admitted<'e> {
         Self { by_destination }
     }
 
-    /// Those about calls to `service`, [`sorted`].
+    /// Returns the intentions whose destination matches `service`, [`sorted`].
     pub fn to(&self, service: &Service) -> Vec<Intention<'e>> {
         let own = (&*service.name != ANY).then(|| service.name.to_lowercase());
         let names = own.as_deref().into_iter().chain([ANY]);
@@ -43,7 +43,7 @@ mod tests {
     use crate::intention::tests::entry_in;
 
     #[test]
-    fn a_service_gets_what_admits_the_peer_to_it_or_to_all() {
+    fn returns_allowing_intentions_for_exact_and_wildcard_destination() {
         let source = |name, peer, action| json!({"Name": name, "Peer": peer, "Action": action});
         let get = json!([{"Action": "allow", "HTTP": {"Methods": ["GET"]}}]);
         let of_db = json!([

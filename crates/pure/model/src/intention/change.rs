@@ -1,4 +1,4 @@
-//! Changing one intention: what becomes of the `service-intentions` entry that holds it.
+//! Applies a change of a single intention to its `service-intentions` entry.
 
 use std::collections::BTreeMap;
 
@@ -10,86 +10,73 @@ use crate::{
     config_entry::{EntryTenancy, ServiceIntentions, Source},
 };
 
-/// A change of the intention between two services.
+/// A change to a single intention.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IntentionChange {
-    /// A new one, which has a UUID and its own metadata, as those of the old API do.
+    /// Creates a legacy intention, which has a UUID and its own metadata.
     Create {
-        /// What is called.
         destination: Service,
-        /// Who calls, and what happens to its calls. Its times are ignored.
+        /// The source and its action. Its timestamps are ignored.
         source: Source,
     },
-    /// Another caller, action or description for the one with the UUID of `source`.
+    /// Updates the legacy intention with the UUID of `source`.
     Update {
-        /// Where it is looked for.
+        /// Partition in which to look up the UUID.
         partition: Str,
-        /// What is called; it must stay the same.
+        /// Must match the stored destination.
         destination: Service,
         /// As in [`Self::Create`].
         source: Source,
     },
-    /// What happens to calls between two services, whether there was an intention or not.
+    /// Creates or replaces the intention between two services.
     Put {
-        /// What is called.
         destination: Service,
         /// As in [`Self::Create`].
         source: Source,
-        /// What the client sent back as the entry's metadata, which cannot be changed this way.
+        /// Entry metadata echoed by the client. It must be empty or unchanged.
         meta: BTreeMap<Str, Str>,
     },
-    /// None for these two any more. One that is not there is no error.
-    Delete {
-        /// Who calls.
-        caller: Caller,
-        /// What is called.
-        destination: Service,
-    },
-    /// None with this UUID any more.
+    /// Deletes the intention between two services, if there is one.
+    Delete { caller: Caller, destination: Service },
+    /// Deletes the legacy intention with this UUID.
     DeleteId {
-        /// Where it is looked for.
+        /// Partition in which to look up the UUID.
         partition: Str,
-        /// The UUID.
         id: Str,
     },
 }
 
-/// Why an intention is not changed. The texts are the official ones.
+/// An error applying an [`IntentionChange`]. The messages match Consul's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IntentionRefusal {
-    /// There is one for these two.
+    /// An intention with this source and destination already exists.
     #[error("duplicate intention found: {caller} => {destination}")]
-    Duplicate {
-        /// Who calls.
-        caller: Str,
-        /// What is called.
-        destination: Str,
-    },
-    /// The entry was written as a whole, and its sources have no UUIDs.
+    Duplicate { caller: Str, destination: Str },
+    /// The entry was written as a config entry, so its sources have no UUIDs.
     #[error(
         "cannot use legacy intention API to edit intentions with a destination of {0:?} after editing them via a service-intentions config entry"
     )]
     Edited(Str),
-    /// None has the UUID.
+    /// An update named an unknown UUID.
     #[error("Cannot modify non-existent intention: '{0}'")]
     Unknown(Str),
-    /// None has the UUID.
+    /// A delete named an unknown UUID.
     #[error("Cannot delete non-existent intention: {0:?}")]
     Gone(Str),
-    /// The called service is part of what an intention is.
+    /// The destination of an intention is immutable.
     #[error("Cannot modify Destination partition/namespace/name for an intention once it exists.")]
     OtherDestination,
-    /// The metadata of an entry is no part of one intention.
+    /// Entry metadata cannot be changed through a single intention.
     #[error("Meta must not be specified; write it into the service-intentions config entry")]
     Meta,
-    /// The entry would break a rule.
+    /// The resulting entry is invalid.
     #[error("{0}")]
     Invalid(String),
 }
 
 impl IntentionChange {
-    /// The partition whose entries must be looked through for a UUID; `None` where the destination
-    /// is given.
+    /// Returns the partition to search for the UUID, or `None` if the change identifies its entry
+    /// by destination.
     pub const fn partition(&self) -> Option<&Str> {
         match self {
             Self::Update { partition, .. } | Self::DeleteId { partition, .. } => Some(partition),
@@ -97,10 +84,10 @@ impl IntentionChange {
         }
     }
 
-    /// Whose entry changes. A UUID is looked for among `entries`.
+    /// Returns the destination whose entry changes, looking up a UUID in `entries` if needed.
     ///
     /// # Errors
-    /// When no intention has the UUID, or it is about another destination.
+    /// Fails if the UUID is unknown or belongs to another destination.
     pub fn destination<'e>(
         &self,
         entries: impl IntoIterator<Item = &'e ConfigEntry>,
@@ -125,11 +112,8 @@ impl IntentionChange {
         }
     }
 
-    /// The destination's entry after the change, ready to be stored: without sources it is to be
-    /// deleted, and `None` means that nothing changes.
-    ///
-    /// # Errors
-    /// See [`IntentionRefusal`].
+    /// Returns the destination's updated entry, or `None` if nothing changes. An entry without
+    /// sources must be deleted.
     pub fn apply(
         &self,
         old: Option<&ServiceIntentions>,
@@ -139,7 +123,7 @@ impl IntentionChange {
             Self::Create { destination, source } => create(destination, source, old, now)?,
             Self::Update { source, .. } => Some(update(source, old, now)?),
             Self::Put { destination, source, meta } => {
-                // What was read may be sent back as it is.
+                // Clients may echo the stored metadata.
                 if !meta.is_empty() && old.is_none_or(|old| old.meta != *meta) {
                     return Err(IntentionRefusal::Meta);
                 }
@@ -160,7 +144,7 @@ fn create(
 ) -> Result<Option<ServiceIntentions>, IntentionRefusal> {
     let mut entry = old.cloned().unwrap_or_else(|| empty(destination));
     if place_of_id(&entry, &source.legacy_id).is_some() {
-        // The request came twice: its UUID was drawn once.
+        // A retried request: the UUID is generated only once.
         return Ok(None);
     }
     if place_of(&entry, &Caller::of(source, &entry.tenancy)).is_some() {
@@ -221,11 +205,7 @@ fn without(
     Some(entry)
 }
 
-/// The entry as [`ConfigEntry::normalise`] has it. That takes away what only the old API may set,
-/// so that it is put back afterwards.
-///
-/// # Errors
-/// The rules that are broken.
+/// Applies [`ConfigEntry::normalise`] while preserving the legacy fields that it would clear.
 pub fn normalised(mut entry: ServiceIntentions) -> Result<ServiceIntentions, IntentionRefusal> {
     if entry.sources.is_empty() {
         return Ok(entry);
@@ -326,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn putting_replaces_the_intention_of_the_same_two() {
+    fn put_replaces_intention_with_same_source() {
         let one = applied(None, &put("web", "deny")).unwrap();
         let two = applied(Some(&one), &put("api", "allow")).unwrap();
         let again = applied(Some(&two), &put("web", "allow")).unwrap();
@@ -341,10 +321,10 @@ mod tests {
     }
 
     #[test]
-    fn one_more_source_looks_at_each_other_a_few_times() {
+    fn adding_a_source_takes_linear_time() {
         let made = |sources: usize| {
             let mut entry = applied(None, &put("web", "deny")).unwrap();
-            // What the old API has set is put back source by source.
+            // Legacy fields are restored per source, which must not be quadratic.
             let source = Source { legacy_id: "u-1".into(), ..entry.sources[0].clone() };
             entry.sources = (0..sources)
                 .map(|number| Source { name: format!("s-{number}").into(), ..source.clone() })
@@ -360,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_one_leaves_an_entry_without_sources() {
+    fn deleting_last_source_leaves_empty_entry() {
         let one = applied(None, &put("web", "deny")).unwrap();
         let caller = Caller { peer: "".into(), service: Service::plain("web") };
         let delete = IntentionChange::Delete { caller, destination: Service::plain("db") };
@@ -369,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_creation_that_comes_twice_is_done_once() {
+    fn create_is_idempotent_and_rejects_duplicates() {
         let one = applied(None, &create("web", "u-1")).unwrap();
         assert_eq!(one.sources[0].legacy_create_time, Some(NOW));
         assert_eq!(applied(Some(&one), &create("web", "u-1")), None);
@@ -381,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn an_update_finds_its_intention_by_uuid_and_keeps_its_birthday() {
+    fn update_finds_intention_by_uuid_and_keeps_create_time() {
         let one = applied(None, &create("web", "u-1")).unwrap();
         let two = applied(Some(&one), &create("api", "u-2")).unwrap();
         let entries = [ConfigEntry::ServiceIntentions(two.clone())];
@@ -407,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_may_be_sent_back_but_not_changed() {
+    fn meta_may_be_echoed_but_not_changed() {
         let put = |meta: &[(&str, &str)]| IntentionChange::Put {
             destination: Service::plain("db"),
             source: source("web", "allow", ""),

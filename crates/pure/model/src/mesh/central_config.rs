@@ -1,5 +1,6 @@
-//! What `proxy-defaults` and `service-defaults` say, filled into what the registration of a proxy
-//! leaves open. So a proxy learns at one place what it is to do.
+//! Merges `proxy-defaults` and `service-defaults` into a proxy's registration, producing its
+//! effective configuration. The registration takes precedence over `service-defaults`, which takes
+//! precedence over `proxy-defaults`.
 
 mod known_entries;
 mod upstreams;
@@ -14,10 +15,11 @@ use crate::{
     config_entry::{Entries, ProxyDefaults, ProxySettings, ServiceDefaults},
 };
 
-/// A proxy with the settings that hold for it; `None` for an instance that is none.
+/// Returns `service` with central configuration merged in, or `None` if it is neither a proxy nor a
+/// gateway.
 pub fn merged(entries: &impl Entries, service: &NodeService) -> Option<NodeService> {
     let name = match &*service.kind {
-        // The service behind it decides.
+        // A sidecar uses the defaults of its destination service.
         CONNECT_PROXY => &service.proxy.destination_service_name,
         kind if GATEWAYS.contains(&kind) => &service.service,
         _ => return None,
@@ -53,20 +55,21 @@ pub fn merged(entries: &impl Entries, service: &NodeService) -> Option<NodeServi
     Some(service)
 }
 
-/// The entries that speak about one service's proxies.
+/// The config entries that apply to one service's proxies.
 struct Defaults<'e> {
     global: Option<&'e ProxyDefaults>,
     own: Option<&'e ServiceDefaults>,
 }
 
 impl Defaults<'_> {
-    /// What the service's own entry says, and for the rest the one of all proxies.
+    /// Returns the `service-defaults` settings, falling back to `proxy-defaults`.
     fn settings(&self) -> ProxySettings {
         let global = self.global.map(|global| global.proxy.clone()).unwrap_or_default();
         self.own.map_or_else(|| global.clone(), |own| own.proxy.or(&global))
     }
 
-    /// Opaque settings, with those that the service's entry names by fields of their own.
+    /// Returns the opaque `proxy-defaults` config, overlaid with the equivalent typed fields of
+    /// `service-defaults`.
     fn config(&self) -> Map<String, Value> {
         let mut config = self.global.and_then(|global| global.config.clone()).unwrap_or_default();
         let Some(own) = self.own else { return config };
@@ -86,7 +89,7 @@ impl Defaults<'_> {
         config
     }
 
-    /// The extensions of all proxies come first.
+    /// Returns the extensions of `proxy-defaults`, followed by those of `service-defaults`.
     fn extensions(&self) -> Vec<EnvoyExtension> {
         let global = self.global.into_iter().flat_map(|global| &global.envoy_extensions);
         let own = self.own.into_iter().flat_map(|own| &own.envoy_extensions);
@@ -116,7 +119,7 @@ fn fill_access_logs(proxy: &mut ConnectProxy, general: &AccessLogs) {
     }
 }
 
-/// Adds what is missing, or says nothing, from `general`.
+/// Recursively copies values from `defaults` into keys that are missing or zero in `config`.
 fn fill(config: &mut Map<String, Value>, general: &Map<String, Value>) {
     for (key, value) in general {
         match (config.get_mut(key), value) {

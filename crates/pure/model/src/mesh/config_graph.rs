@@ -1,5 +1,9 @@
-//! Laws between config entries: what one entry says must go with what the others say. They are
-//! checked at every write and delete, in the official words.
+//! Invariants that span multiple config entries.
+//!
+//! [`check_change`] runs on every write and delete. It recompiles the discovery chains that the
+//! change can affect and validates them against intentions, exports and gateways, using Consul's
+//! error messages. [`settle`] computes the `Status` of API gateways and their routes from the full
+//! set of entries.
 
 mod binding;
 mod change;

@@ -1,10 +1,16 @@
-//! The discovery chain of a service: where calls to it go by the config entries, and what it
-//! speaks. What may be written, what proxies do and what HTTP answers all follow from one
-//! compilation.
+//! The discovery chain compiler, which derives a service's protocol and traffic targets from config
+//! entries.
 //!
 //! ```text
-//! router ──routes──► splitter ──shares──► resolver ──► target, and others to fail over to
+//! router ──routes──► splitter ──splits──► resolver ──► target, plus failover targets
 //! ```
+//!
+//! Compilation starts at the service's router, if it has one, and follows routes and splits to
+//! resolvers. Each resolver's redirects and default subset yield a target. Nested splitters are
+//! then flattened and unreachable nodes removed. All services in a chain must have the same
+//! protocol, and routers and splitters require an HTTP-like one.
+//!
+//! The same compilation validates config entry writes, configures proxies and serves the HTTP API.
 
 mod service_id;
 mod step;
@@ -34,11 +40,11 @@ pub(crate) use step::{routed, split};
 pub use crate::config_entry::is_http_like;
 use crate::config_entry::{ProxyDefaults, ServiceDefaults};
 
-/// The protocol of a service when no entry names one.
+/// The default protocol of a service.
 pub const TCP: &str = "tcp";
 
-/// The protocol of a service in lower case. Its own defaults decide, with `tcp` if they name none;
-/// a service without own defaults has the protocol of `proxy-defaults`.
+/// Returns the lowercased protocol of a service. If it has `service-defaults`, these decide,
+/// defaulting to `tcp`; otherwise `proxy-defaults` does.
 pub fn protocol(service: Option<&ServiceDefaults>, global: Option<&ProxyDefaults>) -> String {
     let general = || global.map_or("", ProxyDefaults::protocol);
     let said = service.map_or_else(general, |service| &*service.protocol);

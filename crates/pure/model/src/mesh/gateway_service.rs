@@ -1,4 +1,4 @@
-//! A service behind a gateway: what the gateway's config entry says, for one service.
+//! Gateway-to-service mappings derived from gateway config entries.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,57 +12,56 @@ use crate::{
     shape,
 };
 
-/// Stands for every service.
+/// Wildcard service name.
 pub const ANY_SERVICE: &str = "*";
 
 /// A row of `/v1/catalog/gateway-services/NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct GatewayService {
-    /// The gateway.
     pub gateway: ServiceName,
-    /// The service.
     pub service: ServiceName,
     /// `ingress-gateway` or `terminating-gateway`.
     pub gateway_kind: Str,
-    /// Where callers from outside the mesh find it.
+    /// Listener port of an ingress gateway.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub port: i64,
-    /// What they speak.
+    /// Listener protocol of an ingress gateway.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub protocol: Str,
-    /// The hosts by which they mean it.
+    /// Hostnames that an ingress gateway routes to the service.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<Str>,
-    /// The CA that signed the certificate of a service outside the mesh.
+    /// CA bundle that verifies the external service's certificate.
     #[serde(rename = "CAFile", skip_serializing_if = "str::is_empty")]
     pub ca_file: Str,
-    /// The gateway's certificate towards it.
+    /// Client certificate that a terminating gateway presents.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub cert_file: Str,
-    /// The key of that certificate.
+    /// Private key of the client certificate.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub key_file: Str,
-    /// The server name that is asked for.
+    /// SNI to send to the external service.
     #[serde(rename = "SNI", skip_serializing_if = "str::is_empty")]
     pub sni: Str,
-    /// Whether the entry names all services instead of this one.
+    /// Set if the row was expanded from a wildcard.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub from_wildcard: bool,
-    /// `service` if it is in the catalog, `destination` if only its defaults say where it is.
+    /// `service` if it is in the catalog, or `destination` if it is defined only by
+    /// `service-defaults`.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service_kind: Str,
-    /// Index of the creation of the gateway's entry.
+    /// Raft index at which the gateway's entry was created.
     pub create_index: u64,
-    /// Index of its last change.
+    /// Raft index at which the gateway's entry was last modified.
     pub modify_index: u64,
-    /// Whether requests get the host of the service in place of the one that the caller named.
+    /// Rewrites the `Host` header to the external service's hostname.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub auto_host_rewrite: bool,
 }
 
-/// The services that the entry of a gateway names, with [`ANY_SERVICE`] among them where it means
-/// all of a namespace. None for entries of other kinds.
+/// Returns the services listed in an ingress or terminating gateway entry, possibly including
+/// [`ANY_SERVICE`]. Empty for other kinds.
 pub fn behind_gateway(entry: &ConfigEntry) -> Vec<ServiceId> {
     match entry {
         ConfigEntry::IngressGateway(entry) => {
@@ -80,7 +79,7 @@ pub fn behind_gateway(entry: &ConfigEntry) -> Vec<ServiceId> {
 }
 
 impl GatewayService {
-    /// What the entry of a gateway says, service by service. Nothing for entries of other kinds.
+    /// Returns one row per service listed in a gateway entry. Empty for other kinds.
     pub fn named_by(entry: &ConfigEntry) -> Vec<Self> {
         let (create_index, modify_index) = entry.indexes();
         let mut rows = match entry {
@@ -94,7 +93,6 @@ impl GatewayService {
         rows
     }
 
-    /// The services that callers from outside the mesh reach.
     fn behind(entry: &IngressGateway) -> Vec<Self> {
         let own = ServiceId::beside(&entry.tenancy, &entry.name);
         let all = entry.listeners.iter();
@@ -111,7 +109,6 @@ impl GatewayService {
         all.map(row).collect()
     }
 
-    /// The services outside the mesh.
     fn beyond(entry: &TerminatingGateway) -> Vec<Self> {
         let own = ServiceId::beside(&entry.tenancy, &entry.name);
         let row = |to: &LinkedService| Self {
@@ -128,12 +125,12 @@ impl GatewayService {
         entry.services.iter().map(row).collect()
     }
 
-    /// Whether it stands for every service of a namespace.
+    /// Returns `true` if the row covers every service of a namespace.
     pub fn is_wildcard(&self) -> bool {
         &*self.service.name == ANY_SERVICE
     }
 
-    /// The row for one of the services that this one stands for.
+    /// Expands a wildcard row for the service `name`.
     pub fn for_one(&self, name: &Str) -> Self {
         let service = ServiceName { name: name.clone(), ..self.service.clone() };
         Self { service, from_wildcard: true, ..self.clone() }

@@ -1,4 +1,4 @@
-//! What an examination of a peering has found: facts for programs, and the same in words.
+//! The result of diagnosing a peering, as structured findings and as text.
 
 use std::fmt;
 
@@ -7,65 +7,64 @@ use serde::{Deserialize, Serialize};
 use super::{Finding, PeeringState};
 use crate::{Str, shape};
 
-/// How a peering is, on one line and in detail.
+/// A health report for one peering.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Diagnosis {
-    /// What this cluster calls the other one.
+    /// Local name of the peer.
     pub name: Str,
-    /// Our partition; printed when not `default`.
+    /// The local partition. Omitted when `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
-    /// The answer in a word.
     pub verdict: Verdict,
-    /// The rest of the first line.
+    /// One-line summary, shown after the verdict.
     pub summary: String,
-    /// What was looked at, and what follows from it: a line of text each.
+    /// Observations and conclusions, one line each.
     pub details: Vec<String>,
-    /// What to do about it.
+    /// Suggested remediation steps.
     pub steps: Vec<Step>,
-    /// What was found, the first thing to mend first.
+    /// Findings, in the order they should be fixed.
     pub findings: Vec<Finding>,
-    /// As the leader sees it; none if there is no such peering.
+    /// State as seen by the leader. `None` if the peering does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<PeeringState>,
-    /// Where this cluster dials, in order; empty when the other one does.
+    /// Addresses this cluster dials, in order. Empty on the acceptor.
     pub addresses: Vec<Str>,
-    /// For how long it has been broken, in milliseconds, as far as this server knows.
+    /// Duration of the outage as observed by this server, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub broken_for_ms: Option<u64>,
-    /// What came from the peer.
+    /// Health of the services imported from the peer.
     pub imported: Vec<ServiceHealth>,
-    /// What the peer sees of ours.
+    /// Health of the services exported to the peer.
     pub exported: Vec<ServiceHealth>,
 }
 
-/// How a peering is, in a word.
+/// Overall health of a peering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Verdict {
-    /// Nothing is wrong.
+    /// No problems were found.
     Ok,
-    /// There is a stream, but something that should cross it does not, or leads nowhere.
+    /// The stream is up, but some data is not replicated or not usable.
     Impaired,
-    /// There is no stream.
+    /// No stream is established.
     Broken,
-    /// The other side has not used its token yet.
+    /// The peer has not used its token yet.
     Waiting,
-    /// One of the sides has deleted it.
+    /// Either side has deleted the peering.
     Ended,
-    /// There is no such peering.
+    /// The peering does not exist.
     Missing,
 }
 
 impl Verdict {
-    /// Whether nothing is to be done.
+    /// Returns `true` if no action is needed.
     pub const fn is_healthy(self) -> bool {
         matches!(self, Self::Ok)
     }
 }
 
-/// As it stands on the first line.
+/// Formats the label that starts the report's first line.
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -79,31 +78,31 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// Something to do: a command that can be pasted, or a line of configuration.
+/// A remediation step: a command to run or a line of configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Step {
-    /// What it is for; empty when it goes on with the purpose of the step before.
+    /// Goal of the step. Empty if it continues the previous step.
     pub purpose: String,
-    /// Where it is typed; empty where the purpose says it, or anywhere will do.
+    /// Cluster or host on which to run it. Empty if implied or irrelevant.
     pub place: String,
-    /// What to type.
+    /// The command or configuration line.
     pub command: String,
-    /// What it shows or does, if that is not plain.
+    /// Optional explanation of its effect.
     pub remark: String,
 }
 
-/// The instances of one service, counted.
+/// Instance counts of one service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceHealth {
-    /// Its name; with its namespace before it, if that is not `default`.
+    /// Service name, prefixed with its namespace unless that is `default`.
     pub name: Str,
-    /// Instances without a critical check: those that DNS answers with.
+    /// Number of instances without a critical check, which DNS returns.
     pub healthy: usize,
-    /// All instances.
+    /// Total number of instances.
     pub instances: usize,
-    /// Its name in DNS here; empty for what we export.
+    /// Local DNS name of an imported service. Empty for exports.
     #[serde(rename = "DNS", default, skip_serializing_if = "str::is_empty")]
     pub dns: Str,
 }

@@ -1,17 +1,17 @@
-//! What is remembered of a peering that was deleted here, until the other side knows.
+//! Tombstones of locally deleted peerings.
 
 use serde::{Deserialize, Serialize};
 
 use super::StoredPeering;
 use crate::Secret;
 
-/// A deletion of which the other cluster may not have heard: it may have been away. Until it hears,
-/// it goes on serving what it imported from here.
+/// Record of a local deletion, kept until the peer has been notified. A peer that was offline keeps
+/// serving its imported data until then.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Farewell {
-    /// The row with its ids, `deleted_at`, and at a dialer everything that it dials with.
+    /// The deleted row with its IDs, `deleted_at` and, on a dialer, its connection details.
     pub row: StoredPeering,
-    /// Opens the stream that brings the news; only a dialer has it.
+    /// Stream secret for delivering the notification. Set only on the dialer.
     #[serde(default)]
     pub secret: Option<Secret<String>>,
 }

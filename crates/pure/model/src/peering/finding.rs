@@ -1,90 +1,85 @@
-//! What can be wrong with a peering, as a fact. The words for people are made elsewhere, in one
-//! place: `peering::examination`.
+//! Structured findings of a peering diagnosis. The `peering` crate renders them as text.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Str, Timestamp};
 
-/// One thing that is wrong, or that somebody who looks for a fault should know. Addresses are
-/// `host:port` as they were dialed.
+/// A problem or a notable observation. Addresses are the `host:port` that was dialed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "Kind", rename_all_fields = "PascalCase")]
-#[allow(missing_docs, reason = "the variant says what its fields are")]
 pub enum Finding {
-    /// The machine answers, the port does not.
+    /// The connection was refused.
     NobodyListens { address: Str },
-    /// What is sent there gets no answer at all.
+    /// The connection attempt timed out.
     NoAnswer { address: Str },
-    /// The network knows no way to the address.
+    /// There is no route to the address.
     Unreachable { address: Str, reason: String },
-    /// The name in the address leads nowhere, or the address is none.
+    /// The hostname does not resolve, or the address is invalid.
     NoSuchHost { address: Str, reason: String },
-    /// Its certificate begins in the future, by the clock here.
+    /// The peer's certificate is not yet valid by the local clock.
     ClocksDiffer { address: Str, begins: Timestamp, here: Timestamp },
-    /// Its certificate has ended, by the clock here.
+    /// The peer's certificate has expired by the local clock.
     CertificateEnded { address: Str, ended: Timestamp, here: Timestamp },
-    /// Who answers has a certificate that the peer's roots do not vouch for.
+    /// The server's certificate is not signed by the peer's CA roots.
     Stranger { address: Str, reason: String },
-    /// The server has just started, and has no certificate yet.
+    /// The server has just started and has no certificate yet.
     Starting { address: Str },
-    /// Who answers does not speak as a peer does.
+    /// The server does not implement the peering protocol.
     NoPeerThere { address: Str, reason: String },
-    /// The peer does not know this peering any more.
+    /// The peer no longer has this peering.
     Forgotten { address: Str },
-    /// Another cluster has used a newer token, and has this one's place.
+    /// Another cluster has replaced this one by using a newer token.
     Superseded { address: Str },
-    /// The peer refuses the stream for another reason.
+    /// The peer rejected the stream for another reason.
     Refused { address: Str, reason: String },
-    /// A stream could not begin, or broke at once.
+    /// The stream failed to start or broke immediately.
     Lost { address: Str, reason: String },
-    /// The peer dials this cluster, and was here before, but is not now.
+    /// The dialer was connected before but is now disconnected.
     Away,
-    /// There is a stream, and nothing comes from it.
+    /// The stream is up but no messages arrive.
     Silent,
-    /// Nobody has used the token that was made here.
+    /// The locally generated token has not been used.
     TokenUnused,
-    /// Tokens of this cluster name addresses that lead nowhere.
+    /// This cluster's tokens advertise unusable addresses.
     OwnAddresses { reason: String },
-    /// The other cluster has deleted the peering.
+    /// The peer has deleted the peering.
     DeletedThere,
-    /// Somebody has deleted the peering here, and what it brought is being removed.
+    /// The peering was deleted locally and its imported data is being removed.
     DeletedHere,
-    /// There is a stream, and something on it was refused.
+    /// The stream is up, but a resource was rejected.
     Rejected { reason: String },
-    /// There is no peering of this name, though services are exported to it.
+    /// Services are exported to a peer name that has no peering.
     NoPeering { exported: Vec<Str>, meant: Option<Str> },
-    /// Services are exported that nobody has registered.
+    /// Some exported services are not registered.
     ExportsNothing { of: usize, services: Vec<Misnamed> },
     /// Exported services have no healthy instance.
     ExportsCritical { of: usize, services: Vec<SickService> },
     /// Imported services have no healthy instance.
     ImportsCritical { of: usize, services: Vec<SickService> },
-    /// Exported services have sidecars, and no intention lets anybody of the peer call them. That
-    /// may be as it should be.
+    /// Exported services have sidecars, but no intention allows any of the peer's services to reach
+    /// them. This may be intended.
     NobodyMayCall { services: Vec<Str> },
-    /// A kind that this version does not know.
+    /// A kind unknown to this version.
     #[serde(other)]
     Other,
 }
 
-/// The name of a service that is not there.
+/// An exported name that matches no registered service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Misnamed {
-    /// As it was written.
     pub name: Str,
-    /// A service that is there and has nearly the same name.
+    /// A registered service with a similar name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub meant: Option<Str>,
 }
 
-/// A service none of whose instances is healthy.
+/// A service without healthy instances.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct SickService {
-    /// Its name.
     pub name: Str,
-    /// The instances, all of them critical; none if there are none.
+    /// Its instances, all critical. Empty if it has none.
     pub instances: Vec<SickInstance>,
 }
 
@@ -92,12 +87,9 @@ pub struct SickService {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct SickInstance {
-    /// Its node.
     pub node: Str,
-    /// Where it is to be reached.
     pub address: Str,
-    /// Why it is critical: each failing check with the first line of its output. Peers do not send
-    /// outputs.
+    /// The failing checks. Imported checks have no output.
     pub checks: Vec<FailingCheck>,
 }
 
@@ -105,8 +97,7 @@ pub struct SickInstance {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct FailingCheck {
-    /// Its name.
     pub name: Str,
-    /// The first line of its last output; empty if there is none.
+    /// First line of the last output, or empty.
     pub output: String,
 }

@@ -1,55 +1,54 @@
-//! How current the data of a peer are, as far as anyone can know. Official peers give no proof: of
-//! them it is only known when they were last heard.
+//! Freshness of the data imported from a peer. Consul peers send no proofs, so only the time of
+//! their last message is known.
 
 use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
 
-/// What the leader knows of a peering's stream beyond the official fields. It is laid over a row
-/// when it is read, and never stored.
+/// Stream status beyond Consul's fields. The leader overlays it on read; it is never stored.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Live {
-    /// How current the imported rows are; `None` before anything was heard.
+    /// Freshness of the imported rows. `None` until the first message arrives.
     pub freshness: Option<Freshness>,
-    /// The proof before the last one. It is the one that holds for rows that were read before the
-    /// last one came.
+    /// The previous proof, which applies to rows read before the latest one arrived.
     pub proved_before: Option<Freshness>,
-    /// The highest number of our questions that the last proof of this stream answered; `None` for
-    /// peers that give no proofs.
+    /// Highest verification request number covered by this stream's last proof. `None` for peers
+    /// that send no proofs.
     pub answered: Option<u64>,
-    /// The stream is up, everything that we export is acknowledged, and everything that the peer
-    /// lists was imported.
+    /// Set if the stream is up, all exports are acknowledged and all services the peer lists are
+    /// imported.
     pub synced: bool,
-    /// Why the last stream broke, until the peer is heard again; why the peer or we refused
-    /// something.
+    /// Cause of the last stream failure, cleared when the peer responds again, or of the last
+    /// rejection by either side.
     pub trouble: Option<String>,
-    /// Since when there is no stream on which the peer was heard, as far as this server knows.
+    /// Start of the current outage, as observed by this server.
     #[serde(default)]
     pub broken_since: Option<Timestamp>,
-    /// How often the peer came back to this leader.
+    /// Number of times the peer has reconnected to this leader.
     #[serde(default)]
     pub reconnects: u64,
 }
 
-/// How current imported rows are. Times are those of the leader's clock.
+/// Freshness of imported rows. Times are from the leader's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Freshness {
-    /// The peer was heard. That proves nothing about single rows, but official peers give no more.
+    /// A message arrived from the peer. This proves nothing about individual rows, but is all that
+    /// Consul peers provide.
     Heard {
-        /// When last.
+        /// Time of the last message.
         at: Timestamp,
     },
-    /// The peer proved that we hold all that it exports to us, and nothing else.
+    /// The peer proved that the imported rows exactly match its exports.
     Verified {
-        /// When last.
+        /// Time of the last proof.
         at: Timestamp,
-        /// Index of the peer's store up to which its changes were part of the proof.
+        /// The peer's store index that the proof covers.
         index: u64,
     },
 }
 
 impl Freshness {
-    /// `heard` or `verified`.
+    /// Returns `heard` or `verified`.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Heard { .. } => "heard",
@@ -57,13 +56,13 @@ impl Freshness {
         }
     }
 
-    /// Milliseconds since then; never negative.
+    /// Returns the age in milliseconds, never negative.
     pub fn age_millis(self, now: Timestamp) -> i64 {
         let (Self::Heard { at } | Self::Verified { at, .. }) = self;
         now.0.saturating_sub(at.0).max(0) / 1_000_000
     }
 
-    /// The index of a proof.
+    /// Returns the proof's index, if verified.
     pub const fn index(self) -> Option<u64> {
         match self {
             Self::Heard { .. } => None,

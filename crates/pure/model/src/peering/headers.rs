@@ -1,26 +1,26 @@
-//! Headers in which an agent says how current the rows are that it imported from a peer.
+//! HTTP response headers that report the freshness of data imported from a peer.
 
-/// How the peering stands: `ACTIVE`, `FAILING`, ….
+/// State of the peering, such as `ACTIVE` or `FAILING`.
 pub const STATE: &str = "x-consul-peer-state";
 
-/// What [`AGE`] measures: `verified`, the time since the peer proved that we hold all that it
-/// exports to us; or `heard`, since anything came from it, which proves nothing of single rows.
+/// Meaning of [`AGE`]: `verified` is the time since the peer's last proof, and `heard` the time
+/// since its last message, which proves nothing about individual rows.
 pub const FRESHNESS: &str = "x-consul-peer-freshness";
 
-/// The age, in milliseconds.
+/// Age of the data, in milliseconds.
 pub const AGE: &str = "x-consul-peer-age-ms";
 
-/// The index of the peer's store up to which its changes were part of the proof.
+/// The peer's store index that the proof covers.
 pub const INDEX: &str = "x-consul-peer-index";
 
-/// Why the last stream broke, or what was refused last.
+/// Cause of the last stream failure or rejection.
 pub const TROUBLE: &str = "x-consul-peer-trouble";
 
-/// The number of the question that `?verify` asked.
+/// Number of the verification request sent for `?verify`.
 pub const ASKED: &str = "x-consul-peer-asked";
 
-/// The highest number of a question that the peer has answered.
+/// Highest verification request number that the peer has responded to.
 pub const ANSWERED: &str = "x-consul-peer-answered";
 
-/// Whether all that either side exports has arrived at the other: `true` or `false`.
+/// `true` if each side has received everything the other exports, otherwise `false`.
 pub const SYNCED: &str = "x-consul-peer-synced";

@@ -1,9 +1,9 @@
-//! Names of peerings: DNS labels in lower case.
+//! Validation of peering names.
 
 use crate::label::is_label;
 use crate::shown;
 
-/// A name that is no lower-case DNS label of at most 63 bytes.
+/// A name that is not a lowercase DNS label of at most 63 bytes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{} is not a valid peer name: a valid peering name must consist of lower case alphanumeric characters or '-', and must start and end with an alphanumeric character",
@@ -11,10 +11,7 @@ use crate::shown;
 )]
 pub struct InvalidPeerName(pub String);
 
-/// Checks a name that a user gave.
-///
-/// # Errors
-/// [`InvalidPeerName`] unless it matches `^[a-z0-9]([a-z0-9\-]{0,61}[a-z0-9])?$`.
+/// Checks that `name` matches `^[a-z0-9]([a-z0-9\-]{0,61}[a-z0-9])?$`.
 pub fn validate_name(name: &str) -> Result<(), InvalidPeerName> {
     if is_label(name) { Ok(()) } else { Err(InvalidPeerName(name.to_owned())) }
 }
@@ -25,7 +22,7 @@ mod tests {
 
     /// peering/I-34
     #[test]
-    fn only_dns_labels_in_lower_case() {
+    fn accepts_only_lowercase_dns_labels() {
         for good in ["a", "cluster-02", "0", &"x".repeat(63)] {
             assert!(validate_name(good).is_ok(), "{good}");
         }

@@ -1,12 +1,12 @@
-//! Whether an agent serves peering.
+//! The setting that enables peering on an agent.
 
-/// `peering.enabled`.
+/// Value of `peering.enabled`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeeringSwitch {
-    /// Not said: off, unless the state already holds peerings (then on, with a warning).
+    /// Disabled, unless the state already has peerings, in which case it is enabled with a warning.
     Unset,
     /// `peering { enabled = true }`, or dev mode.
     On,
-    /// `peering { enabled = false }`: off, whatever the state holds.
+    /// `peering { enabled = false }`: disabled regardless of existing peerings.
     Off,
 }

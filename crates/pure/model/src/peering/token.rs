@@ -1,4 +1,4 @@
-//! The peering token: base64 of one JSON object.
+//! Peering tokens, encoded as base64 of a JSON object.
 
 use base64::{DecodeError, Engine, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
@@ -7,89 +7,86 @@ use syntax::decoder::{Fields, is_spelling_of};
 
 use crate::{Secret, shown};
 
-/// A token's content. The secret is written only by [`PeeringToken::encode`].
+/// A decoded peering token. Only [`PeeringToken::encode`] serializes the secret.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct PeeringToken {
-    /// PEM roots that the dialer must trust; empty in plaintext tokens of 1.13.
+    /// PEM roots that the dialer must trust. Empty in plaintext tokens from Consul 1.13.
     pub ca: Vec<String>,
-    /// Addresses that the operator gave; they replace the others.
+    /// Operator-supplied addresses, which replace `server_addresses`.
     pub manual_server_addresses: Vec<String>,
-    /// Addresses that the acceptor found itself.
+    /// The acceptor's automatically discovered addresses.
     pub server_addresses: Vec<String>,
     /// TLS server name.
     pub server_name: String,
     /// The acceptor's UUID of the peering.
     pub peer_id: String,
-    /// Good for one exchange.
+    /// Single-use secret for the secret exchange.
     pub establishment_secret: Secret<String>,
-    /// Where the acceptor lives; absent in tokens of 1.13.
+    /// Absent in tokens from Consul 1.13.
     pub remote: Option<Remote>,
 }
 
-/// Where the acceptor lives.
+/// The acceptor's partition and datacenter.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Remote {
-    /// Empty from community builds.
+    /// Empty for Consul Community Edition.
     #[serde(default)]
     pub partition: String,
-    /// The acceptor's datacenter.
     #[serde(default)]
     pub datacenter: String,
 }
 
-/// Why a token is refused. No text repeats any part of the token.
+/// An invalid peering token. Messages never include the secret or the encoded token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// It begins like a token and is damaged.
+    /// The input starts like a token but is corrupted.
     #[error(
-        "failed to decode token: illegal base64 data at input byte {0}: the token is cut or changed; copy the whole token again"
+        "failed to decode token: illegal base64 data at input byte {0}: the token is truncated or corrupted; copy the whole token again"
     )]
     Base64(usize),
-    /// The end is missing.
+    /// The input is truncated.
     #[error(
         "failed to decode token: illegal base64 data at input byte {0}: it ends too early; copy the whole token again"
     )]
     Cut(usize),
-    /// Quotes that belong to a shell's line or to a web page.
+    /// The input includes quotes from a shell command or web page.
     #[error(
         "failed to decode token: illegal base64 data at input byte {0}: the token is in quotes; leave them out"
     )]
     Quoted(usize),
-    /// What looks like `token.txt` or `/tmp/token`.
+    /// The input looks like a file name, such as `token.txt` or `/tmp/token`.
     #[error(
         "failed to decode token: illegal base64 data at input byte {0}: this looks like the name of a file; to read the token from it, write @ before the name"
     )]
     FileName(usize),
-    /// A placeholder of some guide, or another text.
+    /// The input is unrelated text, such as a placeholder from a guide.
     #[error(
-        "failed to decode token: illegal base64 data at input byte {0}: this is no peering token; generate one with `consul peering generate-token` in the other cluster"
+        "failed to decode token: illegal base64 data at input byte {0}: this is not a peering token; generate one with `consul peering generate-token` in the other cluster"
     )]
     Foreign(usize),
-    /// The shape of a JSON Web Token.
+    /// The input looks like a JWT.
     #[error(
         "failed to decode token: illegal base64 data at input byte {0}: this looks like a JWT, not a peering token; generate one with `consul peering generate-token`"
     )]
     Jwt(usize),
-    /// Base64 of something that is not JSON.
+    /// The decoded content is not valid token JSON.
     #[error("failed to decode token: not JSON inside: {0}; copy the whole token again")]
     Json(String),
-    /// Nowhere to dial.
     #[error("peering token server addresses value is empty")]
     NoAddresses,
     /// An address without a host or a port.
     #[error("{} is not a valid peering server address", shown(.0))]
     Address(String),
-    /// TLS without a name to check.
+    /// The token has CA roots but no TLS server name.
     #[error("peering token server name value is empty")]
     NoServerName,
-    /// No peering to ask for.
     #[error("peering token peer ID value is empty")]
     NoPeerId,
 }
 
 impl PeeringToken {
-    /// The token's text: one line of padded base64.
+    /// Encodes the token as one line of padded base64.
     pub fn encode(&self) -> String {
         let list = |items: &[String]| {
             if items.is_empty() { Value::Null } else { Value::from(items.to_vec()) }
@@ -107,11 +104,9 @@ impl PeeringToken {
         STANDARD.encode(json.to_string())
     }
 
-    /// Reads a token: keys in any case, unknown keys ignored, whitespace and a pair of double
-    /// quotes around it ignored, since people copy tokens by hand, also out of JSON.
-    ///
-    /// # Errors
-    /// What the text is instead: any error but those of [`Self::validate`].
+    /// Decodes a token without validating it. Keys are case-insensitive and unknown keys are
+    /// ignored. Line breaks and surrounding whitespace or double quotes are stripped, since tokens
+    /// are copied by hand, often out of JSON.
     pub fn decode(text: &str) -> Result<Self, TokenError> {
         let text = text.trim();
         let unquoted = text.strip_prefix('"').and_then(|text| text.strip_suffix('"'));
@@ -158,7 +153,7 @@ impl PeeringToken {
         }
     }
 
-    /// The addresses that will be dialed, in order.
+    /// Returns the addresses to dial, in order.
     pub fn dial_addresses(&self) -> &[String] {
         if self.manual_server_addresses.is_empty() {
             &self.server_addresses
@@ -167,11 +162,8 @@ impl PeeringToken {
         }
     }
 
-    /// Checks that a dialer could use the token, in the official order. Its CA certificates are
-    /// checked by `pki`, which can read them.
-    ///
-    /// # Errors
-    /// The first check that fails.
+    /// Checks that the token is usable by a dialer, in the same order as Consul. The `pki` crate
+    /// validates the CA certificates.
     pub fn validate(&self) -> Result<(), TokenError> {
         if self.server_addresses.is_empty() && self.manual_server_addresses.is_empty() {
             return Err(TokenError::NoAddresses);
@@ -191,16 +183,17 @@ impl PeeringToken {
     }
 }
 
-/// Whether a dialer can use an address: a host and a port.
+/// Returns `true` if `address` has a host and a non-zero port.
 ///
-/// IPv6 from real clusters comes without brackets: the last colon decides (peering/T-17).
+/// Real clusters send IPv6 addresses without brackets, so this splits at the last colon
+/// (peering/T-17).
 pub fn is_server_address(address: &str) -> bool {
     address.rsplit_once(':').is_some_and(|(host, port)| {
         !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
     })
 }
 
-/// What a text is that is no base64.
+/// Classifies input that is not valid base64, to give a helpful error.
 fn instead(text: &str, error: &DecodeError) -> TokenError {
     let (at, is_cut) = match error {
         DecodeError::InvalidByte(at, _) => (*at, false),
@@ -210,7 +203,7 @@ fn instead(text: &str, error: &DecodeError) -> TokenError {
     let extension = text.rsplit_once('.').map_or("", |(_, extension)| extension);
     let is_name = (1..6).contains(&extension.len())
         || ["/", "~", "./", "../"].iter().any(|beginning| text.starts_with(beginning));
-    // A token begins like the base64 of `{"`, and so does a JWT, which has three parts.
+    // Tokens and JWTs both start with the base64 of `{"`, but a JWT has three parts.
     match text.starts_with("eyJ") {
         true if text.split('.').count() == 3 => TokenError::Jwt(at),
         true if is_cut => TokenError::Cut(at),
@@ -218,13 +211,13 @@ fn instead(text: &str, error: &DecodeError) -> TokenError {
         false if text.starts_with(['"', '\'', '“', '”', '„', '‘', '’']) => {
             TokenError::Quoted(at)
         }
-        // Longer texts are no names.
+        // Longer input is unlikely to be a file name.
         false if is_name && text.len() < 256 && !text.contains(' ') => TokenError::FileName(at),
         false => TokenError::Foreign(at),
     }
 }
 
-/// Where the JSON breaks, without a byte of its content.
+/// Describes the position of a JSON error without quoting the content.
 fn place(error: &serde_json::Error) -> String {
     if error.is_eof() {
         "it ends too early".to_owned()

@@ -1,13 +1,12 @@
-//! What may be written into a prepared query.
+//! Validation of prepared queries.
 
 use syntax::duration::{DurationError, GoDuration};
 
 use super::{PreparedQuery, TemplateError};
 use crate::{Str, acl::REDACTED, catalog::MetaError, catalog::validate_wanted_meta};
 
-/// Why a query is refused. The texts are the official ones.
+/// An invalid prepared query. The messages match Consul's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the texts say it")]
 pub enum InvalidQuery {
     #[error("Must be bound to a session")]
     Unbound,
@@ -34,10 +33,7 @@ pub enum InvalidQuery {
 }
 
 impl PreparedQuery {
-    /// Checks all that needs no other rows.
-    ///
-    /// # Errors
-    /// The first rule that is broken.
+    /// Runs all validation that does not depend on other rows, returning the first violation.
     pub fn validate(&self) -> Result<(), InvalidQuery> {
         if !self.is_named() && self.session.is_empty() {
             return Err(InvalidQuery::Unbound);
@@ -69,7 +65,7 @@ impl PreparedQuery {
             }
         }
         if self.is_template() {
-            // The shortest name that it will ever answer.
+            // Render with the shortest name the template can match.
             self.rendered(&self.name)?;
         }
         Ok(())

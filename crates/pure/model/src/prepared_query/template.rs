@@ -1,4 +1,4 @@
-//! A template becomes the query for one name.
+//! Renders a prepared query template for a requested name.
 
 use std::sync::Arc;
 
@@ -9,17 +9,16 @@ use crate::Str;
 
 const NAME_PREFIX_MATCH: &str = "name_prefix_match";
 
-/// Size of the longest query that a template becomes, in bytes of its texts. Each expression can
-/// yield the whole name, and anybody may ask for a long one.
+/// Maximum total size of the interpolated strings of a rendered query, in bytes. Each expression
+/// can expand to the whole name, which any client chooses.
 const LONGEST: usize = 64 * 1024;
 
 /// Maximum length of the name that a template is executed for, in bytes. Its pattern is matched
 /// against the name, which any client chooses.
 const MAX_NAME_BYTES: usize = 1024;
 
-/// Why a template cannot be used. The texts begin as the official ones do.
+/// An error rendering a template. The messages start like Consul's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the texts say it")]
 pub enum TemplateError {
     #[error("Bad Template.Type '{0}'")]
     Type(Str),
@@ -35,7 +34,7 @@ pub enum TemplateError {
     NameLength,
 }
 
-/// What the expressions of a template may speak of.
+/// Variables and functions available to template expressions.
 struct Asked<'n> {
     name: &'n str,
     prefix: &'n str,
@@ -48,7 +47,7 @@ impl Names for Asked<'_> {
             "name.full" => Some(self.name.to_owned()),
             "name.prefix" => Some(self.prefix.to_owned()),
             "name.suffix" => Some(suffix(self.name, self.prefix).to_owned()),
-            // All agents are in the one segment that has no name.
+            // All agents are in the default, unnamed segment.
             "agent.segment" => Some(String::new()),
             _ => None,
         }
@@ -64,8 +63,7 @@ impl Names for Asked<'_> {
     }
 }
 
-/// What follows the name of the template, however that is spelled: some resolvers draw the case of
-/// each letter.
+/// Strips `prefix` from `name`, ignoring case, because some DNS resolvers randomize it.
 fn suffix<'n>(name: &'n str, prefix: &str) -> &'n str {
     match name.split_at_checked(prefix.len()) {
         Some((begin, rest)) if begin.eq_ignore_ascii_case(prefix) => rest,
@@ -74,10 +72,7 @@ fn suffix<'n>(name: &'n str, prefix: &str) -> &'n str {
 }
 
 impl PreparedQuery {
-    /// The query that a template stands for when somebody asks for `name`.
-    ///
-    /// # Errors
-    /// See [`TemplateError`].
+    /// Renders the template for the requested `name`.
     pub fn rendered(&self, name: &str) -> Result<Self, TemplateError> {
         let template = &self.template;
         if &*template.kind != NAME_PREFIX_MATCH {

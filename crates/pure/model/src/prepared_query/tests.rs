@@ -1,4 +1,4 @@
-//! Prepared queries: their JSON, their templates, and what is refused.
+//! Tests for prepared query serialization, templates and validation.
 
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ fn problem(fields: &Value) -> String {
 }
 
 #[test]
-fn the_service_has_the_official_shape() {
+fn service_json_matches_consul() {
     let wanted = query(&json!({})).service;
     assert_eq!(
         serde_json::to_string(&wanted).unwrap(),
@@ -24,7 +24,7 @@ fn the_service_has_the_official_shape() {
 }
 
 #[test]
-fn a_token_shows_nowhere() {
+fn token_is_omitted_from_debug_and_json() {
     let query = query(&json!({"Token": "hunter2"}));
     assert!(!format!("{query:?}").contains("hunter2"));
     assert!(serde_json::to_string(&query).is_err());
@@ -34,7 +34,7 @@ fn a_token_shows_nowhere() {
 }
 
 #[test]
-fn a_template_is_completed_by_the_name_that_is_asked_for() {
+fn renders_template_with_requested_name() {
     let template = query(&json!({
         "Template": {
             "Type": "name_prefix_match", "Regexp": "^geo-(.*?)-([^-]+)$", "RemoveEmptyTags": true,
@@ -54,19 +54,19 @@ fn a_template_is_completed_by_the_name_that_is_asked_for() {
 }
 
 #[test]
-fn a_long_name_does_not_fill_the_memory() {
+fn limits_rendered_size_and_name_length() {
     let template = query(&json!({
         "Template": {"Type": "name_prefix_match"},
         "Service": {"Service": "web", "Tags": vec!["${name.full}".repeat(10); 20]},
     }));
     assert_eq!(template.validate(), Ok(()));
-    assert!(template.rendered(&"x".repeat(253)).is_ok(), "as long as names in DNS can be");
+    assert!(template.rendered(&"x".repeat(253)).is_ok(), "the maximum length of a DNS name");
     assert_eq!(template.rendered(&"x".repeat(1_024)), Err(TemplateError::Length));
     assert_eq!(template.rendered(&"x".repeat(1_025)), Err(TemplateError::NameLength));
 }
 
 #[test]
-fn what_cannot_be_executed_is_refused_in_the_official_words() {
+fn validation_errors_match_consul() {
     let template = |fields: Value| json!({"Template": fields});
     let service = |mut fields: Value| {
         fields["Service"] = fields.get("Service").cloned().unwrap_or_else(|| "web".into());

@@ -1,15 +1,15 @@
-//! What a peer means that refuses a stream. Official builds and ours use the same words.
+//! Classification of a peer's stream rejection. Consul and Proconsul send the same error texts.
 
 use model::{Str, peering::Finding};
 
-/// The beginning of the answer to a peering that the acceptor does not know.
+/// Prefix of the error for a peering that is unknown to the acceptor.
 const UNKNOWN: &str = "initial subscription for unknown PeerID";
-/// The answer to a secret that is not, or no longer, that of the peering.
+/// Error for a wrong or superseded stream secret.
 const SECRET: &str = "invalid peering stream secret";
-/// The answer when the acceptor has no secret for the peering at all.
+/// Error returned when the acceptor has no secret for the peering.
 const NO_SECRET: &str = "peering must be re-established";
 
-/// What follows from the text with which the peer at `address` refused the stream.
+/// Maps the error text with which the peer at `address` rejected the stream to a finding.
 pub fn refusal(address: &str, text: &str) -> Finding {
     let address: Str = address.into();
     if text.contains(UNKNOWN) {

@@ -1,5 +1,5 @@
-//! What crosses between two clusters that are connected, and why it does not help: exports that
-//! lead nowhere, instances that are not healthy, callers that are not let in.
+//! Service-level findings for a connected peering: exports without a registered service, services
+//! without a healthy instance, and services that no intention lets the peer call.
 
 use std::collections::BTreeMap;
 
@@ -15,14 +15,14 @@ use syntax::spelling::closest;
 
 use super::Facts;
 
-/// Number of critical instances of a service that are described.
+/// Maximum number of critical instances reported per service.
 const MAX_INSTANCES: usize = 5;
-/// Length of the longest output of a check that is repeated, in characters.
+/// Maximum length of reported check output, in characters.
 const MAX_OUTPUT: usize = 200;
 
 type Instances = BTreeMap<QualifiedName, Vec<CheckServiceNode>>;
 
-/// The services that came from the peer, and those on its list of which nothing came.
+/// Returns the health and DNS name of each service imported from the peer.
 pub(super) fn imported(reader: &Reader<'_>, facts: &Facts<'_>) -> Vec<ServiceHealth> {
     let peer = &facts.row.peering.name;
     let named = |(name, instances): (&QualifiedName, &Vec<CheckServiceNode>)| {
@@ -36,13 +36,13 @@ pub(super) fn imported(reader: &Reader<'_>, facts: &Facts<'_>) -> Vec<ServiceHea
     all_imported(reader, facts).iter().map(named).collect()
 }
 
-/// What the peer sees of ours.
+/// Returns the health of each service exported to the peer.
 pub(super) fn exported(reader: &Reader<'_>, facts: &Facts<'_>) -> Vec<ServiceHealth> {
     let all = all_exported(reader, facts);
     all.iter().map(|(name, instances)| counted(name, instances, Str::default())).collect()
 }
 
-/// What is wrong though the two clusters are connected.
+/// Returns the service-level findings for a peering whose connection is healthy.
 pub(super) fn findings(reader: &Reader<'_>, facts: &Facts<'_>) -> Vec<Finding> {
     let (imported, exported) = (all_imported(reader, facts), all_exported(reader, facts));
     let trouble = facts.row.live.as_ref().and_then(|live| live.trouble.clone());
@@ -115,7 +115,7 @@ fn shown(name: &QualifiedName) -> Str {
     }
 }
 
-/// Whether DNS leaves the instance out.
+/// Returns `true` if the instance is excluded from DNS answers.
 fn is_critical(instance: &CheckServiceNode) -> bool {
     instance.status() >= CheckStatus::Critical
 }
@@ -152,7 +152,7 @@ fn failing_check(check: &HealthCheck) -> FailingCheck {
     FailingCheck { name: name.clone(), output }
 }
 
-/// Exports of services that nobody has registered.
+/// Finds exported services that have no registered instance.
 fn nowhere(reader: &Reader<'_>, facts: &Facts<'_>, exported: &Instances) -> Option<Finding> {
     let nothing = exported.iter().filter(|(_, instances)| instances.is_empty());
     let misnamed = |(name, _): (&QualifiedName, &Vec<CheckServiceNode>)| {
@@ -168,7 +168,7 @@ fn nowhere(reader: &Reader<'_>, facts: &Facts<'_>, exported: &Instances) -> Opti
     (!services.is_empty()).then_some(Finding::ExportsNothing { of: exported.len(), services })
 }
 
-/// Services that can be called through the mesh, but by nobody of this peer.
+/// Finds exported mesh services that no intention allows any of this peer's services to call.
 fn nobody_may_call(
     reader: &Reader<'_>,
     facts: &Facts<'_>,

@@ -1,4 +1,5 @@
-//! Each fault, planted as facts: it is named in the first line, and its remedy can be pasted.
+//! Checks that each fault is named in the summary and that the suggested commands can be pasted
+//! into a shell.
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ const EXPORT_WEB_INSTEAD: [&str; 3] = [
     "consul config write exports.json",
 ];
 
-/// This cluster dials `cluster-a`, and is dialed by `cluster-b`.
+/// A cluster that dials `cluster-a` and is dialed by `cluster-b`.
 struct World {
     store: Store,
 }
@@ -47,7 +48,7 @@ impl World {
         reply
     }
 
-    /// `cluster-a` exports this service, which has one instance.
+    /// Imports a service with one instance from `cluster-a`.
     fn import(&mut self, name: &str, status: &str) {
         let Reply::Index(epoch) = self.run(&json!({"ImportBegin": {"id": "a"}})) else { panic!() };
         let instance =
@@ -68,7 +69,7 @@ impl World {
         self.export_to("cluster-b", &names);
     }
 
-    /// `names` are namespaces and services.
+    /// Exports `names`, given as (namespace, service) pairs, to `peer`.
     fn export_to(&mut self, peer: &str, names: &[(&str, &str)]) {
         let export = |(namespace, name): &(&str, &str)| {
             let consumers = json!([{"Peer": peer}]);
@@ -140,17 +141,20 @@ fn commands(diagnosis: &Diagnosis) -> Vec<&str> {
 }
 
 #[test]
-fn a_port_without_a_listener_is_told_from_a_machine_that_is_away() {
+fn distinguishes_connection_refused_from_timeout() {
     let mut world = World::new();
     world.import("web", "passing");
     let found = world.stopped(Finding::NobodyListens { address: ADDRESS.into() });
     assert_eq!(
         (found.verdict, found.summary.as_str()),
-        (Verdict::Broken, "nobody listens at 10.9.0.1:8503 (connection refused), for 2 min 31 s")
+        (
+            Verdict::Broken,
+            "nothing is listening at 10.9.0.1:8503 (connection refused), for 2 min 31 s"
+        )
     );
     assert_eq!(
         found.details[1],
-        "Until it is back, 1 service is served as it was 2 min 46 s ago: web."
+        "Until it reconnects, 1 service is served as it was 2 min 46 s ago: web."
     );
     assert_eq!(
         commands(&found),
@@ -165,16 +169,19 @@ fn a_port_without_a_listener_is_told_from_a_machine_that_is_away() {
         .to_vec();
     let both = world.examine("cluster-a", PeeringState::Failing, Line::Stopped(both));
     assert_eq!(both.summary, found.summary);
-    assert_eq!(both.details[1], "Also, nobody listens at 10.9.0.1:8502 (connection refused).");
+    assert_eq!(
+        both.details[1],
+        "Also, nothing is listening at 10.9.0.1:8502 (connection refused)."
+    );
     assert_eq!(both.details.len(), found.details.len() + 1, "{both:?}");
     let found = world.stopped(Finding::NoAnswer { address: ADDRESS.into() });
-    assert_eq!(found.summary, "nothing answers at 10.9.0.1:8503, for 2 min 31 s");
-    assert!(found.details[0].contains("a firewall between the clusters drops it"));
+    assert_eq!(found.summary, "no response from 10.9.0.1:8503, for 2 min 31 s");
+    assert!(found.details[0].contains("a firewall between the clusters drops the packets"));
     assert!(commands(&found).contains(&"nc -vz -w 5 10.9.0.1 8503"));
 }
 
 #[test]
-fn clocks_that_differ_are_named_with_both_times() {
+fn clock_skew_reports_both_times() {
     let (begins, here) = (NOW + 172_709_000, NOW);
     let found = World::new().stopped(Finding::ClocksDiffer {
         address: ADDRESS.into(),
@@ -184,22 +191,24 @@ fn clocks_that_differ_are_named_with_both_times() {
     assert_eq!(found.summary, "the clocks differ by about 2 days, for 2 min 31 s");
     assert_eq!(
         found.details[0],
-        "The certificate of 10.9.0.1:8503 begins on 2026-12-20 15:56 UTC; here it is 2026-12-18 15:58 UTC."
+        "The certificate of 10.9.0.1:8503 is not valid before 2026-12-20 15:56 UTC; the local time is 2026-12-18 15:58 UTC."
     );
     assert_eq!(commands(&found)[0], "timedatectl");
 }
 
 #[test]
-fn a_peering_that_is_over_there_has_ended_and_can_be_removed_or_made_anew() {
+fn remotely_deleted_peering_suggests_delete_or_reestablish() {
     let mut world = World::new();
     world.import("web", "passing");
     let text = "initial subscription for unknown PeerID: 60a1";
     let found = world.stopped(refusal(ADDRESS, text));
     assert_eq!(
         (found.verdict, found.summary.as_str()),
-        (Verdict::Ended, "cluster-a no longer knows this peering")
+        (Verdict::Ended, "cluster-a no longer recognizes this peering")
     );
-    assert!(found.details.contains(&"What came from it is still served here: web.".to_owned()));
+    assert!(
+        found.details.contains(&"Services imported from it are still served here: web.".to_owned())
+    );
     let remedies = [
         "consul peering delete -name cluster-a",
         "consul peering generate-token -name dc2 > token",
@@ -215,7 +224,7 @@ fn a_peering_that_is_over_there_has_ended_and_can_be_removed_or_made_anew() {
 }
 
 #[test]
-fn refusals_are_read_as_what_they_mean() {
+fn classifies_stream_rejections() {
     let address: Str = ADDRESS.into();
     let superseded = Finding::Superseded { address: address.clone() };
     assert_eq!(refusal(ADDRESS, "invalid peering stream secret"), superseded);
@@ -225,7 +234,7 @@ fn refusals_are_read_as_what_they_mean() {
 }
 
 #[test]
-fn an_export_that_leads_nowhere_is_compared_with_what_is_there() {
+fn unregistered_export_suggests_closest_service() {
     let mut world = World::new();
     world.register("web", "passing", "");
     world.export(&["weeb"]);
@@ -234,15 +243,12 @@ fn an_export_that_leads_nowhere_is_compared_with_what_is_there() {
         (found.verdict, found.summary.as_str()),
         (Verdict::Impaired, "1 of 1 exports has no service")
     );
-    assert_eq!(
-        found.details,
-        ["weeb   is exported, but nobody has registered it. Did you mean: web?"]
-    );
+    assert_eq!(found.details, ["weeb   is exported, but not registered. Did you mean: web?"]);
     assert_eq!(commands(&found), EXPORT_WEB_INSTEAD);
 }
 
 #[test]
-fn a_critical_service_has_its_reason_where_it_is_exported_and_a_hint_where_it_is_imported() {
+fn critical_service_shows_check_output_only_on_exporter() {
     let mut world = World::new();
     world.register("web", "critical", "\nconnection refused at 127.0.0.1:8080\nmore");
     world.register("api", "warning", "");
@@ -262,31 +268,31 @@ fn a_critical_service_has_its_reason_where_it_is_exported_and_a_hint_where_it_is
             "web   1 instance, critical: vm (10.9.0.1:8080). DNS answers NXDOMAIN until one is healthy."
         ]
     );
-    assert_eq!(found.steps[0].purpose, "The reason is known to cluster-a only:");
+    assert_eq!(found.steps[0].purpose, "To see the cause, run this on cluster-a:");
 }
 
 #[test]
-fn when_all_is_well_the_names_to_call_stand_there() {
+fn healthy_peering_lists_dns_names() {
     let mut world = World::new();
     world.import("web", "passing");
     let found = world.examine("cluster-a", PeeringState::Active, Line::Answers);
     assert_eq!(
         (found.verdict, found.summary.as_str()),
-        (Verdict::Ok, "1 service, proved complete 4 s ago")
+        (Verdict::Ok, "1 service, verified complete 4 s ago")
     );
     assert_eq!(found.details, ["web   1 of 1 healthy   web.service.cluster-a.peer.consul"]);
     assert!(found.steps.is_empty() && found.findings.is_empty());
     let refused = Some("import refused: too many");
     let found = world.examine_with("cluster-a", PeeringState::Active, Line::Answers, refused);
-    assert_eq!(found.summary, "something was refused");
+    assert_eq!(found.summary, "an update was rejected");
     assert_eq!(found.details[0], "import refused: too many.");
 }
 
 #[test]
-fn who_is_dialed_says_where_the_reason_is_known() {
+fn acceptor_refers_to_dialer_for_cause() {
     let world = World::new();
     let found = world.examine("cluster-b", PeeringState::Failing, Line::Awaited);
-    assert_eq!(found.summary, "cluster-b is away, for 2 min 31 s");
+    assert_eq!(found.summary, "cluster-b is not connected, for 2 min 31 s");
     assert_eq!(found.steps[0].purpose, "On cluster-b:");
     let found = world.examine("cluster-b", PeeringState::Pending, Line::Awaited);
     assert_eq!(found.verdict, Verdict::Waiting);
@@ -301,7 +307,7 @@ fn who_is_dialed_says_where_the_reason_is_known() {
 }
 
 #[test]
-fn an_export_to_a_name_that_no_peering_has_is_missing() {
+fn export_to_unknown_peer_is_reported_missing() {
     let peerings = [Str::from("cluster-b")];
     let mut world = World::new();
     world.export_to("clustr-b", &[("default", "web")]);
@@ -318,9 +324,10 @@ fn an_export_to_a_name_that_no_peering_has_is_missing() {
     assert_eq!(found.summary, "there is no such peering");
 }
 
-/// Without it, the first command would delete the default partition's peering of this name.
+/// Without `-partition`, the first command would delete the default partition's peering of the same
+/// name.
 #[test]
-fn remedies_name_the_partition_of_each_side() {
+fn commands_include_partition_of_each_side() {
     let row = json!({"peering": {
         "ID": "c", "Name": "cluster-a", "Partition": "team", "State": "TERMINATED",
         "Remote": {"Partition": "far; away", "Datacenter": "dc1"},
@@ -344,7 +351,7 @@ fn remedies_name_the_partition_of_each_side() {
 }
 
 #[test]
-fn a_remedy_exports_from_the_namespace_that_was_meant() {
+fn export_command_uses_correct_namespace() {
     let mut world = World::new();
     let shop = json!({"Name": "shop", "Partition": "default", "ModifyIndex": 0});
     world.run(&json!({"NamespacePut": {"namespace": shop}}));
@@ -359,7 +366,7 @@ fn a_remedy_exports_from_the_namespace_that_was_meant() {
 }
 
 #[test]
-fn the_default_partition_is_named_where_there_are_others() {
+fn commands_name_default_partition_when_others_exist() {
     let mut world = World::new();
     world.run(&json!({"PartitionPut": {"partition": {"Name": "team", "ModifyIndex": 0}}}));
     let found = world.examine("cluster-a", PeeringState::Terminated, Line::Awaited);
@@ -367,7 +374,7 @@ fn the_default_partition_is_named_where_there_are_others() {
 }
 
 #[test]
-fn an_address_that_the_peer_sent_is_one_word_in_a_remedy() {
+fn commands_quote_peer_supplied_address() {
     let (address, reason) = ("a;$(b):8503".into(), "unknown".into());
     let found = World::new().stopped(Finding::NoSuchHost { address, reason });
     assert_eq!(commands(&found)[0], "getent hosts 'a;$(b)'");

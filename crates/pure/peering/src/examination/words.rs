@@ -1,4 +1,4 @@
-//! The words for what was found: one line that says it, what follows from it, and what to do.
+//! Renders findings as a one-line summary, detail lines and suggested steps.
 
 mod commands;
 mod link;
@@ -13,10 +13,11 @@ use super::{Known, is_a_remark};
 
 pub use commands::peering_command;
 
-/// Number of services that are named; the others are counted.
+/// Maximum number of services listed by name. The rest are only counted.
 const MAX_NAMES: usize = 20;
 
-/// Findings in words. Of a single one, `summary` goes on after the peer's name and the verdict.
+/// Rendered text of one or more findings. `summary` is printed after the peer's name and the
+/// verdict.
 #[derive(Default)]
 pub(super) struct Told {
     pub(super) summary: String,
@@ -54,7 +55,7 @@ impl Told {
         self
     }
 
-    /// Takes over what the other one says below the first line, unless it is said already.
+    /// Appends the details and steps of `other`, skipping duplicates.
     fn with(mut self, other: Self) -> Self {
         for detail in other.details {
             if !self.details.contains(&detail) {
@@ -70,7 +71,7 @@ impl Told {
     }
 }
 
-/// All of it.
+/// Renders all findings into one report.
 pub(super) fn tell(verdict: Verdict, findings: &[Finding], known: &Known<'_>) -> Told {
     let each = findings.iter().map(|finding| words(finding, known));
     let mut told = match verdict {
@@ -89,13 +90,13 @@ pub(super) fn tell(verdict: Verdict, findings: &[Finding], known: &Known<'_>) ->
         told.details.extend(link::still_served(known));
         if known.dials {
             let command = known.here("retry");
-            told = told.step("When that is mended:", command, "connects at once");
+            told = told.step("After fixing it:", command, "skips the backoff");
         }
     }
     told
 }
 
-/// One finding.
+/// Renders a single finding.
 fn words(finding: &Finding, known: &Known<'_>) -> Told {
     match finding {
         Finding::Rejected { .. }
@@ -108,17 +109,18 @@ fn words(finding: &Finding, known: &Known<'_>) -> Told {
     }
 }
 
-/// `proved complete 4 s ago`, or of a peer that gives no proofs, `heard 4 s ago`.
+/// Describes the age of imported data: `verified complete 4 s ago`, or `last heard from 4 s ago`
+/// for a peer that sends no proofs.
 fn fresh(known: &Known<'_>) -> Option<String> {
     let freshness = known.freshness?;
     let age = Elapsed(freshness.age_millis(known.now).cast_unsigned() / 1_000 * 1_000);
     Some(match freshness {
-        Freshness::Verified { .. } => format!("proved complete {age} ago"),
-        Freshness::Heard { .. } => format!("heard {age} ago"),
+        Freshness::Verified { .. } => format!("verified complete {age} ago"),
+        Freshness::Heard { .. } => format!("last heard from {age} ago"),
     })
 }
 
-/// `web`; `api, web`; at most [`MAX_NAMES`].
+/// Joins up to [`MAX_NAMES`] names with commas and appends a count of the rest.
 fn listed<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
     let more = names.len().saturating_sub(MAX_NAMES);
     let mut text = names.take(MAX_NAMES).collect::<Vec<_>>().join(", ");
@@ -128,7 +130,7 @@ fn listed<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
     text
 }
 
-/// `1 service`, `2 services`.
+/// Formats a count with its noun: `1 service`, `2 services`.
 fn count(number: usize, noun: &str) -> String {
     let plural = if number == 1 { "" } else { "s" };
     format!("{number} {noun}{plural}")

@@ -1,4 +1,5 @@
-//! All checks of an instance as one: a peer learns the instance's state, not our checks.
+//! Collapses an instance's checks into one, so that a peer sees its status but not the individual
+//! checks.
 
 use model::CheckServiceNode;
 use model::catalog::{CheckStatus, NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX};
@@ -6,7 +7,8 @@ use wire::service::{HealthCheck, NodeService};
 
 const NAME: &str = "overall-check";
 
-/// The one check of `sent`, which stands for `instance`; none if the instance has no check.
+/// Returns the aggregate check for `sent`, the wire form of `instance`, or `None` if the instance
+/// has no checks.
 pub(super) fn flatten(instance: &CheckServiceNode, sent: &NodeService) -> Option<HealthCheck> {
     if instance.checks.is_empty() {
         return None;
@@ -24,7 +26,7 @@ pub(super) fn flatten(instance: &CheckServiceNode, sent: &NodeService) -> Option
     })
 }
 
-/// Maintenance if any check says so by its id, else the worst status.
+/// Returns `maintenance` if any check has a maintenance ID, otherwise the worst status.
 fn overall_status(instance: &CheckServiceNode) -> &str {
     let in_maintenance = instance.checks.iter().any(|check| {
         &*check.check_id == NODE_MAINTENANCE
@@ -37,7 +39,7 @@ fn overall_status(instance: &CheckServiceNode) -> &str {
     statuses.max_by_key(|status| badness(status)).unwrap_or(CheckStatus::Passing.as_str())
 }
 
-/// Higher is worse; a word that we do not know is the worst and is passed on as it is.
+/// Ranks a status; higher is worse. An unknown status ranks worst and is forwarded unchanged.
 fn badness(status: &str) -> u8 {
     match CheckStatus::parse(status) {
         Some(CheckStatus::Passing) => 0,

@@ -1,13 +1,15 @@
-//! Services of other namespaces than the default one, as a peer without namespaces is sent them.
+//! Encoding of services in non-default namespaces for peers without namespace support.
 
 use wire::peerstream::ExportedService;
 
 use crate::identity::{ServiceName, is_plain};
 
-/// Puts the namespace into the names themselves. An importer that knows no namespaces takes the
-/// resource's whole id, `<partition>/<namespace>/<name>`, for the service's name, and removes what
-/// is not called so; and it tells instances apart by node and id alone. `name` is the exported
-/// name; plain names are left as they are.
+/// Prefixes service names and IDs with their partition and namespace.
+///
+/// An importer without namespaces treats the whole resource ID, `<partition>/<namespace>/<name>`,
+/// as the service name and removes instances with any other name. It also identifies instances by
+/// node and ID alone. `name` is the exported name; the payload of an unqualified name is left
+/// unchanged.
 pub fn flatten_namespace(payload: &mut ExportedService, name: &str) {
     if is_plain(name) {
         return;
@@ -53,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_other_namespaces_are_told_apart_by_all_their_parts() {
+    fn prefixes_names_and_ids_with_tenancy() {
         let mut flat = payload();
         flatten_namespace(&mut flat, "default/team/web");
         let service = flat.nodes[0].service.as_ref().unwrap();
@@ -64,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_names_stay() {
+    fn leaves_unqualified_names_unchanged() {
         let mut flat = payload();
         flatten_namespace(&mut flat, "web");
         assert_eq!(flat, payload());

@@ -1,4 +1,4 @@
-//! A node and an instance as they are sent.
+//! Conversion of nodes and service instances to their wire form.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use wire::service::{NamedPort, Node, NodeService, ServiceAddress, Weights};
 
 use crate::identity::sent_name;
 
-/// Most pairs in the metadata of an instance.
+/// Maximum number of metadata pairs per instance.
 const MAX_META: usize = 64;
 
 pub(super) fn node(node: &model::Node) -> Node {
@@ -26,7 +26,7 @@ pub(super) fn node(node: &model::Node) -> Node {
     }
 }
 
-/// A typical instance. Settings of proxies and mesh membership stay here.
+/// Converts a typical instance. Proxy and Connect settings are not exported.
 pub(super) fn service(service: &model::NodeService) -> NodeService {
     let id = if service.id.is_empty() { &service.service } else { &service.id };
     NodeService {
@@ -46,7 +46,7 @@ pub(super) fn service(service: &model::NodeService) -> NodeService {
     }
 }
 
-/// Where an instance listens and its share of the load, and nothing else.
+/// Converts only the addresses, port and weights of an instance.
 pub(super) fn place(service: &model::NodeService) -> NodeService {
     let tagged_addresses = service
         .tagged_addresses
@@ -82,7 +82,8 @@ fn pairs(map: &BTreeMap<Str, Str>) -> BTreeMap<String, String> {
     map.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 
-/// The pairs that an importer's store takes: one bad pair would cost it the whole service.
+/// Returns the metadata pairs that an importer's store accepts. A single invalid pair would make it
+/// reject the whole service.
 fn sendable_meta(meta: &BTreeMap<Str, Str>) -> BTreeMap<String, String> {
     if validate_meta(meta).is_ok() {
         return pairs(meta);

@@ -1,4 +1,4 @@
-//! Payloads of services and proxies from rows.
+//! Tests for building service and proxy payloads from catalog rows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ fn status_of(checks: &[(&str, &str)]) -> Option<String> {
 
 /// peering/T-25, peering/I-14
 #[test]
-fn checks_become_one_with_the_worst_status() {
+fn checks_collapse_to_worst_status() {
     assert_eq!(status_of(&[]), None);
     let cases: [(&[(&str, &str)], &str); 7] = [
         (&[("serfHealth", "passing"), ("web", "passing")], "passing"),
@@ -67,7 +67,7 @@ fn checks_become_one_with_the_worst_status() {
 }
 
 #[test]
-fn the_one_check_names_its_instance_and_tells_no_details() {
+fn overall_check_names_instance_and_omits_output() {
     let payload = service_payload(&[row("n", web("w-1"), &[("a", "passing")])]);
     let check = &payload.nodes[0].checks[0];
     assert_eq!((check.node.as_str(), check.check_id.as_str()), ("n", "w-1:overall-check"));
@@ -107,11 +107,10 @@ fn instances_are_sorted_and_stripped() {
     assert_eq!(node.meta["consul-version"], "1.22.0");
 }
 
-/// A real importer crashes on the first three and refuses the whole service for the
-/// fourth.
+/// A Consul importer crashes on the first three cases and rejects the whole service on the fourth.
 /// peering/T-10
 #[test]
-fn nothing_is_sent_that_harms_an_importer() {
+fn omits_data_that_breaks_consul_importer() {
     let mut imported = web("i");
     imported.peer_name = "other".into();
     let mut proxy = NodeService::new("p".into(), "web".into());
@@ -139,7 +138,7 @@ fn nothing_is_sent_that_harms_an_importer() {
 }
 
 #[test]
-fn a_namesake_in_another_tenancy_says_so() {
+fn payload_carries_non_default_tenancy() {
     let mut service = web("a");
     service.namespace = "team".into();
     service.partition = "east".into();
@@ -213,7 +212,7 @@ fn a_proxy_has_one_entry_for_each_gateway() {
 }
 
 #[test]
-fn where_there_is_no_gateway_the_sidecars_themselves_are_shown() {
+fn exports_sidecars_when_no_gateway_exists() {
     let sidecar = |node: &str, beside: &str, port| {
         let mut service = NodeService::new("s".into(), "web-sidecar-proxy".into());
         service.kind = "connect-proxy".into();
@@ -231,7 +230,7 @@ fn where_there_is_no_gateway_the_sidecars_themselves_are_shown() {
         assert_eq!(meta.sni, ["web.default.default.cluster-02.external.td.consul"]);
         (service.port, meta.spiffe_id[0].as_str(), entry.checks[0].status.as_str())
     });
-    // Each is known by the name that its own certificate has.
+    // Each sidecar's SPIFFE ID uses the name in its own certificate.
     assert_eq!(
         seen.collect::<Vec<_>>(),
         [
@@ -254,8 +253,7 @@ fn target(name: &str, subset: &str, datacenter: &str) -> ChainTarget {
     }
 }
 
-/// Below HTTP the importer meets the target's own identity.
-/// peering/T-26
+/// For TCP, the importer sees each target's own identity. peering/T-26
 #[test]
 fn tcp_lists_the_identities_of_all_targets() {
     let identity = identity();
@@ -284,7 +282,7 @@ fn tcp_lists_the_identities_of_all_targets() {
 }
 
 #[test]
-fn a_name_with_tenancy_is_taken_apart() {
+fn qualified_name_is_split_into_tenancy() {
     let identity = identity();
     let payload =
         proxy_payload(&plan(&identity, "east/team/web", "tcp", &[]), &[gateway("a", "gw")]);
@@ -295,14 +293,14 @@ fn a_name_with_tenancy_is_taken_apart() {
 
 /// peering/T-41
 #[test]
-fn equal_rows_give_equal_bytes_in_any_order() {
+fn encoding_is_independent_of_row_order() {
     let rows = [row("b", web("1"), &[("c", "passing")]), row("a", web("2"), &[("c", "passing")])];
     let reversed: Vec<CheckServiceNode> = rows.iter().rev().cloned().collect();
     assert_eq!(service_payload(&rows).encode_to_vec(), service_payload(&reversed).encode_to_vec());
 }
 
 #[test]
-fn a_peer_that_skips_named_ports_gets_the_default_port() {
+fn peer_ignoring_named_ports_gets_default_port() {
     let body = serde_json::json!({"Name": "web", "Ports": [
         {"Name": "metrics", "Port": 9102}, {"Name": "http", "Port": 8080, "Default": true}]});
     let service = model::agent::ServiceDefinition::decode(&body).unwrap().instance();

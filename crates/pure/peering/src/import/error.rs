@@ -1,4 +1,4 @@
-//! Why a payload is refused; the exporter reads it in our NACK.
+//! Payload validation errors, reported to the exporter in a NACK.
 
 use thiserror::Error;
 use wire::fields::Malformed;
@@ -9,106 +9,82 @@ impl From<Malformed> for ImportError {
     }
 }
 
-/// What is wrong with a payload. `entry` counts from 0 in the message.
+/// Reason for rejecting a payload. `entry` is a zero-based index into the message's repeated field.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ImportError {
-    /// The payload is of another type than the response says.
+    /// The payload's type does not match the response's resource URL.
     #[error("mismatched resourceURL {expected:?} and Any typeUrl {found:?}")]
     PayloadType {
         /// The response's `ResourceURL`.
         expected: &'static str,
-        /// The payload's type.
+        /// The payload's type URL.
         found: String,
     },
-    /// The payload's bytes are not such a message.
+    /// The payload is not a valid protobuf message of its type.
     #[error("cannot decode the payload: {0}")]
     Decode(#[from] wire::DecodeError),
-    /// The same, seen before a part of it is decoded.
-    #[error("cannot decode the payload: a field is cut off, or of no known kind")]
+    /// The payload's protobuf framing is invalid; detected before decoding an entry.
+    #[error("cannot decode the payload: a field is truncated or has an unknown wire type")]
     Malformed,
-    /// A payload that no entry of the log can hold.
+    /// The payload does not fit in a Raft log entry.
     #[error("the payload is larger than {limit} bytes")]
-    LargePayload {
-        /// The limit.
-        limit: usize,
-    },
-    /// An instance that no entry of the log can hold, on the wire or as rows.
+    LargePayload { limit: usize },
+    /// An instance does not fit in a Raft log entry, either encoded or as rows.
     #[error("Nodes[{entry}] is larger than {limit} bytes")]
-    LargeInstance {
-        /// Index in `Nodes`.
-        entry: usize,
-        /// The limit.
-        limit: usize,
-    },
-    /// A name that is longer than any that makes sense; names are part of many keys.
+    LargeInstance { entry: usize, limit: usize },
+    /// A name is too long. Names are bounded because they are part of many keys.
     #[error("{field} is longer than {limit} bytes")]
     LongName {
         /// Path of the field in the message.
         field: String,
-        /// The limit.
         limit: usize,
     },
-    /// More instances and checks than are taken of one service.
-    #[error("Nodes[{entry}] is one too many: a service may have some {limit} instances")]
+    /// The service exceeds the memory budget for instances and checks.
+    #[error("Nodes[{entry}] exceeds the limit of about {limit} instances per service")]
     ManyInstances {
-        /// Index in `Nodes`.
         entry: usize,
-        /// The limit, for instances without checks.
+        /// Maximum number of instances, assuming they have no checks.
         limit: usize,
     },
-    /// More names than are taken of one list.
-    #[error("Services holds more than {limit} names")]
-    ManyNames {
-        /// The limit.
-        limit: usize,
-    },
-    /// A service without a name.
+    /// The service list has too many names.
+    #[error("Services contains more than {limit} names")]
+    ManyNames { limit: usize },
     #[error("ResourceID must be the service's name, but it is empty")]
     NoResourceId,
-    /// A field that must be there.
     #[error("Nodes[{entry}].{field} must be set")]
     Missing {
-        /// Index in `Nodes`.
         entry: usize,
         /// Path of the field in the entry.
         field: &'static str,
     },
-    /// A port outside 0 to 65535.
+    /// A port is outside the range 0 to 65535.
     #[error("Nodes[{entry}].{field} must be a port from 0 to 65535, but it is {found}")]
     Port {
-        /// Index in `Nodes`.
         entry: usize,
         /// Path of the field in the entry.
         field: &'static str,
-        /// The number sent.
         found: i32,
     },
-    /// Named ports that no registration could have.
+    /// The named ports would be invalid in a local registration.
     #[error("Nodes[{entry}].Service: {cause}")]
-    Ports {
-        /// Index in `Nodes`.
-        entry: usize,
-        /// The rule that they break.
-        cause: model::catalog::PortsError,
-    },
-    /// An instance of another service than the resource.
+    Ports { entry: usize, cause: model::catalog::PortsError },
+    /// An instance belongs to a different service than the resource.
     #[error(
-        "Nodes[{entry}].Service.Service must be {expected:?} as ResourceID says, not {found:?}"
+        "Nodes[{entry}].Service.Service must be {expected:?} to match ResourceID, not {found:?}"
     )]
     OtherService {
-        /// Index in `Nodes`.
         entry: usize,
-        /// Name in the resource's id.
+        /// Service name in the resource ID.
         expected: String,
-        /// Name in the instance.
+        /// Service name in the instance.
         found: String,
     },
-    /// A check of another node or instance than the one it comes with.
+    /// A check refers to a different node or instance than the one it was sent with.
     #[error(
-        "Nodes[{entry}].Checks.{field} must be {expected:?} as the instance says, not {found:?}"
+        "Nodes[{entry}].Checks.{field} must be {expected:?} to match the instance, not \
+         {found:?}"
     )]
     OtherOwner {
-        /// Index in `Nodes`.
         entry: usize,
         /// `Node` or `ServiceID`.
         field: &'static str,
@@ -117,22 +93,17 @@ pub enum ImportError {
         /// Value in the check.
         found: String,
     },
-    /// A list with an empty name.
+    /// The service list contains an empty name.
     #[error("Services[{entry}] must be a service's name, but it is empty")]
-    EmptyListedName {
-        /// Index in `Services`.
-        entry: usize,
-    },
-    /// A bundle without a trust domain.
+    EmptyListedName { entry: usize },
     #[error("TrustDomain must be set")]
     NoTrustDomain,
-    /// A bundle without roots.
-    #[error("RootPEMs must hold at least one certificate")]
+    #[error("RootPEMs must contain at least one certificate")]
     NoRoots,
-    /// No addresses, or an empty one.
-    #[error("Addresses must hold at least one address and no empty one")]
+    /// The address list is empty or contains an empty address.
+    #[error("Addresses must contain at least one address, and none may be empty")]
     NoAddresses,
-    /// Addresses sent to the side that never dials.
+    /// Server addresses were sent to the acceptor, which never dials.
     #[error("Cannot switch peering dialing mode from false to true")]
     DialingMode,
 }

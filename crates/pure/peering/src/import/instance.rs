@@ -1,4 +1,5 @@
-//! One instance of an imported service: our names over the exporter's, impossible fields refused.
+//! Validates one instance of an imported service and rewrites it with the local peer name and
+//! partition.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,16 +17,16 @@ use wire::service as sent;
 use super::{CHECK_BYTES, INSTANCE_BYTES, ImportError, LocalNames, MAX_NAME, MAX_ROWS_BYTES};
 use crate::clip::clip;
 
-/// The fields of a CheckServiceNode.
+/// Protobuf field numbers of CheckServiceNode.
 const NODE: u32 = 1;
 const SERVICE: u32 = 2;
 const CHECKS: u32 = 3;
 
-/// Most bytes of an instance by our own count, which may be twice what the log makes of it: more
-/// never fits into an entry.
+/// Maximum estimated size of an instance, in bytes. The estimate can be up to twice the size in the
+/// Raft log, so anything larger cannot fit in an entry.
 const MAX_INSTANCE_BYTES: usize = 2 * MAX_IMPORT_BYTES;
 
-/// Reads entry number `entry` of service `name`.
+/// Decoder for the instance at index `entry` of service `name`.
 pub(super) struct InstanceReader<'a> {
     pub(super) entry: usize,
     pub(super) name: &'a QualifiedName,
@@ -33,8 +34,8 @@ pub(super) struct InstanceReader<'a> {
 }
 
 impl InstanceReader<'_> {
-    /// From an encoded CheckServiceNode, of which one check at a time is decoded. `room` is for the
-    /// rows, in bytes beside their texts.
+    /// Decodes an encoded CheckServiceNode, one check at a time. `room` is the remaining memory
+    /// budget for rows, excluding their strings, in bytes.
     pub(super) fn read(
         &self,
         instance: &[u8],
@@ -45,7 +46,7 @@ impl InstanceReader<'_> {
         }
         let (mut node, mut service) = (None::<sent::Node>, None::<sent::NodeService>);
         for field in fields(instance) {
-            // A message in several pieces is their union.
+            // Protobuf merges repeated occurrences of a message field.
             match field? {
                 (NODE, bytes) => node.get_or_insert_default().merge(bytes)?,
                 (SERVICE, bytes) => service.get_or_insert_default().merge(bytes)?,
@@ -64,7 +65,7 @@ impl InstanceReader<'_> {
         }
         let checks = checks.into_values().collect();
         let row = CheckServiceNode { node: Arc::new(node), service: Arc::new(service), checks };
-        // Each check names its node and its instance again.
+        // Rows can outgrow their encoding, because each check repeats its node and service names.
         if row.approximate_bytes() > MAX_INSTANCE_BYTES {
             return Err(ImportError::LargeInstance {
                 entry: self.entry,
@@ -89,7 +90,7 @@ impl InstanceReader<'_> {
             peer_name: self.local.peer_name.clone(),
             tagged_addresses: pairs(node.tagged_addresses).into(),
             meta: pairs(node.meta).into(),
-            // Registrations of imported nodes carry none in the official build.
+            // Consul does not store a locality for imported nodes.
             locality: None,
             create_index: 0,
             modify_index: 0,
@@ -103,7 +104,7 @@ impl InstanceReader<'_> {
             let expected = clip(&self.name.name).to_owned();
             return Err(ImportError::OtherService { entry: self.entry, expected, found });
         }
-        // The resource's spelling: lists use it, so that rows can be found by it.
+        // Use the resource ID's spelling, which service lists also use to look up the rows.
         let mut row = NodeService::new(id, self.name.name.clone());
         row.namespace = self.name.namespace.clone();
         row.kind = service.kind.into();
@@ -191,8 +192,8 @@ impl InstanceReader<'_> {
         })
     }
 
-    /// A check may leave its owner's name out, but not name another owner: it would be stored
-    /// there.
+    /// Verifies a check's node or service reference. It may be empty, but must not name a different
+    /// owner, under which the check would then be stored.
     fn owned(&self, found: &str, expected: &str, field: &'static str) -> Result<(), ImportError> {
         if found.is_empty() || found == expected {
             return Ok(());
@@ -202,7 +203,8 @@ impl InstanceReader<'_> {
     }
 }
 
-/// Absent or impossible weights count as 1 and 1, as for a registration without them.
+/// Converts weights. Missing or invalid ones default to 1 and 1, as in a registration without
+/// weights.
 fn weights(weights: Option<sent::Weights>) -> Weights {
     let read = |weights: sent::Weights| {
         let passing = u16::try_from(weights.passing).ok().filter(|passing| *passing > 0)?;
@@ -211,8 +213,8 @@ fn weights(weights: Option<sent::Weights>) -> Weights {
     weights.and_then(read).unwrap_or_default()
 }
 
-/// What the proxy stands for. Everything else that the message could hold configures the
-/// exporter's own proxies and is not ours to run.
+/// Keeps only the proxy's destination. The other fields configure the exporter's own proxies and do
+/// not apply locally.
 fn proxy(proxy: sent::ConnectProxyConfig) -> ConnectProxy {
     ConnectProxy {
         destination_service_name: proxy.destination_service_name.into(),

@@ -1,29 +1,32 @@
-//! Reading a peer's lists of services. The protocol sends the whole list for each name that comes
-//! or goes, so its bytes are compared with those of the list before, and only what differs is read.
+//! Incremental decoding of a peer's service lists.
+//!
+//! The protocol resends the whole list whenever a name is added or removed, so each payload is
+//! compared with the previous one and only the differing entries are parsed.
 
 use model::QualifiedName;
 
 use super::{ImportError, MAX_NAME, MAX_NAMES, entries, imported_name};
 use crate::PeerList;
 
-/// Reads the lists of one stream, one after the other.
+/// Decoder for the successive service lists of one stream.
 #[derive(Debug, Default)]
 pub struct ListReader {
-    /// The last ExportedServiceList, if it was sound.
+    /// The previous encoded ExportedServiceList; empty if it was invalid.
     payload: Vec<u8>,
-    /// Its names.
+    /// Names decoded from `payload`.
     list: PeerList,
 }
 
 impl ListReader {
-    /// The names of an encoded ExportedServiceList.
+    /// Decodes the names in an encoded ExportedServiceList.
     ///
-    /// Both payloads are walked as in a merge. Exporters sort their lists; in any other order the
-    /// result is the same, but more entries are removed and added again.
+    /// The old and new payloads are walked as in a merge. Exporters sort their lists; unsorted
+    /// input gives the same result, but with more removals and re-insertions.
     ///
     /// # Errors
-    /// A name that is empty or no text; more names than anybody has. The list before is forgotten
-    /// then: otherwise each short list that is refused could cost a walk through the long one.
+    /// Fails if a name is empty, too long or not UTF-8, or if there are too many names. The
+    /// previous list is then discarded, so that repeated short invalid lists cannot each cost a
+    /// walk over a long one.
     pub fn read(&mut self, payload: &[u8]) -> Result<PeerList, ImportError> {
         let Self { payload: before, mut list } = std::mem::take(self);
         let mut before = entries(&before).flatten().enumerate().peekable();
@@ -47,7 +50,7 @@ impl ListReader {
     }
 }
 
-/// The name in the entry of this number.
+/// Parses the name at index `entry` of a list.
 fn listed_name(entry: usize, bytes: &[u8]) -> Result<QualifiedName, ImportError> {
     let text = std::str::from_utf8(bytes).map_err(|_| ImportError::Malformed)?;
     if text.len() > MAX_NAME {
@@ -75,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_stay_are_not_read_again() {
+    fn reuses_unchanged_names() {
         let mut reader = ListReader::default();
         let all_but = |absent: u32| {
             (1_000..2_000).filter(|number| *number != absent).map(|n| n.to_string()).collect()
@@ -87,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_list_is_walked_for_one_refused_list_at_most() {
+    fn invalid_list_discards_previous_list() {
         let mut reader = ListReader::default();
         read(&mut reader, (1_000..2_000).map(|number| number.to_string()).collect()).unwrap();
         assert_eq!(read(&mut reader, vec!["last".to_owned(), String::new()]), None);
@@ -95,9 +98,9 @@ mod tests {
     }
 
     proptest! {
-        /// In any order, with twins, other spellings, and refused lists between.
+        /// Covers unsorted lists, duplicates, case variants and interleaved invalid lists.
         #[test]
-        fn a_list_means_the_same_whatever_came_before(
+        fn result_is_independent_of_previous_lists(
             lists in vec(vec("([pq]/(default|t|T)/)?[abAB]{0,2}c?", 0..10), 1..8),
         ) {
             let mut reader = ListReader::default();

@@ -1,4 +1,4 @@
-//! Rows from payloads, and the text of each refusal.
+//! Tests for payload decoding and validation errors.
 
 use proptest::prelude::*;
 use wire::peerstream::{ExportedService, ExportedServiceList};
@@ -59,7 +59,7 @@ fn import(entries: Vec<Entry>) -> Result<ImportedService, ImportError> {
 }
 
 #[test]
-fn every_row_carries_our_name_for_the_peer() {
+fn rows_use_local_peer_name_and_partition() {
     let imported = import(vec![entry("n", "w")]).expect("sound");
     let CheckServiceNode { node, service, checks } = &imported.instances[0];
     for name in [&node.peer_name, &service.peer_name, &checks[0].peer_name] {
@@ -72,7 +72,7 @@ fn every_row_carries_our_name_for_the_peer() {
 }
 
 #[test]
-fn names_of_three_parts_keep_their_namespace_and_lose_their_partition() {
+fn qualified_name_keeps_namespace_and_drops_partition() {
     let payload = payload(vec![entry("n", "w")]);
     let imported = service("east/team/web", &payload, &local()).expect("sound");
     assert_eq!(qualified_name(&imported).to_string(), "team/web");
@@ -85,7 +85,7 @@ fn names_of_three_parts_keep_their_namespace_and_lose_their_partition() {
 }
 
 #[test]
-fn namespaces_are_in_lower_case_as_those_who_ask_write_them() {
+fn lowercases_namespaces() {
     let payload = payload(vec![entry("n", "w")]);
     let imported = service("east/Team/web", &payload, &local()).expect("sound");
     assert_eq!(qualified_name(&imported).to_string(), "team/web");
@@ -95,7 +95,7 @@ fn namespaces_are_in_lower_case_as_those_who_ask_write_them() {
 }
 
 #[test]
-fn letters_of_all_alphabets_have_no_case() {
+fn service_name_match_is_unicode_case_insensitive() {
     let mut sent = entry("n", "w");
     service_of(&mut sent).service = "é".into();
     let payload = payload(vec![sent]);
@@ -104,7 +104,7 @@ fn letters_of_all_alphabets_have_no_case() {
 }
 
 #[test]
-fn the_resource_s_spelling_wins() {
+fn service_name_uses_resource_id_spelling() {
     let payload = payload(vec![entry("n", "w")]);
     let imported = service("Web", &payload, &local()).expect("sound");
     assert_eq!(&*imported.instances[0].service.service, "Web");
@@ -112,7 +112,7 @@ fn the_resource_s_spelling_wins() {
 }
 
 #[test]
-fn proxies_keep_what_callers_need() {
+fn proxy_keeps_destination_and_peer_meta() {
     let mut sent = entry("n", "w");
     let service = sent.service.as_mut().expect("service");
     service.kind = "connect-proxy".into();
@@ -143,7 +143,7 @@ fn proxies_keep_what_callers_need() {
 }
 
 #[test]
-fn the_first_entry_wins() {
+fn first_duplicate_entry_wins() {
     let mut other = entry("n", "w");
     other.service.as_mut().expect("service").port = 81;
     let mut second = entry("n", "v");
@@ -155,7 +155,7 @@ fn the_first_entry_wins() {
 }
 
 #[test]
-fn absent_things_get_the_catalog_s_defaults() {
+fn missing_fields_get_catalog_defaults() {
     let mut sent = entry("n", "w");
     sent.service.as_mut().expect("service").weights = Some(Weights { passing: 0, warning: 5 });
     sent.checks[0].status.clear();
@@ -168,7 +168,7 @@ fn absent_things_get_the_catalog_s_defaults() {
 }
 
 #[test]
-fn each_refusal_names_the_field() {
+fn validation_errors_name_the_field() {
     type Break = fn(&mut Entry);
     let cases: [(Break, &str); 9] = [
         (|entry| entry.node = None, "Nodes[1].Node must be set"),
@@ -181,16 +181,16 @@ fn each_refusal_names_the_field() {
         ),
         (
             |entry| service_of(entry).service = "db".into(),
-            r#"Nodes[1].Service.Service must be "web" as ResourceID says, not "db""#,
+            r#"Nodes[1].Service.Service must be "web" to match ResourceID, not "db""#,
         ),
         (|entry| entry.checks[0].check_id.clear(), "Nodes[1].Checks.CheckID must be set"),
         (
             |entry| entry.checks[0].node = "other".into(),
-            r#"Nodes[1].Checks.Node must be "m" as the instance says, not "other""#,
+            r#"Nodes[1].Checks.Node must be "m" to match the instance, not "other""#,
         ),
         (
             |entry| entry.checks[0].service_id = "x".into(),
-            r#"Nodes[1].Checks.ServiceID must be "v" as the instance says, not "x""#,
+            r#"Nodes[1].Checks.ServiceID must be "v" to match the instance, not "x""#,
         ),
     ];
     for (spoil, text) in cases {
@@ -210,7 +210,7 @@ fn service_of(entry: &mut Entry) -> &mut SentService {
 }
 
 #[test]
-fn bundles_take_our_names_and_end_in_newlines() {
+fn trust_bundle_gets_local_names_and_trailing_newlines() {
     let sent = PeeringTrustBundle {
         trust_domain: "td.consul".into(),
         peer_name: "forged".into(),
@@ -231,7 +231,7 @@ fn bundles_take_our_names_and_end_in_newlines() {
 }
 
 #[test]
-fn addresses_are_never_empty() {
+fn rejects_empty_server_addresses() {
     let sent = |addresses: &[&str]| PeeringServerAddresses {
         addresses: addresses.iter().map(ToString::to_string).collect(),
     };
@@ -241,7 +241,7 @@ fn addresses_are_never_empty() {
 }
 
 #[test]
-fn the_payload_must_be_of_the_named_type() {
+fn rejects_mismatched_payload_type() {
     let payload = Any { type_url: "x".into(), value: Vec::new() };
     let refusal =
         read(Resource::ExportedServiceList, "", &payload, &local(), &mut ListReader::default())
@@ -253,9 +253,9 @@ fn the_payload_must_be_of_the_named_type() {
     );
 }
 
-/// What two bytes on the wire could become in memory is bounded before it is there.
+/// Limits are enforced before a small payload can expand in memory.
 #[test]
-fn what_unfolds_is_refused_before_it_does() {
+fn enforces_size_limits_while_decoding() {
     let refusal = |payload: &[u8]| service("web", payload, &local()).expect_err("refused");
     let with = |change: fn(&mut Entry)| {
         let mut large = entry("n", "v");
@@ -264,7 +264,7 @@ fn what_unfolds_is_refused_before_it_does() {
     };
     let large = with(|row| service_of(row).address = "x".repeat(MAX_IMPORT_BYTES));
     assert_eq!(large, "Nodes[1] is larger than 524288 bytes");
-    // Small on the wire, but each check holds the names of its node and its instance.
+    // Small on the wire, but each stored check repeats its node and service names.
     let large = with(|row| {
         let check = row.checks.remove(0);
         let numbered = |number| HealthCheck { check_id: format!("{number}"), ..check.clone() };
@@ -277,7 +277,7 @@ fn what_unfolds_is_refused_before_it_does() {
     let refused = service(&long, &[], &local()).expect_err("long").to_string();
     assert_eq!(refused, "ResourceID is longer than 1024 bytes");
     assert!(list(&names(vec!["a".into(), long])).is_err());
-    // The same instance again and again.
+    // Duplicate instances also count against the budget.
     let one = payload(vec![entry("n", "w")]);
     let limit = MAX_ROWS_BYTES / INSTANCE_BYTES;
     let many = one.repeat(MAX_ROWS_BYTES / (INSTANCE_BYTES + CHECK_BYTES) + 1);
@@ -294,9 +294,9 @@ fn what_unfolds_is_refused_before_it_does() {
     }
 }
 
-/// A message may come in pieces, which are read as one (as every protobuf reader does).
+/// Repeated occurrences of a message field are merged, as protobuf requires.
 #[test]
-fn an_instance_in_pieces_is_one() {
+fn merges_instance_split_across_fields() {
     let whole = entry("n", "w");
     let half = |service| Entry { node: None, service, checks: Vec::new() };
     let service = whole.service.clone().expect("service");
@@ -312,9 +312,9 @@ fn an_instance_in_pieces_is_one() {
     assert_eq!(super::service("web", &payload, &local()), import(vec![whole]));
 }
 
-/// What we export arrives as it was, but for the names that belong to each side.
+/// Exported rows are imported unchanged, apart from the peer name.
 #[test]
-fn exported_rows_come_back() {
+fn export_import_round_trip() {
     let sent = import(vec![entry("n", "w"), entry("m", "v")]).expect("sound");
     let mut ours = sent.instances.clone();
     for row in &mut ours {
@@ -330,9 +330,9 @@ fn exported_rows_come_back() {
 }
 
 proptest! {
-    /// Any bytes in a payload are read or refused.
+    /// Arbitrary payload bytes are either decoded or rejected.
     #[test]
-    fn reading_never_panics(
+    fn decoding_never_panics(
         id in "\\PC{0,12}",
         bytes in proptest::collection::vec(any::<u8>(), 0..200),
         which in 0usize..4,

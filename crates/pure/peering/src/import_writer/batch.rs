@@ -1,4 +1,5 @@
-//! Services in entries of the log: many in one entry, and a very large one in several.
+//! Packs services into Raft log entries: several small ones per entry, or a large one across
+//! several entries.
 
 use std::collections::VecDeque;
 
@@ -8,8 +9,8 @@ use state::{ImportedService, MAX_IMPORT_BYTES};
 use super::entries::packed;
 use crate::{ImportRequest, Ticket};
 
-/// What each of the next entries holds: `first`, and the services at the front of `queue` that fit
-/// beside it. Those are taken, and their tickets added to `tickets`.
+/// Returns the services of each of the next log entries: `first`, plus those at the front of
+/// `queue` that fit in the same entry. These are dequeued and their tickets appended to `tickets`.
 pub(super) fn next_entries(
     first: ImportedService,
     queue: &mut VecDeque<(Ticket, ImportRequest)>,
@@ -28,7 +29,7 @@ pub(super) fn next_entries(
     vec![services]
 }
 
-/// The front of the queue, if it is a service of at most `room` bytes.
+/// Pops the front of the queue if it is a service of at most `room` bytes.
 fn pop_service(
     queue: &mut VecDeque<(Ticket, ImportRequest)>,
     room: usize,
@@ -43,8 +44,8 @@ fn pop_service(
     }
 }
 
-/// Cuts a service into parts whose ranges adjoin: together they speak of every instance once. The
-/// instances of a link come sorted by node name and service id in lower case.
+/// Splits a service into parts with adjacent key ranges that cover every instance exactly once.
+/// Instances must be sorted by lowercase node name and service ID, as the link delivers them.
 fn parts(service: ImportedService) -> impl Iterator<Item = ImportedService> {
     let ImportedService { namespace, name, instances, .. } = service;
     let parts = packed(instances, CheckServiceNode::approximate_bytes);
@@ -94,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_service_is_cut_into_parts_that_adjoin() {
+    fn splits_large_service_into_adjacent_ranges() {
         let instances = (1..=5).map(|number| instance(number, 100 * 1024)).collect();
         let service = ImportedService {
             namespace: "default".into(),

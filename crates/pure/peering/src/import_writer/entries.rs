@@ -1,9 +1,9 @@
-//! Packing things into entries of the log, none of which is too large.
+//! Packs items into Raft log entries of bounded size.
 
 use state::MAX_IMPORT_BYTES;
 
-/// Groups `items` in their order, each group of at most [`MAX_IMPORT_BYTES`] by the sizes that
-/// `bytes_of` gives. An item that is larger than that is alone in its group.
+/// Splits `items`, in order, into groups of at most [`MAX_IMPORT_BYTES`] as measured by `bytes_of`.
+/// An oversized item gets a group of its own.
 pub(super) fn packed<T>(
     items: impl IntoIterator<Item = T>,
     bytes_of: impl Fn(&T) -> usize,
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_are_full_and_never_too_large() {
+    fn packs_groups_up_to_size_limit() {
         let half = MAX_IMPORT_BYTES / 2;
         let sizes = |items: &[usize]| packed(items.to_vec(), |bytes| *bytes);
         assert_eq!(sizes(&[]), [[0_usize; 0]; 0]);

@@ -1,5 +1,6 @@
-//! A peer's list of services: what is stored and not on it is removed by name. So a list is written
-//! to the log only when something goes, and the entry is as long as what goes.
+//! Applies a peer's service list by removing stored services that are not on it. A list therefore
+//! causes a Raft write only if something is removed, and the entry size is proportional to the
+//! removals.
 
 use model::QualifiedName;
 use state::{Command, Store};
@@ -7,8 +8,8 @@ use state::{Command, Store};
 use super::{ImportWriterOptions, removals::removals};
 use crate::{PeerList, identity::proxy_of, pruning::Pruning};
 
-/// Removes what `store` holds of the peer and `list` does not keep. The peer's rows must not change
-/// before the commands are applied: its stream waits for them.
+/// Returns commands that remove the peer's stored services that `list` does not keep. The peer's
+/// rows must not change before they are applied; the stream guarantees this by waiting for them.
 pub(super) fn without_unlisted(
     list: &PeerList,
     pruning: &mut Pruning,
@@ -22,7 +23,7 @@ pub(super) fn without_unlisted(
     without(names.into_iter().filter(|name| !list.keeps(name)), store, options)
 }
 
-/// Removes the synthetic proxies of these services.
+/// Returns commands that remove the synthetic proxies of `services`.
 pub(super) fn without_proxies(
     services: &[QualifiedName],
     store: &Store,

@@ -1,5 +1,6 @@
-//! What a message about one service changes. A peer sends a service as a whole, also when only one
-//! of its instances changed; only the nodes that differ from what is stored are written to the log.
+//! Reduces a full service update to the nodes that changed. A peer always sends the whole service,
+//! even if one instance changed; only the nodes that differ from the store are written to the Raft
+//! log.
 
 use std::collections::BTreeMap;
 
@@ -11,29 +12,28 @@ use state::{Command, ImportedService, ServiceQuery, Store};
 
 use crate::import::qualified_name;
 
-/// The part of a service's bytes, one in so many, that narrowed imports may replace before the
-/// service is written as a whole again. Until then what they replaced still counts in the peer's
-/// budget.
+/// Narrowed imports may replace up to one in this many of a service's bytes before it is written in
+/// full again. Until then, the replaced rows still count against the peer's budget.
 const OUTDATED_SHARE: usize = 4;
 
-/// Narrows the imports of one stream. The first message about a service is written as it is: what a
-/// stream brings at its start mends whatever is stored.
+/// Narrows the imports of one stream. The first update of each service is written in full, so a new
+/// stream repairs whatever is stored.
 #[derive(Debug)]
 pub(super) struct Narrowing {
     scope: Scope,
     wholes: BTreeMap<QualifiedName, Whole>,
 }
 
-/// A service that this stream has written as a whole.
+/// Size accounting for a service since this stream last wrote it in full.
 #[derive(Debug)]
 struct Whole {
-    /// Bytes of its rows.
+    /// Size of the rows in the full write, in bytes.
     bytes: usize,
-    /// Bytes of the rows among them that narrowed imports have replaced since.
+    /// Size of the rows since replaced by narrowed imports, in bytes.
     outdated: usize,
 }
 
-/// The rows of one service on one node, as they are sent and as they are stored.
+/// The received and the stored rows of one service on one node.
 #[derive(Debug, Default)]
 struct OnNode<'a> {
     sent: Vec<&'a CheckServiceNode>,
@@ -41,14 +41,15 @@ struct OnNode<'a> {
 }
 
 impl Narrowing {
-    /// For a stream that begins. `peer_name` is our name for the peer.
+    /// Creates the state for a new stream. `peer_name` is the local name of the peer.
     pub(super) fn new(partition: &str, peer_name: &str) -> Self {
         Self { scope: Scope::peer(partition, peer_name), wholes: BTreeMap::new() }
     }
 
-    /// A shorter command with the same effect on the rows in `store`, if there is one. They must
-    /// not change before it is applied: the peer's stream waits for it. After a command that was
-    /// refused, a new `Narrowing` is needed.
+    /// Returns a smaller command with the same effect on `store`, if there is one.
+    ///
+    /// The peer's rows must not change before it is applied; the stream guarantees this by waiting
+    /// for it. If a command is rejected, this `Narrowing` must be replaced with a new one.
     pub(super) fn narrowed(&mut self, command: &Command, store: &Store) -> Option<Command> {
         let Command::ReplaceImported { id, epoch, services } = command else { return None };
         match &services[..] {
@@ -56,8 +57,8 @@ impl Narrowing {
                 let services = self.changes(service, store)?;
                 Some(Command::ReplaceImported { id: id.clone(), epoch: *epoch, services })
             }
-            // Several services may share a node: what is written for the first can change what the
-            // second has to write.
+            // Services may share a node, so writing the first can change what the second needs to
+            // write.
             several => {
                 several.iter().for_each(|service| self.written(service));
                 None
@@ -65,8 +66,8 @@ impl Narrowing {
         }
     }
 
-    /// The parts of a service that differ from what is stored; `None` if it shall be written as it
-    /// is.
+    /// Returns the parts of a service that differ from the store, or `None` if it must be written
+    /// in full.
     fn changes(
         &mut self,
         service: &ImportedService,
@@ -84,7 +85,7 @@ impl Narrowing {
         changes
     }
 
-    /// A service is written as it is.
+    /// Records that a service is written without narrowing.
     fn written(&mut self, service: &ImportedService) {
         if is_whole(service) {
             let bytes = bytes_of(&service.instances);
@@ -95,7 +96,8 @@ impl Narrowing {
     }
 }
 
-/// Parts are counted by themselves in the budget, and what is removed is not counted at all.
+/// Returns `true` for a complete, non-empty service. Parts are budgeted separately, and removals
+/// not at all.
 fn is_whole(service: &ImportedService) -> bool {
     service.from.is_none() && service.until.is_none() && !service.instances.is_empty()
 }
@@ -115,7 +117,7 @@ fn stored(store: &Store, scope: &Scope, service: &ImportedService) -> Vec<CheckS
     store.query(&query)
 }
 
-/// The nodes that differ, if they are few enough.
+/// Returns one part per changed node, or `None` if too much has changed.
 fn narrower(
     service: &ImportedService,
     stored: &[CheckServiceNode],
@@ -140,7 +142,7 @@ fn narrower(
         namespace: service.namespace.clone(),
         name: service.name.clone(),
         instances: rows.sent.into_iter().cloned().collect(),
-        // No name is between a name and the same with a NUL behind it.
+        // Appending NUL gives the smallest name greater than `node`.
         until: Some((format!("{node}\0").into(), Str::default())),
         from: Some((node.into(), Str::default())),
     };
@@ -148,7 +150,7 @@ fn narrower(
 }
 
 impl OnNode<'_> {
-    /// Whether writing what was sent changes nothing.
+    /// Returns `true` if writing the received rows would change nothing.
     fn are_same(&self) -> bool {
         let Self { sent, stored } = self;
         sent.len() == stored.len()
@@ -156,7 +158,8 @@ impl OnNode<'_> {
     }
 }
 
-/// Rows that differ in what the store would make equal count as different: then they are written.
+/// Compares rows conservatively: differences that the store would normalize away only cause a
+/// redundant write.
 fn is_same(sent: &CheckServiceNode, stored: &CheckServiceNode) -> bool {
     sent.node.same_content(&stored.node)
         && is_same_service(&sent.service, &stored.service)
@@ -164,7 +167,7 @@ fn is_same(sent: &CheckServiceNode, stored: &CheckServiceNode) -> bool {
         && sent.checks.iter().zip(&stored.checks).all(|(check, stored)| {
             let mut check = HealthCheck::clone(check);
             if !check.service_id.is_empty() {
-                // Stored checks repeat these of their service; peers leave them out.
+                // Stored checks copy these fields from their service; peers omit them.
                 check.service_name = sent.service.service.clone();
                 check.service_tags = sent.service.tags.clone();
             }
@@ -172,7 +175,8 @@ fn is_same(sent: &CheckServiceNode, stored: &CheckServiceNode) -> bool {
         })
 }
 
-/// The store gives services of the mesh a virtual address of this cluster; no peer sends it.
+/// Compares services, ignoring the virtual IP that the local store assigns to mesh services. Peers
+/// never send it.
 fn is_same_service(sent: &NodeService, stored: &NodeService) -> bool {
     let Some(own) = stored.tagged_addresses.get(VIRTUAL_ADDRESS) else {
         return sent.same_content(stored);

@@ -1,14 +1,14 @@
-//! Removing imported services by name, in as many entries of the log as their names take.
+//! Removes imported services by name, split over as many Raft log entries as needed.
 
 use model::{QualifiedName, Str};
 use state::{Command, ImportedService};
 
 use super::entries::packed;
 
-/// Bytes of a service in an entry besides its names: the names of its fields, and their lengths.
+/// Encoding overhead per service in a log entry (field names and lengths), in bytes.
 const SERVICE_BYTES: usize = 64;
 
-/// Removes all rows of these services; `id` is our id of the peering.
+/// Returns commands that remove all rows of the named services. `id` is the local peering ID.
 pub(super) fn removals(
     names: impl IntoIterator<Item = QualifiedName>,
     id: &Str,
@@ -33,7 +33,7 @@ mod tests {
 
     use super::*;
 
-    /// How many services each entry removes, and that none is too large.
+    /// Returns the number of services removed by each entry, asserting that none is too large.
     fn sizes(count: usize, length: usize) -> Vec<usize> {
         let name = |number: usize| QualifiedName {
             namespace: "n".repeat(length).into(),
@@ -46,7 +46,7 @@ mod tests {
             let envelope =
                 Envelope { format: FORMAT, now: u64::MAX, request_id: RequestId(1, 1), command };
             let bytes = envelope.encode().unwrap().len();
-            // The envelope itself has some, too.
+            // Allow for the envelope's overhead.
             assert!(bytes < MAX_IMPORT_BYTES + 1_024, "{bytes}");
             size
         };
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_counted_in_bytes() {
+    fn splits_removals_by_encoded_size() {
         assert_eq!(sizes(0, 1), [0_usize; 0]);
         assert_eq!(sizes(3, 1), [3]);
         assert_eq!(sizes(10_000, 5), [7_084, 2_916]);

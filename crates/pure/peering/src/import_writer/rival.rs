@@ -1,29 +1,29 @@
-//! Whether a peer's roots are to speak for a trust domain that belongs to somebody else. Stored,
-//! they would let it pass its services off as those of the other cluster.
+//! Detects trust bundles that claim another cluster's trust domain. Storing one would let the peer
+//! impersonate that cluster's services.
 
 use model::{Str, peering::TrustBundle, tenancy::default_name};
 use state::{Reader, Store, query};
 
-/// Whose trust domain it is.
+/// A claim on a trust domain that belongs to this cluster or to another peer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Rival {
-    #[error("trust domain {0:?} is this cluster's own: no peer may speak for it")]
+    #[error("trust domain {0:?} belongs to this cluster and cannot be claimed by a peer")]
     Ourselves(Str),
-    #[error("peer {peer:?} speaks for trust domain {trust_domain:?} already")]
+    #[error("peer {peer:?} already uses trust domain {trust_domain:?}")]
     Peer { peer: Str, trust_domain: Str },
 }
 
-/// The one that `bundle`, of the peering with the id `id`, would compete with.
+/// Returns the conflict, if any, that `bundle` would cause when stored for the peering `id`.
 pub(super) fn rival(bundle: &TrustBundle, id: &str, store: &Store) -> Option<Rival> {
     let trust_domain = &bundle.trust_domain;
     let claimed = |domain: &str| domain.eq_ignore_ascii_case(trust_domain);
     if let Some(ca) = store.ca_state().filter(|ca| claimed(&ca.trust_domain())) {
-        // Partitions of one cluster may be peers.
+        // Two partitions of the same cluster may peer with each other.
         let is_ours = |pem: &String| ca.roots.iter().any(|root| root.root_cert == *pem);
         return (!bundle.root_pems.iter().all(is_ours))
             .then(|| Rival::Ourselves(trust_domain.clone()));
     }
-    // Services know the peers of their own partition only: two of our partitions may have one peer.
+    // Peers are scoped to a partition, so two local partitions may peer with the same cluster.
     let own = store.peering_with_id(id).map(|row| row.peering.partition.clone());
     let own = own.unwrap_or_else(default_name);
     let others = store.all_peerings();
@@ -38,8 +38,8 @@ pub(super) fn rival(bundle: &TrustBundle, id: &str, store: &Store) -> Option<Riv
     })
 }
 
-/// A cluster with several peerings has the same roots in each, though one may hear of a new root
-/// first.
+/// Returns `true` if the bundles share a root. A cluster sends the same roots on all its peerings,
+/// but a new root may arrive on one of them first.
 fn are_of_one_cluster(one: &TrustBundle, other: &TrustBundle) -> bool {
     one.root_pems.iter().any(|root| other.root_pems.contains(root))
 }
@@ -70,7 +70,7 @@ mod tests {
         }
     }
 
-    /// The cluster `home`, which has the peer `east`.
+    /// Returns the store of cluster `home`, which has the peer `east`.
     fn store() -> Store {
         let mut store = Store::default();
         let root = json!({
@@ -93,27 +93,32 @@ mod tests {
     }
 
     #[test]
-    fn nobody_speaks_for_us_or_for_another_peer() {
+    fn rejects_claim_on_local_or_other_peer_trust_domain() {
         let mut store = store();
         let refused = |store: &Store, bundle: TrustBundle| {
             rival(&bundle, "other", store).map(|rival| rival.to_string())
         };
         let ours = refused(&store, bundle("HOME.consul", "", &["h", "x"])).unwrap();
-        assert!(ours.contains("this cluster's own"), "{ours}");
+        assert!(ours.contains("belongs to this cluster"), "{ours}");
         let easts = refused(&store, bundle("East.consul", "", &["x"])).unwrap();
-        assert!(easts.starts_with("peer \"east\" speaks for"), "{easts}");
+        assert!(easts.starts_with("peer \"east\" already uses"), "{easts}");
         assert!(refused(&store, bundle("east.consul", "team", &["x"])).is_some());
         assert_eq!(refused(&store, bundle("west.consul", "", &["w"])), None);
-        assert_eq!(rival(&bundle("east.consul", "", &["new"]), "e", &store), None, "its own");
+        assert_eq!(
+            rival(&bundle("east.consul", "", &["new"]), "e", &store),
+            None,
+            "a peer may replace its own roots"
+        );
 
-        // The same cluster as the peer of another partition of ours.
+        // The same cluster, peered with another local partition.
         run(&mut store, &json!({"PartitionPut": {"partition": {"Name": "red"}, "create": true}}));
         let row = json!({"ID": "r", "Name": "east", "Partition": "red", "State": "PENDING"});
         let peering = json!({"peering": {"peering": row}, "establishment": "none"});
         run(&mut store, &json!({"PeeringGenerate": peering}));
         assert_eq!(rival(&bundle("east.consul", "", &["e"]), "r", &store), None);
 
-        // The same clusters once more, other partitions of them, and a peering that is gone.
+        // Allowed: the same clusters again, their other partitions, and the domain of a deleted
+        // peering.
         assert_eq!(refused(&store, bundle("east.consul", "", &["e"])), None);
         assert_eq!(refused(&store, bundle("east.consul", "team", &["e", "new"])), None);
         assert_eq!(refused(&store, bundle("home.consul", "team", &["h"])), None);

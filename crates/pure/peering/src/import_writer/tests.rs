@@ -1,4 +1,4 @@
-//! Each decision of the writer, in virtual time.
+//! Tests for the import writer, in virtual time.
 
 use model::peering::{StoredPeering, TrustBundle};
 use model::{CheckServiceNode, Node, NodeService, QualifiedName};
@@ -7,7 +7,7 @@ use state::{Envelope, FORMAT, ImportedService, Reply, RequestId};
 
 use super::*;
 
-/// One peering, the writer of its stream, and the milliseconds that went by.
+/// A store with one peering, its import writer, and a virtual clock in milliseconds.
 struct World {
     store: Store,
     writer: ImportWriter,
@@ -15,10 +15,10 @@ struct World {
     tickets: u64,
 }
 
-/// What a step of the writer came to, in short.
+/// Simplified form of an [`ImportStep`], for assertions.
 #[derive(Clone, Debug, PartialEq)]
 enum Seen {
-    /// The names of the services in a command.
+    /// Names of the services in a command.
     Write(Vec<String>),
     Told(u64, Result<(), String>),
     Deleted,
@@ -55,7 +55,7 @@ impl World {
         self.tickets += 1;
     }
 
-    /// Takes a service with an instance on each of these nodes.
+    /// Queues a service with one instance on each of `nodes`.
     fn take_service(&mut self, name: &str, nodes: &[&str]) {
         self.take(ImportRequest::Service(service(name, nodes)));
     }
@@ -64,7 +64,7 @@ impl World {
         self.take(ImportRequest::List(names.iter().copied().map(QualifiedName::plain).collect()));
     }
 
-    /// The next step. Its wait goes by at once.
+    /// Returns the next step, advancing the clock by its delay.
     fn step(&mut self) -> Option<Seen> {
         Some(match self.writer.next_step(&self.store)? {
             ImportStep::Write(attempt) => {
@@ -82,7 +82,7 @@ impl World {
         self.writer.written(result, &self.store);
     }
 
-    /// Commits whatever comes, until nothing is left to do.
+    /// Commits every command until the writer is idle.
     fn commit_all(&mut self) {
         while let Some(step) = self.writer.next_step(&self.store) {
             if let ImportStep::Write(attempt) = step {
@@ -147,7 +147,7 @@ fn refused(ticket: u64, error: &WriteError) -> Option<Seen> {
 }
 
 #[test]
-fn what_waits_together_is_one_command_and_nothing_overtakes_it() {
+fn batches_queued_services_and_preserves_order() {
     let mut world = World::new();
     assert_eq!(world.step(), None);
     world.take_service("web", &["a"]);
@@ -163,7 +163,7 @@ fn what_waits_together_is_one_command_and_nothing_overtakes_it() {
 
 /// peering/T-35
 #[test]
-fn an_import_is_tried_again_before_the_stream_is_given_up() {
+fn retries_import_before_ending_stream() {
     let busy = || Err(WriteError::Unable("full".into()));
     let mut world = World::new();
     world.take_service("web", &["a"]);
@@ -174,7 +174,7 @@ fn an_import_is_tried_again_before_the_stream_is_given_up() {
     assert_eq!((world.step(), world.now), (write(&["web"]), 700));
     world.written(Ok(()));
     assert_eq!(world.step(), told(0));
-    // The next one has all its attempts again.
+    // The retry count resets for the next import.
     world.now = 0;
     world.take_service("api", &["a"]);
     for due in [0, 100, 300, 700, 1_500, 3_100] {
@@ -186,7 +186,7 @@ fn an_import_is_tried_again_before_the_stream_is_given_up() {
 }
 
 #[test]
-fn what_our_rules_refuse_is_told_at_once_and_the_stream_goes_on() {
+fn rejected_import_is_reported_without_ending_stream() {
     let mut world = World::new();
     let rule = WriteError::Refused(Refusal::Registration("no such port".into()));
     let entry = WriteError::TooLarge("larger than an entry".into());
@@ -200,7 +200,7 @@ fn what_our_rules_refuse_is_told_at_once_and_the_stream_goes_on() {
 }
 
 #[test]
-fn of_several_services_only_the_one_that_is_too_large_is_refused() {
+fn rejects_only_the_oversized_service_of_a_batch() {
     let mut world = World::new();
     for name in ["web", "huge", "api"] {
         world.take_service(name, &["a"]);
@@ -217,7 +217,7 @@ fn of_several_services_only_the_one_that_is_too_large_is_refused() {
 }
 
 #[test]
-fn the_change_is_written_first_and_the_whole_service_if_that_is_too_large() {
+fn falls_back_to_full_write_when_narrowed_is_too_large() {
     let nodes = ["a", "b", "c", "d", "e", "f"];
     let mut world = World::new();
     world.take_service("web", &nodes);
@@ -232,7 +232,7 @@ fn the_change_is_written_first_and_the_whole_service_if_that_is_too_large() {
         };
         services.iter().map(|service| service.instances.len()).sum::<usize>()
     };
-    assert_eq!(instances(&mut world), 0, "one instance goes, the others are not written");
+    assert_eq!(instances(&mut world), 0, "only the removed instance's node is written");
     world.written(Err(too_large()));
     assert_eq!(instances(&mut world), 5);
     world.written(Ok(()));
@@ -240,7 +240,7 @@ fn the_change_is_written_first_and_the_whole_service_if_that_is_too_large() {
 }
 
 #[test]
-fn after_a_refusal_a_service_is_written_as_a_whole_once_more() {
+fn writes_service_in_full_after_a_rejection() {
     let nodes = ["a", "b", "c", "d", "e", "f"];
     let mut world = World::new();
     world.take_service("web", &nodes);
@@ -249,7 +249,7 @@ fn after_a_refusal_a_service_is_written_as_a_whole_once_more() {
     assert_eq!(world.step(), write(&["api"]));
     world.written(Err(too_large()));
     assert_eq!(world.step(), refused(1, &too_large()));
-    // It has not changed: a narrowed command would hold no service at all.
+    // The service is unchanged, so a narrowed command would be empty.
     world.take_service("web", &nodes);
     assert_eq!(world.step(), write(&["web"]));
     world.written(Ok(()));
@@ -259,17 +259,17 @@ fn after_a_refusal_a_service_is_written_as_a_whole_once_more() {
 }
 
 #[test]
-fn a_stream_that_another_one_replaced_ends() {
+fn superseded_stream_ends() {
     let mut world = World::new();
     world.take_service("web", &["a"]);
     world.step();
     world.written(Err(Refusal::StaleEpoch.into()));
-    let message = "another stream took this one's place".to_owned();
+    let message = "superseded by a newer stream".to_owned();
     assert_eq!(world.step(), Some(Seen::End(Code::Aborted, message)));
 }
 
 #[test]
-fn a_stream_of_a_deleted_peering_says_so_to_the_peer() {
+fn deleted_peering_notifies_the_link() {
     for error in [Refusal::StaleEpoch, Refusal::UnknownPeering("id".into())] {
         let mut world = World::new();
         world.take_service("web", &["a"]);
@@ -282,7 +282,7 @@ fn a_stream_of_a_deleted_peering_says_so_to_the_peer() {
 }
 
 #[test]
-fn roots_that_cannot_be_used_are_refused_unwritten() {
+fn rejects_unusable_roots_without_writing() {
     let mut world = World::new();
     world.take(ImportRequest::TrustBundle(TrustBundle::default()));
     assert_eq!(world.step(), Some(Seen::Told(0, Err("no roots".into()))));
@@ -292,7 +292,7 @@ fn roots_that_cannot_be_used_are_refused_unwritten() {
 }
 
 #[test]
-fn a_list_with_nothing_to_remove_is_settled_without_a_write() {
+fn list_without_removals_needs_no_write() {
     let mut world = World::new();
     world.take_service("web", &["a"]);
     world.commit_all();
@@ -302,11 +302,11 @@ fn a_list_with_nothing_to_remove_is_settled_without_a_write() {
     world.take(ImportRequest::List(many.clone().chain([QualifiedName::plain("web")]).collect()));
     assert_eq!((world.step(), world.step()), (told(2), None));
     world.take(ImportRequest::List(many.collect()));
-    assert_eq!(world.step(), write(&["web"]), "it goes by its name");
+    assert_eq!(world.step(), write(&["web"]), "the service is removed by name");
 }
 
 #[test]
-fn a_later_list_removes_what_has_left_it_and_what_was_never_on_one() {
+fn later_list_removes_dropped_and_never_listed_services() {
     let mut world = World::new();
     world.take_list(&["api", "web"]);
     for name in ["api", "web", "web-sidecar-proxy", "Unlisted"] {
@@ -318,7 +318,7 @@ fn a_later_list_removes_what_has_left_it_and_what_was_never_on_one() {
 }
 
 #[test]
-fn what_a_refused_list_did_not_remove_goes_with_the_next() {
+fn next_list_retries_rejected_removals() {
     let mut world = World::new();
     world.take_service("web", &["a"]);
     world.take_list(&["web"]);
@@ -332,7 +332,7 @@ fn what_a_refused_list_did_not_remove_goes_with_the_next() {
 }
 
 #[test]
-fn only_proxies_that_an_earlier_stream_left_are_removed() {
+fn removes_only_proxies_that_are_stored() {
     let mut world = World::new();
     world.take_service("web-sidecar-proxy", &["a"]);
     world.commit_all();
@@ -341,7 +341,7 @@ fn only_proxies_that_an_earlier_stream_left_are_removed() {
 }
 
 #[test]
-fn roots_that_speak_for_another_cluster_are_refused_and_the_rest_is_written() {
+fn rejects_conflicting_trust_bundle_and_continues() {
     let mut world = World::new();
     let root = json!({
         "ID": "r", "Name": "r", "SerialNumber": 8, "SigningKeyID": "cc", "ExternalTrustDomain": "home",
@@ -356,6 +356,6 @@ fn roots_that_speak_for_another_cluster_are_refused_and_the_rest_is_written() {
     world.take(ImportRequest::TrustBundle(bundle));
     world.take_service("web", &["a"]);
     let Some(Seen::Told(0, Err(why))) = world.step() else { panic!("stored") };
-    assert!(why.contains("this cluster's own"), "{why}");
+    assert!(why.contains("belongs to this cluster"), "{why}");
     assert_eq!(world.step(), write(&["web"]));
 }

@@ -1,4 +1,4 @@
-//! What goes into a link and what comes out of it besides frames.
+//! Input events and output effects of a link.
 
 use std::collections::BTreeSet;
 
@@ -7,80 +7,74 @@ use wire::peerstream::ReplicationMessage;
 
 use crate::{Code, ImportRequest};
 
-/// Names one import between [`Effect::Import`] and [`Event::Imported`].
+/// Correlates an [`Effect::Import`] with its [`Event::Imported`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(pub(crate) u64);
 
-/// Something that happened.
+/// Input to a link.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// A frame came from the peer.
+    /// A frame arrived from the peer.
     Frame(ReplicationMessage),
-    /// What we export has changed, or may have.
+    /// Exported data may have changed.
     ExportsChanged(ExportsChanged),
-    /// The server has committed an import, or gave up. An exporter sends what we refused only when
-    /// it changes, so the server tries again before it gives up (`peering/T-35`).
+    /// An import was committed or has finally failed. An exporter resends a rejected resource only
+    /// when it changes, so the server retries before reporting failure (`peering/T-35`).
     Imported {
-        /// Which import.
         ticket: Ticket,
-        /// The text is sent to the exporter: no secrets.
+        /// The error text is sent to the exporter and must not contain secrets.
         result: Result<(), String>,
     },
-    /// Somebody wants to know whether what we hold is current, now.
+    /// Requests an immediate proof that the imported data is current.
     AskForProof {
-        /// Not 0, and higher each time: the proof that answers names it, or a higher one.
+        /// Non-zero, increasing sequence number. The responding proof carries this number or a
+        /// higher one.
         number: u64,
     },
-    /// An operator deleted the peering here: tell the peer and end the stream.
+    /// The peering was deleted locally: notify the peer and end the stream.
     LocalDelete,
-    /// The peer sends no more: half-close at an acceptor, status OK at a dialer. A stream that
-    /// breaks with an error needs no event; the link is dropped.
+    /// The peer closed its side: a half-close seen by an acceptor, or status OK seen by a dialer. A
+    /// stream error needs no event; the link is simply dropped.
     PeerEof,
-    /// The time of `next_timeout` has come.
+    /// The deadline from `next_timeout` was reached.
     Timer,
 }
 
-/// Which exports to look at again. Too much costs time, too little makes the peer's data stale:
-/// payloads equal to the last sent ones are not sent.
+/// Exports that need to be re-read. Over-reporting only costs time, because unchanged payloads are
+/// not resent; under-reporting leaves the peer with stale data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExportsChanged {
-    /// Index of our store: all changes up to it have been told.
+    /// Store index up to which all changes have been reported.
     pub index: u64,
-    /// Any name may have joined the list or left it, or gained or lost its synthetic proxy.
+    /// Any service may have been exported or unexported, or gained or lost its synthetic proxy.
     pub list: bool,
-    /// The same for these names only, in lower case.
+    /// Like `list`, but limited to these lowercase names.
     pub relisted: BTreeSet<Str>,
-    /// Services whose instances, checks, nodes or discovery chain changed, in lower case. Names
+    /// Lowercase names of services whose instances, checks, nodes or discovery chain changed. Names
     /// that are not exported are ignored.
     pub names: BTreeSet<Str>,
-    /// The names among them whose service gained or lost an instance. They are sent again even with
-    /// the payload that was sent last: the peer may have moved the instance to another service
-    /// meanwhile.
+    /// Subset of `names` that gained or lost an instance. These are resent even if the payload is
+    /// unchanged, because the peer may have moved the instance to another service in the meantime.
     pub regrouped: BTreeSet<Str>,
-    /// The mesh gateways.
+    /// The mesh gateways changed.
     pub gateways: bool,
-    /// The CA roots.
+    /// The CA roots changed.
     pub bundle: bool,
-    /// The servers' addresses.
+    /// The server addresses changed.
     pub addresses: bool,
 }
 
-/// Something that the caller must do.
+/// An action for the caller to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// Write this, in the order of the tickets, and report with [`Event::Imported`].
+    /// Write this request, in ticket order, and report the result with [`Event::Imported`].
     Import(Ticket, ImportRequest),
-    /// The peer's operator deleted the peering: mark it terminated. The stream goes on to drain.
+    /// The peer deleted the peering: mark it terminated. The stream then drains.
     Terminated,
-    /// Send no more (dialer). Comes after the last frame was polled.
+    /// Close the sending side (dialer only). Emitted after the last frame was polled.
     HalfClose,
     /// End the stream with this error; the peering is failing.
-    Fail {
-        /// The status code.
-        code: Code,
-        /// The status text.
-        message: String,
-    },
-    /// The stream has ended well: an acceptor answers status OK, a dialer closes the connection.
+    Fail { code: Code, message: String },
+    /// The stream ended cleanly: an acceptor returns status OK, a dialer closes the connection.
     Ended,
 }

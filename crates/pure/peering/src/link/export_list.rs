@@ -1,5 +1,5 @@
-//! The names that we export to one peer. Only those that may have changed are read from the store
-//! again; the others cost just their bytes in the list, which the protocol wants whole.
+//! Cached list of the service names exported to one peer. Only names that may have changed are
+//! re-read from the store, although the protocol always sends the whole list.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,28 +9,28 @@ use wire::fields::put_field;
 
 use crate::{ExportSource, resource::ENTRIES};
 
-/// Most names that wait to be read again. Beyond it they are forgotten, and all are read.
+/// Maximum number of individually invalidated names. Beyond this, the whole list is re-read.
 const MAX_STALE: usize = 4_096;
 
-/// The names as they were last read. Nothing is sent for others.
+/// Exported names as last read. No service payload is sent for any other name.
 #[derive(Debug, Default)]
 pub(super) struct ExportList {
     names: OrdSet<Str>,
-    /// The same by their lower-case form, which changes are told in.
+    /// `names`, keyed by the lowercase form that change notifications use.
     by_fold: BTreeMap<Str, Str>,
-    /// Names to read again, in lower case.
+    /// Lowercase names to re-read.
     stale: BTreeSet<Str>,
     all_are_stale: bool,
 }
 
-/// What a reading found of the names that it looked at.
+/// Result of re-reading the stale names.
 #[derive(Debug)]
 pub(super) struct Reading {
-    /// Names that are on the list, new or not; sorted.
+    /// Re-read names that are exported, whether new or not; sorted.
     pub(super) listed: Vec<Str>,
-    /// Names that have left it, if only for another spelling.
+    /// Names removed from the list, including those replaced by a different spelling.
     pub(super) gone: Vec<Str>,
-    /// The list is not what it was.
+    /// `true` if the list changed.
     pub(super) has_changed: bool,
 }
 
@@ -39,7 +39,7 @@ impl ExportList {
         &self.names
     }
 
-    /// How a name in lower case is spelled on the list.
+    /// Returns the listed spelling of a lowercase name.
     pub(super) fn spelling(&self, folded: &str) -> Option<&Str> {
         self.by_fold.get(folded)
     }
@@ -48,7 +48,7 @@ impl ExportList {
         self.all_are_stale || !self.stale.is_empty()
     }
 
-    /// These names, in lower case, may have changed.
+    /// Marks these lowercase names as stale.
     pub(super) fn invalidate(&mut self, names: BTreeSet<Str>) {
         self.stale.extend(names);
         if self.all_are_stale || self.stale.len() > MAX_STALE {
@@ -61,7 +61,7 @@ impl ExportList {
         self.all_are_stale = true;
     }
 
-    /// Reads the names again that may have changed.
+    /// Re-reads the stale names from `source`.
     pub(super) fn read(&mut self, source: &dyn ExportSource) -> Reading {
         let stale = std::mem::take(&mut self.stale);
         let (before, found) = if std::mem::take(&mut self.all_are_stale) {
@@ -82,7 +82,7 @@ impl ExportList {
         Reading { has_changed: old != new, listed: new.into_iter().collect(), gone }
     }
 
-    /// The encoded ExportedServiceList.
+    /// Returns the encoded ExportedServiceList.
     pub(super) fn payload(&self) -> Vec<u8> {
         let mut payload = Vec::new();
         self.names.iter().for_each(|name| put_field(&mut payload, ENTRIES, name.as_bytes()));
@@ -90,10 +90,11 @@ impl ExportList {
     }
 }
 
-/// Each service once, by its name in lower case: stores know no case, so two spellings are one
-/// service to the peer, and withdrawing the one would take the other along. Names of synthetic
-/// proxies are left out: as services they have no instances to send, and would empty the proxies
-/// that the peer has under these names.
+/// Deduplicates names by their lowercase form.
+///
+/// Stores are case-insensitive, so two spellings are one service to the peer, and withdrawing one
+/// would remove both. Synthetic proxy names are dropped: as services they have no instances to
+/// send, and would overwrite the peer's proxies with an empty set.
 fn by_fold(names: Vec<Str>) -> BTreeMap<Str, Str> {
     let mut by_fold = BTreeMap::new();
     for name in names {
@@ -111,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_do_not_pile_up_while_nothing_can_be_sent() {
+    fn stale_set_is_bounded() {
         let mut list = ExportList::default();
         for number in 0..3 * MAX_STALE {
             list.invalidate([number.to_string().into()].into());

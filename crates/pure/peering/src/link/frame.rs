@@ -1,4 +1,4 @@
-//! Frames that do not depend on the state of a link.
+//! Constructors for frames that do not depend on link state.
 
 use std::collections::VecDeque;
 
@@ -12,8 +12,8 @@ use super::Role;
 use crate::Resource;
 use crate::identity::sent_name;
 
-/// A dialer's Open, then the subscriptions in the official order. An acceptor must
-/// not ask for server addresses: storing them would make it a dialer (`peering/T-33`).
+/// Returns a dialer's Open, followed by the subscriptions in Consul's order. An acceptor must not
+/// subscribe to server addresses, because storing them would make it a dialer (`peering/T-33`).
 pub(super) fn first_frames(role: &Role, partition: &str) -> VecDeque<ReplicationMessage> {
     let mut resources =
         vec![Resource::ExportedService, Resource::ExportedServiceList, Resource::TrustBundle];
@@ -50,7 +50,7 @@ pub(super) const fn heartbeat(
     frame(Payload::Heartbeat(Heartbeat { proof, ask: 0, oversized }))
 }
 
-/// Wants a proof now instead of with the peer's next heartbeat.
+/// Builds a heartbeat that requests an immediate proof.
 pub(super) const fn ask(number: u64) -> ReplicationMessage {
     frame(Payload::Heartbeat(Heartbeat { proof: None, ask: number, oversized: Vec::new() }))
 }

@@ -1,5 +1,5 @@
-//! The peer's resources: each is imported in order and answered when its import is done
-//! (docs/internals/peering-protocol.md, "Acknowledgements").
+//! Importing half of a link. Resources are imported in order, and each is ACKed or NACKed once its
+//! import completes (docs/internals/peering-protocol.md, "Acknowledgements").
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -19,81 +19,81 @@ use crate::import::{self, ListReader, LocalNames, instance_cost, qualified_name}
 use crate::proof::{self, Digest, Held, Imported};
 use crate::{Code, ImportError, ImportRequest, PeerList, Resource};
 
-/// Number of waiting imports at which the caller should stop reading.
+/// Number of pending imports at which the caller should stop reading.
 const PAUSE_IMPORTS: usize = 256;
-/// Bytes of waiting imports and answers at which the caller should stop reading.
+/// Size of pending imports and acknowledgements at which the caller should stop reading, in bytes.
 const PAUSE_BYTES: usize = 8 * 1024 * 1024;
 
-/// Number of unsent answers at which the caller should stop reading. Far more than the peer's
-/// window takes, so that two ends cannot wait for each other.
+/// Number of unsent acknowledgements at which the caller should stop reading. Far above the peer's
+/// send window, so that the two ends cannot deadlock.
 const PAUSE_ANSWERS: usize = 16 * 1024;
 
-/// Bytes of waiting imports and answers at which the stream is ended, because the caller has read
-/// on: a pause, one frame of any size, and some slack.
+/// Size of pending imports and acknowledgements at which the stream is failed, in bytes. Allows for
+/// the pause threshold, one frame of any size and some slack, so it is reached only if the caller
+/// keeps reading.
 const MAX_BYTES: usize = 256 * 1024 * 1024;
-/// Number of waiting imports and answers at which the stream is ended.
+/// Number of pending imports and acknowledgements at which the stream is failed.
 const MAX_WAITING: usize = 64 * 1024;
 
-/// Bytes that a waiting response or answer counts for besides its text.
+/// Fixed overhead charged per pending response or acknowledgement, in bytes.
 const ENTRY_BYTES: usize = 256;
 
-/// Most proxies that are remembered until the first list. If a peer has more, those that an earlier
-/// stream left behind are not found.
+/// Maximum number of proxies tracked until the first list. Beyond this, proxies left by an earlier
+/// stream are not detected.
 const MAX_PROXIES: usize = 65_536;
 
-/// Most refused resources that are remembered. An honest peer has a few.
+/// Maximum number of rejected resources tracked. A well-behaved peer has only a few.
 const MAX_REFUSED: usize = 1_024;
-/// Most services that are remembered because they came without being listed.
+/// Maximum number of tracked services that arrived without being listed.
 const MAX_UNLISTED: usize = 1_024;
 
-/// Most bytes of a nonce, which we echo. Official ones have 8.
+/// Maximum length of a nonce, which is echoed back, in bytes. Consul's nonces have 8.
 const MAX_NONCE: usize = 256;
 
 #[derive(Debug)]
 pub(super) struct Intake {
     local: LocalNames,
-    /// Only a dialer takes server addresses.
+    /// Only a dialer accepts server addresses.
     is_dialer: bool,
     next_ticket: u64,
     lists: ListReader,
     imported: Imported,
-    /// Synthetic proxies that came before the peer's first list, by their names in lower case;
-    /// `None` after it.
+    /// Lowercase names of the synthetic proxies received before the peer's first list; `None`
+    /// afterwards.
     proxies: Option<BTreeSet<QualifiedName>>,
-    /// The peer sends the proxies of what is on its first list before that list. Official builds do
-    /// not.
+    /// `true` if the peer sends the proxies of its first list before that list. Consul does not.
     proxies_come_first: bool,
-    /// The peer's newest list, as soon as it has come.
+    /// The peer's latest list, set on receipt rather than on commit.
     listed: Option<PeerList>,
-    /// Resources that were refused and have not been imported since.
+    /// Resources that were rejected and have not been imported since.
     refused: BTreeSet<Held>,
-    /// Services that came though the newest list did not name them.
+    /// Services received although the latest list did not name them.
     unlisted: BTreeSet<QualifiedName>,
     waiting: VecDeque<WaitingResponse>,
     answers: VecDeque<Request>,
     bytes: usize,
 }
 
-/// Why a response is not imported, or a stream not continued.
+/// Reason for rejecting a response or failing the stream.
 #[derive(Debug)]
 pub(super) struct Rejection {
     pub(super) code: Code,
     pub(super) message: String,
 }
 
-/// A response whose answer is still to come.
+/// A response that has not been ACKed or NACKed yet.
 #[derive(Debug)]
 struct WaitingResponse {
     ticket: Ticket,
     resource: Option<Resource>,
-    /// Type and name as the peer wrote them, clipped.
+    /// Resource URL and ID as sent by the peer, truncated.
     url: String,
     id: String,
     nonce: String,
     bytes: usize,
-    /// The names of a list.
+    /// The decoded names, if the response is a service list.
     list: Option<PeerList>,
-    /// How proofs count the resource, and its digest.
+    /// The resource's key and digest for proof verification.
     entry: Option<(Held, Digest)>,
     result: Option<Result<(), Rejection>>,
 }
@@ -133,19 +133,22 @@ impl Intake {
         self.bytes = 0;
     }
 
-    /// The peer is one of ours.
+    /// Records that the peer is Proconsul, which sends proxies before its first list.
     pub(super) const fn expect_proxies_first(&mut self) {
         self.proxies_come_first = true;
     }
 
-    /// Takes a response in; the imports to do, if it is sound. An error ends the stream.
+    /// Accepts a response and returns the imports to perform, if it is valid. An error ends the
+    /// stream.
     pub(super) fn take(&mut self, response: Response) -> Result<Vec<Effect>, Rejection> {
         let entries = self.waiting.len().saturating_add(self.answers.len());
         let length = response.encoded_len();
         let read = self.read(&response);
         let bytes = read.as_ref().map_or(0, rows_cost).saturating_add(length + ENTRY_BYTES);
         if self.bytes.saturating_add(bytes) > MAX_BYTES || entries >= MAX_WAITING {
-            let message = "more resources than were taken in: wait for answers".to_owned();
+            let message =
+                "too many unacknowledged resources; wait for acknowledgements before sending more"
+                    .to_owned();
             return Err(Rejection { code: Code::ResourceExhausted, message });
         }
         if response.nonce.len() > MAX_NONCE {
@@ -189,13 +192,15 @@ impl Intake {
         ticket
     }
 
-    /// Official builds send their list before its services, and may send a last change of a service
-    /// after a list without it: it would stay here until the next list. (Ours send the list after
-    /// its services.)
+    /// Drops the instances of a service that is not on the peer's latest list.
+    ///
+    /// Consul sends its list before its services, but may send a final update for a service after a
+    /// list without it, which would then linger until the next list. Proconsul sends the list after
+    /// its services and is exempt.
     ///
     /// # Errors
-    /// When such a service is listed again: the peer believes that we have it, and sends it no
-    /// more. A new stream brings everything anew.
+    /// Fails if such a service is listed again, because the peer assumes that it was imported and
+    /// will not resend it. A new stream resends everything.
     fn empty_if_unlisted(&mut self, request: &mut ImportRequest) -> Result<(), Rejection> {
         if self.proxies_come_first {
             return Ok(());
@@ -203,8 +208,7 @@ impl Intake {
         match request {
             ImportRequest::List(listed) => {
                 if self.unlisted.iter().any(|name| listed.contains(name)) {
-                    let message =
-                        "a service that was no longer exported is exported again; starting over";
+                    let message = "an unexported service was exported again; resynchronizing";
                     return Err(Rejection { code: Code::Unknown, message: message.to_owned() });
                 }
                 self.unlisted.clear();
@@ -221,16 +225,20 @@ impl Intake {
         Ok(())
     }
 
-    /// Whether the peer's newest list has the name, or says nothing of it.
+    /// Returns `true` if the service is on the peer's latest list, is a proxy, or no list has
+    /// arrived yet.
     fn lists(&self, service: &ImportedService) -> bool {
         let name = qualified_name(service).folded();
         service.name.ends_with(SIDECAR_SUFFIX)
             || self.listed.as_ref().is_none_or(|listed| listed.contains(&name))
     }
 
-    /// A peer withdraws the proxies that it sent on this stream. What it withdrew while there was
-    /// no stream is told by the first list: a listed service whose proxy did not come has none (its
-    /// proxy's name is not on any list, so that lists do not remove it).
+    /// Returns a request to remove proxies left by an earlier stream, if `request` is the first
+    /// list.
+    ///
+    /// A peer withdraws only the proxies that it sent on this stream, and lists never name proxies.
+    /// A withdrawal missed while disconnected is inferred from the first list: a listed service
+    /// whose proxy has not arrived has none.
     fn left_over(&mut self, request: &ImportRequest) -> Option<ImportRequest> {
         match request {
             ImportRequest::Service(service) if service.name.ends_with(SIDECAR_SUFFIX) => {
@@ -278,7 +286,7 @@ impl Intake {
         read.map_err(|cause| upsert_error(url, id, &cause.to_string()))
     }
 
-    /// The server is done with an import; a ticket that does not wait is ignored.
+    /// Records the result of an import. Unknown tickets are ignored.
     pub(super) fn imported(
         &mut self,
         ticket: Ticket,
@@ -296,7 +304,8 @@ impl Intake {
         self.answer(now, status);
     }
 
-    /// Answers all that are done, up to the first that is not: answers keep the peer's order.
+    /// Queues an ACK or NACK for each completed import, stopping at the first pending one to
+    /// preserve the peer's order.
     pub(super) fn answer(&mut self, now: u64, status: &mut LinkStatus) {
         while self.waiting.front().is_some_and(|first| first.result.is_some()) {
             let Some(WaitingResponse { resource, url, nonce, bytes, list, entry, result, .. }) =
@@ -341,7 +350,7 @@ impl Intake {
         status.received_all = self.imported.is_complete();
     }
 
-    /// A list was imported. What was refused and is not on it does not count any more.
+    /// Applies an imported list, clearing the rejections of services that are no longer on it.
     fn listed_anew(&mut self, list: PeerList, status: &mut LinkStatus) {
         let was_refused = !self.refused.is_empty();
         self.refused.retain(|held| match held {
@@ -355,7 +364,7 @@ impl Intake {
         status.imported = list;
     }
 
-    /// Whether the peer's number is ours.
+    /// Returns `true` if the proof matches the digest of the imported resources.
     pub(super) fn agrees_with(&self, proof: &Proof) -> bool {
         self.imported.agrees_with(proof)
     }
@@ -367,7 +376,7 @@ impl Intake {
     }
 }
 
-/// How proofs count the resource of a response, and its digest; `None` for an unknown type.
+/// Returns the proof key and digest of a response's resource, or `None` for an unknown type.
 fn entry(response: &Response) -> Option<(Held, Digest)> {
     let resource = Resource::from_url(&response.resource_url)?;
     let held = match resource {
@@ -380,7 +389,8 @@ fn entry(response: &Response) -> Option<(Held, Digest)> {
     Some((held, proof::digest(resource, &response.resource_id, payload)))
 }
 
-/// Rows take more memory than their bytes on the wire: a tiny instance some hundred times as much.
+/// Estimates the memory used by decoded rows, which can be a hundred times the wire size for a tiny
+/// instance.
 fn rows_cost(request: &ImportRequest) -> usize {
     let ImportRequest::Service(service) = request else { return 0 };
     service.instances.iter().map(instance_cost).sum()
@@ -390,7 +400,7 @@ fn cost(answer: &Request) -> usize {
     ENTRY_BYTES.saturating_add(answer.encoded_len())
 }
 
-/// The refusal of an upsert, in the words of official builds.
+/// Builds the rejection of an upsert, using Consul's wording.
 fn upsert_error(url: &str, id: &str, cause: &str) -> Rejection {
     let message = format!("upsert error, ResourceURL: {url:?}, ResourceID: {id:?}: {cause}");
     Rejection { code: Code::Internal, message }
@@ -416,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_refused_is_missing_though_an_older_form_of_it_is_here() {
+    fn rejected_update_marks_import_incomplete() {
         let (mut intake, mut status) = (intake(), LinkStatus::default());
         let mut take = |response: Response, result: Result<(), String>| {
             let imports = intake.take(response).unwrap();
@@ -434,7 +444,7 @@ mod tests {
         assert!(take(list(), Ok(())));
         assert!(!take(web(), Err("full".into())));
         assert!(take(web(), Ok(())));
-        // It cannot even be read.
+        // An undecodable payload has the same effect.
         let mut unread = web();
         unread.resource.as_mut().unwrap().value = vec![0xff];
         assert!(!take(unread, Ok(())));
@@ -447,9 +457,9 @@ mod tests {
         Intake::new(local, true)
     }
 
-    /// Official builds may send the last change of a service after a list without it.
+    /// Consul may send a final update for a service after a list without it.
     #[test]
-    fn what_is_not_on_an_official_peer_s_list_brings_no_instances() {
+    fn unlisted_service_from_consul_imports_no_instances() {
         let instance = CheckServiceNode {
             node: Some(Node { node: "n".into(), ..Node::default() }),
             service: Some(NodeService {
@@ -476,11 +486,11 @@ mod tests {
         let list = ExportedServiceList { services: vec!["web".into(), "db".into()] };
         let again = response(Resource::ExportedServiceList, "exported-service-list", &list);
         assert!(ours.take(again.clone()).is_ok());
-        assert!(official.take(again).is_err(), "it would not be sent again");
+        assert!(official.take(again).is_err(), "Consul would not resend the service");
     }
 
     #[test]
-    fn spellings_of_one_name_do_not_pile_up() {
+    fn case_variants_are_tracked_as_one_service() {
         let (mut intake, mut status) = (intake(), LinkStatus::default());
         for name in ["web", "Web", "WEB"] {
             let with_instances = ExportedService { nodes: vec![CheckServiceNode::default()] };
@@ -488,7 +498,7 @@ mod tests {
             response.nonce = name.to_owned();
             intake.take(response).unwrap();
             let waiting = intake.waiting.back_mut().unwrap();
-            // As if it had been imported.
+            // Simulate a successful import.
             waiting.result = Some(Ok(()));
             intake.answer(1, &mut status);
         }
@@ -496,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn proxies_without_a_list_do_not_pile_up() {
+    fn proxy_tracking_before_first_list_is_bounded() {
         let (mut intake, mut status) = (intake(), LinkStatus::default());
         for number in 0..=MAX_PROXIES {
             let name = format!("{number}{SIDECAR_SUFFIX}");

@@ -1,9 +1,8 @@
-//! Our resources: which are due, and the newest payload of the one whose turn it is
-//! (docs/internals/peering-protocol.md, "What an exporter sends").
+//! Exporting half of a link (docs/internals/peering-protocol.md, "What an exporter sends").
 //!
-//! No payload waits here. What waits are names; the payload of a name is made when it can be sent,
-//! so that a service that changes a hundred times in a round trip costs one frame. Beside the names
-//! there is a digest of what was last sent for each.
+//! The queue holds resource keys, not payloads. A payload is built from the latest data only when
+//! it can be sent, so a service that changes a hundred times within a round trip costs one frame. A
+//! digest of the last payload sent for each key suppresses duplicates and feeds the proofs.
 
 use std::collections::BTreeSet;
 
@@ -24,45 +23,46 @@ use crate::identity::{proxy_name, sent_name};
 use crate::proof::{self, Digest, Ledger, digest};
 use crate::{ExportSource, Resource};
 
-/// Largest response that peers from 1.14.2 on take, in bytes, less what the frame adds to it. A
-/// larger one would end the stream at each attempt, so it is reported instead of sent.
+/// Maximum size of a response, in bytes: the limit of Consul 1.14.2 and later, minus framing. A
+/// larger response would end the stream on every attempt, so it is reported instead of sent.
 pub(super) const MAX_FRAME_BYTES: usize = 8 * 1024 * 1024 - 16;
 
 #[derive(Debug, Default)]
 pub(super) struct Outlet {
     subscriptions: BTreeSet<Resource>,
-    /// The peer keeps namespaces apart.
+    /// `true` if the peer supports namespaces.
     knows_namespaces: bool,
-    /// The peer understands proofs.
+    /// `true` if the peer supports proofs.
     wants_proofs: bool,
-    /// Something was sent since the last proof, or the peer asked.
+    /// `true` if something was sent since the last proof, or the peer requested one.
     unproved: bool,
-    /// The peer asked for a proof, and no heartbeat has followed.
+    /// `true` if the peer requested a proof and no heartbeat has been sent since.
     is_asked: bool,
-    /// The oversized resources that the last heartbeat named.
+    /// Oversized resources reported in the last heartbeat.
     reported: Vec<Oversized>,
-    /// The highest number that the peer asked with.
+    /// Highest proof request number received from the peer.
     answers: u64,
-    /// All changes up to this index of our store are in the queue, on their way or sent.
+    /// Store index up to which all changes are queued, in flight or sent.
     index: u64,
     last_nonce: u64,
     queue: Queue,
     window: Window,
-    /// Changed while the previous payload is on its way: they wait for its answer.
+    /// Resources that changed while their previous payload was in flight. They are requeued once it
+    /// is ACKed or NACKed.
     again: BTreeSet<ResourceKey>,
-    /// The first in the queue needs this much room in the window.
+    /// Window space needed by the front of the queue, in bytes, if it did not fit.
     held: Option<usize>,
     list: ExportList,
-    /// Services whose proxy the peer refused to remove. The next reading of the list tries again.
+    /// Services whose proxy withdrawal the peer rejected. Retried when the list is next refreshed.
     refused_withdrawals: BTreeSet<Str>,
     gateways_are_stale: bool,
     gateways: Option<Vec<CheckServiceNode>>,
-    /// Digest of the last payload of each resource; `None` when the peer may hold something else,
-    /// as after a refusal: then the same payload may be sent again.
+    /// Digest of the last payload sent for each resource. `None` if the peer's copy is unknown, as
+    /// after a NACK, which allows the same payload to be resent.
     sent: Ledger<ResourceKey>,
 }
 
-/// What to send for a key.
+/// An encoded resource, ready to be wrapped in a response.
 struct ResourcePayload {
     resource: Resource,
     id: String,
@@ -74,8 +74,8 @@ impl Outlet {
         &self.subscriptions
     }
 
-    /// The peer wants this type: all of it is due. The list and the proxies come with the services;
-    /// a subscription to the list alone yields nothing.
+    /// Handles a subscription by scheduling all resources of its type. The list and the proxies are
+    /// sent with the services; subscribing to the list alone yields nothing.
     pub(super) fn subscribe(&mut self, resource: Resource, peer: &Abilities) {
         self.subscriptions.insert(resource);
         self.knows_namespaces |= peer.namespaces;
@@ -115,7 +115,7 @@ impl Outlet {
             }
         }
         for name in change.names {
-            // A name that is new to the list is found when the list is read.
+            // Newly exported names are picked up when the list is refreshed.
             if let Some(name) = self.list.spelling(&name) {
                 self.queue.push(ResourceKey::Service(name.clone()));
                 self.queue.push(ResourceKey::Proxy(name.clone()));
@@ -123,7 +123,7 @@ impl Outlet {
         }
     }
 
-    /// The peer took the response with this nonce.
+    /// Handles the ACK of the response with this nonce.
     pub(super) fn acknowledged(&mut self, nonce: &str) {
         if let Some(key) = self.answered(nonce)
             && self.again.remove(&key)
@@ -132,8 +132,8 @@ impl Outlet {
         }
     }
 
-    /// The peer refused it. Nothing is sent again by itself, but the next change is, even if it
-    /// leads to the same payload.
+    /// Handles a NACK. The resource is not retried automatically, but its next change is sent even
+    /// if the payload is identical.
     pub(super) fn refused(&mut self, nonce: &str) {
         let Some(key) = self.answered(nonce) else { return };
         if self.sent.contains(&key) {
@@ -141,7 +141,7 @@ impl Outlet {
         } else if let ResourceKey::Proxy(name) = &key
             && !self.window.contains(&key)
         {
-            // A proxy whose withdrawal was refused may still be there.
+            // The peer may still hold a proxy whose withdrawal it rejected.
             self.sent.put(key.clone(), None);
             self.refused_withdrawals.insert(name.clone());
         }
@@ -155,13 +155,13 @@ impl Outlet {
         self.window.remove(nonce)
     }
 
-    /// The proof for a heartbeat; `None` while anything is unsent or unacknowledged.
+    /// Returns the proof for a heartbeat, or `None` while anything is unsent or unacknowledged.
     pub(super) fn proof(&mut self, status: &LinkStatus) -> Option<Proof> {
         if !self.wants_proofs {
             return None;
         }
-        // A heartbeat without a proof says that there is more to come: the proof follows, though
-        // nothing be sent.
+        // A heartbeat without a proof signals pending data, so a proof must follow even if nothing
+        // else is sent.
         self.unproved = !self.is_settled(status);
         if self.unproved {
             return None;
@@ -169,15 +169,15 @@ impl Outlet {
         Some(proof::message(self.index, self.sent.sum()?, self.answers))
     }
 
-    /// The peer asked for a proof.
+    /// Records the peer's request for a proof.
     pub(super) fn owe_proof(&mut self, number: u64) {
         self.unproved = true;
         self.is_asked = true;
         self.answers = self.answers.max(number);
     }
 
-    /// Whether a heartbeat is due although no proof is. After an oversized or rejected resource no
-    /// proof will follow, and a peer that asked for one would take silence for a hung server.
+    /// Returns `true` if a heartbeat is due even though no proof is. No proof follows an oversized
+    /// or rejected resource, and a peer that requested one would mistake silence for a hung server.
     pub(super) fn owes_report(&self, status: &LinkStatus) -> bool {
         let is_idle = self.window.len() == 0 && self.queue.len() == 0;
         self.wants_proofs
@@ -185,7 +185,7 @@ impl Outlet {
             && (self.is_asked || self.reported != oversized::write(&status.too_large))
     }
 
-    /// The oversized resources for a heartbeat that is sent now.
+    /// Returns the oversized resources to include in a heartbeat, and marks them as reported.
     pub(super) fn report(&mut self, status: &LinkStatus) -> Vec<Oversized> {
         self.is_asked = false;
         if self.wants_proofs {
@@ -194,8 +194,8 @@ impl Outlet {
         self.reported.clone()
     }
 
-    /// The proof between heartbeats: due when something was sent since the last one, or the peer
-    /// has asked.
+    /// Returns a proof to send between heartbeats, if something was sent since the last one or the
+    /// peer requested it.
     pub(super) fn take_due_proof(&mut self, status: &LinkStatus) -> Option<Proof> {
         if self.unproved { self.proof(status) } else { None }
     }
@@ -206,13 +206,13 @@ impl Outlet {
         if status.sent_all {
             status.last_nack = None;
         }
-        // Who asks for proofs gives them.
+        // A peer that accepts proofs also sends them.
         status.proves = self.wants_proofs;
         status.unacknowledged = self.window.len();
         status.unsent = self.queue.len().saturating_add(self.again.len());
     }
 
-    /// The next response, if one is due and the window has room.
+    /// Returns the next response, if one is queued and fits in the send window.
     pub(super) fn next_response(
         &mut self,
         source: &dyn ExportSource,
@@ -276,7 +276,7 @@ impl Outlet {
         None
     }
 
-    /// Books a response as sent.
+    /// Records a response as sent.
     fn record(
         &mut self,
         key: ResourceKey,
@@ -292,17 +292,16 @@ impl Outlet {
         }
         if withdrawn {
             self.sent.remove(&key);
-            // To the peer all spellings are one proxy, so that of the listed one has gone too.
-            // Replacing it without a withdrawal would not do: official importers lose an instance
-            // whose id changes only in case.
+            // The peer treats all spellings as one proxy, so this also removed the listed one. The
+            // withdrawal cannot be skipped: Consul loses an instance whose ID changes only in case.
             if let ResourceKey::Proxy(name) = &key
                 && let Some(listed) = self.list.spelling(&name.to_lowercase())
                 && listed != name
             {
                 let proxy = ResourceKey::Proxy(listed.clone());
                 self.send_again(proxy.clone());
-                // Calls to the service fail until it is there. It waits longer only if the peer has
-                // yet to answer an earlier version of it.
+                // Send it first, because calls to the service fail until it arrives. It is delayed
+                // only if an earlier version is still unacknowledged.
                 self.queue.push_front(proxy);
             }
         } else {
@@ -312,7 +311,7 @@ impl Outlet {
         self.unproved = true;
     }
 
-    /// Whether the peer has acknowledged everything that it shall hold, in its newest form.
+    /// Returns `true` if the peer has acknowledged the latest version of every resource.
     fn is_settled(&self, status: &LinkStatus) -> bool {
         self.subscriptions.contains(&Resource::ExportedService)
             && !self.list.is_stale()
@@ -324,7 +323,8 @@ impl Outlet {
             && status.too_large.is_empty()
     }
 
-    /// Reads the names and the gateways again if they may have changed, and queues what follows.
+    /// Re-reads the exported names and the gateways if they are stale, and queues the affected
+    /// resources.
     fn read_again(&mut self, source: &dyn ExportSource, status: &mut LinkStatus) {
         let reading = self.list.is_stale().then(|| self.list.read(source));
         if std::mem::take(&mut self.gateways_are_stale) {
@@ -341,33 +341,34 @@ impl Outlet {
         for name in std::mem::take(&mut self.refused_withdrawals) {
             self.queue.push(ResourceKey::Proxy(name));
         }
-        // A proxy that is no longer there cannot be too large.
+        // Stop reporting proxies that no longer exist as oversized.
         status.too_large.retain(|id, _| {
             id.strip_suffix(SIDECAR_SUFFIX).is_none_or(|name| self.has_proxy(name, source))
         });
         self.queue_reading(reading, source);
     }
 
-    /// Forgets a name that has left the list. Nothing is sent for the service itself: the list
-    /// removes it.
+    /// Forgets a name that is no longer exported. Nothing is sent for the service itself, because
+    /// the next list removes it.
     fn unlist(&mut self, name: &Str) {
         if self.sent.remove(&ResourceKey::Service(name.clone())) {
-            // The next list has to go even if it equals the last, as it does when the service was
-            // sent after that one.
+            // Force the next list to be sent even if it equals the last one, as it does when the
+            // service was sent after that list.
             self.sent.put(ResourceKey::List, None);
         }
         self.queue.remove(&ResourceKey::Service(name.clone()));
         self.held = None;
         let proxy = ResourceKey::Proxy(name.clone());
         if self.sent.contains(&proxy) {
-            // The list may remove it before its withdrawal, and the service may be back by then.
+            // The list may remove the proxy before it is withdrawn, and the service may be exported
+            // again by then.
             self.send_again(proxy);
         } else {
             self.queue.remove(&proxy);
         }
     }
 
-    /// Queues a resource, to be sent even with the payload that was sent last.
+    /// Queues a resource to be sent even if its payload is unchanged.
     fn send_again(&mut self, key: ResourceKey) {
         if self.sent.contains(&key) {
             self.sent.put(key.clone(), None);
@@ -375,8 +376,8 @@ impl Outlet {
         self.queue.push(key);
     }
 
-    /// Queues what is new, proxies that are no more, and then the list. Whatever the order, no
-    /// instances are sent for a name after a list without it: at the peer they would stay for ever
+    /// Queues new resources, proxy withdrawals, and then the list. Instances are never sent after a
+    /// list that omits their service, because the peer would keep them indefinitely
     /// (`peering/T-13`).
     fn queue_reading(&mut self, reading: Reading, source: &dyn ExportSource) {
         let Reading { listed, has_changed, .. } = reading;
@@ -398,18 +399,18 @@ impl Outlet {
         }
     }
 
-    /// Whether the peer holds a synthetic proxy that is no longer there.
+    /// Returns `true` if the peer holds a synthetic proxy that no longer exists.
     fn is_withdrawn(&self, key: &ResourceKey, source: &dyn ExportSource) -> bool {
         let ResourceKey::Proxy(name) = key else { return false };
         self.sent.contains(key) && !self.has_proxy(name, source)
     }
 
-    /// Whether a service is exported, and with a synthetic proxy.
+    /// Returns `true` if the service is exported and has a synthetic proxy.
     fn has_proxy(&self, name: &str, source: &dyn ExportSource) -> bool {
         self.list.names().contains(name) && source.is_proxied(name)
     }
 
-    /// The newest payload; none if there is nothing to send for this key.
+    /// Builds the current payload for `key`, or returns `None` if there is nothing to send.
     fn payload(
         &self,
         key: &ResourceKey,
@@ -478,15 +479,15 @@ impl ResourcePayload {
             nonce: format!("{nonce:08x}"),
             resource_url: url.clone(),
             resource_id: self.id,
-            // An empty message still carries its type (`peering/T-32`).
+            // An empty message still carries its type URL (`peering/T-32`).
             resource: Some(Any { type_url: url, value: self.value }),
             operation: Operation::Upsert as i32,
         }
     }
 }
 
-/// Instances are called as their service is on the list, whatever the case of their registration:
-/// official importers compare with case, and would remove what the next list does not name.
+/// Rewrites service names to the case used on the list. Consul compares names case-sensitively and
+/// would remove instances that the next list does not name.
 fn respell(message: &mut ExportedService, exported: &str) {
     let listed = |name: &str| {
         let end = exported.get(exported.len().checked_sub(name.len())?..)?;
@@ -506,7 +507,8 @@ fn respell(message: &mut ExportedService, exported: &str) {
     }
 }
 
-/// `None` without Connect, which has no roots.
+/// Builds the trust bundle payload. Returns `None` if there are no CA roots, as when Connect is
+/// disabled.
 fn trust_bundle(id: String, source: &dyn ExportSource) -> Option<ResourcePayload> {
     let roots = source.roots();
     if roots.is_empty() {
@@ -522,7 +524,7 @@ fn trust_bundle(id: String, source: &dyn ExportSource) -> Option<ResourcePayload
     Some(ResourcePayload::new(Resource::TrustBundle, id, &message))
 }
 
-/// The resource's name on the wire.
+/// Returns the resource's ID on the wire.
 fn resource_id(key: &ResourceKey) -> String {
     match key {
         ResourceKey::TrustBundle => "roots".to_owned(),

@@ -1,4 +1,4 @@
-//! Resources that exceed the maximum message size, as heartbeats name them to the importer.
+//! Heartbeat field that tells the importer which resources exceed the maximum message size.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use wire::peerstream::replication_message::Oversized;
 
 use crate::clip::clip;
 
-/// Maximum number of resources that are named in, and read from, one heartbeat.
+/// Maximum number of resources written to or read from one heartbeat.
 const MAX_NAMED: usize = 16;
 
-/// The list for a heartbeat.
+/// Builds the list for an outgoing heartbeat.
 pub(super) fn write(too_large: &BTreeMap<Str, usize>) -> Vec<Oversized> {
     let named = too_large.iter().take(MAX_NAMED);
     named
@@ -18,7 +18,7 @@ pub(super) fn write(too_large: &BTreeMap<Str, usize>) -> Vec<Oversized> {
         .collect()
 }
 
-/// The list of a peer's heartbeat, bounded in count and length.
+/// Parses the list in a peer's heartbeat, bounding the entry count and name length.
 pub(super) fn read(oversized: &[Oversized]) -> BTreeMap<Str, u64> {
     let named = oversized.iter().take(MAX_NAMED);
     named.map(|one| (clip(&one.resource_id).into(), one.bytes)).collect()

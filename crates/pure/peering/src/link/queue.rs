@@ -1,10 +1,11 @@
-//! The resources that wait for their turn, each once: first come first served, urgent ones first.
+//! Deduplicating FIFO queue of resources to export, with support for priority insertion.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 
 use model::Str;
 
-/// One resource of ours. Its payload is made when its turn comes, not before.
+/// Identifies an exported resource. Its payload is built only when it reaches the front of the
+/// queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ResourceKey {
     TrustBundle,
@@ -17,13 +18,13 @@ pub(super) enum ResourceKey {
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// The resources by their places, which rise towards the end.
+    /// Queued keys by position, increasing from front to back.
     order: BTreeMap<i64, ResourceKey>,
     places: BTreeMap<ResourceKey, i64>,
 }
 
 impl Queue {
-    /// Adds at the end, unless it waits already.
+    /// Appends `key`, unless it is already queued.
     pub(super) fn push(&mut self, key: ResourceKey) {
         if let Entry::Vacant(entry) = self.places.entry(key.clone()) {
             let place = self.order.last_key_value().map_or(0, |(last, _)| last + 1);
@@ -31,7 +32,7 @@ impl Queue {
         }
     }
 
-    /// Makes it the next one, whether it waits already or not.
+    /// Moves or inserts `key` at the front.
     pub(super) fn push_front(&mut self, key: ResourceKey) {
         self.remove(&key);
         let place = self.order.first_key_value().map_or(0, |(first, _)| first - 1);

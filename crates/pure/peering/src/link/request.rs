@@ -1,5 +1,5 @@
-//! What a Request of the peer means (docs/internals/peering-protocol.md, "Subscriptions" and
-//! "Acknowledgements").
+//! Classification of a peer's Request frames (docs/internals/peering-protocol.md, "Subscriptions"
+//! and "Acknowledgements").
 
 use std::collections::BTreeSet;
 
@@ -9,15 +9,16 @@ use crate::Resource;
 use crate::clip::clip;
 
 pub(super) enum Meaning {
-    /// The peer wants this type from now on.
+    /// The peer subscribes to this resource type.
     Subscription(Resource),
-    /// The peer took a response.
+    /// The peer accepted a response.
     Ack,
-    /// The peer refused a response, and why.
+    /// The peer rejected a response with this message.
     Nack(String),
 }
 
-/// Reads a Request; an error ends the stream with InvalidArgument. `remote_id` is set at a dialer.
+/// Validates and classifies a Request. An error ends the stream with InvalidArgument. `remote_id`
+/// is set only on a dialer.
 pub(super) fn read(
     request: &Request,
     remote_id: Option<&str>,

@@ -1,4 +1,4 @@
-//! What a reader may know of a stream.
+//! Observable status of a replication stream.
 
 use std::collections::BTreeMap;
 
@@ -7,72 +7,71 @@ use model::Str;
 
 use crate::PeerList;
 
-/// A refusal, and when.
+/// A NACK sent or received, with its timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Complaint {
-    /// Milliseconds of the link's clock.
+    /// Time on the link's clock, in milliseconds.
     pub at: u64,
-    /// Why.
     pub message: String,
 }
 
-/// The last proof of the peer that we hold all that it exports to us, and nothing else.
+/// A successful proof that the imported data exactly matches the peer's exports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verified {
-    /// Milliseconds of the link's clock.
+    /// Time on the link's clock, in milliseconds.
     pub at: u64,
-    /// Index of the peer's store up to which its changes were part of the proof.
+    /// Index of the peer's store that the proof covers.
     pub index: u64,
-    /// The highest number of our questions that had come to the peer; 0 if none.
+    /// Highest proof request number that the peer had received; 0 if none.
     pub answers: u64,
 }
 
-/// The state of a stream. It is copied with each event: long lists are shared. Times are
-/// milliseconds of the link's clock.
+/// Status of a stream. Cloned on every event, so long lists use structural sharing. Times are in
+/// milliseconds on the link's clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LinkStatus {
-    /// Start of the stream.
+    /// Time at which the stream started.
     pub connected_at: u64,
-    /// The last frame of any kind from the peer: it decides whether the peering is active.
+    /// Time of the last frame of any kind from the peer. Determines whether the peering is active.
     pub last_heard_any: Option<u64>,
-    /// The peer's last heartbeat.
+    /// Time of the peer's last heartbeat.
     pub last_heartbeat: Option<u64>,
-    /// The last resource of the peer that was imported.
+    /// Time of the last successful import.
     pub last_receive: Option<u64>,
-    /// The last resource that we sent.
+    /// Time at which a resource was last sent.
     pub last_send: Option<u64>,
-    /// The peer's last acknowledgement or subscription.
+    /// Time of the peer's last ACK or subscription.
     pub last_ack: Option<u64>,
-    /// The peer is of our own kind: it gives proofs.
+    /// `true` if the peer sends proofs, which only Proconsul does.
     pub proves: bool,
-    /// The last proof of the peer on this stream; peers of another make give none.
+    /// The last verified proof on this stream. Consul sends none.
     pub verified: Option<Verified>,
-    /// The peer's last heartbeat came without a proof, though it gives proofs: it has more for us.
+    /// `true` if the last heartbeat had no proof. From a peer that supports proofs, this means that
+    /// it has unsent data.
     pub withheld: bool,
-    /// Resources of the peer have come and are not written yet.
+    /// `true` if received resources are waiting to be committed.
     pub importing: bool,
-    /// The peer's list was imported, and every service on it.
+    /// `true` if the peer's list and every service on it have been imported.
     pub received_all: bool,
-    /// Everything that we export was sent and acknowledged, as of `told`.
+    /// `true` if all exports as of `told` were sent and acknowledged.
     pub sent_all: bool,
-    /// Index of our store up to which changes were told to this stream.
+    /// Local store index up to which changes were reported to this stream.
     pub told: u64,
-    /// The peer refused one of ours, and does not have everything since.
+    /// The last NACK from the peer; cleared once it has acknowledged all exports.
     pub last_nack: Option<Complaint>,
-    /// We refused one of the peer's, and do not have everything since.
+    /// The last NACK sent to the peer; cleared once no rejected resource is outstanding.
     pub last_refusal: Option<Complaint>,
-    /// The peer's list, as last imported.
+    /// The peer's service list, as last imported.
     pub imported: PeerList,
-    /// Our list, as last sent.
+    /// The local service list, as last sent.
     pub exported: OrdSet<Str>,
-    /// Resources sent and not yet answered.
+    /// Number of resources in flight.
     pub unacknowledged: usize,
-    /// Resources that wait to be looked at or sent.
+    /// Number of resources waiting to be examined or sent.
     pub unsent: usize,
-    /// Resources that are too large for the peer, with their size in bytes. The peer keeps what it
-    /// had.
+    /// Resources too large to send, with their sizes in bytes. The peer keeps its previous version.
     pub too_large: BTreeMap<Str, usize>,
-    /// Resources that the peer reports as too large to send to us, with their size in bytes.
+    /// Resources that the peer reports as too large to send, with their sizes in bytes.
     pub too_large_at_peer: BTreeMap<Str, u64>,
 }
 

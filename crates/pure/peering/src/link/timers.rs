@@ -1,19 +1,19 @@
-//! When a heartbeat is due, and when the peer has been silent for too long
-//! (docs/internals/peering-protocol.md, "Heartbeats and timers").
+//! Heartbeat and receive timeout timers (docs/internals/peering-protocol.md, "Heartbeats and
+//! timers").
 
-/// Time between our heartbeats; the first comes as long after the start.
+/// Interval between outgoing heartbeats, and delay before the first, in milliseconds.
 pub(super) const HEARTBEAT_MS: u64 = 15_000;
 
-/// Longest time without a heartbeat of the peer. Other frames do not count.
+/// Maximum time without a heartbeat from the peer, in milliseconds. Other frames do not reset it.
 pub(super) const RECEIVE_TIMEOUT_MS: u64 = 120_000;
 
 #[derive(Debug)]
 pub(super) struct Timers {
     next_heartbeat: u64,
-    /// A heartbeat waits for the send half.
+    /// `true` if a heartbeat is due but not yet sent.
     heartbeat_waits: bool,
     receive_deadline: u64,
-    /// Whether the caller reads; while it does not, silence is our own doing.
+    /// `true` while the caller reads frames. The receive timeout is suspended otherwise.
     reading: bool,
 }
 
@@ -31,7 +31,8 @@ impl Timers {
         self.receive_deadline = now.saturating_add(RECEIVE_TIMEOUT_MS);
     }
 
-    /// Reading again gives the peer's waiting heartbeats a full timeout to come through.
+    /// Pauses or resumes the receive timeout. Resuming allows a full timeout for the peer's
+    /// buffered heartbeats to arrive.
     pub(super) fn set_reading(&mut self, reading: bool, now: u64) {
         if reading && !self.reading {
             self.receive_deadline =
@@ -40,13 +41,14 @@ impl Timers {
         self.reading = reading;
     }
 
-    /// Lets a due heartbeat wait, at most one, and says whether the peer was silent for too long.
+    /// Marks a heartbeat as pending if one is due, and returns `true` if the receive timeout has
+    /// expired.
     pub(super) fn expired(&mut self, now: u64) -> bool {
         self.tick(now);
         self.reading && now >= self.receive_deadline
     }
 
-    /// Whether to send a heartbeat now.
+    /// Returns `true` if a heartbeat should be sent now, and clears the pending flag.
     pub(super) fn take_heartbeat(&mut self, now: u64) -> bool {
         self.tick(now);
         std::mem::take(&mut self.heartbeat_waits)
@@ -66,7 +68,7 @@ impl Timers {
         }
         self.heartbeat_waits = true;
         let regular = self.next_heartbeat.saturating_add(HEARTBEAT_MS);
-        // After a long sleep one heartbeat is enough.
+        // After a long suspension, skip the missed heartbeats.
         self.next_heartbeat =
             if regular > now { regular } else { now.saturating_add(HEARTBEAT_MS) };
     }
@@ -77,13 +79,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn heartbeats_keep_their_rhythm() {
+    fn heartbeat_interval_does_not_drift() {
         let mut timers = Timers::new(1_000);
         assert!(!timers.take_heartbeat(15_999));
         assert!(timers.take_heartbeat(16_003));
         assert!(!timers.take_heartbeat(16_004));
         assert_eq!(timers.next(), 31_000);
-        // A process that slept owes one heartbeat, not ten.
+        // After a suspension, only one heartbeat is due.
         assert!(timers.take_heartbeat(90_000));
         assert_eq!(timers.next(), 105_000);
     }
@@ -97,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_counts_only_while_reading() {
+    fn receive_timeout_runs_only_while_reading() {
         let mut timers = Timers::new(0);
         assert!(timers.expired(RECEIVE_TIMEOUT_MS));
         timers.set_reading(false, 10_000);

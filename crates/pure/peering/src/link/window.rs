@@ -1,14 +1,14 @@
-//! Responses that the peer has not answered yet, bounded in number and bytes.
+//! Send window: the unacknowledged responses, bounded in count and size.
 
 use std::collections::BTreeMap;
 
 use super::queue::ResourceKey;
 
-/// Most responses that wait for an answer.
+/// Maximum number of unacknowledged responses.
 pub(super) const MAX_FRAMES: usize = 32;
 
-/// Most bytes of responses that wait for an answer; one response may be larger than this if it is
-/// alone.
+/// Maximum total size of unacknowledged responses, in bytes. A larger response may be sent when the
+/// window is empty.
 pub(super) const MAX_BYTES: usize = 1024 * 1024;
 
 #[derive(Debug, Default)]
@@ -18,7 +18,7 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// Whether a response of this size may be sent now.
+    /// Returns `true` if a response of this size may be sent now.
     pub(super) fn fits(&self, bytes: usize) -> bool {
         self.sent.is_empty()
             || (self.sent.len() < MAX_FRAMES && self.bytes.saturating_add(bytes) <= MAX_BYTES)
@@ -33,7 +33,7 @@ impl Window {
         self.sent.insert(nonce, (key, bytes));
     }
 
-    /// The peer answered; the resource, unless the nonce is unknown.
+    /// Removes the response with this nonce and returns its key, or `None` if the nonce is unknown.
     pub(super) fn remove(&mut self, nonce: u64) -> Option<ResourceKey> {
         let (key, bytes) = self.sent.remove(&nonce)?;
         self.bytes = self.bytes.saturating_sub(bytes);

@@ -1,4 +1,4 @@
-//! How a stream ends: deletion on either side, silence, an unexpected end.
+//! Stream termination: deletion on either side, heartbeat timeout and unexpected EOF.
 
 use peering::link::DRAIN_MS;
 use peering::{Effect, Event};
@@ -18,7 +18,7 @@ fn synced() -> World {
 }
 
 #[test]
-fn deletion_at_the_dialer_ends_both_sides_well() {
+fn deletion_at_dialer_ends_both_sides_cleanly() {
     let mut world = synced();
     world.dialer.link.handle(Event::LocalDelete, world.now);
     world.run_until(2_000);
@@ -29,7 +29,7 @@ fn deletion_at_the_dialer_ends_both_sides_well() {
 }
 
 #[test]
-fn deletion_at_the_acceptor_ends_both_sides_well() {
+fn deletion_at_acceptor_ends_both_sides_cleanly() {
     let mut world = synced();
     world.acceptor.link.handle(Event::LocalDelete, world.now);
     world.run_until(2_000);
@@ -37,10 +37,10 @@ fn deletion_at_the_acceptor_ends_both_sides_well() {
     assert!(world.dialer.terminated && !world.acceptor.terminated);
 }
 
-/// A row that is being deleted stays so: the other side's farewell is thrown away.
+/// A peering that is being deleted stays in that state; the peer's Terminated is discarded.
 /// peering/I-24
 #[test]
-fn deletion_on_both_sides_at_once_terminates_neither() {
+fn simultaneous_deletion_terminates_neither_side() {
     let mut world = synced();
     world.dialer.link.handle(Event::LocalDelete, world.now);
     world.acceptor.link.handle(Event::LocalDelete, world.now);
@@ -50,7 +50,7 @@ fn deletion_on_both_sides_at_once_terminates_neither() {
 }
 
 #[test]
-fn a_farewell_goes_before_everything_else() {
+fn terminated_preempts_pending_frames() {
     let mut shop = Shop::new("west");
     for number in 0..50 {
         shop.export(&format!("service-{number}"), 1);
@@ -65,11 +65,11 @@ fn a_farewell_goes_before_everything_else() {
     let frame = link.poll_transmit(0, &shop).expect("a frame");
     assert!(matches!(frame.payload, Some(Payload::Terminated(_))));
     assert_eq!(link.poll_transmit(60_000, &shop), None);
-    assert_eq!(link.poll_effect(), None, "the import that nobody took is dropped");
+    assert_eq!(link.poll_effect(), None, "the unpolled import is dropped");
 }
 
 #[test]
-fn a_dialer_deleted_before_its_open_still_says_who_it_is() {
+fn dialer_deleted_before_open_still_sends_open() {
     let shop = Shop::new("east");
     let mut link = dialer(0);
     link.handle(Event::LocalDelete, 0);
@@ -82,7 +82,7 @@ fn a_dialer_deleted_before_its_open_still_says_who_it_is() {
 
 /// peering/T-18
 #[test]
-fn what_arrives_while_draining_is_thrown_away() {
+fn discards_frames_while_draining() {
     let shop = Shop::new("west");
     let mut link = acceptor(0);
     link.handle(Event::Frame(terminated()), 10);
@@ -97,7 +97,7 @@ fn what_arrives_while_draining_is_thrown_away() {
 }
 
 #[test]
-fn draining_does_not_last_for_ever() {
+fn draining_times_out() {
     let mut link = dialer(0);
     link.handle(Event::Frame(terminated()), 10);
     assert_eq!(link.poll_effect(), Some(Effect::Terminated));
@@ -111,10 +111,10 @@ fn draining_does_not_last_for_ever() {
 
 /// peering/I-9
 #[test]
-fn a_silent_wire_times_out_on_both_sides() {
+fn dead_connection_times_out_on_both_sides() {
     let mut world = synced();
     world.run_until(40_000);
-    // The last heartbeats were heard at 30.02 s.
+    // The last heartbeats arrived at 30.02 s.
     world.cut = true;
     world.run_until(150_019);
     assert_eq!((&world.dialer.end, &world.acceptor.end), (&None, &None));
@@ -123,8 +123,7 @@ fn a_silent_wire_times_out_on_both_sides() {
     assert_eq!((&world.dialer.end, &world.acceptor.end), (&timeout, &timeout));
 }
 
-/// Data is no sign of life, only a heartbeat is.
-/// peering/T-8
+/// Only heartbeats reset the receive timeout; data frames do not. peering/T-8
 #[test]
 fn only_heartbeats_keep_a_stream_alive() {
     let mut link = acceptor(0);
@@ -142,7 +141,7 @@ fn only_heartbeats_keep_a_stream_alive() {
 }
 
 #[test]
-fn idle_links_live_on_heartbeats() {
+fn heartbeats_keep_idle_links_alive() {
     let mut world = synced();
     let before = world.dialer.sent.len();
     world.run_until(3_600_000);
@@ -151,12 +150,12 @@ fn idle_links_live_on_heartbeats() {
 }
 
 #[test]
-fn an_end_without_farewell_is_a_failure() {
+fn eof_without_terminated_is_a_failure() {
     for mut link in [acceptor(0), dialer(0)] {
         link.handle(Event::PeerEof, 5);
         let failure = first_effect(&mut link);
         assert_eq!(failure, Some((2, "stream ended unexpectedly".into())));
-        // Nothing more comes of it.
+        // A failed link ignores further events.
         link.handle(Event::Frame(heartbeat()), 6);
         link.handle(Event::LocalDelete, 6);
         link.handle(Event::Timer, 500_000);

@@ -1,4 +1,4 @@
-//! How much is on its way at once, and what never waits behind it.
+//! Flow control: the send window, backpressure and frame priority.
 
 use model::NodeService;
 use peering::{Event, ExportsChanged, Link, LinkOptions, Role};
@@ -13,7 +13,8 @@ use crate::world::World;
 
 const MIB: usize = 1024 * 1024;
 
-/// An acceptor's link to a peer that has subscribed to services, its own subscriptions sent.
+/// Returns an acceptor link that has sent its subscriptions and whose peer has subscribed to
+/// services.
 fn subscribed(shop: &Shop) -> Link {
     let options = LinkOptions {
         role: Role::Acceptor,
@@ -28,7 +29,7 @@ fn subscribed(shop: &Shop) -> Link {
     link
 }
 
-/// All responses that may be sent now.
+/// Polls all responses that can be sent now.
 fn burst(link: &mut Link, shop: &Shop) -> Vec<Response> {
     let frames = std::iter::from_fn(|| link.poll_transmit(0, shop));
     frames
@@ -43,7 +44,7 @@ fn length(responses: &[Response]) -> usize {
     responses.iter().map(Message::encoded_len).sum()
 }
 
-/// Exports a service whose payload has about `bytes` bytes.
+/// Exports a service with a payload of about `bytes` bytes.
 fn export_large(shop: &mut Shop, service: &str, bytes: usize) {
     let mut row = NodeService::new(service.into(), service.into());
     row.tags = vec!["x".repeat(bytes).into()];
@@ -53,7 +54,7 @@ fn export_large(shop: &mut Shop, service: &str, bytes: usize) {
 }
 
 #[test]
-fn at_most_32_responses_are_unanswered() {
+fn at_most_32_responses_are_in_flight() {
     let mut shop = Shop::new("west");
     for number in 0..100 {
         shop.export(&format!("service-{number:03}"), 1);
@@ -62,7 +63,7 @@ fn at_most_32_responses_are_unanswered() {
     let mut sent = burst(&mut link, &shop);
     assert_eq!(sent.len(), 32);
     assert_eq!((link.status().unacknowledged, link.status().unsent), (32, 69));
-    // Each answer makes room for one; an unknown nonce makes none.
+    // Each ACK frees one slot; an unknown nonce frees none.
     link.handle(Event::Frame(ack(type_url::EXPORTED_SERVICE, "0000ffff")), 0);
     assert!(burst(&mut link, &shop).is_empty());
     let mut answered = 0;
@@ -80,7 +81,7 @@ fn at_most_32_responses_are_unanswered() {
 }
 
 #[test]
-fn at_most_a_mebibyte_is_unanswered() {
+fn at_most_one_mebibyte_is_in_flight() {
     let mut shop = Shop::new("west");
     for number in 0..20 {
         export_large(&mut shop, &format!("service-{number:02}"), 300 * 1024);
@@ -92,7 +93,7 @@ fn at_most_a_mebibyte_is_unanswered() {
 }
 
 #[test]
-fn a_single_large_service_goes_alone() {
+fn service_larger_than_window_is_sent_alone() {
     let mut shop = Shop::new("west");
     shop.export("a", 1);
     export_large(&mut shop, "b", 3 * MIB);
@@ -107,9 +108,9 @@ fn a_single_large_service_goes_alone() {
     assert_eq!(burst(&mut link, &shop).len(), 2);
 }
 
-/// A payload that has to wait for room is not built again at each poll.
+/// A payload that is waiting for window space is not rebuilt on every poll.
 #[test]
-fn waiting_costs_nothing() {
+fn blocked_payload_is_not_rebuilt() {
     let mut shop = Shop::new("west");
     for service in ["a", "b"] {
         export_large(&mut shop, service, 700 * 1024);
@@ -123,10 +124,10 @@ fn waiting_costs_nothing() {
     assert_eq!(shop.asked.get(), built);
 }
 
-/// A frame over the peer's limit would end the stream at every attempt; it must not harm others.
-/// peering/I-13
+/// A frame over the peer's limit would end the stream on every attempt, and must not block other
+/// services. peering/I-13
 #[test]
-fn a_service_that_no_peer_takes_is_reported_not_sent() {
+fn oversized_service_is_reported_not_sent() {
     let mut shop = Shop::new("west");
     export_large(&mut shop, "big", 9 * MIB);
     shop.export("web", 1);
@@ -143,7 +144,7 @@ fn a_service_that_no_peer_takes_is_reported_not_sent() {
 }
 
 #[test]
-fn a_proxy_that_no_peer_takes_is_forgotten_with_its_service_s_place_in_the_mesh() {
+fn oversized_proxy_report_clears_when_service_leaves_mesh() {
     let mut shop = Shop::new("west");
     shop.export("web", 1);
     shop.mesh("web");
@@ -159,10 +160,10 @@ fn a_proxy_that_no_peer_takes_is_forgotten_with_its_service_s_place_in_the_mesh(
     assert!(link.status().too_large.is_empty());
 }
 
-/// The peer knows an instance by node and id: while it is of another service, this one has lost it
-/// there.
+/// The peer identifies an instance by node and ID, so moving it to another service removes it from
+/// the original one there.
 #[test]
-fn an_instance_that_comes_back_from_another_service_is_sent_again() {
+fn resends_instance_that_returns_from_another_service() {
     let mut shop = Shop::new("west");
     shop.export("a", 1);
     shop.export("b", 1);
@@ -187,7 +188,7 @@ fn an_instance_that_comes_back_from_another_service_is_sent_again() {
     assert!(again.iter().any(|response| response.resource_id == "a"), "{again:?}");
 }
 
-/// A round trip of 100 ms, a change each millisecond for a second.
+/// One change per millisecond for a second, with a round trip of 100 ms.
 #[test]
 fn a_flapping_service_costs_one_frame_per_round_trip() {
     let mut acceptor = Shop::new("west");
@@ -207,10 +208,9 @@ fn a_flapping_service_costs_one_frame_per_round_trip() {
     assert_eq!(world.dialer.statuses("web"), [("web-1".into(), "warning".into())]);
 }
 
-/// A peer that answers nothing: the window is full, the rest waits, heartbeats go out.
-/// peering/T-8
+/// With a peer that never ACKs, the window fills up but heartbeats are still sent. peering/T-8
 #[test]
-fn heartbeats_and_answers_do_not_wait_behind_bulk() {
+fn heartbeats_and_acks_bypass_full_window() {
     let mut shop = Shop::new("west");
     for number in 0..500 {
         export_large(&mut shop, &format!("service-{number:03}"), 200 * 1024);
@@ -228,9 +228,9 @@ fn heartbeats_and_answers_do_not_wait_behind_bulk() {
     assert_eq!(kinds, ["heartbeat", "answer"]);
 }
 
-/// A store that stands still: the link asks its caller to stop reading and does not time out.
+/// While the store is stalled, the link applies backpressure and does not time out.
 #[test]
-fn a_standing_store_holds_the_peer() {
+fn stalled_store_applies_backpressure() {
     let mut acceptor = Shop::new("west");
     for number in 0..40 {
         export_large(&mut acceptor, &format!("service-{number:03}"), 400 * 1024);
@@ -238,7 +238,7 @@ fn a_standing_store_holds_the_peer() {
     let mut world = World::new(Shop::new("east"), acceptor, 10);
     world.dialer.store_stands = true;
     world.run_until(1_000);
-    // Here the exporter's own window holds it; nothing is lost, nothing is acknowledged.
+    // The exporter's window provides the backpressure here; nothing is lost or acknowledged.
     assert_eq!(world.dialer.link.status().last_receive, None);
     assert!(world.dialer.link.backlog_bytes() > 0);
     world.run_until(200_000);
@@ -249,9 +249,9 @@ fn a_standing_store_holds_the_peer() {
     assert_eq!(world.dialer.link.backlog_bytes(), 0);
 }
 
-/// An official exporter has no window: reading stops by our own count, and starts again.
+/// Consul has no send window, so the importer pauses reading at its own limit and resumes later.
 #[test]
-fn reading_stops_while_imports_wait() {
+fn pauses_reading_while_imports_are_pending() {
     let shop = Shop::new("west");
     let mut link = subscribed(&shop);
     let mut tickets = Vec::new();
@@ -266,7 +266,7 @@ fn reading_stops_while_imports_wait() {
         }
         assert!(taken < 10_000, "never stops");
     }
-    // The peer's heartbeats wait behind what we do not read: that is no silence of its own.
+    // The peer's heartbeats are queued behind unread frames, so the timeout must not fire.
     assert!(link.next_timeout().is_some_and(|due| due < 120_000));
     link.handle(Event::Timer, 500_000);
     assert!(link.next_timeout().is_some(), "still running");

@@ -1,5 +1,5 @@
-//! What the storms of `tests/pair` found: names in two spellings, names of proxies, and proxies of
-//! an earlier stream.
+//! Regressions found by the randomized tests in `tests/pair`: case variants, proxy names, and
+//! proxies left by an earlier stream.
 
 use peering::{Effect, Event, ImportRequest};
 use wire::peerstream::ExportedServiceList;
@@ -23,9 +23,9 @@ fn shop(services: &[&str]) -> Shop {
     shop
 }
 
-/// As a service it has no instances; sent as one, it would empty the proxy of the same name.
+/// As a service it has no instances, so sending it would empty the proxy of the same name.
 #[test]
-fn the_name_of_a_proxy_is_not_sent_as_a_service() {
+fn proxy_name_is_not_sent_as_a_service() {
     let mut shop = shop(&["web"]);
     shop.mesh("web");
     shop.exported.insert("web-sidecar-proxy".into());
@@ -36,7 +36,7 @@ fn the_name_of_a_proxy_is_not_sent_as_a_service() {
 }
 
 #[test]
-fn two_spellings_of_a_name_are_one_service() {
+fn case_variants_are_one_service() {
     let mut shop = shop(&["web", "Web"]);
     shop.mesh("web");
     shop.mesh("Web");
@@ -47,7 +47,8 @@ fn two_spellings_of_a_name_are_one_service() {
     assert!(services.iter().all(|id| sent.iter().any(|sent| sent == id)), "{sent:?}");
     assert!(!sent.iter().any(|id| id.starts_with("web")), "{sent:?}");
 
-    // The old spelling is withdrawn first: after the new one, that would remove it at the peer.
+    // The old spelling must be withdrawn first, or its withdrawal would remove the new one at the
+    // peer.
     let before = world.acceptor.sent.len();
     world.acceptor_exports(|shop| shop.unexport("Web"));
     world.run_until(2_000);
@@ -56,7 +57,7 @@ fn two_spellings_of_a_name_are_one_service() {
 }
 
 #[test]
-fn a_spelling_that_goes_with_its_proxy_withdraws_it_though_another_stays() {
+fn unexported_variant_withdraws_its_proxy() {
     let mut shop = shop(&["web", "Web"]);
     shop.mesh("Web");
     let mut world = world(shop);
@@ -67,10 +68,10 @@ fn a_spelling_that_goes_with_its_proxy_withdraws_it_though_another_stays() {
     assert!(world.acceptor.sent_ids(before).contains(&"Web-sidecar-proxy".to_owned()));
 }
 
-/// The exporter knows only what it sent on this stream; the list keeps the proxies of what is on
-/// it.
+/// The exporter tracks only what it sent on this stream, and a list keeps the proxies of listed
+/// services.
 #[test]
-fn a_proxy_that_went_while_there_was_no_stream_is_removed() {
+fn removes_proxy_withdrawn_while_disconnected() {
     let shop = shop(&["web", "api"]);
     let row = shop.instances["web"].clone();
     let mut world = world(shop);
@@ -83,9 +84,9 @@ fn a_proxy_that_went_while_there_was_no_stream_is_removed() {
     assert_eq!(names, ["api", "api-sidecar-proxy", "web"]);
 }
 
-/// Official builds send the list before the proxies: nothing follows from it.
+/// Consul sends the list before the proxies, so missing proxies cannot be inferred from it.
 #[test]
-fn the_first_list_of_an_official_peer_says_nothing_of_proxies() {
+fn first_list_from_consul_removes_no_proxies() {
     let mut link = acceptor(0);
     link.handle(Event::Frame(subscription(type_url::EXPORTED_SERVICE)), 0);
     let list = ExportedServiceList { services: vec!["web".into()] };

@@ -1,13 +1,13 @@
-//! Services that join the list or leave it, one at a time.
+//! Incremental changes to the exported service list.
 
 use crate::shop::{Shop, relisted};
 use crate::world::World;
 
 const LIST: &str = "exported-service-list";
-/// Most responses that are on their way at a time.
+/// Maximum number of responses in flight.
 const WINDOW: usize = 32;
 
-/// The dialer holds so many services of the acceptor, each with its proxy.
+/// Returns a simulation in which the dialer has imported `count` services, each with its proxy.
 fn synced(count: usize) -> World {
     let mut shop = Shop::new("west");
     for name in (0..count).map(|number| format!("old-{number}")) {
@@ -22,7 +22,7 @@ fn synced(count: usize) -> World {
 }
 
 #[test]
-fn a_new_service_costs_no_look_at_the_others() {
+fn new_export_does_not_reread_other_services() {
     let asked = |count: usize| {
         let mut world = synced(count);
         let before = world.acceptor.sent.len();
@@ -36,9 +36,9 @@ fn a_new_service_costs_no_look_at_the_others() {
     assert_eq!(asked(3), asked(100));
 }
 
-/// The list that removes it equals the last one that was sent, and has to be sent all the same.
+/// The list that removes the service equals the last one sent, but must be sent anyway.
 #[test]
-fn a_service_that_came_and_went_between_two_lists_is_removed() {
+fn removes_service_added_and_dropped_between_lists() {
     let mut world = synced(1);
     world.acceptor_exports(|shop| shop.export("new", 1));
     world.run_until(1_001);
@@ -52,7 +52,7 @@ fn a_service_that_came_and_went_between_two_lists_is_removed() {
 }
 
 #[test]
-fn a_refused_withdrawal_is_repeated_when_another_service_comes() {
+fn retries_rejected_withdrawal_on_next_list_change() {
     let proxy = "old-0-sidecar-proxy";
     let mut world = synced(1);
     world.dialer.refuses = Some((proxy.into(), "not now".to_owned()));
@@ -68,7 +68,7 @@ fn a_refused_withdrawal_is_repeated_when_another_service_comes() {
 }
 
 #[test]
-fn a_refused_withdrawal_does_not_take_the_proxy_of_a_later_spelling_along() {
+fn retried_withdrawal_keeps_proxy_of_later_case_variant() {
     let mut world = synced(1);
     world.dialer.refuses = Some(("old-0-sidecar-proxy".into(), "not now".to_owned()));
     world.acceptor_exports(|shop| shop.unexport("old-0"));
@@ -85,7 +85,7 @@ fn a_refused_withdrawal_does_not_take_the_proxy_of_a_later_spelling_along() {
 }
 
 #[test]
-fn a_proxy_in_another_spelling_does_not_wait_behind_new_services() {
+fn respelled_proxy_is_sent_before_new_services() {
     let mut world = synced(1);
     let before = world.acceptor.sent.len();
     world.acceptor.shop.mesh("OLD-0");
@@ -101,16 +101,17 @@ fn a_proxy_in_another_spelling_does_not_wait_behind_new_services() {
     assert!(world.acceptor.link.status().sent_all);
 }
 
-/// The list takes the last place in the second window, and the proxy's withdrawal waits behind it.
+/// The list takes the last slot of the second window, and the proxy's withdrawal is queued behind
+/// it.
 #[test]
-fn a_proxy_that_a_list_removed_comes_back_with_its_service() {
+fn resends_proxy_removed_by_list_when_service_returns() {
     let mut world = synced(1);
     for number in 0..2 * WINDOW - 1 {
         world.acceptor_exports(|shop| shop.export(&format!("new-{number}"), 1));
     }
     world.run_until(1_001);
     world.acceptor_exports(|shop| shop.unexport("old-0"));
-    // The second window arrives at 1,060 ms, and its answers at 1,080.
+    // The second window arrives at 1,060 ms, and its ACKs at 1,080 ms.
     world.run_until(1_070);
     assert!(!world.dialer.services.contains_key("old-0-sidecar-proxy"));
     assert_eq!(world.acceptor.link.status().unsent, 1);
@@ -121,7 +122,7 @@ fn a_proxy_that_a_list_removed_comes_back_with_its_service() {
 }
 
 #[test]
-fn services_that_come_and_go_do_not_pile_up_while_the_peer_answers_nothing() {
+fn queue_stays_bounded_under_churn_with_stalled_peer() {
     let mut world = synced(1);
     world.dialer.store_stands = true;
     for name in (0..10 * WINDOW).map(|number| format!("brief-{number}")) {

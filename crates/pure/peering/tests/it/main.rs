@@ -1,4 +1,5 @@
-//! Links against each other, against scripted peers, and against recordings of official servers.
+//! Tests of links against each other, against scripted peers, and against recordings of Consul
+//! servers.
 
 mod ending;
 mod flow;

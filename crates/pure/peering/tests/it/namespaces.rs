@@ -1,5 +1,5 @@
-//! Services of one name in several namespaces, to peers that know namespaces and to peers that do
-//! not.
+//! Export of same-named services in several namespaces, to peers with and without namespace
+//! support.
 
 use model::NodeService;
 use peering::{Event, Link, LinkOptions, Role};
@@ -14,8 +14,8 @@ use crate::world::World;
 
 const IN_TEAM: &str = "default/team/web";
 
-/// `web` in the default namespace and in `team`, with the same instance id; the latter with a
-/// proxy.
+/// Exports `web` from the default namespace and from `team`, with the same instance ID. Only the
+/// latter has a proxy.
 fn shop() -> Shop {
     let mut shop = Shop::new("west");
     shop.export("web", 1);
@@ -30,7 +30,7 @@ fn shop() -> Shop {
 }
 
 #[test]
-fn between_our_own_clusters_rows_keep_their_names() {
+fn rows_keep_their_names_between_proconsul_clusters() {
     let mut world = World::new(Shop::new("east"), shop(), 20);
     world.run_until(1_000);
     let dialer = &world.dialer;
@@ -48,7 +48,8 @@ fn between_our_own_clusters_rows_keep_their_names() {
     assert_eq!(names, ["web"]);
 }
 
-/// What an importer without namespaces is sent: its subscription does not say that it knows them.
+/// Returns the responses sent to an importer whose subscription does not advertise namespace
+/// support.
 fn sent_to_a_plain_peer() -> Vec<Response> {
     let shop = shop();
     let options = LinkOptions {
@@ -68,7 +69,7 @@ fn sent_to_a_plain_peer() -> Vec<Response> {
 }
 
 #[test]
-fn a_peer_without_namespaces_can_tell_instances_and_services_apart_by_name() {
+fn flattens_names_for_peer_without_namespaces() {
     let mut rows = Vec::new();
     for response in sent_to_a_plain_peer() {
         if response.resource_url != type_url::EXPORTED_SERVICE {
@@ -77,7 +78,7 @@ fn a_peer_without_namespaces_can_tell_instances_and_services_apart_by_name() {
         let payload = response.resource.expect("a payload");
         for node in ExportedService::decode(&*payload.value).expect("sound").nodes {
             let service = node.service.expect("a service");
-            // It finds the rows of a service by the resource's whole id.
+            // Such an importer looks up a service's rows by the full resource ID.
             assert_eq!(service.service, response.resource_id);
             assert!(node.checks.iter().all(|check| check.service_id == service.id));
             rows.push((service.service, service.id));

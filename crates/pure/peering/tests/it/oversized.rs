@@ -1,4 +1,5 @@
-//! An exporter that cannot prove completeness still answers, and names what is too large to send.
+//! An exporter that cannot prove completeness still responds to proof requests and reports
+//! oversized resources.
 
 use model::NodeService;
 use peering::Event;
@@ -15,7 +16,8 @@ fn world() -> World {
     World::new(Shop::new("east"), acceptor, 20)
 }
 
-/// Asks for a proof between two heartbeats, as the doctor does.
+/// Requests a proof between heartbeats, as `peering doctor` does, and returns `true` if the peer
+/// responds.
 fn is_answered(world: &mut World, now: u64) -> bool {
     world.dialer.link.handle(Event::AskForProof { number: now }, now);
     world.run_until(now + 500);
@@ -23,7 +25,7 @@ fn is_answered(world: &mut World, now: u64) -> bool {
 }
 
 #[test]
-fn the_importer_learns_which_service_is_too_large_until_it_fits() {
+fn reports_oversized_service_to_importer_until_it_fits() {
     let mut world = world();
     world.run_until(1_000);
     let small = world.acceptor.shop.instances["huge"].clone();
@@ -47,7 +49,7 @@ fn the_importer_learns_which_service_is_too_large_until_it_fits() {
 }
 
 #[test]
-fn an_exporter_whose_service_was_rejected_still_answers() {
+fn exporter_responds_to_proof_request_after_nack() {
     let mut world = world();
     world.dialer.refuses = Some(("huge".into(), "no space".to_owned()));
     world.run_until(2_000);
@@ -55,7 +57,7 @@ fn an_exporter_whose_service_was_rejected_still_answers() {
 }
 
 #[test]
-fn a_peer_s_list_of_oversized_services_is_bounded() {
+fn received_oversized_list_is_bounded() {
     let mut link = world().dialer.link;
     let long = |number| Oversized { resource_id: format!("{number:x<9999}"), bytes: 1 };
     let heartbeat = Heartbeat { oversized: (0..100).map(long).collect(), ..Heartbeat::default() };

@@ -1,4 +1,4 @@
-//! Proofs that the importer holds what the exporter exports.
+//! Proofs that the imported data matches the exports.
 
 use peering::{Effect, Event, Link, LinkOptions, Role};
 use wire::peerstream::replication_message::{Heartbeat, Payload, Proof};
@@ -18,11 +18,11 @@ fn world() -> World {
 }
 
 #[test]
-fn all_that_was_sent_and_acknowledged_is_proved_at_once_and_with_each_heartbeat() {
+fn proof_follows_initial_sync_and_each_heartbeat() {
     let mut world = world();
     world.run_until(1_000);
     let verified = world.dialer.link.status().verified.expect("a proof");
-    assert!(verified.at < 500, "not before the first heartbeat: {verified:?}");
+    assert!(verified.at < 500, "expected a proof before the first heartbeat: {verified:?}");
     for side in [&world.dialer, &world.acceptor] {
         let status = side.link.status();
         assert!(status.sent_all && status.received_all, "{status:?}");
@@ -33,7 +33,7 @@ fn all_that_was_sent_and_acknowledged_is_proved_at_once_and_with_each_heartbeat(
 }
 
 #[test]
-fn a_change_is_proved_with_the_index_that_it_had() {
+fn proof_carries_index_of_last_change() {
     let mut world = world();
     world.run_until(1_000);
     world.acceptor_exports(|shop| {
@@ -46,7 +46,7 @@ fn a_change_is_proved_with_the_index_that_it_had() {
     let verified = world.dialer.link.status().verified.expect("a proof");
     assert_eq!(verified.index, 77);
     assert!(verified.at >= 1_000);
-    // What changes nothing for this peer is proved by the next heartbeat.
+    // A change that does not affect this peer is covered by the next heartbeat's proof.
     world.acceptor_exports(|_| {
         let mut change = changed(false, &[]);
         change.index = 80;
@@ -57,7 +57,7 @@ fn a_change_is_proved_with_the_index_that_it_had() {
 }
 
 #[test]
-fn un_exports_and_withdrawn_proxies_are_part_of_it() {
+fn proof_covers_unexports_and_withdrawn_proxies() {
     let mut world = world();
     world.run_until(1_000);
     world.acceptor_exports(|shop| {
@@ -72,7 +72,7 @@ fn un_exports_and_withdrawn_proxies_are_part_of_it() {
     assert_eq!(world.dialer.end, None);
 }
 
-/// The dialer's end of a stream on which one service and the list came.
+/// Returns a dialer link that has imported an empty service list.
 fn importer() -> Link {
     let role = Role::Dialer {
         remote_id: "id".into(),
@@ -89,7 +89,7 @@ fn importer() -> Link {
 }
 
 #[test]
-fn a_proof_of_something_else_ends_the_stream() {
+fn mismatched_proof_ends_stream() {
     let mut link = importer();
     let proof = Proof { index: 9, digest: vec![7; 16], answers: 0 };
     link.handle(
@@ -99,13 +99,15 @@ fn a_proof_of_something_else_ends_the_stream() {
         }))),
         3,
     );
-    let Some(Effect::Fail { message, .. }) = link.poll_effect() else { panic!("it goes on") };
-    assert!(message.contains("starting over"), "{message}");
+    let Some(Effect::Fail { message, .. }) = link.poll_effect() else {
+        panic!("expected the stream to fail")
+    };
+    assert!(message.contains("resynchronizing"), "{message}");
     assert_eq!(link.status().verified, None);
 }
 
 #[test]
-fn a_plain_heartbeat_proves_nothing() {
+fn heartbeat_without_proof_verifies_nothing() {
     let mut link = importer();
     link.handle(Event::Frame(frame(Payload::Heartbeat(Heartbeat::default()))), 3);
     assert_eq!(link.poll_effect(), None);
@@ -114,7 +116,7 @@ fn a_plain_heartbeat_proves_nothing() {
 }
 
 #[test]
-fn a_peer_that_does_not_ask_for_proofs_gets_none() {
+fn sends_no_proofs_to_peer_without_support() {
     let mut shop = Shop::new("west");
     shop.export("web", 1);
     let options = LinkOptions {
@@ -142,17 +144,17 @@ fn a_peer_that_does_not_ask_for_proofs_gets_none() {
             }
         }
     }
-    assert_eq!(beats, 2, "none but the regular ones");
+    assert_eq!(beats, 2, "only the regular heartbeats");
     assert!(link.status().sent_all);
 }
 
 #[test]
-fn who_asks_is_answered_at_once() {
+fn proof_request_is_served_immediately() {
     let mut world = world();
     world.run_until(1_000);
     world.dialer.link.handle(Event::AskForProof { number: 3 }, world.now);
     world.run_until(1_100);
     let verified = world.dialer.link.status().verified.expect("a proof");
-    assert!(verified.at > 1_000, "not with the next heartbeat: {verified:?}");
+    assert!(verified.at > 1_000, "expected an immediate proof: {verified:?}");
     assert_eq!(verified.answers, 3);
 }

@@ -1,4 +1,4 @@
-//! Frames and events in any order: never a panic, never memory without a bound.
+//! Property tests: no sequence of frames and events causes a panic or unbounded memory use.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::rules::{acceptor, dialer};
 use crate::scripted::{ack, heartbeat, nack, response, subscription, terminated, upsert};
 use crate::shop::Shop;
 
-/// One thing done to a link.
+/// One operation on a link.
 #[derive(Clone, Debug)]
 enum Step {
     Frame(ReplicationMessage),
@@ -67,7 +67,7 @@ fn frame() -> impl Strategy<Value = ReplicationMessage> {
     prop_oneof![
         4 => request.prop_map(|payload| ReplicationMessage { payload: Some(payload) }),
         4 => response.prop_map(|payload| ReplicationMessage { payload: Some(payload) }),
-        // Frames that are sound, so that the rest is reached.
+        // Include valid frames, so that deeper states are reached.
         3 => url().prop_map(|url| subscription(&url)),
         3 => (url(), nonce()).prop_map(|(url, nonce)| ack(&url, &nonce)),
         3 => (nonce(), "[a-d]").prop_map(|(nonce, id)| {
@@ -114,7 +114,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A random walk with its own clock and shop.
+/// A link under a random walk, with its clock and export source.
 struct Walk {
     link: Link,
     shop: Shop,
@@ -128,7 +128,8 @@ impl Walk {
         match step {
             Step::Frame(frame) => self.link.handle(Event::Frame(frame), self.now),
             Step::Exports(change) => {
-                // The shop changes with the event, and sometimes behind its back.
+                // The catalog changes with the event, sometimes in ways that the event does not
+                // report.
                 for name in &change.names {
                     if !self.shop.exported.remove(name) {
                         self.shop.export(name, 1);
@@ -192,7 +193,8 @@ proptest! {
     }
 }
 
-/// Feeds a link that is neither polled nor asked whether it is ready; the most it held.
+/// Feeds frames to a link without polling it or honouring backpressure. Returns the peak backlog,
+/// in bytes.
 fn flood(link: &mut Link, mut frame: impl FnMut(u32) -> ReplicationMessage, count: u32) -> usize {
     let mut most = 0;
     for number in 0..count {
@@ -202,7 +204,7 @@ fn flood(link: &mut Link, mut frame: impl FnMut(u32) -> ReplicationMessage, coun
     most
 }
 
-/// Effects that wait, and whether the last one ends the stream for sending too much.
+/// Drains the effects and returns `true` if the only one is a ResourceExhausted failure.
 fn ended_by_excess(link: &mut Link) -> bool {
     let effects: Vec<Effect> = std::iter::from_fn(|| link.poll_effect()).collect();
     matches!(effects.as_slice(), [Effect::Fail { code: peering::Code::ResourceExhausted, .. }])
@@ -228,7 +230,7 @@ fn a_flood_of_large_responses_ends_the_stream() {
     assert!(ended_by_excess(&mut link));
 }
 
-/// Refused responses wait as answers; those are bounded too.
+/// The queue of NACKs for rejected responses is bounded too.
 #[test]
 fn a_flood_of_bad_responses_ends_the_stream() {
     let mut link = acceptor(0);
@@ -238,7 +240,7 @@ fn a_flood_of_bad_responses_ends_the_stream() {
 }
 
 #[test]
-fn a_flood_of_answers_leaves_nothing_behind() {
+fn flood_of_nacks_uses_bounded_memory() {
     let mut link = acceptor(0);
     link.handle(Event::Frame(subscription(type_url::EXPORTED_SERVICE)), 0);
     let long = "x".repeat(10_000);

@@ -1,4 +1,5 @@
-//! Frames that keep or break the rules of subscriptions and acknowledgements, and the reaction.
+//! Protocol conformance: handling of valid and invalid subscriptions, responses and
+//! acknowledgements.
 
 use model::Secret;
 use peering::{Effect, Event, ExportsChanged, ImportRequest, Link, LinkOptions, Role};
@@ -32,7 +33,7 @@ pub(crate) fn dialer(now: u64) -> Link {
     link(role, now)
 }
 
-/// Code and text of the failure that is the next effect.
+/// Returns the code and message of the next effect, which must be a failure.
 pub(crate) fn first_effect(link: &mut Link) -> Option<(i32, String)> {
     match link.poll_effect() {
         Some(Effect::Fail { code, message }) => Some((code.number(), message)),
@@ -55,11 +56,11 @@ fn requests(frames: Vec<ReplicationMessage>) -> Vec<Request> {
 
 /// peering/T-7
 #[test]
-fn a_dialer_opens_and_subscribes_to_four() {
+fn dialer_opens_and_subscribes_to_four_resource_types() {
     let frames = drain(&mut dialer(0));
     let Some(Payload::Open(open)) = &frames[0].payload else { panic!("no Open") };
     assert_eq!((open.peer_id.as_str(), open.stream_secret_id.as_str()), (REMOTE_ID, "secret"));
-    let remote = open.remote.as_ref().expect("modern dialers say where they are");
+    let remote = open.remote.as_ref().expect("the dialer sends its remote info");
     assert_eq!((remote.datacenter.as_str(), remote.partition.as_str()), ("east", ""));
     let requests = requests(frames);
     let urls: Vec<&str> = requests.iter().map(|request| &*request.resource_url).collect();
@@ -69,7 +70,7 @@ fn a_dialer_opens_and_subscribes_to_four() {
 
 /// peering/T-33
 #[test]
-fn an_acceptor_subscribes_to_three() {
+fn acceptor_subscribes_to_three_resource_types() {
     let requests = requests(drain(&mut acceptor(0)));
     let urls: Vec<&str> = requests.iter().map(|request| &*request.resource_url).collect();
     assert_eq!(urls, [SERVICE, LIST, type_url::TRUST_BUNDLE]);
@@ -77,7 +78,7 @@ fn an_acceptor_subscribes_to_three() {
 }
 
 #[test]
-fn debug_of_a_link_holds_no_secret() {
+fn debug_output_omits_stream_secret() {
     let role = Role::Dialer {
         remote_id: REMOTE_ID.into(),
         secret: Secret::new("hunter2".to_owned()),
@@ -86,10 +87,9 @@ fn debug_of_a_link_holds_no_secret() {
     assert!(!format!("{role:?} {:?}", link(role.clone(), 0)).contains("hunter2"));
 }
 
-/// What ends the stream with InvalidArgument.
-/// peering/I-30
+/// Each violation ends the stream with InvalidArgument. peering/I-30
 #[test]
-fn subscriptions_that_break_the_rules_end_the_stream() {
+fn invalid_subscriptions_end_the_stream() {
     let from_other_peer = frame(Payload::Request(Request {
         peer_id: "other".into(),
         resource_url: SERVICE.into(),
@@ -118,14 +118,14 @@ fn subscriptions_that_break_the_rules_end_the_stream() {
         link.handle(Event::Frame(frame), 1);
         assert_eq!(first_effect(&mut link), Some((3, text)));
     }
-    // An acceptor does not look at the id.
+    // An acceptor ignores the peer ID.
     let mut link = acceptor(0);
     link.handle(Event::Frame(from_other_peer), 1);
     assert_eq!(link.poll_effect(), None);
 }
 
 #[test]
-fn later_requests_are_answers_whatever_their_nonce() {
+fn requests_after_subscription_are_acks_for_any_nonce() {
     let mut link = acceptor(0);
     link.handle(Event::Frame(subscription(SERVICE)), 1);
     assert_eq!(link.status().last_ack, Some(1));
@@ -133,9 +133,9 @@ fn later_requests_are_answers_whatever_their_nonce() {
     link.handle(Event::Frame(subscription(SERVICE)), 3);
     assert_eq!(link.status().last_ack, Some(3));
     link.handle(Event::Frame(nack(SERVICE, "", "disk full")), 4);
-    let complaint = link.status().last_nack.clone().expect("a complaint");
+    let complaint = link.status().last_nack.clone().expect("a recorded NACK");
     assert_eq!((complaint.at, complaint.message.as_str()), (4, "disk full"));
-    assert_eq!(link.poll_effect(), None, "the stream goes on");
+    assert_eq!(link.poll_effect(), None, "the stream stays open");
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn late_opens_and_empty_frames_are_ignored() {
     assert_eq!(link.status().last_heard_any, Some(2));
 }
 
-/// Nothing is sent of a type before its subscription, and the list comes with the services.
+/// No resource is sent before its type is subscribed to, and the list is sent with the services.
 #[test]
 fn resources_wait_for_their_subscription() {
     let mut shop = Shop::new("west");
@@ -183,7 +183,7 @@ fn resources_wait_for_their_subscription() {
     assert_eq!(ids(type_url::SERVER_ADDRESSES), ["server-addrs"]);
 }
 
-/// The answer to one response, which is not imported.
+/// Delivers an invalid response and returns its NACK.
 fn refusal(link: &mut Link, frame: ReplicationMessage) -> Request {
     drain(link);
     link.handle(Event::Frame(frame), 7);
@@ -205,7 +205,7 @@ fn edited(
 
 /// peering/I-30
 #[test]
-fn responses_that_break_the_rules_are_refused() {
+fn nacks_invalid_responses() {
     let upsert_error = format!("upsert error, ResourceURL: \"{SERVICE}\", ResourceID: \"web\": ");
     let cases = [
         (
@@ -254,7 +254,7 @@ fn responses_that_break_the_rules_are_refused() {
 }
 
 #[test]
-fn garbage_in_a_payload_is_refused() {
+fn nacks_undecodable_payload() {
     let answer = refusal(
         &mut acceptor(0),
         edited(|response| response.resource.as_mut().expect("content").value = vec![0xff; 9]),
@@ -265,7 +265,7 @@ fn garbage_in_a_payload_is_refused() {
 }
 
 #[test]
-fn an_acceptor_takes_no_addresses() {
+fn acceptor_rejects_server_addresses() {
     let addresses = PeeringServerAddresses { addresses: vec!["a:1".into()] };
     let sent = upsert(type_url::SERVER_ADDRESSES, "00000001", "server-addrs", &addresses);
     let answer = refusal(&mut acceptor(0), sent.clone());
@@ -282,9 +282,9 @@ fn an_acceptor_takes_no_addresses() {
     assert!(matches!(effect, Some(Effect::Import(_, ImportRequest::ServerAddresses(_)))));
 }
 
-/// A long text of a stranger comes back shortened.
+/// Long untrusted strings are truncated in NACKs.
 #[test]
-fn refusals_stay_short() {
+fn nacks_are_bounded_in_size() {
     let answer = refusal(
         &mut acceptor(0),
         edited(|response| {
@@ -299,9 +299,9 @@ fn refusals_stay_short() {
     assert_eq!(first_effect(&mut link), Some((3, "nonce longer than 256 bytes".into())));
 }
 
-/// Answers come in the order of the responses, each when its import is done.
+/// Each response is acknowledged once its import is done, in the order received.
 #[test]
-fn answers_keep_the_order_of_the_responses() {
+fn acks_preserve_response_order() {
     let mut link = acceptor(0);
     drain(&mut link);
     let list = ExportedServiceList { services: vec!["web".into()] };
@@ -314,14 +314,14 @@ fn answers_keep_the_order_of_the_responses() {
     }
     assert_eq!(tickets.len(), 2);
     assert!(requests(drain(&mut link)).is_empty(), "nothing is committed yet");
-    // The list is done first; it waits for the service before it.
+    // The list finishes first, but waits for the service before it.
     link.handle(Event::Imported { ticket: tickets[1], result: Ok(()) }, 2);
-    // The first report counts.
+    // Only the first result for a ticket counts.
     link.handle(Event::Imported { ticket: tickets[1], result: Err("late".into()) }, 2);
     assert!(requests(drain(&mut link)).is_empty());
     assert!(link.status().imported.texts().is_empty());
     link.handle(Event::Imported { ticket: tickets[0], result: Ok(()) }, 3);
-    // A ticket that has its answer is forgotten.
+    // Results for an acknowledged ticket are ignored.
     link.handle(Event::Imported { ticket: tickets[0], result: Err("late".into()) }, 3);
     let answers = requests(drain(&mut link));
     let nonces: Vec<&str> = answers.iter().map(|answer| &*answer.response_nonce).collect();

@@ -1,4 +1,4 @@
-//! Frames of a peer that does what a test says.
+//! Frame constructors for scripted peers.
 
 use wire::peerstream::replication_message::{Heartbeat, Payload, Request, Response, Terminated};
 use wire::peerstream::{Operation, ReplicationMessage};
@@ -30,12 +30,12 @@ pub(crate) fn nack(url: &str, nonce: &str, message: &str) -> ReplicationMessage 
     }))
 }
 
-/// An upsert with an empty payload of the right type.
+/// Builds an upsert with an empty payload of the given type.
 pub(crate) fn response(url: &str, nonce: &str, id: &str) -> ReplicationMessage {
     carrying(url, nonce, id, Vec::new())
 }
 
-/// An upsert of `message`.
+/// Builds an upsert of `message`.
 pub(crate) fn upsert(
     url: &str,
     nonce: &str,

@@ -1,4 +1,4 @@
-//! A small catalog to export from: what the store is to a link.
+//! An in-memory catalog that stands in for the store as a link's export source.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,7 +8,7 @@ use model::catalog::ServiceAddress;
 use model::{CheckServiceNode, HealthCheck, Node, NodeService, Str};
 use peering::{ClusterIdentity, ExportSource, ExportsChanged};
 
-/// One cluster's exportable things.
+/// The exportable data of one cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Shop {
     pub(crate) datacenter: &'static str,
@@ -20,14 +20,14 @@ pub(crate) struct Shop {
     pub(crate) protocols: BTreeMap<Str, String>,
     pub(crate) roots: Vec<String>,
     pub(crate) addresses: Vec<String>,
-    /// How often a link asked for instances.
+    /// Number of calls to `instances`.
     pub(crate) asked: Cell<usize>,
-    /// How often a link asked whether a service has a proxy.
+    /// Number of calls to `is_proxied`.
     pub(crate) asked_for_proxy: Cell<usize>,
 }
 
 impl Shop {
-    /// Roots and addresses, no gateways, no services.
+    /// Creates a catalog with CA roots and server addresses, but no gateways or services.
     pub(crate) fn new(datacenter: &'static str) -> Self {
         Self {
             datacenter,
@@ -56,7 +56,7 @@ impl Shop {
         ExportsChanged { names: [service.to_lowercase().into()].into(), ..relisted(service) }
     }
 
-    /// Sets the status of the instance's own check.
+    /// Sets the status of the instance's service check.
     pub(crate) fn set_status(
         &mut self,
         service: &str,
@@ -89,7 +89,7 @@ impl Shop {
         relisted(service)
     }
 
-    /// A mesh gateway on `node`, reachable from outside at `wan`.
+    /// Registers a mesh gateway on `node` with the WAN address `wan`.
     pub(crate) fn gateway(&mut self, node: &str, wan: (&str, u16)) -> ExportsChanged {
         let mut row = NodeService::new("mesh-gateway".into(), "mesh-gateway".into());
         row.kind = "mesh-gateway".into();
@@ -130,13 +130,13 @@ impl Shop {
     }
 }
 
-/// A change of the list, and of these services.
+/// Builds a change of the services in `names` and, if `list` is set, of the whole list.
 pub(crate) fn changed(list: bool, names: &[&str]) -> ExportsChanged {
     let names = names.iter().map(|name| Str::from(*name)).collect();
     ExportsChanged { list, names, ..ExportsChanged::default() }
 }
 
-/// This service may have joined the list or left it, and no other.
+/// Builds a change that affects the list membership of `service` only.
 pub(crate) fn relisted(service: &str) -> ExportsChanged {
     ExportsChanged { relisted: [service.to_lowercase().into()].into(), ..ExportsChanged::default() }
 }

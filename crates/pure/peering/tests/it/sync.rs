@@ -1,11 +1,11 @@
-//! What one cluster exports arrives at the other, and follows every change.
+//! Initial replication of exports, and propagation of later changes.
 
 use peering::ExportsChanged;
 
 use crate::shop::{Shop, changed};
 use crate::world::World;
 
-/// The acceptor exports `web` (two instances, meshed, one gateway); the dialer `api`.
+/// The acceptor exports `web` (two instances, in the mesh, one gateway); the dialer exports `api`.
 fn world() -> World {
     let mut dialer = Shop::new("east");
     dialer.export("api", 1);
@@ -24,7 +24,7 @@ fn synced() -> World {
 }
 
 #[test]
-fn everything_arrives_at_the_start() {
+fn initial_sync_replicates_all_resources() {
     let world = synced();
     let dialer = &world.dialer;
     assert_eq!(
@@ -55,13 +55,13 @@ fn everything_arrives_at_the_start() {
 }
 
 #[test]
-fn the_proxy_leads_to_the_gateway() {
+fn proxy_points_at_mesh_gateway() {
     let world = synced();
     let row = &world.dialer.services["web-sidecar-proxy"][0];
     assert_eq!(&*row.service.kind, "connect-proxy");
     assert_eq!(&*row.service.tagged_addresses["wan"].address, "203.0.113.7");
     let meta = row.service.connect.peer_meta.as_ref().expect("peer meta");
-    // The name is the exporter's for the importer, not the other way round.
+    // The SNI contains the exporter's name for the importer, not the reverse.
     assert_eq!(&*meta.sni[0], "web.default.default.cluster-02.external.west.consul");
 }
 
@@ -98,7 +98,7 @@ fn a_change_without_effect_sends_nothing() {
 
 /// peering/T-32
 #[test]
-fn the_last_instance_gone_leaves_an_empty_service() {
+fn removing_last_instance_sends_empty_service() {
     let mut world = synced();
     let before = world.acceptor.sent.len();
     world.acceptor_exports(|shop| {
@@ -125,13 +125,12 @@ fn unexporting_empties_the_proxy_and_shortens_the_list() {
     assert!(world.acceptor.link.status().exported.is_empty());
 }
 
-/// A service that changes in the moment of its removal must not come after the list.
-/// peering/T-13
+/// A service that changes while being unexported must not be sent after the list. peering/T-13
 #[test]
-fn nothing_comes_after_a_list_without_it() {
+fn service_is_never_sent_after_list_that_omits_it() {
     let mut world = synced();
     let before = world.acceptor.sent.len();
-    // The first change is on its way, the second waits for its answer, then the name goes.
+    // The first change is in flight and the second awaits its ACK when the service is unexported.
     world.acceptor_exports(|shop| shop.set_status("web", 1, "warning"));
     world.run_until(1_001);
     world.acceptor_exports(|shop| shop.set_status("web", 1, "critical"));
@@ -163,7 +162,7 @@ fn exporting_again_sends_everything_again() {
 }
 
 #[test]
-fn a_new_service_comes_with_the_list() {
+fn new_service_is_sent_with_updated_list() {
     let mut world = synced();
     let before = world.acceptor.sent.len();
     world.acceptor_exports(|shop| shop.export("db", 1));
@@ -182,7 +181,7 @@ fn proxies_wait_until_gateways_are_known() {
     world.run_until(1_000);
     assert!(!world.acceptor.sent_ids(0).contains(&"web-sidecar-proxy".to_owned()));
 
-    // No gateways, but known: the proxy is there with nothing behind it.
+    // With gateways known to be empty, the proxy is sent without instances.
     world.acceptor_exports(|shop| {
         shop.gateways = Some(Vec::new());
         ExportsChanged { gateways: true, ..ExportsChanged::default() }
@@ -228,7 +227,7 @@ fn a_service_that_leaves_the_mesh_loses_its_proxy() {
 
 /// peering/I-8
 #[test]
-fn rotated_roots_and_moved_servers_follow() {
+fn replicates_new_roots_and_server_addresses() {
     let mut world = synced();
     let before = world.acceptor.sent.len();
     world.acceptor_exports(|shop| {
@@ -240,7 +239,7 @@ fn rotated_roots_and_moved_servers_follow() {
     assert_eq!(world.acceptor.sent_ids(before), ["roots", "server-addrs"]);
     assert_eq!(world.dialer.bundle.as_ref().expect("bundle").root_pems.len(), 2);
 
-    // Empty ones are never sent: they would cut the peer off.
+    // Empty roots or addresses are never sent, because the peer could then no longer connect.
     let before = world.acceptor.sent.len();
     world.acceptor_exports(|shop| {
         shop.roots.clear();
@@ -253,7 +252,7 @@ fn rotated_roots_and_moved_servers_follow() {
 
 /// peering/T-35
 #[test]
-fn a_refused_import_is_reported_on_both_sides_and_sent_again_on_change() {
+fn rejected_import_is_reported_and_resent_on_change() {
     let mut world = world();
     world.dialer.refuses = Some(("web".into(), "no space left".into()));
     world.run_until(1_000);
@@ -261,14 +260,14 @@ fn a_refused_import_is_reported_on_both_sides_and_sent_again_on_change() {
                 peerstream.ExportedService\", ResourceID: \"web\": no space left";
     let nack = world.acceptor.link.status().last_nack.clone().expect("a NACK");
     assert_eq!(nack.message, text);
-    let refusal = world.dialer.link.status().last_refusal.clone().expect("a refusal");
+    let refusal = world.dialer.link.status().last_refusal.clone().expect("a rejection");
     assert_eq!(refusal.message, text);
-    // The stream goes on.
+    // The stream stays open.
     assert!(world.dialer.services.contains_key("web-sidecar-proxy"));
 
     let before = world.acceptor.sent.len();
     world.run_until(10_000);
-    assert!(world.acceptor.sent_ids(before).is_empty(), "nothing is sent again by itself");
+    assert!(world.acceptor.sent_ids(before).is_empty(), "nothing is retried automatically");
     world.dialer.refuses = None;
     world.acceptor_exports(|_| changed(false, &["web"]));
     world.run_until(11_000);

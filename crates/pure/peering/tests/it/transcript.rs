@@ -1,8 +1,8 @@
-//! A link in the place of one official server: fed with the other one's recorded frames, it sends,
-//! phase by phase, what the official one sent.
+//! Replays recorded Consul sessions with a link in place of one server. Given the other server's
+//! frames, the link must send what Consul sent, phase by phase.
 //!
-//! Order within a phase, order of maps and nonces of our own are free. [`DIFFERENCES`] holds what
-//! else differs, with the reason.
+//! Frame order within a phase, map order and the link's own nonces are ignored. [`DIFFERENCES`]
+//! lists all other deviations.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use wire::transcript::{
 
 use crate::shop::{Shop, changed};
 
-/// Recording, our part, phase, what only one of the two did, and why.
+/// A known deviation: recording, role, phase, the extra output, and the reason.
 type Difference = (&'static str, Part, &'static str, Only, &'static str);
 
 const DIFFERENCES: [Difference; 1] = [(
@@ -29,7 +29,7 @@ const DIFFERENCES: [Difference; 1] = [(
     Part::Acceptor,
     "generator deletes the peering",
     Only::Ours("end of the stream, status OK"),
-    "the recorder stopped before the official acceptor's trailers",
+    "the recorder stopped before the Consul acceptor's trailers",
 )];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,14 +48,14 @@ const ENDED: &str = "end of the stream, status OK";
 
 /// peering/I-40
 #[test]
-fn our_dialer_says_what_the_official_one_said() {
+fn dialer_matches_recorded_consul_dialer() {
     replay("dialer deletes", DIALER_DELETES, Part::Dialer);
     replay("generator deletes", GENERATOR_DELETES, Part::Dialer);
 }
 
 /// peering/I-40
 #[test]
-fn our_acceptor_says_what_the_official_one_said() {
+fn acceptor_matches_recorded_consul_acceptor() {
     replay("dialer deletes", DIALER_DELETES, Part::Acceptor);
     replay("generator deletes", GENERATOR_DELETES, Part::Acceptor);
 }
@@ -82,14 +82,14 @@ fn replay(name: &str, text: &str, part: Part) {
     assert_eq!(player.link.status().last_nack, None);
 }
 
-/// Something that one side sent, comparable.
+/// Output of one side, normalized for comparison.
 #[derive(Clone, Debug, PartialEq)]
 enum Said {
     Frame(Box<ReplicationMessage>),
     Word(&'static str),
 }
 
-/// The same things, in any order.
+/// Asserts that both sides sent the same output, in any order.
 fn assert_same(ours: &[Said], theirs: &[Said], place: &str) {
     let mut missing = theirs.to_vec();
     let mut extra = Vec::new();
@@ -101,11 +101,11 @@ fn assert_same(ours: &[Said], theirs: &[Said], place: &str) {
     }
     assert!(
         missing.is_empty() && extra.is_empty(),
-        "{place}\nthe official server also sent: {missing:#?}\nwe also sent: {extra:#?}"
+        "{place}\nonly Consul sent: {missing:#?}\nonly the link sent: {extra:#?}"
     );
 }
 
-/// A recorded event of our part as a thing said; none for what HTTP/2 adds.
+/// Converts a recorded event to comparable output. Returns `None` for HTTP/2 framing events.
 fn said(player: &Player, event: &Recorded) -> Option<Said> {
     match &event.kind {
         EventKind::End => Some(Said::Word(HALF_CLOSE)),
@@ -120,14 +120,13 @@ fn said(player: &Player, event: &Recorded) -> Option<Said> {
     }
 }
 
-/// Without our nonce and our additions, and with payloads in our own encoding: equal if they say
-/// the same.
+/// Normalizes a frame by clearing its nonce and Proconsul extensions and re-encoding its payload.
 fn canonical(mut frame: ReplicationMessage) -> Said {
     fn encoded_again<M: Message + Default>(bytes: &[u8]) -> Vec<u8> {
         M::decode(bytes).expect("a payload").encode_to_vec()
     }
     if let Some(Payload::Request(request)) = &mut frame.payload {
-        // What we add for clusters of our own; official builds skip it.
+        // Proconsul extension, which Consul ignores.
         request.abilities = None;
     }
     if let Some(Payload::Response(response)) = &mut frame.payload {
@@ -144,7 +143,7 @@ fn canonical(mut frame: ReplicationMessage) -> Said {
     Said::Frame(Box::new(frame))
 }
 
-/// The events of the one stream of resources.
+/// Iterates over the events of the replication stream.
 fn stream_events(phase: &Phase) -> impl Iterator<Item = &Recorded> {
     phase.events.iter().filter(|event| event.connection == 1 && event.stream == 1)
 }
@@ -158,7 +157,7 @@ impl Part {
     }
 }
 
-/// Our link with the recorded peer at the other end.
+/// Drives a link against the recorded peer.
 struct Player {
     link: Link,
     shop: Shop,
@@ -186,12 +185,12 @@ impl Player {
         Self { link: Link::new(options, start), shop, part, now: start }
     }
 
-    /// An acceptor's link starts when the server has accepted the Open.
+    /// Returns `true` for the Open, which the server handles before an acceptor's link starts.
     fn starts_after(&self, frame: &ReplicationMessage) -> bool {
         self.part == Part::Acceptor && matches!(frame.payload, Some(Payload::Open(_)))
     }
 
-    /// What our link sends in one phase.
+    /// Replays one phase and returns the link's output.
     fn play(&mut self, phase: &Phase) -> Vec<Said> {
         let mut said = Vec::new();
         if let Some(event) = self.step(phase) {
@@ -218,7 +217,7 @@ impl Player {
         said
     }
 
-    /// Lets time pass, with all timers in between.
+    /// Advances the clock to `until`, firing all timers on the way.
     fn advance(&mut self, until: u64, said: &mut Vec<Said>) {
         while let Some(due) = self.link.next_timeout().filter(|due| *due <= until) {
             self.now = self.now.max(due);
@@ -242,7 +241,7 @@ impl Player {
                         self.link.handle(event, self.now);
                     }
                     Effect::HalfClose => said.push(Said::Word(HALF_CLOSE)),
-                    // An official dialer sends nothing when the stream has ended.
+                    // A Consul dialer sends nothing after the stream has ended.
                     Effect::Ended if self.part == Part::Dialer => {}
                     Effect::Ended => said.push(Said::Word(ENDED)),
                     Effect::Terminated => {}
@@ -252,7 +251,8 @@ impl Player {
         }
     }
 
-    /// The story: what the recorder did at the start of the phase, if it was our cluster's turn.
+    /// Repeats the action that the recorder took at the start of the phase, if it affected the
+    /// replayed cluster.
     fn step(&mut self, phase: &Phase) -> Option<Event> {
         let is_exporter = self.part == Part::Acceptor;
         let change: ExportsChanged = match phase.title.as_str() {
@@ -293,7 +293,7 @@ fn recorded_open(transcript: &Transcript) -> (u64, Open) {
         .expect("an Open")
 }
 
-/// The first payloads that our part sent, by resource id.
+/// Returns the first payload that the replayed side sent for each resource ID.
 fn first_payloads(transcript: &Transcript, part: Part) -> BTreeMap<String, Vec<u8>> {
     let mut payloads = BTreeMap::new();
     for (event, frame) in frames(transcript) {
@@ -307,8 +307,9 @@ fn first_payloads(transcript: &Transcript, part: Part) -> BTreeMap<String, Vec<u
     payloads
 }
 
-/// The catalog of our part before the story begins. Nodes and places are taken from the recorded
-/// payloads; checks are those of the story, not yet flattened; the gateway is a gateway again.
+/// Reconstructs the replayed side's initial catalog. Nodes and addresses come from the recorded
+/// payloads, checks are the scenario's unflattened ones, and synthetic proxies are turned back into
+/// gateways.
 fn recorded_shop(transcript: &Transcript, part: Part) -> Shop {
     let payloads = first_payloads(transcript, part);
     let decoded = |id: &str| payloads.get(id).map(Vec::as_slice).unwrap_or_default();
@@ -343,13 +344,14 @@ fn recorded_shop(transcript: &Transcript, part: Part) -> Shop {
     shop
 }
 
-/// Payload to rows as the exporter holds them.
+/// Converts a payload back to the exporter's local rows.
 fn local_rows(service: &str, payload: &[u8]) -> Vec<CheckServiceNode> {
     let local = LocalNames { peer_name: "".into(), partition: "default".into() };
     import::service(service, payload, &local).expect("sound").instances
 }
 
-/// The gateway behind a synthetic proxy: same node and addresses, its own name, tags and metadata.
+/// Reconstructs the gateway behind a synthetic proxy: same node and addresses, but its own name,
+/// tags and metadata.
 fn as_gateway(shop: &Shop, proxy: &CheckServiceNode) -> CheckServiceNode {
     let mut gateway = NodeService::new("mesh-gateway".into(), "mesh-gateway".into());
     gateway.kind = "mesh-gateway".into();

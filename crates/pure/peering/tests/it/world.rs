@@ -1,4 +1,4 @@
-//! Two links joined by a wire in memory, in virtual time.
+//! Simulation of two links joined by an in-memory connection, in virtual time.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,7 +13,7 @@ use crate::shop::Shop;
 
 pub(crate) const REMOTE_ID: &str = "7f32665f-0c4d-2a02-de51-62f9723374da";
 
-/// What travels on the wire.
+/// A message or close signal in transit.
 #[derive(Clone, Debug)]
 enum Parcel {
     Frame(ReplicationMessage),
@@ -21,7 +21,7 @@ enum Parcel {
     Broken,
 }
 
-/// How a side's stream ended.
+/// Outcome of one side's stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     Well,
@@ -30,7 +30,7 @@ pub(crate) enum End {
     Broken,
 }
 
-/// One cluster: its link, what it exports, what it has imported.
+/// One cluster: its link, exports and imported data.
 pub(crate) struct Side {
     pub(crate) link: Link,
     pub(crate) shop: Shop,
@@ -38,14 +38,14 @@ pub(crate) struct Side {
     pub(crate) list: Option<Vec<Str>>,
     pub(crate) bundle: Option<TrustBundle>,
     pub(crate) addresses: Option<Vec<Str>>,
-    /// Imports of this service are refused by the store, with this text.
+    /// A service whose imports the store rejects, and the error message.
     pub(crate) refuses: Option<(Str, String)>,
-    /// Imports wait here while true.
+    /// While `true`, imports are queued instead of committed.
     pub(crate) store_stands: bool,
     waiting: VecDeque<(Ticket, ImportRequest)>,
     pub(crate) terminated: bool,
     pub(crate) end: Option<End>,
-    /// Frames that it sent, with their time.
+    /// Sent frames with their timestamps.
     pub(crate) sent: Vec<(u64, ReplicationMessage)>,
     arriving: VecDeque<(u64, Parcel)>,
 }
@@ -71,7 +71,7 @@ impl Side {
         }
     }
 
-    /// `resource id` of each response sent since frame number `since`.
+    /// Returns the resource ID of each response sent since frame number `since`.
     pub(crate) fn sent_ids(&self, since: usize) -> Vec<String> {
         let ids = self.sent.iter().skip(since).filter_map(|(_, frame)| match &frame.payload {
             Some(Payload::Response(response)) => Some(response.resource_id.clone()),
@@ -80,7 +80,7 @@ impl Side {
         ids.collect()
     }
 
-    /// Node statuses by instance id of an imported service.
+    /// Returns the ID and health status of each instance of an imported service.
     pub(crate) fn statuses(&self, service: &str) -> Vec<(String, String)> {
         let rows = self.services.get(service).into_iter().flatten();
         rows.map(|row| (row.service.id.to_string(), row.status().to_string())).collect()
@@ -123,12 +123,12 @@ impl Side {
     }
 }
 
-/// Both sides and the wire between them.
+/// Both clusters and the connection between them.
 pub(crate) struct World {
     pub(crate) now: u64,
-    /// Milliseconds from one side to the other.
+    /// One-way latency, in milliseconds.
     latency: u64,
-    /// A cut wire loses all that is sent, silently.
+    /// While `true`, everything sent is silently dropped.
     pub(crate) cut: bool,
     pub(crate) dialer: Side,
     pub(crate) acceptor: Side,
@@ -150,13 +150,13 @@ impl World {
         }
     }
 
-    /// Changes what the acceptor exports.
+    /// Applies a change to the acceptor's catalog and notifies its link.
     pub(crate) fn acceptor_exports(&mut self, change: impl FnOnce(&mut Shop) -> ExportsChanged) {
         let change = change(&mut self.acceptor.shop);
         self.acceptor.link.handle(Event::ExportsChanged(change), self.now);
     }
 
-    /// Lets everything happen that happens up to `until`.
+    /// Runs the simulation up to time `until`.
     pub(crate) fn run_until(&mut self, until: u64) {
         for _ in 0..1_000_000 {
             while self.pump() {}
@@ -173,10 +173,10 @@ impl World {
                 }
             }
         }
-        panic!("no end in sight");
+        panic!("the simulation does not settle");
     }
 
-    /// One round at the present moment; whether anything happened.
+    /// Runs one round at the current time. Returns `true` if there was progress.
     fn pump(&mut self) -> bool {
         let Self { now, latency, cut, dialer, acceptor } = self;
         let at = *now + *latency;
@@ -186,7 +186,7 @@ impl World {
     }
 }
 
-/// Lets `side` read, act and send; whether it did.
+/// Lets `side` receive, send and perform its effects. Returns `true` if there was progress.
 fn turn(side: &mut Side, other: &mut Side, now: u64, at: u64, cut: bool) -> bool {
     if side.end.is_some() {
         side.arriving.clear();

@@ -1,5 +1,5 @@
-//! The acceptor's end of a call: from its Open to a stream, or to a refusal (a model of the
-//! server's `peer_stream`).
+//! Model of the server's `peer_stream` handler: takes an incoming call from its Open to a running
+//! stream or a rejection.
 
 use model::Str;
 use model::peering::RemoteInfo;
@@ -14,11 +14,12 @@ use crate::pump::Pump;
 use crate::wire_model::Parcel;
 use crate::world::World;
 
-/// Before a refusal is answered.
+/// Delay before a rejection is sent, in milliseconds.
 const TARPIT_MS: u64 = 250;
 
 impl World {
-    /// Looks at calls that are no streams yet; whether anything happened.
+    /// Advances incoming calls that have not become streams yet. Returns `true` if there was
+    /// progress.
     pub(crate) fn accept(&mut self, side: usize) -> bool {
         let mut moved = false;
         for number in self.wires.keys().copied().collect::<Vec<_>>() {
@@ -37,7 +38,7 @@ impl World {
             }
             let known = process.accepting.contains_key(&number);
             if gone {
-                // The call is dropped where it stands; what it proposed goes on.
+                // The call is cancelled, but commands that it has already proposed still commit.
                 process.accepting.remove(&number);
                 self.close(number, side);
                 moved = true;
@@ -114,7 +115,7 @@ impl World {
         }
     }
 
-    /// Lets go of refusals whose time has come.
+    /// Sends a rejection whose delay has elapsed. Returns `true` if there was one.
     pub(crate) fn leave_tarpits(&mut self, side: usize) -> bool {
         let now = self.now;
         let Some(process) = self.process(side) else { return false };
@@ -137,7 +138,7 @@ impl World {
         true
     }
 
-    /// The pending secret is the active one now.
+    /// Handles the result of promoting the pending secret to active.
     pub(crate) fn promoted(&mut self, side: usize, wire: u32, reply: Option<&Reply>) {
         let Some(process) = self.process(side) else { return };
         let Some(Accepting::Promoting(id)) = process.accepting.remove(&wire) else { return };
@@ -148,7 +149,7 @@ impl World {
         }
     }
 
-    /// The stream has its epoch.
+    /// Handles the result of `ImportBegin`, which assigns the stream's epoch.
     pub(crate) fn begun_accepted(&mut self, side: usize, wire: u32, reply: Option<&Reply>) {
         let (now, names) = (self.now, self.names(side));
         let index = self.sides[side].store.index();
@@ -174,7 +175,7 @@ impl World {
         (side.peer_name.clone(), side.partition.clone())
     }
 
-    /// Proposes a command; its commit takes a while.
+    /// Proposes a command, which commits after a random delay.
     pub(crate) fn propose(&mut self, side: usize, command: Command, waiter: Waiter) {
         let due = self.now + self.chance.between(1, 25);
         if let Some(process) = self.process(side) {

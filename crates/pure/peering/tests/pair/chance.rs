@@ -1,4 +1,4 @@
-//! All the chance there is: splitmix64 from one seed.
+//! The simulation's only source of randomness: a seeded SplitMix64.
 
 #[derive(Clone, Debug)]
 pub(crate) struct Chance(u64);
@@ -16,12 +16,12 @@ impl Chance {
         mixed ^ (mixed >> 31)
     }
 
-    /// From 0 to `limit` exclusive.
+    /// Returns a number in `0..limit`.
     pub(crate) fn below(&mut self, limit: u64) -> u64 {
         self.next() % limit.max(1)
     }
 
-    /// From `low` to `high`, both inclusive.
+    /// Returns a number in `low..=high`.
     pub(crate) fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high - low + 1)
     }

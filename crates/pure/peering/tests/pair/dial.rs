@@ -1,5 +1,5 @@
-//! The dialer's end: which rows are dialed, and the loop that opens a stream again and again (a
-//! model of the server's duties `peerings` and `dialer`).
+//! Model of the server's `peerings` and `dialer` leader tasks: selects the peerings to dial and
+//! runs their reconnect loops.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ const OPEN_WITHIN_MS: u64 = 10_000;
 const LIVED_MS: u64 = 10_000;
 
 impl World {
-    /// Keeps rows, dial loops and streams in step.
+    /// Reconciles dial loops and streams with the stored peerings.
     pub(crate) fn reconcile(&mut self, side: usize) -> bool {
         let (now, store) = (self.now, self.sides[side].store.clone());
         let rows = store.all_peerings();
@@ -78,7 +78,7 @@ impl World {
         true
     }
 
-    /// A part of a dead peering's data is gone.
+    /// Handles the result of one cleanup step for a deleted or terminated peering.
     pub(crate) fn cleaned(&mut self, side: usize, id: Str, reply: Option<&Reply>) {
         if matches!(reply, Some(Reply::Bool(true)) | None) {
             let command = Command::PeeringCleanup { id: id.clone() };
@@ -94,7 +94,7 @@ impl World {
         }
     }
 
-    /// Lets dial loops go on; whether one did.
+    /// Advances each dial loop. Returns `true` if any made progress.
     pub(crate) fn dial(&mut self, side: usize) -> bool {
         let numbers: Vec<u32> = self.sides[side]
             .process
@@ -148,7 +148,7 @@ impl World {
         self.close(wire, side);
     }
 
-    /// Opens a stream with what the row says now.
+    /// Opens a stream using the peering's current row.
     fn open(&mut self, side: usize, number: u32) -> bool {
         let (now, store) = (self.now, self.sides[side].store.clone());
         let (peer_name, partition) = self.names(side);
@@ -175,7 +175,8 @@ impl World {
         true
     }
 
-    /// Looks for the acceptor's first word.
+    /// Polls for the acceptor's first response, failing the dial if `late` is set and none has
+    /// arrived.
     fn answered(&mut self, side: usize, number: u32, wire: u32, link: Link, late: bool) -> bool {
         let now = self.now;
         let word = self.wires.get_mut(&wire).and_then(|wire| wire.to[side].pop(now));
@@ -197,7 +198,7 @@ impl World {
                 self.dial_failed(side, number, code);
                 true
             }
-            Some(other) => panic!("an acceptor's first word is {other:?}"),
+            Some(other) => panic!("unexpected first response from the acceptor: {other:?}"),
             None if late => {
                 self.hang_up(side, wire);
                 self.dial_failed(side, number, 4);
@@ -242,7 +243,7 @@ impl World {
         self.note(|_| format!("side {side}: dial {number} failed with {code}"));
     }
 
-    /// The stream of a dial loop has ended.
+    /// Handles the end of a dial loop's stream.
     pub(crate) fn dialed_ended(&mut self, side: usize, number: u32, end: &End) {
         let now = self.now;
         let Some(dialing) = self.process(side).and_then(|process| process.dials.get_mut(&number))

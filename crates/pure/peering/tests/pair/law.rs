@@ -1,5 +1,5 @@
-//! What must hold when all is quiet: the importer has exactly what the exporter says, and its own
-//! rows are its own.
+//! Invariants checked at quiescence: each importer holds exactly the other side's exports, and its
+//! local rows are untouched.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,16 +12,18 @@ use state::{Reader, Store, query};
 use crate::side::Side;
 use crate::world::World;
 
-/// Rows as lines of text, by what they are rows of.
+/// Rows rendered as text, keyed by their identity.
 type Rows = BTreeMap<String, String>;
 
 impl World {
+    /// Checks all invariants.
+    ///
     /// # Errors
-    /// The first law that does not hold, with the rows that differ.
+    /// Describes the first violation, with the rows that differ.
     pub(crate) fn check(&self) -> Result<(), String> {
         for (exporter, importer) in [(0, 1), (1, 0)] {
             let (from, to) = (&self.sides[exporter], &self.sides[importer]);
-            let title = format!("imported by {} of {}", to.datacenter, from.datacenter);
+            let title = format!("imported by {} from {}", to.datacenter, from.datacenter);
             same(&title, &exported_rows(from), &imported_rows(to))?;
             same(&format!("nodes {title}"), &exported_nodes(from), &nodes(to, &scope(to)))?;
             let checks = checks(&to.store, &scope(to)).len();
@@ -48,7 +50,7 @@ impl World {
             return Err("no stream".to_owned());
         };
         if let Some(complaint) = sent.last_nack.or(taken.last_refusal) {
-            return Err(format!("something was refused: {}", complaint.message));
+            return Err(format!("a resource was rejected: {}", complaint.message));
         }
         let source = self.sides[exporter].exports();
         let mut spelled = BTreeMap::new();
@@ -59,9 +61,9 @@ impl World {
         }
         let names: BTreeSet<Str> = spelled.into_values().collect();
         if !sent.exported.iter().eq(&names) {
-            return Err(format!("side {exporter} shows other exports than {names:?}"));
+            return Err(format!("side {exporter} reports exports other than {names:?}"));
         }
-        // The exporter's partition is its own business.
+        // Importers drop the exporter's partition, so compare bare names.
         let bare = |name: &Str| name.rsplit('/').next().map(str::to_owned);
         let listed: BTreeSet<_> = taken.imported.texts().iter().map(bare).collect();
         if listed != names.iter().map(bare).collect() {
@@ -75,7 +77,7 @@ impl World {
         Ok(())
     }
 
-    /// The rows of the side's own clients are as if there had never been a peer.
+    /// Checks that the side's local rows equal those of a replay without any peer.
     fn check_own(&self, side: usize) -> Result<(), String> {
         let side = &self.sides[side];
         let mut alone = Side::new(&side.datacenter, &side.partition, &side.peer_name);
@@ -85,7 +87,7 @@ impl World {
             alone.own(command.clone(), 0);
         }
         let scope = Scope::local(&side.partition);
-        let title = format!("own rows of {}", side.datacenter);
+        let title = format!("local rows of {}", side.datacenter);
         same(&title, &instances(&alone.store, &scope), &instances(&side.store, &scope))?;
         same(&title, &nodes(&alone, &scope), &nodes(side, &scope))?;
         same(&title, &checks(&alone.store, &scope), &checks(&side.store, &scope))
@@ -102,7 +104,7 @@ impl Side {
     }
 }
 
-/// Where a side keeps what it imports.
+/// Returns the scope in which a side stores its imports.
 fn scope(side: &Side) -> Scope {
     Scope::peer(&side.partition, &side.peer_name)
 }
@@ -122,7 +124,7 @@ fn same(title: &str, expected: &Rows, found: &Rows) -> Result<(), String> {
         }
     }
     for (key, row) in found.iter().filter(|(key, _)| !expected.contains_key(*key)) {
-        text += &format!("\n  too much {key}: {row}");
+        text += &format!("\n  extra    {key}: {row}");
     }
     Err(text)
 }
@@ -157,7 +159,7 @@ fn imported_rows(side: &Side) -> Rows {
     rows.iter().map(row).collect()
 }
 
-/// What the importer has to have, made without the code that exports.
+/// Computes the rows that the importer must hold, independently of the export code.
 fn exported_rows(side: &Side) -> Rows {
     let reader = Reader::new(&side.store);
     let mut rows = Rows::new();
@@ -186,8 +188,8 @@ fn exported_rows(side: &Side) -> Rows {
     rows
 }
 
-/// Names with a synthetic proxy, each with all gateways and their numbers, or where there are none
-/// with its sidecars.
+/// Returns one entry per synthetic proxy instance: the service name, the instance number, and the
+/// gateway or, without gateways, the sidecar.
 fn proxies(side: &Side, names: &[QualifiedName]) -> Vec<(QualifiedName, usize, CheckServiceNode)> {
     if !side.connect {
         return Vec::new();
@@ -227,7 +229,7 @@ fn nodes(side: &Side, scope: &Scope) -> Rows {
 
 fn node_row(node: &Arc<Node>) -> (String, String) {
     let Node { node, address, datacenter, tagged_addresses, meta, .. } = &**node;
-    // Protobuf does not tell an empty map from an absent one.
+    // Protobuf does not distinguish an empty map from an absent one.
     let (tagged_addresses, meta) = (&**tagged_addresses, &**meta);
     (node.to_lowercase(), format!("{node} {address} {datacenter} {tagged_addresses:?} {meta:?}"))
 }
@@ -256,7 +258,7 @@ fn text(service: &NodeService) -> String {
     )
 }
 
-/// All checks as one: maintenance, or else the worst.
+/// Returns the expected aggregate check: maintenance, or else the worst status.
 fn flat(instance: &CheckServiceNode, id: &str) -> Option<(String, String)> {
     let worst = [CheckStatus::Passing, CheckStatus::Warning, CheckStatus::Critical];
     let has = |status: &CheckStatus| {

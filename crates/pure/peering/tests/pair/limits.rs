@@ -1,4 +1,5 @@
-//! The limits of time, on a virtual clock: 45 s, 120 s, and what a heartbeat may wait behind.
+//! Timing limits on a virtual clock: FAILING after 45 s, timeout after 120 s, and the backlog that
+//! can delay a heartbeat.
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use crate::world::World;
 const FRESH_MS: u64 = 45_000;
 const TIMEOUT_MS: u64 = 120_000;
 
-/// Two clusters with a stream; nothing else happens.
+/// Returns two idle clusters with an established stream.
 fn peered() -> World {
     let mut world = World::new(1);
     world.run_until_quiet(60_000).expect("a stream");
@@ -33,7 +34,7 @@ fn heard(world: &World, side: usize) -> u64 {
 }
 
 #[test]
-fn after_45_s_of_silence_a_peering_is_failing_and_after_120_s_it_is_dialed_again() {
+fn silent_peering_fails_after_45_s_and_redials_after_120_s() {
     let mut world = peered();
     assert_eq!(both(&world), [Some(Active); 2]);
     let (first, last) = {
@@ -53,7 +54,7 @@ fn after_45_s_of_silence_a_peering_is_failing_and_after_120_s_it_is_dialed_again
     world.run_until(last + TIMEOUT_MS);
     assert_eq!(world.ended.len(), 2, "{:?}", world.ended);
     assert!(world.ended.iter().all(|(_, _, text)| text.contains("heartbeat timeout")));
-    // The first wait after a failure is 2 s.
+    // The first backoff delay is 2 s.
     world.run_until(last + TIMEOUT_MS + 2_000);
     assert_eq!(world.dialed_at.len(), dials + 1);
     assert_eq!(both(&world), [Some(Failing); 2]);
@@ -64,9 +65,9 @@ fn after_45_s_of_silence_a_peering_is_failing_and_after_120_s_it_is_dialed_again
     assert_eq!(world.check(), Ok(()));
 }
 
-/// The side that still hears the other has nothing to complain of until the deaf one gives up.
+/// The side that still receives frames stays active until the other one times out.
 #[test]
-fn a_wire_that_is_silent_one_way_fails_at_the_deaf_end() {
+fn one_way_partition_fails_on_receiving_side() {
     for deaf in [0, 1] {
         let mut world = peered();
         let last = heard(&world, deaf);
@@ -85,9 +86,9 @@ fn a_wire_that_is_silent_one_way_fails_at_the_deaf_end() {
     }
 }
 
-/// Bytes that come late count when they come: nothing is dialed again.
+/// Delayed frames restore the active state on arrival, without a redial.
 #[test]
-fn a_stall_of_a_minute_shows_and_passes() {
+fn recovers_from_one_minute_stall_without_redial() {
     let mut world = peered();
     let (last, dials) = (heard(&world, 0).max(heard(&world, 1)), world.dialed_at.len());
     let until = last + 60_000;
@@ -115,7 +116,8 @@ fn service(number: u64, bytes: usize) -> Command {
     })
 }
 
-/// Exports many services over a slow wire with much room; the most that a heartbeat waited behind.
+/// Exports many services over a high-latency connection with a large buffer. Returns the peak
+/// backlog ahead of a heartbeat, in frames and bytes.
 fn bulk(count: u64, bytes: usize) -> (usize, usize) {
     let mut world = peered();
     world.net.room = 10_000;
@@ -129,7 +131,7 @@ fn bulk(count: u64, bytes: usize) -> (usize, usize) {
     let tenancy = json!({"partition": "default", "namespace": "default"});
     let now = world.now;
     world.sides[0].own(read(json!({"ConfigPut": {"tenancy": tenancy, "entry": entry}})), now);
-    world.run_until_quiet(3_600_000).expect("everything is there in the end");
+    world.run_until_quiet(3_600_000).expect("replication completes");
     assert_eq!(world.check(), Ok(()));
     assert_eq!(world.ended, []);
     assert_eq!(Arc::strong_count(&world.sides[0].store), 1);

@@ -1,9 +1,9 @@
-//! Two clusters in virtual time: real stores and links, a dial loop, and a wire that stalls, breaks
-//! and goes silent.
+//! Deterministic simulation of two peered clusters in virtual time, with real stores and links, a
+//! dial loop, and a network that stalls, resets and drops traffic.
 //!
-//! One number decides everything that happens:
-//! `PAIR_SEED=7 cargo test -p peering --test pair one_seed` runs storm number 7 alone and prints
-//! what happened in it; `PAIR_SEEDS=100000` for `thousands_of_storms` runs so many.
+//! Each run is determined by its seed. `PAIR_SEED=7 cargo test -p peering --test pair one_seed`
+//! runs seed 7 alone and prints its trace. `PAIR_SEEDS=100000` sets the total number of seeds for
+//! the `random_scenarios_converge` tests.
 
 mod accept;
 mod chance;

@@ -1,4 +1,4 @@
-//! The operators of both clusters, who want them peered and mend what is not.
+//! Simulated operator who repairs the peering whenever it is missing or broken.
 
 use std::sync::Arc;
 
@@ -10,14 +10,14 @@ use state::{Command, Reply};
 use crate::side::read;
 use crate::world::World;
 
-/// Between two looks.
+/// Interval between the operator's checks, in milliseconds.
 const EVERY_MS: u64 = 900;
 
 pub(crate) struct Operator {
-    /// Which side is to dial.
+    /// Index of the side that should be the dialer.
     pub(crate) dialer: usize,
     pub(crate) next_look: u64,
-    /// Rows and secrets so far.
+    /// Counter for generating unique peering IDs and secrets.
     drawn: u64,
 }
 
@@ -31,7 +31,8 @@ impl Operator {
         self.drawn
     }
 
-    /// Whether the rows of both sides belong together and can open a stream.
+    /// Returns `true` if both sides have matching peerings and secrets, so that a stream can be
+    /// opened.
     pub(crate) fn is_content(&self, world: &World) -> bool {
         let (Some(dialer), Some(acceptor)) = (row(world, self.dialer), row(world, 1 - self.dialer))
         else {
@@ -55,13 +56,13 @@ impl Operator {
     }
 }
 
-/// The only peering of a side.
+/// Returns the side's single peering.
 fn row(world: &World, side: usize) -> Option<Arc<StoredPeering>> {
     world.sides[side].store.all_peerings().into_iter().next()
 }
 
 impl World {
-    /// A look at both sides, when it is time for one.
+    /// Runs the operator's check and repair, if due.
     pub(crate) fn operate(&mut self) -> bool {
         if self.operator.next_look > self.now {
             return false;
@@ -96,7 +97,7 @@ impl World {
         self.last_activity = now;
     }
 
-    /// Generates a token and uses it, as far as the network lets it.
+    /// Generates a token and, if the network allows, establishes the peering with it.
     pub(crate) fn peer(&mut self) {
         let (now, dialer) = (self.now, self.operator.dialer);
         let acceptor = 1 - dialer;
@@ -111,7 +112,7 @@ impl World {
         }
         let reachable =
             self.net.cut == [false; 2] && self.sides.iter().all(|side| side.process.is_some());
-        // Somebody may forget to use the token.
+        // Sometimes the token is never used.
         if !reachable || self.chance.one_in(10) {
             return;
         }
@@ -122,7 +123,7 @@ impl World {
         if let Reply::Refused(_) = self.sides[acceptor].apply(command, now) {
             return;
         }
-        // Or the answer to the exchange may be lost.
+        // Sometimes the response to the secret exchange is lost.
         if self.chance.one_in(10) {
             return;
         }

@@ -1,5 +1,5 @@
-//! What a process remembers: streams, dial loops, calls it accepts, and what it has proposed. A
-//! restart loses it.
+//! In-memory state of a server process, lost on restart: streams, dial loops, incoming calls and
+//! uncommitted proposals.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,25 +12,26 @@ use crate::pump::{Control, Pump};
 
 #[derive(Default)]
 pub(crate) struct Process {
-    /// By the number of their wire.
+    /// Running streams by connection number.
     pub(crate) pumps: BTreeMap<u32, Pump>,
     pub(crate) accepting: BTreeMap<u32, Accepting>,
     pub(crate) dials: BTreeMap<u32, Dialing>,
-    /// By our id of the peering.
+    /// Stream records by local peering ID.
     pub(crate) streams: BTreeMap<Str, Stream>,
-    /// In the order of the log.
+    /// Uncommitted proposals in log order.
     pub(crate) proposals: VecDeque<Proposal>,
     pub(crate) cleaned: BTreeSet<Str>,
     pub(crate) cleaning: bool,
-    /// Rows or streams have changed: look again at what is to be dialed and ended.
+    /// Set when peerings or streams have changed and dial loops need reconciling.
     pub(crate) reconcile: bool,
 }
 
-/// A call that has not become a stream yet.
+/// An incoming call that has not become a stream yet.
 pub(crate) enum Accepting {
     Promoting(Str),
     Beginning(Str),
-    /// A refusal that is held back, and the frame that says goodbye.
+    /// A delayed rejection. If `farewell` is set, headers are sent first, followed by a Terminated
+    /// frame if it is `true`.
     Tarpit {
         until: u64,
         code: i32,
@@ -38,23 +39,23 @@ pub(crate) enum Accepting {
     },
 }
 
-/// What is known of the streams of a peering.
+/// Stream state of one peering.
 #[derive(Default)]
 pub(crate) struct Stream {
     pub(crate) record: StreamRecord,
-    /// Epoch and wire of the one that runs.
+    /// Epoch and connection number of the running stream.
     pub(crate) running: Option<(u64, u32)>,
     pub(crate) forgotten: bool,
 }
 
-/// A command on its way through the log.
+/// A proposed command that has not been committed yet.
 pub(crate) struct Proposal {
     pub(crate) due: u64,
     pub(crate) command: Command,
     pub(crate) waiter: Waiter,
 }
 
-/// Who proposed.
+/// The task waiting for a proposal's result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Waiter {
     Import(u32),
@@ -65,7 +66,7 @@ pub(crate) enum Waiter {
     Cleanup(Str),
 }
 
-/// What a row is dialed with.
+/// Parameters for dialing a peering.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Dial {
     pub(crate) id: Str,
@@ -83,11 +84,11 @@ impl Dial {
     }
 }
 
-/// A dial loop.
+/// State of a dial loop.
 pub(crate) struct Dialing {
     pub(crate) dial: Dial,
     pub(crate) backoff: Backoff,
-    /// It ends at the next opportunity, and another may have begun.
+    /// `true` if the loop must exit at its next step. A replacement may already be running.
     pub(crate) stopped: bool,
     pub(crate) stage: Stage,
 }
@@ -105,8 +106,8 @@ impl Process {
         self.proposals.push_back(Proposal { due, command, waiter });
     }
 
-    /// A stream with this epoch begins; the older of two goes. Changes after `index` are told one
-    /// by one.
+    /// Registers a new stream; of two streams, the one with the older epoch is replaced. Changes
+    /// after `index` are delivered incrementally.
     pub(crate) fn begin(&mut self, wire: u32, mut pump: Pump, index: u64, now: u64) {
         let told = ExportsChanged { index, ..ExportsChanged::default() };
         pump.link.handle(Event::ExportsChanged(told), now);
@@ -165,7 +166,7 @@ impl Process {
         self.streams.get(id).is_some_and(|stream| stream.running.is_some())
     }
 
-    /// When something is to be done that no frame brings.
+    /// Iterates over the deadlines of all pending timers.
     pub(crate) fn timers(&self) -> impl Iterator<Item = u64> {
         let dials = self.dials.values().filter_map(|dialing| match &dialing.stage {
             Stage::Waiting { until } | Stage::Opening { until, .. } => Some(*until),

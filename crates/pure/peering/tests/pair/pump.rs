@@ -1,4 +1,4 @@
-//! What the server does around a link: a model of its pump, one event at a time.
+//! Model of the server's stream pump, which drives a link one event at a time.
 
 use std::collections::VecDeque;
 
@@ -6,14 +6,14 @@ use model::Str;
 use peering::{ExportsChanged, ImportStep, ImportWriter, ImportWriterOptions, Link, WriteError};
 use state::{Command, Reply, Store};
 
-/// Something that the server tells a running stream.
+/// Control message from the server to a running stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Control {
     Delete,
     Replaced,
 }
 
-/// How a stream ended.
+/// Outcome of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     Done,
@@ -27,27 +27,27 @@ impl End {
     }
 }
 
-/// One running stream at one side.
+/// One side of a running stream.
 pub(crate) struct Pump {
     pub(crate) link: Link,
     pub(crate) id: Str,
     pub(crate) epoch: u64,
-    /// Number of the dial loop, at a dialer.
+    /// Number of the owning dial loop; `None` on an acceptor.
     pub(crate) dialed_by: Option<u32>,
     pub(crate) writer: ImportWriter,
-    /// Waits for the commit of a termination, and does nothing else.
+    /// `true` while blocked on committing a termination.
     pub(crate) terminating: bool,
     pub(crate) peer_open: bool,
     pub(crate) may_send: bool,
     pub(crate) control: VecDeque<Control>,
-    /// Changes that are told, and when.
+    /// Pending change notifications with their delivery times.
     pub(crate) changes: VecDeque<(u64, ExportsChanged)>,
-    /// The changes fell behind: everything is to be looked at again.
+    /// `true` if the notification queue overflowed, so all exports must be re-read.
     pub(crate) lagged: bool,
 }
 
 impl Pump {
-    /// `names` are this side's name for the peer, and its partition.
+    /// Creates a pump. `names` holds the local name of the peer and the partition.
     pub(crate) fn new(
         link: Link,
         id: Str,
@@ -79,7 +79,7 @@ impl Pump {
     }
 
     pub(crate) fn changed(&mut self, change: ExportsChanged, now: u64) {
-        // The telling takes some time, and a queue of changes has an end.
+        // Notifications are delayed, and their queue is bounded.
         if self.changes.len() >= 12 {
             self.changes.clear();
             self.lagged = true;
@@ -87,7 +87,8 @@ impl Pump {
         self.changes.push_back((now + 2, change));
     }
 
-    /// Takes the writer's steps: the command to commit next, and whether there was any step.
+    /// Drains the writer's steps. Returns the next command to commit, and whether there was any
+    /// step.
     pub(crate) fn import(
         &mut self,
         store: &Store,
@@ -107,7 +108,7 @@ impl Pump {
         Ok((command, moved))
     }
 
-    /// The last command was answered, or was not.
+    /// Reports the result of the last command; `None` means that no reply arrived.
     pub(crate) fn written(&mut self, reply: Option<&Reply>, store: &Store) {
         let result = match reply {
             None => Err(WriteError::Unable("no quorum".to_owned())),
@@ -117,7 +118,7 @@ impl Pump {
         self.writer.written(result, store);
     }
 
-    /// Whether nothing is left to do but to live on.
+    /// Returns `true` if the stream has no work apart from heartbeats.
     pub(crate) fn is_idle(&self) -> bool {
         let status = self.link.status();
         !status.importing

@@ -1,22 +1,22 @@
-//! Thousands of storms, each from one number.
+//! Runs the randomized scenario for thousands of seeds.
 
 #![allow(
     clippy::disallowed_methods,
-    reason = "which seeds to run is for whoever runs the tests to say"
+    reason = "the seeds to run are selected through environment variables"
 )]
-#![allow(clippy::print_stderr, reason = "one_seed shows what happened")]
+#![allow(clippy::print_stderr, reason = "one_seed prints its trace")]
 
 use crate::storm::{STEPS, Storm};
 use crate::world::World;
 
-/// Storms of each of the four tests, which run side by side.
+/// Number of seeds for each of the four tests, which run in parallel.
 const SEEDS: u64 = 500;
 
 fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().and_then(|text| text.parse().ok())
 }
 
-/// A quarter of the seeds.
+/// Runs one quarter of the seeds.
 fn run(quarter: u64) {
     let count = number("PAIR_SEEDS").map_or(SEEDS, |seeds| seeds.div_ceil(4));
     for seed in (0..count).map(|number| number * 4 + quarter) {
@@ -24,7 +24,7 @@ fn run(quarter: u64) {
         let outcome = world.weather(Storm { steps: STEPS, defect: None });
         let outcome = outcome.and_then(|()| match world.failed_proofs() {
             0 => Ok(()),
-            failed => Err(format!("{failed} streams ended because of a difference")),
+            failed => Err(format!("{failed} streams ended with a proof mismatch")),
         });
         if let Err(problem) = outcome {
             panic!(
@@ -36,27 +36,27 @@ fn run(quarter: u64) {
 
 /// peering/I-11, peering/I-12
 #[test]
-fn thousands_of_storms_end_in_equality_1() {
+fn random_scenarios_converge_1() {
     run(0);
 }
 
 #[test]
-fn thousands_of_storms_end_in_equality_2() {
+fn random_scenarios_converge_2() {
     run(1);
 }
 
 #[test]
-fn thousands_of_storms_end_in_equality_3() {
+fn random_scenarios_converge_3() {
     run(2);
 }
 
 #[test]
-fn thousands_of_storms_end_in_equality_4() {
+fn random_scenarios_converge_4() {
     run(3);
 }
 
 #[test]
-fn one_seed_is_one_storm() {
+fn one_seed_is_deterministic() {
     let seed = number("PAIR_SEED");
     let story = |seed| {
         let mut world = World::new(seed);

@@ -1,4 +1,4 @@
-//! One cluster: its store, which survives restarts, and its process, which does not.
+//! One simulated cluster: a store that survives restarts, and a process that does not.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -14,17 +14,17 @@ use crate::process::Process;
 pub(crate) struct Side {
     pub(crate) datacenter: Str,
     pub(crate) partition: Str,
-    /// What this side calls the other.
+    /// Local name of the other cluster.
     pub(crate) peer_name: Str,
     pub(crate) connect: bool,
     pub(crate) store: Arc<Store>,
     /// `None` between a crash and the next start.
     pub(crate) process: Option<Process>,
     pub(crate) starts_at: u64,
-    /// What its own clients wrote: their rows must be as if there were no peer.
+    /// Commands from local clients, replayed to check that imports leave local rows untouched.
     pub(crate) own: Vec<Command>,
     requests: u64,
-    /// A planted defect: the first name that is no longer exported goes on being exported.
+    /// Injected defect: the first service that is unexported stays exported.
     pub(crate) stubborn: bool,
     stuck: Option<QualifiedName>,
 }
@@ -61,13 +61,13 @@ impl Side {
         side
     }
 
-    /// A write of one of this side's clients.
+    /// Applies a write from a local client and records it for replay.
     pub(crate) fn own(&mut self, command: Command, now: u64) -> Reply {
         self.own.push(command.clone());
         self.apply(command, now)
     }
 
-    /// A committed entry of the log: it reaches whoever listens.
+    /// Applies a committed log entry and notifies the running streams.
     pub(crate) fn apply(&mut self, command: Command, now: u64) -> Reply {
         self.requests += 1;
         let is_import = matches!(command, Command::ReplaceImported { .. });
@@ -82,7 +82,7 @@ impl Side {
         }
         let about_peerings = |table| matches!(table, TableId::Peerings | TableId::Secrets);
         if is_import {
-            // How much of each peer is held is booked beside the rows, under the peering's id.
+            // Per-peer accounting tables are keyed by peering ID rather than peer name.
             let booked = |table| matches!(table, TableId::Imports | TableId::ImportBytes);
             for row in touched.iter().filter(|row| !booked(row.table)) {
                 let peer = row.key.parts().get(1).cloned().unwrap_or_default();
@@ -108,7 +108,7 @@ impl Side {
         reply
     }
 
-    /// What its links ask.
+    /// Returns the export source for this side's links.
     pub(crate) fn source(&self) -> Box<dyn ExportSource + '_> {
         match &self.stuck {
             None => Box::new(self.exports()),
@@ -133,7 +133,7 @@ impl Side {
     }
 }
 
-/// A source that has missed one name's going.
+/// A faulty export source that keeps listing one unexported service.
 struct Stubborn<'s> {
     exports: StoreExports<'s>,
     stuck: &'s QualifiedName,
@@ -182,7 +182,7 @@ impl ExportSource for Stubborn<'_> {
     }
 }
 
-/// A command from its JSON.
+/// Parses a command from JSON.
 pub(crate) fn read(command: serde_json::Value) -> Command {
     let text = command.to_string();
     serde_json::from_value(command).unwrap_or_else(|error| panic!("{error}: {text}"))

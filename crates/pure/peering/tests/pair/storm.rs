@@ -1,4 +1,4 @@
-//! Everything that can happen to two clusters, in an order that chance decides.
+//! Randomized scenario of catalog changes, export changes, peering operations and network faults.
 
 use model::catalog::{Deregistration, Registration};
 use model::{HealthCheck, Node, NodeService, Scope, Str};
@@ -14,28 +14,29 @@ const SERVICES: &[&str] = &["web", "Web", "API", "db", "web-sidecar-proxy"];
 const NAMESPACES: &[&str] = &["default", "default", "team"];
 const STATUSES: &[&str] = &["passing", "passing", "warning", "critical"];
 
-/// Steps of a usual storm.
+/// Default number of steps in a scenario.
 pub(crate) const STEPS: u64 = 32;
 
-/// How a storm goes.
+/// Parameters of a randomized scenario.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Storm {
     pub(crate) steps: u64,
-    /// Planted at this step.
+    /// Defect to inject halfway through.
     pub(crate) defect: Option<Defect>,
 }
 
 impl World {
-    /// A storm, a healing, and the law.
+    /// Runs a scenario, heals the network, waits for quiescence and checks the invariants.
     ///
     /// # Errors
-    /// What does not hold at the end.
+    /// Describes the violated invariant, or the failure to reach quiescence.
     pub(crate) fn weather(&mut self, storm: Storm) -> Result<(), String> {
         for step in 0..storm.steps {
             if step == storm.steps / 2 {
                 self.plant(storm.defect);
             }
-            // Some storms calm down early, so that what is left undone shows.
+            // Some scenarios stop injecting faults early, so that a reconnect cannot mask lost
+            // updates.
             let calm = self.numbers.is_multiple_of(3) && step > storm.steps / 2;
             self.step(calm);
             let pause = match self.chance.below(20) {
@@ -47,7 +48,7 @@ impl World {
             let until = self.now + pause;
             self.run_until(until);
         }
-        self.note(|_| "the wire heals".to_owned());
+        self.note(|_| "the network heals".to_owned());
         self.heal();
         self.flaky = None;
         self.run_until_quiet(1_200_000)?;
@@ -134,7 +135,7 @@ impl World {
     }
 
     fn exports(&mut self, side: usize) {
-        // Often a service changes at the very moment when it stops being exported.
+        // Make it likely that a service changes just as it is unexported.
         for _ in 0..self.chance.below(4) {
             self.catalog(side);
         }
@@ -177,7 +178,8 @@ fn node(chance: &mut Chance, partition: &str, datacenter: &str) -> Node {
     serde_json::from_value(node).expect("a node")
 }
 
-/// An instance's id. Some are spelled like another's; some instances change their service.
+/// Picks an instance ID. Some differ only in case, and one is shared so that instances move between
+/// services.
 fn id(chance: &mut Chance, service: &str) -> Str {
     match chance.below(8) {
         0 => "shared".into(),

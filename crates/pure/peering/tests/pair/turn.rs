@@ -1,4 +1,5 @@
-//! One round at the present moment: commits, calls, dial loops, and every stream's next event.
+//! One simulation round at the current time: commits, incoming calls, dial loops, and one event per
+//! stream.
 
 use peering::{Effect, Event, ExportsChanged};
 use state::Command;
@@ -9,7 +10,7 @@ use crate::wire_model::Parcel;
 use crate::world::World;
 
 impl World {
-    /// Whether anything happened.
+    /// Runs one round. Returns `true` if there was progress.
     pub(crate) fn turn(&mut self) -> bool {
         let mut moved = self.operate();
         for side in [0, 1] {
@@ -38,7 +39,7 @@ impl World {
         moved
     }
 
-    /// Whatever arrives at an end that is gone is answered with a reset.
+    /// Resets connections on which data arrives for a closed or crashed endpoint.
     fn close_dead_ends(&mut self, side: usize) -> bool {
         let now = self.now;
         let dead = self.sides[side].process.is_none();
@@ -68,7 +69,7 @@ impl World {
         self.last_activity = now;
         let is_import = matches!(proposal.waiter, Waiter::Import(_));
         let fails = is_import && self.flaky.is_some_and(|many| self.chance.one_in(many));
-        // Without an answer nobody knows whether it was committed.
+        // A proposal that gets no reply may or may not have been committed.
         let lost = fails && self.chance.one_in(2);
         let reply = (!lost).then(|| self.sides[side].apply(proposal.command, now));
         let reply = reply.filter(|_| !fails);
@@ -94,7 +95,7 @@ impl World {
         }
     }
 
-    /// Lets one stream settle and take one event; whether it did anything.
+    /// Flushes one stream and handles one of its events. Returns `true` if there was progress.
     fn pump(&mut self, side: usize, wire: u32) -> bool {
         let mut pump = match self.process(side).and_then(|process| process.pumps.remove(&wire)) {
             Some(pump) if !pump.terminating => pump,
@@ -133,7 +134,7 @@ impl World {
         }
     }
 
-    /// The next event, in no particular order of kinds.
+    /// Returns the stream's next event. The priority among event kinds is arbitrary.
     fn event(&mut self, side: usize, wire: u32, pump: &mut Pump) -> Result<Option<Event>, End> {
         let now = self.now;
         match pump.control.pop_front() {
@@ -170,7 +171,7 @@ impl World {
         Ok(pump.link.next_timeout().filter(|due| *due <= now).map(|_| Event::Timer))
     }
 
-    /// Carries out effects and sends frames until neither is left, or there is no room.
+    /// Performs effects and sends frames until none are left or the connection is full.
     fn settle(&mut self, side: usize, wire: u32, pump: &mut Pump) -> Result<bool, End> {
         let mut moved = false;
         loop {
@@ -210,7 +211,7 @@ impl World {
         }
     }
 
-    /// A stream is over at one side: the other end is told as far as the wire lets it.
+    /// Ends a stream on one side and notifies the other, if the network allows.
     pub(crate) fn end(&mut self, side: usize, wire: u32, end: &End) {
         let now = self.now;
         let Some(process) = self.process(side) else { return };

@@ -1,4 +1,4 @@
-//! Streams between the two sides: what is on its way, how long it takes, and how it is lost.
+//! Network model: packets in flight, latency and loss.
 
 use std::collections::VecDeque;
 
@@ -6,15 +6,15 @@ use wire::Message;
 use wire::peerstream::ReplicationMessage;
 use wire::peerstream::replication_message::Payload;
 
-/// What travels on a stream, in order.
+/// A unit of traffic on a stream, delivered in order.
 #[derive(Clone, Debug)]
 pub(crate) enum Parcel {
     /// The acceptor has accepted the call.
     Headers,
     Frame(ReplicationMessage),
-    /// A dialer's half-close, an acceptor's status OK.
+    /// A dialer's half-close, or an acceptor's status OK.
     Eof,
-    /// A reset, or a status with this code.
+    /// A reset, or a gRPC status with this code.
     Error(i32),
 }
 
@@ -24,7 +24,7 @@ impl Parcel {
         matches!(frame.payload, Some(Payload::Heartbeat(_)))
     }
 
-    /// The size, if it is a resource.
+    /// Returns the encoded size if the packet is a resource.
     fn resource_bytes(&self) -> Option<usize> {
         match self {
             Self::Frame(ReplicationMessage { payload: Some(Payload::Response(response)) }) => {
@@ -38,11 +38,13 @@ impl Parcel {
 /// One direction of a stream.
 #[derive(Debug, Default)]
 pub(crate) struct Direction {
-    /// With the times of arrival.
+    /// Packets in flight with their arrival times.
     pub(crate) queue: VecDeque<(u64, Parcel)>,
-    /// All that is sent vanishes, for the rest of the stream: a firewall forgot it.
+    /// `true` if all traffic is dropped for the rest of the stream, as when a firewall loses the
+    /// connection's state.
     pub(crate) holed: bool,
-    /// Frames that vanished: nobody ever acknowledges them to the transport.
+    /// Number of dropped frames. They are never acknowledged, so they keep occupying the send
+    /// buffer.
     pub(crate) swallowed: usize,
 }
 
@@ -52,7 +54,7 @@ impl Direction {
             self.swallowed += usize::from(matches!(parcel, Parcel::Frame(_)));
             return;
         }
-        // The order of a stream is kept whatever the latency does.
+        // Preserve ordering even if the latency changes.
         let due = self.queue.back().map_or(due, |(last, _)| due.max(*last));
         self.queue.push_back((due, parcel));
     }
@@ -69,7 +71,7 @@ impl Direction {
         if self.due(now) { self.queue.pop_front().map(|(_, parcel)| parcel) } else { None }
     }
 
-    /// Resources on their way, and their bytes.
+    /// Returns the number and total size of the resources in flight.
     pub(crate) fn resources(&self) -> (usize, usize) {
         let sizes = self.queue.iter().filter_map(|(_, parcel)| parcel.resource_bytes());
         sizes.fold((0, 0), |(count, bytes), size| (count + 1, bytes + size))
@@ -81,25 +83,25 @@ impl Direction {
     }
 }
 
-/// One stream.
+/// One connection between the two sides.
 #[derive(Debug)]
 pub(crate) struct Wire {
     pub(crate) dialer: usize,
-    /// By the side that receives.
+    /// The two directions, indexed by receiving side.
     pub(crate) to: [Direction; 2],
-    /// Which ends are gone.
+    /// `true` for each side that has closed its end.
     pub(crate) closed: [bool; 2],
 }
 
-/// What holds for all streams.
+/// Network conditions shared by all connections.
 #[derive(Debug)]
 pub(crate) struct Net {
-    /// Milliseconds, by the side that receives.
+    /// Latency in milliseconds, indexed by receiving side.
     pub(crate) latency: [u64; 2],
-    /// Nothing arrives before this time; it waits.
+    /// Time until which delivery is delayed, indexed by receiving side.
     pub(crate) stalled_until: [u64; 2],
-    /// Whatever is sent to this side is lost, on streams of now and on those that begin now.
+    /// `true` for a side whose inbound traffic is dropped, on existing and new connections.
     pub(crate) cut: [bool; 2],
-    /// Frames that a sender may have on its way.
+    /// Maximum number of frames in flight per direction.
     pub(crate) room: usize,
 }

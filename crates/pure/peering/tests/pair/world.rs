@@ -1,4 +1,4 @@
-//! Both sides, the streams between them, and the time.
+//! Simulation state: both clusters, their connections, and the virtual clock.
 
 use std::collections::BTreeMap;
 
@@ -13,18 +13,18 @@ use crate::process::Process;
 use crate::side::Side;
 use crate::wire_model::{Direction, Net, Parcel, Wire};
 
-/// Frames and bytes that a link may have on its way without an answer.
+/// Limits of a link's send window, in frames and bytes.
 const WINDOW_FRAMES: usize = 32;
 const WINDOW_BYTES: usize = 1024 * 1024;
 
-/// A mistake that the test makes on purpose.
+/// A deliberately injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Defect {
-    /// One update of a service is lost, and acknowledged.
+    /// One service update is dropped but acknowledged.
     DropUpdate,
-    /// The list overtakes the services that are on their way.
+    /// The list is reordered before services that are in flight.
     ListFirst,
-    /// A name goes on being exported.
+    /// An unexported service stays exported.
     SkipUnexport,
 }
 
@@ -35,20 +35,20 @@ pub(crate) struct World {
     pub(crate) net: Net,
     pub(crate) wires: BTreeMap<u32, Wire>,
     pub(crate) operator: Operator,
-    /// Numbers of wires and dial loops.
+    /// Last number assigned to a connection or dial loop.
     pub(crate) numbers: u32,
-    /// Attempts to open a stream, with their times.
+    /// Time of each attempt to open a stream.
     pub(crate) dialed_at: Vec<u64>,
-    /// Streams that ended, with time, side and reason.
+    /// Time, side and reason of each stream that ended.
     pub(crate) ended: Vec<(u64, usize, String)>,
-    /// The last time when anything but a heartbeat happened.
+    /// Time of the last event other than a heartbeat.
     pub(crate) last_activity: u64,
     pub(crate) defect: Option<Defect>,
-    /// Without them heartbeats are as official builds send them.
+    /// If `false`, heartbeats are stripped to the empty ones that Consul sends.
     pub(crate) with_proofs: bool,
-    /// From now on imports may fail for want of a quorum, one in so many.
+    /// If set to `n`, one import in `n` fails for lack of a quorum.
     pub(crate) flaky: Option<u64>,
-    /// Most resources that a heartbeat had to wait behind, in frames and bytes.
+    /// Peak backlog of resources ahead of a heartbeat, in frames and bytes.
     pub(crate) most_before_heartbeat: (usize, usize),
     pub(crate) trace: Option<Vec<String>>,
 }
@@ -97,7 +97,7 @@ impl World {
         self.numbers
     }
 
-    /// Lets everything happen that happens up to `until`.
+    /// Runs the simulation up to time `until`.
     pub(crate) fn run_until(&mut self, until: u64) {
         for _ in 0..2_000_000 {
             while self.turn() {}
@@ -109,10 +109,10 @@ impl World {
                 }
             }
         }
-        panic!("no end in sight");
+        panic!("the simulation does not settle");
     }
 
-    /// Lets time pass until a stream runs and nothing has happened on it for 3 s.
+    /// Runs until a stream is established and has been idle for 3 s.
     pub(crate) fn run_until_quiet(&mut self, at_most: u64) -> Result<(), String> {
         let deadline = self.now + at_most;
         while self.now < deadline {
@@ -124,7 +124,7 @@ impl World {
             }
             self.now = next;
         }
-        Err(format!("not quiet {} s after the wire healed", at_most / 1_000))
+        Err(format!("not quiescent {} s after the network healed", at_most / 1_000))
     }
 
     pub(crate) fn next_event(&self) -> Option<u64> {
@@ -137,7 +137,8 @@ impl World {
         arrivals.chain(own).chain([self.operator.next_look]).filter(|at| *at > self.now).min()
     }
 
-    /// A stream runs on one sound wire at both ends, and neither owes the other anything.
+    /// Returns `true` if both sides run a stream on the same healthy connection and neither has
+    /// pending work.
     fn is_settled(&self) -> bool {
         let mut running = self.sides.iter().map(|side| {
             let process = side.process.as_ref()?;
@@ -157,7 +158,7 @@ impl World {
         east == west && self.operator.is_content(self) && self.wires.get(&east).is_some_and(sound)
     }
 
-    /// What a reader of `side` sees of its peering.
+    /// Returns the peering state that `side` reports.
     pub(crate) fn reported(&self, side: usize) -> Option<model::PeeringState> {
         let side = &self.sides[side];
         let row = side.store.all_peerings().into_iter().next()?;
@@ -171,9 +172,9 @@ impl World {
         Some(reported_state(row.peering.state, &record, had_stream, self.now))
     }
 
-    /// Streams that ended because one side found that it holds something else than the other says.
+    /// Returns the number of streams that ended with a proof mismatch.
     pub(crate) fn failed_proofs(&self) -> usize {
-        let failed = |text: &str| text.contains("is not what the peer exports");
+        let failed = |text: &str| text.contains("does not match the peer's exports");
         self.ended.iter().filter(|(_, _, text)| failed(text)).count()
     }
 
@@ -211,7 +212,7 @@ impl World {
         wire.to[to].push(due, parcel);
     }
 
-    /// Opens a stream; what is sent to a side that is cut off vanishes.
+    /// Opens a connection. Traffic to a partitioned side is dropped.
     pub(crate) fn connect(&mut self, dialer: usize) -> u32 {
         let number = self.number();
         let to = [0, 1].map(|side| Direction { holed: self.net.cut[side], ..Direction::default() });
@@ -220,7 +221,7 @@ impl World {
         number
     }
 
-    /// One end is gone; the wire goes with the second one.
+    /// Closes one end of a connection, and removes it once both are closed.
     pub(crate) fn close(&mut self, number: u32, side: usize) {
         if let Some(wire) = self.wires.get_mut(&number) {
             wire.closed[side] = true;
@@ -231,7 +232,7 @@ impl World {
         }
     }
 
-    /// From now on nothing that is sent to `side` arrives, nor what is on its way.
+    /// Drops all traffic to `side`, including packets in flight.
     pub(crate) fn cut(&mut self, side: usize) {
         self.net.cut[side] = true;
         for wire in self.wires.values_mut() {
@@ -242,12 +243,12 @@ impl World {
         }
     }
 
-    /// New streams are sound again.
+    /// Ends the partition for new connections.
     pub(crate) fn heal(&mut self) {
         self.net.cut = [false; 2];
     }
 
-    /// What was sent to `side` waits.
+    /// Delays all traffic to `side` until `until`.
     pub(crate) fn stall(&mut self, side: usize, until: u64) {
         self.net.stalled_until[side] = until;
         for wire in self.wires.values_mut() {
@@ -257,7 +258,7 @@ impl World {
         }
     }
 
-    /// Both ends of every stream see an error.
+    /// Resets every connection at both ends.
     pub(crate) fn reset(&mut self) {
         let now = self.now;
         for wire in self.wires.values_mut() {
@@ -267,8 +268,8 @@ impl World {
         }
     }
 
-    /// The process is killed and starts again at `starts_at`. What was proposed is committed up to
-    /// some point, and lost after it. With `silently` the other side is told nothing.
+    /// Kills the process and restarts it at `starts_at`. A random prefix of its proposals is
+    /// committed and the rest is lost. With `silently`, the other side receives no reset.
     pub(crate) fn crash(&mut self, side: usize, starts_at: u64, silently: bool) {
         let Some(process) = self.sides[side].process.take() else { return };
         self.sides[side].starts_at = starts_at;
@@ -293,8 +294,8 @@ impl World {
     }
 }
 
-/// What a defect does to a frame: `None` when nothing, `Some(None)` when the frame was placed
-/// elsewhere, and an answer in the receiver's name when it was swallowed.
+/// Applies `defect` to a frame. Returns `None` if the frame is unaffected, `Some(None)` if it was
+/// reordered, or a forged ACK if it was dropped.
 fn spoiled(
     defect: Defect,
     to: &mut Direction,

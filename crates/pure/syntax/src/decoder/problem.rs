@@ -1,4 +1,4 @@
-//! What is wrong with one key of an input. No value is repeated but durations: it may be a token.
+//! Decoding errors. Messages quote no string values except durations, because they may be secrets.
 
 use std::{borrow::Cow, str::FromStr};
 
@@ -6,33 +6,30 @@ use serde_json::Value;
 
 use crate::{duration::DurationError, multierror::format_errors, sanitize::escaped};
 
-/// What is wrong with one key of an input.
+/// A decoding error for one key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
-    /// A key that means nothing here.
+    /// An unknown key.
     #[error("invalid config key \"{}\"{}", escaped(.path), proposed(.meant))]
     Unknown {
-        /// Where it stands, as the user spelled it.
+        /// Path of the key, as the user spelled it.
         path: String,
-        /// The official name of a key that is spelled nearly so.
+        /// A known key with a similar spelling.
         meant: Option<&'static str>,
     },
-    /// A value of the wrong kind.
+    /// A type mismatch.
     #[error("{}expected {expected}, got {got}", named(.path))]
     Kind {
-        /// Where it stands, such as `Services[0].Name`; empty for the whole.
+        /// Path such as `Services[0].Name`. Empty for the root.
         path: String,
-        /// What would be right.
         expected: &'static str,
-        /// What stands there.
         got: Cow<'static, str>,
     },
-    /// A text that is no duration.
+    /// An invalid duration string.
     #[error("\"{}\": {cause}", escaped(.path))]
     Duration {
-        /// Where it stands.
         path: String,
-        /// In Go's words, which clients match.
+        /// Uses Go's wording, which clients match on.
         cause: DurationError,
     },
     /// The same field in two spellings with different values.
@@ -41,32 +38,24 @@ pub enum Problem {
         escaped(.first),
         escaped(.second)
     )]
-    Twice {
-        /// One spelling.
-        first: String,
-        /// The other.
-        second: String,
-    },
+    Twice { first: String, second: String },
     /// A field of a newer Consul release is set.
     #[error("\"{}\" is not supported; remove it", escaped(.path))]
-    Unsupported {
-        /// The field's path.
-        path: String,
-    },
+    Unsupported { path: String },
 }
 
-/// A path before what is said of it.
+/// Formats `path` as a message prefix.
 fn named(path: &str) -> String {
     if path.is_empty() { String::new() } else { format!("\"{}\" ", escaped(path)) }
 }
 
-/// What may have been meant, behind what is wrong.
+/// Formats a "did you mean" suffix.
 fn proposed(meant: &Option<&str>) -> String {
     meant.map_or_else(String::new, |meant| format!("; did you mean {meant}?"))
 }
 
 impl Problem {
-    /// The value at `path` is not `expected`.
+    /// Creates a type mismatch for the value at `path`.
     pub fn kind(path: &str, expected: &'static str, value: &Value) -> Self {
         let got = match value {
             Value::Null => "null",
@@ -79,7 +68,8 @@ impl Problem {
         Self::Kind { path: path.to_owned(), expected, got: got.into() }
     }
 
-    /// The value at `path` is no `N`. A number is shown: it can be no secret.
+    /// Creates a mismatch for a value that is not a valid `N`. Numbers are quoted, since they
+    /// cannot be secrets.
     pub(crate) fn number<N: FromStr>(path: &str, value: &Value) -> Self {
         match (Self::kind(path, kind_of_number::<N>(), value), value) {
             (Self::Kind { path, expected, .. }, Value::Number(number)) => {
@@ -90,7 +80,7 @@ impl Problem {
     }
 }
 
-/// What `N` takes, in words. The type is asked, since it may be a wrapper of a number.
+/// Describes the values that `N` accepts. Probes its parser, because `N` may be a newtype.
 fn kind_of_number<N: FromStr>() -> &'static str {
     let takes = |text: &str| text.parse::<N>().is_ok();
     match () {
@@ -102,7 +92,7 @@ fn kind_of_number<N: FromStr>() -> &'static str {
     }
 }
 
-/// Several problems of one input, as the official build prints them.
+/// Multiple decoding errors, displayed in Consul's list format.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", format_errors(.0))]
 pub struct Problems(pub Vec<Problem>);

@@ -1,10 +1,10 @@
-//! What the official build takes for a value of each kind, and what it refuses.
+//! Tests that type coercion matches Consul's.
 
 use serde_json::{Value, json};
 
 use super::*;
 
-/// Reads the key `X` as one kind.
+/// Reads the key `X` as one type.
 type Probe = fn(&mut Fields<'_, '_>) -> String;
 
 const PROBES: [(&str, Probe); 8] = [
@@ -18,7 +18,7 @@ const PROBES: [(&str, Probe); 8] = [
     ("objects", |fields| format!("{:?}", fields.objects("X", |x| x.text("A")))),
 ];
 
-/// What each kind of reader makes of `value`, without those that refuse it.
+/// Returns the result of each reader that accepts `value`.
 fn taken(value: &Value, read: impl Fn(&Value, Probe) -> Option<String>) -> String {
     let body = json!({"X": value});
     let made =
@@ -55,7 +55,7 @@ fn bodies_and_definitions_are_strictly_typed() {
 }
 
 #[test]
-fn configuration_entries_are_weakly_typed() {
+fn config_entries_are_weakly_typed() {
     assert_eq!(weak(json!("7")), r#"text 7, number 7, texts ["7"]"#);
     assert_eq!(weak(json!("")), r#"text , number 0, flag false, duration 0s, texts [""]"#);
     assert_eq!(weak(json!(7)), r#"text 7, number 7, flag true, duration 7ns, texts ["7"]"#);
@@ -69,7 +69,7 @@ fn configuration_entries_are_weakly_typed() {
 }
 
 #[test]
-fn problems_say_where_and_what() {
+fn errors_include_path_and_expected_type() {
     let refused = |value: Value| {
         let read =
             |fields: &mut Fields<'_, '_>| fields.objects("Checks", |check| check.duration("TTL"));

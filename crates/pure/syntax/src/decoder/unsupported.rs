@@ -1,10 +1,10 @@
-//! Fields of newer Consul releases that are known and not supported.
+//! Handling of known but unsupported fields from newer Consul releases.
 
 use serde_json::Value;
 
 use super::{Fields, Problem};
 
-/// Whether this is how Go serializes a field that was never set.
+/// Returns `true` if `value` is the JSON form of a Go zero value.
 pub fn is_zero_value(value: &Value) -> bool {
     match value {
         Value::Null => true,

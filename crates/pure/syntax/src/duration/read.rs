@@ -1,14 +1,14 @@
-//! Reads durations.
+//! Duration parser.
 
 use super::{DurationError, GoDuration, HOUR, MICROSECOND, MILLISECOND, MINUTE, SECOND};
 use crate::strconv::signed;
 
-/// The size of the most negative duration, one more than that of the largest positive one.
+/// Magnitude of the most negative duration, one more than the largest positive one.
 const LARGEST: u64 = 1 << 63;
 
-/// Reads a duration: an optional sign, then one or more numbers with a unit each, or `0` alone.
+/// Parses an optional sign followed by one or more numbers with units, or a bare `0`.
 ///
-/// A number may have a fraction (`1.5h`, `.5s`); what is finer than a nanosecond is cut off.
+/// Numbers may have a fraction (`1.5h`, `.5s`). Precision beyond nanoseconds is truncated.
 pub fn parse(text: &str) -> Result<GoDuration, DurationError> {
     let invalid = || DurationError::Invalid(text.to_owned());
     let (negative, mut rest) = match text.as_bytes().first() {
@@ -39,7 +39,7 @@ pub fn parse(text: &str) -> Result<GoDuration, DurationError> {
     signed(negative, total).map(GoDuration).ok_or_else(invalid)
 }
 
-/// A decimal number in two integers: `whole + fraction / scale`.
+/// A decimal number, represented as `whole + fraction / scale`.
 struct Number {
     whole: u64,
     fraction: u64,
@@ -47,8 +47,7 @@ struct Number {
 }
 
 impl Number {
-    /// Takes `12`, `12.`, `12.34` or `.34` from the front; `None`
-    /// without a digit or when too large.
+    /// Consumes `12`, `12.`, `12.34` or `.34`. Returns `None` if there is no digit or on overflow.
     fn take(rest: &mut &str) -> Option<Self> {
         let digits = take_digits(rest);
         let mut whole = 0u64;
@@ -72,7 +71,8 @@ impl Number {
         Some(number)
     }
 
-    /// Digits beyond what 63 bits hold are finer than any unit can show and are dropped.
+    /// Appends fractional digits, dropping those beyond 63 bits, which are below the precision of
+    /// any unit.
     fn add_decimals(&mut self, decimals: &str) {
         for digit in decimals.bytes() {
             let next = self.fraction.checked_mul(10);
@@ -85,9 +85,9 @@ impl Number {
         }
     }
 
-    /// The number of nanoseconds in that many units; `None` when too large.
+    /// Multiplies by `unit` nanoseconds. Returns `None` on overflow.
     ///
-    /// The fraction is rounded through `f64` because Go does so and results must agree to the bit.
+    /// The fraction is computed in `f64` to match Go bit for bit.
     fn times(&self, unit: u64) -> Option<u64> {
         let whole = self.whole.checked_mul(unit).filter(|value| *value <= LARGEST)?;
         let part = (self.fraction as f64 * (unit as f64 / self.scale)) as u64;
@@ -113,7 +113,7 @@ fn take_while<'a>(rest: &mut &'a str, belongs: impl Fn(char) -> bool) -> &'a str
 fn unit_size(name: &str) -> Option<u64> {
     Some(match name {
         "ns" => 1,
-        // The micro sign and the Greek letter look alike and are both in use.
+        // Both the micro sign and the Greek letter mu are in use.
         "us" | "\u{b5}s" | "\u{3bc}s" => MICROSECOND,
         "ms" => MILLISECOND,
         "s" => SECOND,

@@ -1,4 +1,4 @@
-//! Durations against values that Go's own functions give.
+//! Tests against results from Go's `time` package.
 
 use proptest::prelude::*;
 
@@ -32,14 +32,14 @@ const NANOSECONDS: [(&str, i64); 24] = [
 ];
 
 #[test]
-fn reads_what_go_reads() {
+fn parses_like_go() {
     for (text, nanoseconds) in NANOSECONDS {
         assert_eq!(parse(text), Ok(GoDuration(nanoseconds)), "{text}");
     }
 }
 
 #[test]
-fn refuses_what_go_refuses_in_the_same_words() {
+fn errors_match_go() {
     for (text, message) in [
         ("", r#"time: invalid duration """#),
         ("-", r#"time: invalid duration "-""#),
@@ -61,7 +61,7 @@ fn refuses_what_go_refuses_in_the_same_words() {
 }
 
 #[test]
-fn writes_what_go_writes() {
+fn formats_like_go() {
     for (nanoseconds, text) in [
         (0, "0s"),
         (1, "1ns"),
@@ -82,7 +82,7 @@ fn writes_what_go_writes() {
 }
 
 #[test]
-fn converts_to_and_from_unsigned_spans() {
+fn converts_to_and_from_std_duration() {
     assert_eq!(GoDuration::from_millis(1_500).to_std(), Some(Duration::from_millis(1_500)));
     assert_eq!(GoDuration(-1).to_std(), None);
     assert_eq!(GoDuration::from_std(Duration::MAX), GoDuration(i64::MAX));
@@ -91,12 +91,12 @@ fn converts_to_and_from_unsigned_spans() {
 
 proptest! {
     #[test]
-    fn what_is_written_reads_back(nanoseconds: i64) {
+    fn format_parse_round_trips(nanoseconds: i64) {
         prop_assert_eq!(parse(&GoDuration(nanoseconds).to_string()), Ok(GoDuration(nanoseconds)));
     }
 
     #[test]
-    fn any_text_is_answered(text in "[-+]?([0-9.]{0,22}[a-zµ]{0,3}){0,4}|.*") {
+    fn arbitrary_input_never_panics(text in "[-+]?([0-9.]{0,22}[a-zµ]{0,3}){0,4}|.*") {
         let _ = parse(&text);
     }
 }

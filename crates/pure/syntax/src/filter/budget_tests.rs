@@ -8,7 +8,7 @@ static ROW: [Field; 2] =
     [Field::new("Name", Kind::String), Field::new("Tags", Kind::List(&Kind::String))];
 
 #[test]
-fn a_selector_over_its_budget_matches_nobody_even_when_negated() {
+fn over_budget_selector_never_matches_even_when_negated() {
     let (short, long) = (json!({"Name": "ab"}), json!({"Name": "ab".repeat(10_000)}));
     for (text, matches_short) in [
         ("Name matches `[ab]{900}c|a`", true),
@@ -25,7 +25,7 @@ fn a_selector_over_its_budget_matches_nobody_even_when_negated() {
 }
 
 #[test]
-fn comparisons_without_patterns_count_too() {
+fn plain_comparisons_consume_budget() {
     let filter = Filter::new(&vec!["x in Tags"; 100].join(" or "), &ROW).unwrap();
     let row = json!({"Tags": vec!["a"; 100]});
     assert_eq!(filter.evaluate(&row, 20_000), Ok(false));
@@ -33,7 +33,7 @@ fn comparisons_without_patterns_count_too() {
 }
 
 #[test]
-fn all_patterns_of_a_filter_share_one_size_limit() {
+fn patterns_share_one_size_limit() {
     let repeated = |count| vec![r"Name matches `\pL{18}`"; count].join(" or ");
     assert!(Filter::for_listing(&repeated(1), &ROW, MAX_PATTERN_BYTES).is_ok());
     let error = Filter::for_listing(&repeated(32), &ROW, MAX_PATTERN_BYTES).unwrap_err();
@@ -41,7 +41,7 @@ fn all_patterns_of_a_filter_share_one_size_limit() {
 }
 
 #[test]
-fn selectors_accept_only_the_syntax_of_go() {
+fn selectors_accept_only_go_regex_syntax() {
     let text = "not Name matches `(?x) a`";
     assert!(Filter::new(text, &ROW).is_err());
     let filter = Filter::for_listing(text, &ROW, MAX_PATTERN_BYTES).unwrap();

@@ -1,4 +1,4 @@
-//! Checks an expression against the description of the rows, and makes its values typed ones.
+//! Type-checks an expression against the row schema and converts its operands to typed values.
 
 use super::{
     Field, Kind, MAX_PATTERNS, Problem,
@@ -10,7 +10,7 @@ use crate::{
     strconv::parse_bool,
 };
 
-/// An expression that can be asked about a row.
+/// A type-checked expression, ready for evaluation.
 #[derive(Clone, Debug)]
 pub(super) enum Test {
     Not(Box<Self>),
@@ -19,17 +19,17 @@ pub(super) enum Test {
     Ask(Question),
 }
 
-/// One question about one field.
+/// A comparison on one field.
 #[derive(Clone, Debug)]
 pub(super) struct Question {
-    /// The fields of the row itself.
+    /// Schema of the top-level row.
     pub(super) row: &'static [Field],
     pub(super) selector: Vec<String>,
     pub(super) operator: Operator,
     pub(super) operand: Operand,
 }
 
-/// What a field is compared with, in the field's own type.
+/// The right-hand side of a comparison, converted to the field's type.
 #[derive(Clone, Debug)]
 pub(super) enum Operand {
     Nothing,
@@ -40,7 +40,6 @@ pub(super) enum Operand {
     Pattern(Pattern),
 }
 
-/// Checks a whole expression.
 pub(super) fn compile(
     expression: Expression,
     row: &'static [Field],
@@ -97,7 +96,7 @@ impl Compiler {
     }
 }
 
-/// The type of the field that a selector names.
+/// Resolves a selector to the type of its field.
 fn resolve(row: Kind, selector: &[String]) -> Result<Kind, Problem> {
     let mut kind = row;
     for (index, name) in selector.iter().enumerate() {
@@ -135,12 +134,12 @@ fn allows(kind: Kind, verb: Verb) -> bool {
     }
 }
 
-/// The value as one of the field's type, or of its elements' type.
+/// Parses a value as the field's type, or as the element type for a list.
 fn operand(kind: Kind, value: String, selector: &[String]) -> Result<Operand, Problem> {
     let single = if let Kind::List(element) = kind { *element } else { kind };
     let (operand, expected) = match single {
         Kind::Bool => (parse_bool(&value).map(Operand::Bool), "boolean"),
-        Kind::Int => (literal::int(&value).map(Operand::Int), "whole number"),
+        Kind::Int => (literal::int(&value).map(Operand::Int), "integer"),
         Kind::Float => (value.parse().ok().map(Operand::Float), "number"),
         _ => return Ok(Operand::Text(value)),
     };

@@ -1,68 +1,54 @@
-//! What is wrong with a filter expression.
+//! Filter expression errors.
 
 use super::{MAX_DEPTH, MAX_LENGTH, MAX_PATTERNS};
 
-/// An expression cannot be used. The text begins as the official one, which clients look for.
+/// An invalid filter expression. The message starts with Consul's prefix, which clients match on.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Failed to create boolean expression evaluator: {0}")]
 pub struct FilterError(#[from] pub Problem);
 
-/// What is wrong with the expression.
+/// The cause of a [`FilterError`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
-    /// It is not of the language.
     #[error("at character {column}: {message}")]
     Syntax {
-        /// The place of the character that does not belong, from 1.
+        /// One-based position of the offending character.
         column: usize,
-        /// What is wrong there.
         message: String,
     },
-    /// It has more than [`MAX_LENGTH`] bytes.
+    /// The expression exceeds [`MAX_LENGTH`] bytes.
     #[error("the expression is longer than {MAX_LENGTH} bytes")]
     TooLong,
-    /// It nests deeper than [`MAX_DEPTH`].
+    /// The expression nests deeper than [`MAX_DEPTH`].
     #[error("the expression nests deeper than {MAX_DEPTH} levels")]
     TooDeep,
-    /// It has more than [`MAX_PATTERNS`] patterns.
+    /// The expression has more than [`MAX_PATTERNS`] patterns.
     #[error("the expression has more than {MAX_PATTERNS} patterns")]
     TooManyPatterns,
-    /// The rows have no such field.
+    /// The selector names an unknown field.
     #[error("selector {selector:?} is not valid{}", known(.fields))]
     Selector {
-        /// The selector up to the name that does not exist.
+        /// The selector, up to and including the unknown name.
         selector: String,
-        /// The names that exist in its place; empty when nothing may follow there.
+        /// Valid names at that position; empty if the parent has no fields.
         fields: Vec<&'static str>,
     },
-    /// The field's type does not allow the question.
+    /// The field's type does not support the operator.
     #[error("operator {operator:?} cannot be used with selector {selector:?}")]
-    Operator {
-        /// The operator.
-        operator: &'static str,
-        /// The whole selector.
-        selector: String,
-    },
-    /// The value is none of the field's type.
-    #[error("value {value:?} for selector {selector:?} is no {expected}")]
+    Operator { operator: &'static str, selector: String },
+    /// The value cannot be parsed as the field's type.
+    #[error("value {value:?} for selector {selector:?} is not a valid {expected}")]
     Value {
-        /// The value as written.
         value: String,
-        /// The whole selector.
         selector: String,
-        /// What the field holds.
+        /// Name of the field's type.
         expected: &'static str,
     },
-    /// The value after `matches` is no regular expression.
-    #[error("value {value:?} for selector {selector:?} is no regular expression: {message}")]
-    Pattern {
-        /// The value as written.
-        value: String,
-        /// The whole selector.
-        selector: String,
-        /// What is wrong with it.
-        message: String,
-    },
+    /// The operand of `matches` is not a valid regular expression.
+    #[error(
+        "value {value:?} for selector {selector:?} is not a valid regular expression: {message}"
+    )]
+    Pattern { value: String, selector: String, message: String },
 }
 
 fn known(fields: &[&str]) -> String {

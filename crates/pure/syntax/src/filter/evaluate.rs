@@ -1,4 +1,4 @@
-//! Answers an expression about a row.
+//! Evaluates a compiled expression against a row.
 
 use serde_json::Value;
 
@@ -9,12 +9,12 @@ use super::{
 };
 use crate::pattern::{Budget, TooCostly};
 
-/// Bytes of a text that a plain comparison reads in one step.
+/// Number of bytes that a plain string comparison processes per budget step.
 const BYTES_PER_STEP: usize = 16;
 
 impl Test {
-    /// Whether the expression is true of that row. An exhausted budget ends the whole evaluation,
-    /// so `not` cannot turn it into a match.
+    /// Evaluates the predicate. An exhausted budget aborts the whole evaluation, so `not` cannot
+    /// turn it into a match.
     pub(super) fn is_true_of(&self, row: &Value, budget: &mut Budget) -> Result<bool, TooCostly> {
         match self {
             Self::Not(operand) => Ok(!operand.is_true_of(row, budget)?),
@@ -40,7 +40,7 @@ fn any<T>(
 }
 
 impl Question {
-    /// Goes down to the field that the rest of the selector names, and asks there.
+    /// Follows the remaining selector to its field and applies the comparison.
     fn walk(
         &self,
         kind: Kind,
@@ -72,8 +72,7 @@ impl Question {
         }
     }
 
-    /// The answer when a map lacks the key. That `matches` is true
-    /// then is how go-bexpr 0.1.2 has it.
+    /// Returns the result for a missing map key. `matches` yields `true`, as in go-bexpr 0.1.2.
     fn without_key(&self) -> bool {
         match self.operator.verb {
             Verb::Equal | Verb::In => self.operator.negated,
@@ -98,7 +97,7 @@ impl Question {
 }
 
 impl Operand {
-    /// Upper bound of the steps that a comparison with `value` takes.
+    /// Returns an upper bound on the steps needed to compare with `value`.
     fn cost(&self, value: &Value) -> u64 {
         match (self, value) {
             (Self::Pattern(pattern), _) => pattern.cost(text(value)),

@@ -1,6 +1,5 @@
-//! What an expression says, before anything is known about the rows.
+//! Syntax tree of a filter expression, before type checking.
 
-/// An expression as it is written.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Expression {
     Not(Box<Self>),
@@ -11,35 +10,35 @@ pub(super) enum Expression {
     Match(Match),
 }
 
-/// One question about one field.
+/// A comparison on one field.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Match {
-    /// The names and keys from the row down to the field; never empty.
+    /// Path of field names and map keys; never empty.
     pub(super) selector: Vec<String>,
     pub(super) operator: Operator,
-    /// What to compare with, as text; `None` for `is empty`.
+    /// The operand as written; `None` for `is empty`.
     pub(super) value: Option<String>,
 }
 
-/// What is asked, and whether the answer is turned around.
+/// A comparison operator, optionally negated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Operator {
     pub(super) verb: Verb,
     pub(super) negated: bool,
 }
 
-/// What may be asked about a field.
+/// The kind of comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verb {
     Equal,
-    /// `in`, and `contains` the other way round.
+    /// `in`, or `contains` with the operands swapped.
     In,
     IsEmpty,
     Matches,
 }
 
 impl Operator {
-    /// The operator's name in error texts.
+    /// Returns the operator's name for error messages.
     pub(super) const fn name(self) -> &'static str {
         match (self.verb, self.negated) {
             (Verb::Equal, false) => "==",

@@ -1,9 +1,10 @@
-//! The values that an expression compares with: strings, and numbers and switches as Go reads them.
+//! String and number literals in filter expressions, parsed as in Go.
 
 use crate::escape::{self, Escaped};
 use crate::strconv::signed;
 
-/// Whether a text is a number of the language: no leading zeros, digits on both sides of a point.
+/// Returns `true` for a valid number literal: no leading zeros, and digits on both sides of a
+/// decimal point.
 pub(super) fn is_number(text: &str) -> bool {
     let size = text.strip_prefix('-').unwrap_or(text);
     let (whole, fraction) = size.split_once('.').unwrap_or((size, "0"));
@@ -11,7 +12,8 @@ pub(super) fn is_number(text: &str) -> bool {
     digits(whole) && digits(fraction) && (whole == "0" || !whole.starts_with('0'))
 }
 
-/// The text that stands between double quotes; `None` for line ends and unknown escapes.
+/// Unescapes the contents of a double-quoted string. Returns `None` on a newline or an invalid
+/// escape.
 pub(super) fn unquote(inside: &str) -> Option<String> {
     let mut bytes = Vec::new();
     let mut rest = inside;
@@ -33,7 +35,8 @@ pub(super) fn unquote(inside: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// A whole number: decimal, `0x1f`, `0o17` or `017`, `0b11`, with underscores between the digits.
+/// Parses an integer: decimal, `0x1f`, `0o17`, `017` or `0b11`, with optional underscores between
+/// digits.
 pub(super) fn int(text: &str) -> Option<i64> {
     let (negative, size) = match text.as_bytes().first()? {
         b'-' => (true, text.get(1..)?),
@@ -47,7 +50,7 @@ pub(super) fn int(text: &str) -> Option<i64> {
         _ if size.len() > 1 && size.starts_with('0') => (8, size.get(1..)?),
         _ => (10, size),
     };
-    // Underscores stand between digits, or between a radix prefix and the first digit.
+    // An underscore may appear between digits, or between a radix prefix and the first digit.
     let groups = if radix == 10 { digits } else { digits.strip_prefix('_').unwrap_or(digits) };
     let plain = |group: &str| !group.is_empty() && group.chars().all(|c| c.is_digit(radix));
     if !groups.split('_').all(plain) {

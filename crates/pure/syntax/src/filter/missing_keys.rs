@@ -22,8 +22,10 @@ impl Filter {
     }
 }
 
-/// `positive`: the test is below an even number of `not`s. There a false result makes the whole
-/// expression accept less; elsewhere a true one does.
+/// Adds key presence guards to a predicate.
+///
+/// `positive` means that it is under an even number of `not`s. In that case a false result narrows
+/// the whole expression; otherwise a true result does.
 fn restrict(test: Test, positive: bool) -> Test {
     let each = |tests: Vec<Test>| -> Vec<Test> {
         tests.into_iter().map(|test| restrict(test, positive)).collect()
@@ -40,8 +42,8 @@ fn restrict(test: Test, positive: bool) -> Test {
     }
 }
 
-/// The test `"key" in field`, or `"key" not in field` unless `positive`, if a missing key would
-/// accept more than the empty string.
+/// Returns the guard `"key" in field` (`not in` unless `positive`) if a missing key would match
+/// where the empty string would not.
 fn guard(question: &Question, positive: bool) -> Option<Question> {
     let [map, key] = &question.selector[..] else { return None };
     let field = question.row.iter().find(|field| field.name == map)?;

@@ -1,4 +1,4 @@
-//! Reads expressions: `or` binds weakest, then `and`, then `not`; parentheses group.
+//! Filter expression parser. From lowest to highest precedence: `or`, `and`, `not`, parentheses.
 
 use super::{
     MAX_DEPTH, MAX_LENGTH, Problem,
@@ -6,7 +6,7 @@ use super::{
     scanner::Scanner,
 };
 
-/// The operators between a field and a value that are words.
+/// Keyword operators that appear between a selector and a value.
 const WORDS: [(&[&str], Operator); 4] = [
     (&["contains"], Operator { verb: Verb::In, negated: false }),
     (&["not", "contains"], Operator { verb: Verb::In, negated: true }),
@@ -14,7 +14,6 @@ const WORDS: [(&[&str], Operator); 4] = [
     (&["not", "matches"], Operator { verb: Verb::Matches, negated: true }),
 ];
 
-/// Reads a whole expression.
 pub(super) fn parse(text: &str) -> Result<Expression, Problem> {
     if text.len() > MAX_LENGTH {
         return Err(Problem::TooLong);
@@ -47,7 +46,7 @@ impl Parser<'_> {
         self.joined("and", Self::negation, Expression::All)
     }
 
-    /// Reads one operand or several with that word between them.
+    /// Parses one or more operands separated by the keyword `word`.
     fn joined(
         &mut self,
         word: &str,
@@ -65,7 +64,8 @@ impl Parser<'_> {
         Ok(join(operands))
     }
 
-    /// `not` and what it negates. The word may also be a field's name or a value: `not in Tags`.
+    /// Parses `not` and its operand. `not` may also be a field name or a value, as in `not in
+    /// Tags`.
     fn negation(&mut self) -> Result<Expression, Problem> {
         let start = self.scanner;
         if !(self.scanner.eat("not") && self.scanner.blanks()) {
@@ -94,7 +94,7 @@ impl Parser<'_> {
         Ok(expression)
     }
 
-    /// One question about one field, in either order of field and value.
+    /// Parses a comparison, in either `selector op value` or `value in selector` form.
     fn question(&mut self) -> Result<Expression, Problem> {
         let start = self.scanner;
         if let Some(selector) = self.selector()? {
@@ -141,7 +141,7 @@ impl Parser<'_> {
             .then_some(Operator { verb: Verb::IsEmpty, negated })
     }
 
-    /// A bare word (which may look like a selector), a number or a string.
+    /// Parses a bare word (which may look like a selector), a number or a string.
     fn value(&mut self) -> Result<String, Problem> {
         if let Some(words) = self.selector()? {
             return Ok(words.join("."));
@@ -153,7 +153,7 @@ impl Parser<'_> {
         string.ok_or_else(|| self.scanner.error("a field's name or a value expected"))
     }
 
-    /// `Name.name["any key"]`; `None` when no name is next.
+    /// Parses `Name.name["any key"]`. Returns `None` if no identifier follows.
     fn selector(&mut self) -> Result<Option<Vec<String>>, Problem> {
         let Some(first) = self.scanner.identifier() else {
             return Ok(None);
@@ -181,7 +181,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Reads something that nests.
+    /// Runs `read` one nesting level deeper, enforcing the depth limit.
     fn deeper(
         &mut self,
         read: fn(&mut Self) -> Result<Expression, Problem>,

@@ -1,8 +1,8 @@
-//! Takes blanks, words and literals from the front of an expression.
+//! Scanner for the whitespace, keywords and literals of a filter expression.
 
 use super::{Problem, literal};
 
-/// The unread part of an expression. A copy of it is a place to come back to.
+/// A cursor into an expression. Copy it to backtrack.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scanner<'a> {
     text: &'a str,
@@ -14,19 +14,18 @@ impl<'a> Scanner<'a> {
         Self { text, rest: text }
     }
 
-    /// What is still unread.
     pub(super) fn rest(&self) -> &'a str {
         self.rest
     }
 
-    /// An error at the next character.
+    /// Creates a syntax error at the current position.
     pub(super) fn error(&self, message: impl Into<String>) -> Problem {
         let read = self.text.len().saturating_sub(self.rest.len());
         let before = self.text.get(..read).unwrap_or_default();
         Problem::Syntax { column: before.chars().count() + 1, message: message.into() }
     }
 
-    /// Takes blanks and line ends; whether there were any.
+    /// Skips whitespace and returns `true` if there was any.
     pub(super) fn blanks(&mut self) -> bool {
         let after = self.rest.trim_start_matches([' ', '\t', '\r', '\n']);
         let found = after.len() < self.rest.len();
@@ -34,7 +33,7 @@ impl<'a> Scanner<'a> {
         found
     }
 
-    /// Takes this text if it is next.
+    /// Consumes `text` if it is next.
     pub(super) fn eat(&mut self, text: &str) -> bool {
         match self.rest.strip_prefix(text) {
             Some(after) => {
@@ -45,7 +44,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Takes these words, with blanks before each of them; all or nothing.
+    /// Consumes the keywords, each preceded by whitespace, or nothing if any is missing.
     pub(super) fn words(&mut self, words: &[&str]) -> bool {
         let mut ahead = *self;
         let found = words.iter().all(|word| ahead.blanks() && ahead.eat(word));
@@ -55,7 +54,7 @@ impl<'a> Scanner<'a> {
         found
     }
 
-    /// Takes these words and the blanks after the last one; all or nothing.
+    /// Like [`Self::words`], but also requires and consumes trailing whitespace.
     pub(super) fn words_and_blanks(&mut self, words: &[&str]) -> bool {
         let mut ahead = *self;
         let found = ahead.words(words) && ahead.blanks();
@@ -65,7 +64,7 @@ impl<'a> Scanner<'a> {
         found
     }
 
-    /// Takes a name: a letter, then letters, digits and underscores.
+    /// Consumes an identifier: a letter followed by letters, digits and underscores.
     pub(super) fn identifier(&mut self) -> Option<&'a str> {
         if !self.rest.starts_with(|c: char| c.is_ascii_alphabetic()) {
             return None;
@@ -77,7 +76,7 @@ impl<'a> Scanner<'a> {
         Some(name)
     }
 
-    /// Takes a number, after which a blank, a closing parenthesis or the end must stand.
+    /// Consumes a number, which must be followed by whitespace, `)` or the end of input.
     pub(super) fn number(&mut self) -> Result<Option<&'a str>, Problem> {
         let size = self.rest.strip_prefix('-').unwrap_or(self.rest);
         if !size.starts_with(|c: char| c.is_ascii_digit()) {
@@ -94,7 +93,7 @@ impl<'a> Scanner<'a> {
         Ok(Some(number))
     }
 
-    /// Takes a string in double quotes, with Go's escapes, or in backquotes, as it stands.
+    /// Consumes a double-quoted string with Go escapes, or a raw string in backticks.
     pub(super) fn string(&mut self) -> Result<Option<String>, Problem> {
         let Some(quote) = self.rest.chars().next().filter(|c| matches!(c, '"' | '`')) else {
             return Ok(None);
@@ -104,8 +103,8 @@ impl<'a> Scanner<'a> {
             return Err(self.error("string without a closing quote"));
         };
         let text = if quote == '"' {
-            let message = "invalid string: it has a line end or an unknown escape; \
-                           between backquotes everything stands for itself";
+            let message = "invalid string: it contains a newline or an unknown escape; use backticks for \
+                 a raw string";
             literal::unquote(inside).ok_or_else(|| self.error(message))?
         } else {
             inside.replace('\r', "")

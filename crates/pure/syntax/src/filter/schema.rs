@@ -1,46 +1,44 @@
-//! Describes rows: which fields an expression may name, and of what type they are.
+//! Row schemas: the fields that an expression may reference, and their types.
 
 /// A field of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Field {
-    /// Its name in expressions and in the row's JSON.
+    /// Field name, in both expressions and the row's JSON.
     pub name: &'static str,
-    /// Its type.
     pub kind: Kind,
 }
 
 impl Field {
-    /// A field of this name and type.
     pub const fn new(name: &'static str, kind: Kind) -> Self {
         Self { name, kind }
     }
 }
 
-/// The type of a field, which decides what may be asked about it.
+/// The type of a field, which determines the supported operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Text: `==`, `!=`, `in` and `contains` (a part of it), `matches`.
+    /// Supports `==`, `!=`, `matches`, and substring tests with `in` and `contains`.
     String,
-    /// `true` or `false`: `==`, `!=`.
+    /// Supports `==` and `!=`.
     Bool,
-    /// A whole number: `==`, `!=`.
+    /// Supports `==` and `!=`.
     Int,
-    /// A number: `==`, `!=`.
+    /// Supports `==` and `!=`.
     Float,
-    /// A list: `is empty`, and `in` and `contains` when its elements are single values.
+    /// Supports `is empty`, and `in` and `contains` for scalar elements.
     ///
-    /// A selector goes through a list of objects or maps without naming it, and what it asks is
-    /// then true when it is true of any element.
+    /// A selector passes through a list of objects or maps without an index; the comparison then
+    /// matches if any element does.
     List(&'static Self),
-    /// A map with free keys: `is empty`, `in` and `contains` (a key);
-    /// `Meta.key`, `Meta["any key"]`.
+    /// A map with arbitrary keys, selected as `Meta.key` or `Meta["any key"]`. Supports `is empty`,
+    /// and key tests with `in` and `contains`.
     Map(&'static Self),
-    /// An object: nothing may be asked about it, only about its fields.
+    /// An object. Only its fields can be compared.
     Object(&'static [Field]),
 }
 
 impl Kind {
-    /// Whether this is no list, map or object.
+    /// Returns `true` unless this is a list, map or object.
     pub(super) const fn is_single(self) -> bool {
         matches!(self, Self::String | Self::Bool | Self::Int | Self::Float)
     }

@@ -1,4 +1,4 @@
-//! Filters against answers that go-bexpr 0.1.2 gives.
+//! Tests against results from go-bexpr 0.1.2.
 
 use proptest::prelude::*;
 use serde_json::json;
@@ -52,7 +52,7 @@ fn check(cases: &[(&str, bool)], row: &Value) {
 }
 
 #[test]
-fn compares_single_values() {
+fn compares_scalars() {
     check(
         &[
             ("", true),
@@ -78,7 +78,7 @@ fn compares_single_values() {
 }
 
 #[test]
-fn goes_through_lists_and_maps() {
+fn traverses_lists_and_maps() {
     check(
         &[
             ("Checks.Status == passing", true),
@@ -107,7 +107,7 @@ fn goes_through_lists_and_maps() {
 }
 
 #[test]
-fn a_missing_key_has_fixed_answers() {
+fn missing_map_key_matches_go_bexpr() {
     check(
         &[
             ("Meta.x == y", false),
@@ -124,7 +124,7 @@ fn a_missing_key_has_fixed_answers() {
 }
 
 #[test]
-fn a_missing_field_counts_as_zero() {
+fn missing_field_is_zero_value() {
     for row in
         [json!({}), json!(null), json!({ "Node": null, "Port": "x", "Tags": {}, "Meta": [] })]
     {
@@ -149,7 +149,7 @@ fn a_missing_field_counts_as_zero() {
 }
 
 #[test]
-fn joins_and_groups() {
+fn respects_precedence_and_parentheses() {
     check(
         &[
             ("Port == 1 and Port == 2 or Port == 8080", true),
@@ -167,7 +167,7 @@ fn joins_and_groups() {
 }
 
 #[test]
-fn refuses_what_is_not_of_the_language() {
+fn reports_syntax_errors() {
     let word = |column: usize, word: &str| {
         format!(
             "at character {column}: unexpected {word:?}: quote a value that is more than a word or \
@@ -200,8 +200,8 @@ fn refuses_what_is_not_of_the_language() {
         ),
         (
             r#"Node == "\q""#,
-            "at character 9: invalid string: it has a line end or an unknown escape; between \
-             backquotes everything stands for itself"
+            "at character 9: invalid string: it contains a newline or an unknown escape; use \
+             backticks for a raw string"
                 .to_owned(),
         ),
     ] {
@@ -210,7 +210,7 @@ fn refuses_what_is_not_of_the_language() {
 }
 
 #[test]
-fn refuses_what_does_not_fit_the_rows() {
+fn reports_schema_errors() {
     for (text, expected) in [
         ("Checks.Nope == 1", r#"selector "Checks.Nope" is not valid: use one of Status, Tags"#),
         ("Node.x == 1", r#"selector "Node.x" is not valid"#),
@@ -220,13 +220,13 @@ fn refuses_what_does_not_fit_the_rows() {
         ("Proxy is empty", r#"operator "is empty" cannot be used with selector "Proxy""#),
         ("Port not matches 1", r#"operator "not matches" cannot be used with selector "Port""#),
         ("a in Checks", r#"operator "in" cannot be used with selector "Checks""#),
-        ("Port == x", r#"value "x" for selector "Port" is no whole number"#),
-        ("1.5 in Ports", r#"value "1.5" for selector "Ports" is no whole number"#),
-        ("Native == yes", r#"value "yes" for selector "Native" is no boolean"#),
-        ("Weight == x", r#"value "x" for selector "Weight" is no number"#),
+        ("Port == x", r#"value "x" for selector "Port" is not a valid integer"#),
+        ("1.5 in Ports", r#"value "1.5" for selector "Ports" is not a valid integer"#),
+        ("Native == yes", r#"value "yes" for selector "Native" is not a valid boolean"#),
+        ("Weight == x", r#"value "x" for selector "Weight" is not a valid number"#),
         (
             "Node matches `(`",
-            r#"value "(" for selector "Node" is no regular expression: unclosed group"#,
+            r#"value "(" for selector "Node" is not a valid regular expression: unclosed group"#,
         ),
     ] {
         assert_eq!(problem(text), expected, "{text}");
@@ -248,13 +248,13 @@ fn size_and_depth_are_bounded() {
     assert!(Filter::new(&deep(50), &ROW).is_ok());
     assert!(problem(&deep(240)).contains("nest"), "{}", problem(&deep(240)));
     let heavy = problem(r"Node matches `(\w{500}){500}`");
-    assert!(heavy.contains("is no regular expression"), "{heavy}");
+    assert!(heavy.contains("is not a valid regular expression"), "{heavy}");
     let fits = format!("{}Port == 8080{}", "(".repeat(MAX_DEPTH), ")".repeat(MAX_DEPTH));
     check(&[(&fits, true), (&vec!["Port == 1"; 5_000].join(" or "), false)], &row());
 }
 
 #[test]
-fn whole_numbers_as_go_reads_them() {
+fn parses_integers_like_go() {
     for (text, expected) in [
         ("0", Some(0)),
         ("-12", Some(-12)),
@@ -283,7 +283,7 @@ fn whole_numbers_as_go_reads_them() {
     }
 }
 
-/// Words that make expressions, good and bad ones.
+/// Tokens from which valid and invalid expressions are generated.
 const WORDS: [&str; 34] = [
     "Node",
     "Port",
@@ -323,21 +323,21 @@ const WORDS: [&str; 34] = [
 
 proptest! {
     #[test]
-    fn any_text_is_answered(text: String) {
+    fn arbitrary_input_never_panics(text: String) {
         if let Ok(filter) = Filter::new(&text, &ROW) {
             filter.matches(&row());
         }
     }
 
     #[test]
-    fn any_words_are_answered(words in prop::collection::vec(prop::sample::select(&WORDS[..]), 0..24)) {
+    fn arbitrary_token_sequences_never_panic(words in prop::collection::vec(prop::sample::select(&WORDS[..]), 0..24)) {
         if let Ok(filter) = Filter::new(&words.concat(), &ROW) {
             filter.matches(&row());
         }
     }
 
     #[test]
-    fn a_quoted_value_stands_for_itself(text in "[^`\r]*") {
+    fn quoted_values_round_trip(text in "[^`\r]*") {
         let row = json!({ "Node": text });
         let filter = Filter::new(&format!("Node == `{text}`"), &ROW).expect("an expression");
         prop_assert!(filter.matches(&row));
@@ -347,7 +347,7 @@ proptest! {
     }
 
     #[test]
-    fn not_turns_every_answer_around(port: i64, wanted: i64, name in "[a-c]{0,3}") {
+    fn not_inverts_result(port: i64, wanted: i64, name in "[a-c]{0,3}") {
         let row = json!({ "Port": port, "Node": name });
         let text = format!("(Port == {wanted} or Node contains a)");
         let plain = Filter::new(&text, &ROW).expect("an expression").matches(&row);

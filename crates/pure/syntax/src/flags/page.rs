@@ -1,15 +1,15 @@
-//! The pieces of a help page, in the layout of the official ones.
+//! Help page formatting in Consul's layout.
 
-/// Greatest width of a line of prose, in columns.
+/// Maximum line width, in columns.
 const WIDTH: usize = 72;
 
-/// A flag with its text below: `-name=<hint>`, or `-name` when there is no hint.
+/// Formats a flag as `-name=<hint>` (or `-name` without a hint), with its description below.
 pub fn entry(name: &str, hint: &str, text: &str) -> String {
     let hint = if hint.is_empty() { String::new() } else { format!("=<{hint}>") };
     format!("\n  -{name}{hint}\n{}", paragraph(text, 5))
 }
 
-/// Breaks a text at spaces into lines of at most 72 columns, each indented and ended.
+/// Wraps text at 72 columns, indenting each line and ending it with a newline.
 pub fn paragraph(text: &str, indent: usize) -> String {
     let mut lines = String::new();
     let mut line = String::new();
@@ -39,7 +39,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_shows_what_kind_of_value_it_takes() {
+    fn entry_shows_value_placeholder() {
         assert_eq!(entry("node", "string", "A name."), "\n  -node=<string>\n     A name.\n");
         assert_eq!(entry("dev", "", "Try it."), "\n  -dev\n     Try it.\n");
     }

@@ -1,8 +1,8 @@
-//! Days since the Unix epoch to year, month and day of the proleptic Gregorian calendar, and back.
+//! Conversion between days since the Unix epoch and proleptic Gregorian dates.
 
 use time::{Date, Month, UtcDateTime};
 
-/// Seconds of a day; leap seconds do not exist in Unix time.
+/// Unix time has no leap seconds, so every day has this length.
 pub(super) const SECONDS_PER_DAY: i64 = 86_400;
 /// `0000-01-01T00:00:00Z`, as seconds since the Unix epoch.
 pub(super) const FIRST_SECOND: i64 = -62_167_219_200;
@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_day_of_ten_thousand_years_follows_the_one_before() {
+    fn conversion_round_trips_for_ten_thousand_years() {
         let mut expected = (0, 1, 1);
         for days in FIRST_SECOND / SECONDS_PER_DAY..=LAST_SECOND / SECONDS_PER_DAY {
             let (year, month, day) = expected;

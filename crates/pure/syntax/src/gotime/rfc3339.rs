@@ -1,18 +1,18 @@
-//! Reads RFC 3339, as strictly as Go does: capital `T` and `Z`, seconds always, no leap seconds.
+//! RFC 3339 parser, as strict as Go's: uppercase `T` and `Z`, mandatory seconds, no leap seconds.
 
 use super::{GoTime, TimeError, calendar};
 use calendar::SECONDS_PER_DAY;
 
-/// Reads `2026-11-22T21:06:24.558750372Z` or the same with an offset such as `+01:00`.
+/// Parses `2026-11-22T21:06:24.558750372Z`, or the same with an offset such as `+01:00`.
 ///
-/// Decimals of the second beyond the ninth are dropped.
+/// Fractional digits beyond the ninth are dropped.
 pub(super) fn parse(text: &str) -> Result<GoTime, TimeError> {
     let syntax = || TimeError::Syntax(text.to_owned());
     let fields = Fields::read(text).ok_or_else(syntax)?;
     fields.instant().map_err(|part| TimeError::OutOfRange { part, text: text.to_owned() })
 }
 
-/// The numbers as they stand in the text.
+/// Timestamp components, before range validation.
 struct Fields {
     year: i64,
     month: i64,
@@ -46,7 +46,7 @@ impl Fields {
         fields.hour = reader.after(b'T')?.number(2)?;
         fields.minute = reader.after(b':')?.number(2)?;
         fields.second = reader.after(b':')?.number(2)?;
-        // Go takes a decimal comma too.
+        // Go also accepts a decimal comma.
         if reader.after(b'.').is_some() || reader.after(b',').is_some() {
             fields.nanoseconds = reader.decimals()?;
         }
@@ -83,13 +83,13 @@ impl Fields {
     }
 }
 
-/// Takes bytes from the front of a text.
+/// A byte cursor over the input.
 struct Reader<'a> {
     rest: &'a [u8],
 }
 
 impl Reader<'_> {
-    /// Skips that byte; `None`, and nothing taken, when another one is next.
+    /// Consumes `byte` if it is next; otherwise returns `None` without advancing.
     fn after(&mut self, byte: u8) -> Option<&mut Self> {
         self.rest = self.rest.strip_prefix(&[byte])?;
         Some(self)
@@ -101,12 +101,12 @@ impl Reader<'_> {
         Some(first - b'0')
     }
 
-    /// Takes exactly so many digits.
+    /// Parses exactly `digits` decimal digits.
     fn number(&mut self, digits: usize) -> Option<i64> {
         (0..digits).try_fold(0, |number, _| Some(number * 10 + i64::from(self.digit()?)))
     }
 
-    /// Takes one digit or more as decimals of a second, in nanoseconds.
+    /// Parses one or more fractional digits into nanoseconds.
     fn decimals(&mut self) -> Option<u32> {
         let mut scale = 100_000_000;
         let mut nanoseconds = u32::from(self.digit()?) * scale;

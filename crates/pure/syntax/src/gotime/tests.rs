@@ -1,11 +1,11 @@
-//! Instants against texts that Go's own functions give.
+//! Tests against results from Go's `time` package.
 
 use proptest::prelude::*;
 
 use super::*;
 
 #[test]
-fn prints_as_the_official_build() {
+fn formats_like_go() {
     for (unix_nanos, rfc3339, go) in [
         (0, "1970-01-01T00:00:00Z", "1970-01-01 00:00:00 +0000 UTC"),
         (1_000_000_000, "1970-01-01T00:00:01Z", "1970-01-01 00:00:01 +0000 UTC"),
@@ -53,7 +53,7 @@ fn reads_offsets_and_long_fractions() {
 }
 
 #[test]
-fn refuses_what_is_no_instant() {
+fn rejects_invalid_timestamps() {
     for text in [
         "",
         "2026",
@@ -92,7 +92,7 @@ fn refuses_what_is_no_instant() {
 }
 
 #[test]
-fn instants_outside_four_digit_years_do_not_exist() {
+fn years_are_limited_to_four_digits() {
     assert_eq!(GoTime::new(calendar::LAST_SECOND + 1, 0), None);
     assert_eq!(GoTime::new(calendar::FIRST_SECOND - 1, 0), None);
     assert_eq!(GoTime::new(0, 1_000_000_000), None);
@@ -104,7 +104,7 @@ fn instants_outside_four_digit_years_do_not_exist() {
 
 proptest! {
     #[test]
-    fn every_instant_reads_back(
+    fn instants_round_trip(
         seconds in calendar::FIRST_SECOND..=calendar::LAST_SECOND,
         nanoseconds in 0u32..1_000_000_000,
     ) {
@@ -114,12 +114,12 @@ proptest! {
     }
 
     #[test]
-    fn every_i64_of_nanoseconds_reads_back(unix_nanos: i64) {
+    fn unix_nanos_round_trip(unix_nanos: i64) {
         prop_assert_eq!(parse_rfc3339(&format_rfc3339(unix_nanos)), Ok(unix_nanos));
     }
 
     #[test]
-    fn any_text_is_answered(
+    fn arbitrary_input_never_panics(
         text in "[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]{0,24}[Z+-]?[0-9:]{0,6}|.*",
     ) {
         let _ = text.parse::<GoTime>();

@@ -1,4 +1,4 @@
-//! Reads HCL's "an object is a list of objects" the way the consumer wants it.
+//! Accessors that undo HCL's representation of blocks as lists of objects.
 
 use std::borrow::Cow;
 
@@ -6,11 +6,11 @@ use serde_json::{Map, Value};
 
 use super::fold;
 
-/// The object that a consumer who wants one object sees, or `None` when there is none.
+/// Interprets a value as a single object.
 ///
-/// That is an object as it stands, or a list of objects only: one of them as it is, several of them
-/// merged in order as if their items stood in one block (single values: the last counts; lists and
-/// nested blocks: they add up). An empty list and a list with anything but objects give `None`.
+/// Accepts an object or a non-empty list of objects, and returns `None` otherwise. Multiple objects
+/// are merged in order as if they were one block: the last scalar wins, and lists and nested blocks
+/// are concatenated.
 ///
 /// ```
 /// use serde_json::json;
@@ -35,10 +35,10 @@ pub fn as_object(value: &Value) -> Option<Cow<'_, Map<String, Value>>> {
     }
 }
 
-/// The elements that a consumer who wants a list sees.
+/// Interprets a value as a list.
 ///
-/// Those of a list; a single value counts as a list of one (`retry_join = "10.0.0.1"`), and `null`
-/// as an empty one. Blocks that stand once or several times are a list of objects already.
+/// A single value is a one-element list (`retry_join = "10.0.0.1"`) and `null` is empty. Blocks are
+/// already lists of objects.
 pub fn as_list(value: &Value) -> Vec<&Value> {
     match value {
         Value::Array(list) => list.iter().collect(),

@@ -1,9 +1,10 @@
-//! Walks a text character by character and knows the line and column.
+//! A character cursor that tracks line and column.
 
 use super::{HclError, HclErrorKind, Position};
 
 impl Position {
-    /// An error at this place, in one line whatever the message repeats of the text.
+    /// Creates an error at this position. Control characters are escaped to keep the message on one
+    /// line.
     pub(super) fn error(self, message: impl Into<String>) -> HclError {
         let mut message = message.into();
         if message.contains(char::is_control) {
@@ -15,7 +16,7 @@ impl Position {
     }
 }
 
-/// The unread rest of a text, and the place of its first character.
+/// The remaining input and its starting position.
 #[derive(Clone, Debug)]
 pub(super) struct Cursor<'a> {
     rest: &'a str,
@@ -27,22 +28,21 @@ impl<'a> Cursor<'a> {
         Self { rest: text, position: Position { line: 1, column: 1 } }
     }
 
-    /// What is still unread.
     pub(super) fn rest(&self) -> &'a str {
         self.rest
     }
 
-    /// The place of the next character, or the one after the last.
+    /// Returns the position of the next character, or of the end of input.
     pub(super) fn position(&self) -> Position {
         self.position
     }
 
-    /// The next character, which stays unread.
+    /// Returns the next character without consuming it.
     pub(super) fn peek(&self) -> Option<char> {
         self.rest.chars().next()
     }
 
-    /// The next character, read.
+    /// Consumes and returns the next character.
     pub(super) fn bump(&mut self) -> Option<char> {
         let mut characters = self.rest.chars();
         let next = characters.next()?;
@@ -55,12 +55,12 @@ impl<'a> Cursor<'a> {
         Some(next)
     }
 
-    /// Reads up to `part`, which is a slice of the unread text.
+    /// Advances to the start of `part`, which must be a slice of the remaining input.
     pub(super) fn advance_to(&mut self, part: &str) {
         while self.rest.as_ptr() < part.as_ptr() && self.bump().is_some() {}
     }
 
-    /// Reads that character if it is next.
+    /// Consumes the given character if it is next.
     pub(super) fn eat(&mut self, wanted: char) -> bool {
         let found = self.peek() == Some(wanted);
         if found {
@@ -69,7 +69,7 @@ impl<'a> Cursor<'a> {
         found
     }
 
-    /// Reads while the characters belong together, and gives what was read.
+    /// Consumes and returns the longest prefix that satisfies the predicate.
     pub(super) fn take_while(&mut self, belongs: impl Fn(char) -> bool) -> &'a str {
         let start = self.rest;
         while self.peek().is_some_and(&belongs) {
@@ -78,12 +78,12 @@ impl<'a> Cursor<'a> {
         self.since(start)
     }
 
-    /// What was read since `start`, an earlier [`Self::rest`] of this cursor.
+    /// Returns the input consumed since `start`, an earlier value of [`Self::rest`].
     pub(super) fn since(&self, start: &'a str) -> &'a str {
         start.get(..start.len().saturating_sub(self.rest.len())).unwrap_or_default()
     }
 
-    /// An error at the next character.
+    /// Creates an error at the current position.
     pub(super) fn error(&self, message: impl Into<String>) -> HclError {
         self.position.error(message)
     }

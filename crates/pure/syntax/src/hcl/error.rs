@@ -1,14 +1,13 @@
-//! What is wrong with a configuration text, and where.
+//! HCL syntax errors.
 
-/// A syntax error. Printed as the official build prints it: `At 1:26: literal not terminated`.
+/// A syntax error, formatted as in Consul: `At 1:26: literal not terminated`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("At {line}:{column}: {message}")]
 pub struct HclError {
-    /// Line of the offending character or word, from 1.
+    /// One-based line number.
     pub line: usize,
-    /// Its place in the line, in characters, from 1.
+    /// One-based column, in characters.
     pub column: usize,
-    /// What is wrong there.
     pub message: String,
     /// The class of the error, for callers that present some classes differently.
     pub kind: HclErrorKind,

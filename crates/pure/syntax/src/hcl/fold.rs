@@ -1,4 +1,5 @@
-//! Adds one item after the other to an object: blocks become lists of objects, labels nest.
+//! Folds parsed items into an object: blocks become lists of objects, and labels become nested
+//! keys.
 
 use serde_json::{Map, Value, map::Entry};
 
@@ -9,11 +10,11 @@ pub(super) struct Item {
     pub(super) key: String,
     pub(super) labels: Vec<String>,
     pub(super) value: Value,
-    /// The place of what follows the key and its labels.
+    /// Position of the token after the key and its labels.
     pub(super) position: Position,
 }
 
-/// Adds an item to an object, which may have the key already.
+/// Adds an item to an object, merging it with any existing value for the key.
 pub(super) fn add(object: &mut Map<String, Value>, item: Item) -> Result<(), HclError> {
     let value = match item.value {
         Value::Object(_) => Value::Array(vec![under_labels(item.labels, item.value)]),
@@ -37,7 +38,7 @@ pub(super) fn add(object: &mut Map<String, Value>, item: Item) -> Result<(), Hcl
     }
 }
 
-/// Lets a later value of the same key take effect: lists add up, all else replaces.
+/// Merges a later value for the same key: lists are concatenated, and anything else is replaced.
 pub(super) fn combine(earlier: &mut Value, later: Value) {
     match (earlier, later) {
         (Value::Array(list), Value::Array(more)) => list.extend(more),
@@ -45,7 +46,7 @@ pub(super) fn combine(earlier: &mut Value, later: Value) {
     }
 }
 
-/// `"a" "b" {…}` is `{"a": [{"b": [{…}]}]}`.
+/// Nests a block under its labels: `"a" "b" {…}` becomes `{"a": [{"b": [{…}]}]}`.
 fn under_labels(labels: Vec<String>, value: Value) -> Value {
     labels.into_iter().rev().fold(value, |inner, label| {
         Value::Object(Map::from_iter([(label, Value::Array(vec![inner]))]))

@@ -1,13 +1,11 @@
-//! Strings over several lines in HCL: `<<NAME`, lines, `NAME`; with
-//! `<<-NAME` indentation is removed.
+//! HCL heredoc strings: `<<NAME … NAME`, and `<<-NAME`, which strips indentation.
 
 use super::{HclError, cursor::Cursor};
 
-/// Reads from the first `<` up to the closing name; the line end after it stays unread.
+/// Parses from the first `<` through the closing anchor, leaving the following newline unconsumed.
 ///
-/// The text is what lies between, as it stands, indentation of the closing name
-/// included. With `<<-`, that indentation is instead taken off every line, provided
-/// that every line begins with it.
+/// The body is returned verbatim, including the closing anchor's indentation. With `<<-`, that
+/// indentation is instead stripped from every line, provided that all lines start with it.
 pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<String, HclError> {
     cursor.bump();
     if !cursor.eat('<') {
@@ -43,7 +41,7 @@ pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<String, HclError> {
     }
 }
 
-/// The blanks before the closing name, if that is what stands on the line.
+/// Returns the indentation before the anchor if `line` is the closing line.
 fn closing_margin<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     let margin = line.trim_end_matches('\r').strip_suffix(name)?;
     let blank = |c: char| c.is_ascii_whitespace() || c == '\u{b}';

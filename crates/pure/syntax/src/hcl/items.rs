@@ -1,8 +1,8 @@
-//! HCL or JSON as an ordered list of items, for texts whose exact shape decides their meaning.
+//! HCL or JSON as an ordered list of items, for documents whose exact structure is significant.
 //!
 //! [`super::parse`] folds labels and repeated keys into one JSON value. That loses what Consul's
-//! reading of an ACL policy depends on: the order of keys, and whether a word was a label or a
-//! nested block.
+//! ACL policy parser depends on: the order of keys, and whether a name was a label or a nested
+//! block.
 
 mod lenient_json;
 mod native;
@@ -20,16 +20,15 @@ const MAX_KEYS: usize = 8;
 pub struct Item {
     /// The key and its labels; never empty.
     pub keys: Vec<Arc<str>>,
-    /// What follows them.
     pub value: Node,
-    /// Where the item begins.
+    /// Start position of the item.
     pub position: Position,
 }
 
 /// The value of an item.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Node {
-    /// A string, or an integer as it is written. JSON's `null` is the empty string.
+    /// A string, or an integer as written. JSON's `null` is the empty string.
     Text(String),
     /// A boolean or a float.
     Other,
@@ -39,21 +38,21 @@ pub enum Node {
     List(Vec<Self>),
 }
 
-/// A parsed text.
+/// A parsed document and its non-fatal diagnostics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Document {
     /// The items at the top level, in order.
     pub items: Vec<Item>,
-    /// The first mistake that leaves the meaning clear, but for which a new text is rejected.
+    /// The first unambiguous error, which is grounds for rejecting a new document.
     pub defect: Option<HclError>,
-    /// The first construct that has one clear meaning, but that HCL itself rejects.
+    /// The first unambiguous construct that HCL itself rejects.
     pub extension: Option<HclError>,
     /// The first syntax error that HCL's JSON parser tolerates by skipping part of the text.
     pub skipped: Option<HclError>,
 }
 
 impl Node {
-    /// Whether this is `{ … }`.
+    /// Returns `true` for `{ … }`.
     pub const fn is_block(&self) -> bool {
         matches!(self, Self::Block(_))
     }
@@ -73,7 +72,7 @@ impl Document {
 /// hold only objects become labels: `{"a": {"b": {"c": 1}}}` is `a "b" { c = 1 }`.
 ///
 /// # Errors
-/// A syntax error that leaves the meaning unclear.
+/// Fails on a syntax error that makes the document ambiguous.
 pub fn parse(text: &str) -> Result<Document, HclError> {
     match text.trim_start().starts_with('{') {
         true => lenient_json::parse(text),

@@ -1,4 +1,4 @@
-//! JSON as a configuration text: its value, and where its keys stand.
+//! JSON parsing that records the position of each key.
 
 use std::{borrow::Cow, fmt};
 
@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::{HclError, HclErrorKind, Places, Position, cursor::Cursor};
 
-/// Reads a JSON text as it stands. Errors carry the line and column that the JSON parser saw.
+/// Parses JSON without HCL's block wrapping. Errors carry the JSON parser's line and column.
 pub fn parse(text: &str) -> Result<(Value, Places), HclError> {
     let text = &*crate::json_escapes::without_lone_surrogates(text);
     let mut places = Places::default();
@@ -23,7 +23,8 @@ pub fn parse(text: &str) -> Result<(Value, Places), HclError> {
     })
 }
 
-/// A value as it stands at the top or in a list, with objects under a key in lists of one object.
+/// Wraps each object under a key in a single-element list, as HCL does. The root and list elements
+/// are not wrapped.
 pub(super) fn in_the_shape_of_hcl(value: Value) -> Value {
     match value {
         Value::Object(object) => Value::Object(members(object)),
@@ -40,14 +41,14 @@ fn members(object: Map<String, Value>) -> Map<String, Value> {
     object.into_iter().map(|(key, value)| (key, wrap(value))).collect()
 }
 
-/// Reads one value and notes where the keys in it stand.
+/// Deserializes one value while recording the positions of its keys.
 struct Placed<'t, 'p> {
-    /// Follows the parser from key to key.
+    /// Advanced to each key as the parser reaches it.
     cursor: &'p mut Cursor<'t>,
     places: &'p mut Places,
 }
 
-/// A key as it stands in the text; owned when it has escapes, and then its place is lost.
+/// An object key. It is owned if it contains escapes, in which case its position is unknown.
 #[derive(serde::Deserialize)]
 struct Key<'t>(#[serde(borrow)] Cow<'t, str>);
 
@@ -115,7 +116,7 @@ impl<'t> Visitor<'t> for Placed<'t, '_> {
     }
 }
 
-/// The place of the quote that opens a key.
+/// Returns the position of a key's opening quote.
 fn quote_before(key: &str, cursor: &mut Cursor<'_>) -> Position {
     cursor.advance_to(key);
     let Position { line, column } = cursor.position();

@@ -1,4 +1,4 @@
-//! Splits HCL into words, leaving out blanks and comments.
+//! HCL lexer. Skips whitespace and comments.
 
 use super::{
     HclError, HclErrorKind, Position,
@@ -7,7 +7,7 @@ use super::{
     token::{Kind, Token},
 };
 
-/// Gives the words of a text one by one, with one word of look-ahead.
+/// A token stream with one token of lookahead.
 #[derive(Debug)]
 pub(super) struct Lexer<'a> {
     cursor: Cursor<'a>,
@@ -19,7 +19,7 @@ impl<'a> Lexer<'a> {
         Self { cursor: Cursor::new(text), peeked: None }
     }
 
-    /// The next word, which the following [`Self::next`] gives again.
+    /// Returns the next token without consuming it.
     pub(super) fn peek(&mut self) -> Result<&Token<'a>, HclError> {
         let token = match self.peeked.take() {
             Some(token) => token,
@@ -28,7 +28,7 @@ impl<'a> Lexer<'a> {
         Ok(self.peeked.insert(token))
     }
 
-    /// The next word; at the end [`Kind::EndOfFile`], again and again.
+    /// Consumes the next token. Keeps returning [`Kind::EndOfFile`] at the end of input.
     pub(super) fn next(&mut self) -> Result<Token<'a>, HclError> {
         match self.peeked.take() {
             Some(token) => Ok(token),
@@ -106,7 +106,8 @@ fn starts_identifier(c: char) -> bool {
     c == '_' || c.is_alphabetic()
 }
 
-/// What word processors and web pages make of plain quotes and spaces is named.
+/// Returns the error for an illegal character, with a hint for typographic quotes and no-break
+/// spaces.
 fn illegal(c: char, position: Position) -> HclError {
     let advice = match c {
         '\0' => return position.error("unexpected null character (0x00)"),

@@ -1,19 +1,19 @@
-//! Numbers in HCL: decimal, hexadecimal `0x1F`, octal `0644`, and with a fraction or exponent.
+//! HCL number literals: decimal, hexadecimal (`0x1F`), octal (`0644`) and floating-point.
 
 use serde_json::Number;
 
 use super::{HclError, HclErrorKind, Position, cursor::Cursor, token::Kind};
 use crate::strconv::signed;
 
-/// Largest size up to which a float without decimals is given as an integer, as it prints alike.
+/// Integral floats below this magnitude are stored as integers, because they print identically.
 const LARGEST_WHOLE_FLOAT: f64 = 1e15;
 
-/// Whether a number begins here: a digit, or one after a minus sign or a point.
+/// Returns `true` if `text` starts with a digit, optionally after `-` or `.`.
 pub(super) fn starts(text: &str) -> bool {
     text.strip_prefix(['-', '.']).unwrap_or(text).starts_with(|c: char| c.is_ascii_digit())
 }
 
-/// Reads a number together with all letters that touch it, so that `10s` is an error of its own.
+/// Parses a number together with any adjacent letters, so that `10s` gets a specific error.
 pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<Kind, HclError> {
     let (position, start) = (cursor.position(), cursor.rest());
     let mut previous = cursor.bump();

@@ -1,4 +1,4 @@
-//! Puts the words of HCL together into an object.
+//! Parses HCL tokens into a JSON object.
 
 use serde_json::{Map, Value};
 
@@ -9,7 +9,7 @@ use super::{
     token::{Kind, Token},
 };
 
-/// Reads a whole HCL text: its object, and where the keys stand.
+/// Parses an HCL document into an object and its key positions.
 pub(super) fn parse(text: &str) -> Result<(Value, Places), HclError> {
     let mut parser = Parser { lexer: Lexer::new(text), depth: 0 };
     let mut places = Places::default();
@@ -19,12 +19,13 @@ pub(super) fn parse(text: &str) -> Result<(Value, Places), HclError> {
 
 struct Parser<'a> {
     lexer: Lexer<'a>,
-    /// Blocks, labels and lists around the next word.
+    /// Current nesting depth of blocks, labels and lists.
     depth: usize,
 }
 
 impl Parser<'_> {
-    /// Reads `key = value` and blocks, with or without commas between, up to the end or a brace.
+    /// Parses assignments and blocks, with optional commas, until the end of input or a closing
+    /// brace.
     fn items(
         &mut self,
         in_braces: bool,
@@ -43,7 +44,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Reads one `key = value`, `key { … }` or `key "label" { … }` into the object.
+    /// Parses one `key = value`, `key { … }` or `key "label" { … }` into `object`.
     fn item(
         &mut self,
         object: &mut Map<String, Value>,
@@ -71,7 +72,7 @@ impl Parser<'_> {
         fold::add(object, item)
     }
 
-    /// Reads what may stand after `=`.
+    /// Parses the value after `=`.
     fn value(&mut self, places: &mut Places) -> Result<Value, HclError> {
         let token = self.lexer.next()?;
         match token.kind {
@@ -88,7 +89,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Reads a block whose opening brace is read.
+    /// Parses a block, after its opening brace.
     fn block(&mut self, places: &mut Places) -> Result<Value, HclError> {
         let object = self.items(true, places)?;
         let end = self.lexer.next()?;
@@ -99,7 +100,8 @@ impl Parser<'_> {
         Ok(Value::Object(object))
     }
 
-    /// Reads a list whose opening bracket is read. Commas may be too many, or missing after a list.
+    /// Parses a list, after its opening bracket. Extra commas are allowed, as is a missing one
+    /// after a nested list.
     fn list(&mut self, places: &mut Places) -> Result<Value, HclError> {
         let mut list = Vec::new();
         let mut needs_comma = false;
@@ -131,7 +133,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Reads a block or a list, whose opening bracket is read.
+    /// Parses a block or list one nesting level deeper.
     fn nested(
         &mut self,
         opening: &Token<'_>,
@@ -144,7 +146,7 @@ impl Parser<'_> {
         Ok(value)
     }
 
-    /// Goes so many levels down, unless that is too deep.
+    /// Increases the nesting depth by `levels`, enforcing the limit.
     fn deepen(&mut self, levels: usize, opening: &Token<'_>) -> Result<(), HclError> {
         self.depth += levels;
         if self.depth > MAX_DEPTH {
@@ -154,7 +156,7 @@ impl Parser<'_> {
     }
 }
 
-/// Reads the keys of an item, at least one, and the `=` or `{` after them.
+/// Parses an item's keys (at least one) and the `=` or `{` that follows.
 pub(super) fn keys<'a>(lexer: &mut Lexer<'a>) -> Result<(Vec<Token<'a>>, Token<'a>), HclError> {
     let mut keys: Vec<Token<'_>> = Vec::new();
     loop {
@@ -184,7 +186,7 @@ pub(super) fn keys<'a>(lexer: &mut Lexer<'a>) -> Result<(Vec<Token<'a>>, Token<'
     }
 }
 
-/// The value of a word that is one; the word itself otherwise.
+/// Converts a literal token to its value. Returns any other token as the error.
 fn literal(kind: Kind) -> Result<Value, Kind> {
     match kind {
         Kind::Bool(value) => Ok(Value::Bool(value)),
@@ -194,7 +196,7 @@ fn literal(kind: Kind) -> Result<Value, Kind> {
     }
 }
 
-/// The name that a key's word stands for.
+/// Returns the unquoted name of a key token.
 pub(super) fn key_text(token: Token<'_>) -> String {
     match token.kind {
         Kind::String(text) => text,

@@ -1,46 +1,45 @@
-//! Where the keys of a text stand, for messages about what they hold.
+//! Source positions of keys, for error messages.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A place in a text; both numbers count from 1.
+/// A one-based line and column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// The line.
     pub line: usize,
-    /// The character in that line.
+    /// Column, in characters.
     pub column: usize,
 }
 
-/// `line 3, column 7`.
+/// Formats as `line 3, column 7`.
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "line {}, column {}", self.line, self.column)
     }
 }
 
-/// The places of an object's keys, and of the keys inside their values.
+/// A tree of key positions that mirrors a parsed object.
 ///
-/// A key that stands several times has the place of the first one. The objects of a list are one
-/// object here, and a block's label is a key like any other.
+/// A repeated key keeps its first position. The objects of a list share one node, and block labels
+/// are treated as keys.
 #[derive(Clone, Debug, Default)]
 pub struct Places {
     keys: BTreeMap<String, (Option<Position>, Self)>,
 }
 
 impl Places {
-    /// Where a key stands. `None` when there is none, or when JSON spells it with an escape.
+    /// Returns a key's position, or `None` if it is absent or is a JSON key with escapes.
     pub fn position(&self, key: &str) -> Option<Position> {
         self.keys.get(key)?.0
     }
 
-    /// The places inside a key's value; none when the key has no object.
+    /// Returns the positions within a key's value; empty if the value has no keys.
     pub fn inside(&self, key: &str) -> &Self {
         static NOWHERE: Places = Places { keys: BTreeMap::new() };
         self.keys.get(key).map_or(&NOWHERE, |(_, inside)| inside)
     }
 
-    /// Notes a key, unless it was noted before, and gives the places inside its value.
+    /// Records a key's position unless already known, and returns the node for its value.
     pub(super) fn note(&mut self, key: &str, position: Option<Position>) -> &mut Self {
         &mut self.keys.entry(key.to_owned()).or_insert_with(|| (position, Self::default())).1
     }
@@ -50,7 +49,7 @@ impl Places {
 mod tests {
     use super::super::{parse_json, parse_placed};
 
-    /// Line and column of the key under this path.
+    /// Returns the line and column of the key at `path`.
     fn place(text: &str, path: &[&str]) -> Option<(usize, usize)> {
         let read = if text.starts_with('{') { parse_json(text) } else { parse_placed(text) };
         let (_, places) = read.unwrap();
@@ -85,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn values_over_several_lines_count_their_lines() {
+    fn positions_account_for_multiline_values() {
         let text = "a = <<EOT\nb = 1\nEOT\nc = \"${x[\"d\"]}\"\ne = 2\n";
         assert_eq!(place(text, &["b"]), None);
         assert_eq!(place(text, &["c"]), Some((4, 1)));
@@ -93,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_of_several_is_found() {
+    fn repeated_key_keeps_first_position() {
         assert_eq!(place("a = 1\na = 2\n", &["a"]), Some((1, 1)));
         assert_eq!(place("a { b = 1 }\na { b = 1, c = 2 }\n", &["a", "b"]), Some((1, 5)));
         assert_eq!(place("a { b = 1 }\na { b = 1, c = 2 }\n", &["a", "c"]), Some((2, 12)));

@@ -1,12 +1,12 @@
-//! Quoted strings in HCL: backslash escapes, and `${…}` whose inside is copied as it stands.
+//! Quoted HCL strings: backslash escapes, and `${…}` interpolations, which are copied verbatim.
 
 use super::{HclError, cursor::Cursor};
 use crate::escape::{self, Escaped};
 
-/// Reads a string from its opening to its closing quote.
+/// Parses a string from its opening to its closing quote.
 ///
-/// Inside `${…}`, which counts braces, quotes do not end the string, lines may end, and escapes
-/// are checked but not replaced.
+/// Inside `${…}`, braces nest, quotes and newlines do not end the string, and escapes are validated
+/// but not decoded.
 pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<String, HclError> {
     let start = cursor.position();
     cursor.bump();
@@ -40,7 +40,7 @@ pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<String, HclError> {
     String::from_utf8(bytes).map_err(|_| start.error("escapes in this string make no valid UTF-8"))
 }
 
-/// Reads what follows a backslash and appends what it stands for.
+/// Decodes the escape after a backslash and appends it to `bytes`.
 fn unescape(cursor: &mut Cursor<'_>, bytes: &mut Vec<u8>) -> Result<(), HclError> {
     const ILLEGAL: &str = "illegal char escape";
     let start = cursor.position();

@@ -7,11 +7,8 @@ use serde_json::{Map, Value};
 
 use super::{HclError, HclErrorKind, Places, json};
 
-/// Like [`json::parse`], but objects and lists under a repeated key are joined into one list. Of
-/// repeated scalars the last one counts.
-///
-/// # Errors
-/// A syntax error, with its position.
+/// Like [`json::parse`], but joins objects and lists under a repeated key into one list. For
+/// repeated scalars, the last one wins.
 pub fn parse(text: &str) -> Result<(Value, Places), HclError> {
     let (_, places) = json::parse(text)?;
     let Joined(value) = serde_json::from_str(text).map_err(|error| HclError {
@@ -105,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_but_a_scalar_is_replaced() {
+    fn repeated_keys_accumulate_except_scalars() {
         let text =
             r#"{"a": {"x": 1}, "a": {"x": 2, "l": [1], "l": [2]}, "a": null, "n": 1, "n": 2}"#;
         let expected = json!({"a": [{"x": 1}, {"x": 2, "l": [1, 2]}], "n": 2});
@@ -114,7 +111,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_accepts_the_texts_that_plain_json_accepts(text in r#"\{("[ab]":(1|null|\[\]|\{\}|\[),?){0,5}\}"#) {
+        fn accepts_same_inputs_as_plain_json(text in r#"\{("[ab]":(1|null|\[\]|\{\}|\[),?){0,5}\}"#) {
             prop_assert_eq!(parse(&text).is_ok(), json::parse(&text).is_ok());
         }
     }

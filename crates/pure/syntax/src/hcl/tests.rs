@@ -1,4 +1,4 @@
-//! HCL against values and error texts that the official library gives.
+//! Tests against values and error messages from HashiCorp's HCL library.
 
 use std::fmt::Write;
 
@@ -19,7 +19,7 @@ fn message(text: &str) -> String {
 }
 
 #[test]
-fn a_config_entry_with_blocks_in_lists() {
+fn parses_config_entry_with_blocks_in_lists() {
     let text = r#"
         Kind = "exported-services"
         Name = "default"
@@ -62,7 +62,7 @@ fn blocks_become_lists_of_objects_and_labels_nest() {
 }
 
 #[test]
-fn a_repeated_key_replaces_single_values_and_extends_lists() {
+fn repeated_key_replaces_scalars_and_extends_lists() {
     assert_eq!(value("a = 1\na = 2"), json!({ "a": 2 }));
     assert_eq!(value("a = [1]\na = [2]"), json!({ "a": [1, 2] }));
     assert_eq!(value("a { x = 1 }\na = [{ y = 2 }]"), json!({ "a": [{ "x": 1 }, { "y": 2 }] }));
@@ -178,7 +178,7 @@ fn heredocs() {
 }
 
 #[test]
-fn errors_have_the_official_text_and_place() {
+fn errors_match_upstream_message_and_position() {
     for (text, expected) in [
         ("Kind = \"exported-services\nName = 1\n", "At 1:26: literal not terminated"),
         ("a = \"${x\n", "At 2:1: literal not terminated"),
@@ -228,7 +228,7 @@ fn json_gets_the_same_shape() {
 }
 
 #[test]
-fn an_object_is_found_under_every_spelling() {
+fn as_object_accepts_objects_and_block_lists() {
     assert_eq!(as_object(&json!({ "a": 1 })).as_deref(), json!({ "a": 1 }).as_object());
     assert_eq!(as_object(&json!([{ "a": 1 }])).as_deref(), json!({ "a": 1 }).as_object());
     let blocks =
@@ -241,7 +241,7 @@ fn an_object_is_found_under_every_spelling() {
 }
 
 #[test]
-fn a_list_is_found_under_every_spelling() {
+fn as_list_accepts_lists_scalars_and_null() {
     assert_eq!(as_list(&json!([1, 2])), [&json!(1), &json!(2)]);
     assert_eq!(as_list(&json!("x")), [&json!("x")]);
     assert_eq!(as_list(&json!({})), [&json!({})]);
@@ -261,15 +261,16 @@ fn nesting_is_bounded() {
 }
 
 #[test]
-fn long_texts_are_read() {
+fn parses_large_documents() {
     let mut text = String::new();
     for index in 0..50_000 {
-        writeln!(text, "key{index} = [\"some text\", {index}] # comment").expect("a string grows");
+        writeln!(text, "key{index} = [\"some text\", {index}] # comment")
+            .expect("writing to a String cannot fail");
     }
     assert_eq!(value(&text).as_object().map(serde_json::Map::len), Some(50_000));
 }
 
-/// Any value that HCL can hold, as it comes out of the parser.
+/// Generates any value that the HCL parser can produce.
 fn any_value() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
         any::<bool>().prop_map(Value::from),
@@ -285,13 +286,13 @@ fn any_value() -> impl Strategy<Value = Value> {
     })
 }
 
-/// Writes a value in HCL's syntax.
+/// Serializes a value as HCL.
 fn write_hcl(value: &Value, out: &mut String) {
     match value {
         Value::String(text) => {
             out.push('"');
             for c in text.chars() {
-                write!(out, "\\U{:08x}", u32::from(c)).expect("a string grows");
+                write!(out, "\\U{:08x}", u32::from(c)).expect("writing to a String cannot fail");
             }
             out.push('"');
         }
@@ -313,25 +314,25 @@ fn write_hcl(value: &Value, out: &mut String) {
             }
             out.push('}');
         }
-        other => write!(out, "{other}").expect("a string grows"),
+        other => write!(out, "{other}").expect("writing to a String cannot fail"),
     }
 }
 
 proptest! {
     #[test]
-    fn every_value_reads_back(member in any_value()) {
+    fn values_round_trip(member in any_value()) {
         let mut text = "a = ".to_owned();
         write_hcl(&member, &mut text);
         prop_assert_eq!(parse(&text), Ok(json!({ "a": member })));
     }
 
     #[test]
-    fn any_text_is_answered(text: String) {
+    fn arbitrary_input_never_panics(text: String) {
         let _ = parse(&text);
     }
 
     #[test]
-    fn any_words_are_answered(
+    fn arbitrary_token_sequences_never_panic(
         words in prop::collection::vec(
             prop::sample::select(vec![
                 "a", "=", "{", "}", "[", "]", ",", "\"", "\\", "\n", " ", "<<", "<<-E\n", "E\n", "${",

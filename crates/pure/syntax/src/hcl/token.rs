@@ -1,10 +1,10 @@
-//! The words of HCL.
+//! HCL tokens.
 
 use serde_json::Number;
 
 use super::{HclError, Position};
 
-/// One word with its place and its spelling.
+/// A token with its position and source text.
 #[derive(Clone, Debug)]
 pub(super) struct Token<'a> {
     pub(super) kind: Kind,
@@ -12,7 +12,7 @@ pub(super) struct Token<'a> {
     pub(super) text: &'a str,
 }
 
-/// What a word is, with its value where it has one.
+/// The type of a token, with its value for literals.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Kind {
     EndOfFile,
@@ -34,7 +34,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// The name that the official error texts use.
+    /// Returns the token name used in HCL's error messages.
     pub(super) fn name(&self) -> &'static str {
         match self {
             Self::EndOfFile => "EOF",
@@ -58,7 +58,7 @@ impl Kind {
 }
 
 impl Token<'_> {
-    /// An error at this word.
+    /// Creates an error at this token.
     pub(super) fn error(&self, message: impl Into<String>) -> HclError {
         self.position.error(message)
     }

@@ -1,8 +1,8 @@
-//! Texts without quotes, the most common mistake in HCL: an error about one says how to write it.
+//! Better errors for unquoted strings, the most common mistake in HCL.
 
 use super::{HclError, HclErrorKind};
 
-/// The same error, or a better one if a text without quotes is its cause.
+/// Replaces `error` with a quoting hint if an unquoted string caused it.
 pub(super) fn explain(text: &str, error: HclError) -> HclError {
     if error.kind != HclErrorKind::NotAValue {
         return error;
@@ -39,7 +39,7 @@ mod tests {
     use super::super::parse;
 
     #[test]
-    fn what_is_no_literal_is_shown_in_quotes() {
+    fn suggests_quoting_bare_values() {
         for (text, expected) in [
             ("service {\n  name = web\n}", "At 2:10: text needs quotes: name = \"web\""),
             (

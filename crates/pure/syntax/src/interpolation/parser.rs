@@ -1,12 +1,12 @@
-//! Reading and answering an expression in one pass: all of its parts are looked at, also those
-//! that do not count in the end, so that a mistake shows at once.
+//! Single-pass parser and evaluator. Every branch is evaluated, even if its result is unused, so
+//! that errors surface immediately.
 
 use super::{Names, Problem, Value};
 
-/// How deep expressions may be nested.
+/// Maximum nesting depth of expressions.
 const MAX_DEPTH: usize = 32;
 
-/// Operators with two sides, the weakest first.
+/// Binary operators, from lowest to highest precedence.
 const LEVELS: [&[&str]; 6] =
     [&["||"], &["&&"], &["==", "!="], &["<=", ">=", "<", ">"], &["+", "-"], &["*", "/", "%"]];
 
@@ -25,7 +25,7 @@ impl<'t, 'n> Parser<'t, 'n> {
         self.text(false)
     }
 
-    /// A text up to its end, or `in_quotes` up to the quote that ends it.
+    /// Interpolates until the end of input or, if `in_quotes`, the closing quote.
     fn text(&mut self, in_quotes: bool) -> Result<String, Problem> {
         let mut done = String::new();
         loop {
@@ -54,14 +54,14 @@ impl<'t, 'n> Parser<'t, 'n> {
         }
     }
 
-    /// `condition ? one : other`, or a value alone.
+    /// Evaluates `condition ? a : b`, or a plain expression.
     fn choice(&mut self) -> Result<Value, Problem> {
         let value = self.operation(0)?;
         if !self.sees("?") {
             return Ok(value);
         }
         let Value::Flag(is_first) = value else {
-            return Err(Problem::Calculation("a choice without a condition"));
+            return Err(Problem::Calculation("a conditional with a non-boolean condition"));
         };
         let first = self.nested(Self::choice)?;
         self.expect(":", "\":\"")?;
@@ -83,7 +83,7 @@ impl<'t, 'n> Parser<'t, 'n> {
         if self.sees("!") {
             return match self.nested(Self::signed)? {
                 Value::Flag(flag) => Ok(Value::Flag(!flag)),
-                _ => Err(Problem::Calculation("the opposite of what is no boolean")),
+                _ => Err(Problem::Calculation("the negation of a non-boolean")),
             };
         }
         if self.sees("-") {
@@ -154,7 +154,7 @@ impl<'t, 'n> Parser<'t, 'n> {
         rest.is_some()
     }
 
-    /// Like [`Self::takes`], with blanks before it.
+    /// Like [`Self::takes`], but skips leading whitespace.
     fn sees(&mut self, token: &str) -> bool {
         self.rest = self.rest.trim_start();
         self.takes(token)
@@ -183,7 +183,7 @@ fn calculated(operator: &str, left: &Value, right: &Value) -> Result<Value, Prob
     match (operator, left, right) {
         ("||", Flag(left), Flag(right)) => Ok(Flag(*left || *right)),
         ("&&", Flag(left), Flag(right)) => Ok(Flag(*left && *right)),
-        // A number is equal to the text that shows it.
+        // Equality compares string forms, so a number equals its decimal string.
         ("==", ..) => Ok(Flag(left.to_string() == right.to_string())),
         ("!=", ..) => Ok(Flag(left.to_string() != right.to_string())),
         ("<", Number(left), Number(right)) => Ok(Flag(left < right)),
@@ -195,6 +195,6 @@ fn calculated(operator: &str, left: &Value, right: &Value) -> Result<Value, Prob
         ("*", ..) => of_numbers(i64::checked_mul, "a product"),
         ("/", ..) => of_numbers(i64::checked_div, "a quotient"),
         ("%", ..) => of_numbers(i64::checked_rem, "a remainder"),
-        _ => Err(Problem::Calculation("a comparison of different things")),
+        _ => Err(Problem::Calculation("an operation on incompatible types")),
     }
 }

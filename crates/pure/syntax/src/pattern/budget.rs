@@ -1,8 +1,7 @@
 //! A bound on the work that untrusted input can cause.
 
-/// Work that may still be done, in steps. A step is one state of a pattern at one byte of a text,
-/// or comparable work: at most some tens of nanoseconds. Counting steps instead of time gives the
-/// same result on every machine.
+/// A work budget, in steps. A step is one pattern state at one input byte, or comparable work: at
+/// most tens of nanoseconds. Counting steps instead of time gives the same result on every machine.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
     limit: u64,
@@ -15,12 +14,11 @@ pub struct Budget {
 pub struct TooCostly(pub u64);
 
 impl Budget {
-    /// A budget of `limit` steps.
     pub const fn new(limit: u64) -> Self {
         Self { limit, left: limit }
     }
 
-    /// Steps that are not spent yet.
+    /// Returns the number of unspent steps.
     pub const fn left(&self) -> u64 {
         self.left
     }
@@ -28,7 +26,7 @@ impl Budget {
     /// Charges work that is about to be done.
     ///
     /// # Errors
-    /// When fewer steps are left; the work must not be done then.
+    /// Fails if the budget is insufficient, in which case the work must be skipped.
     pub fn spend(&mut self, steps: u64) -> Result<(), TooCostly> {
         self.left = self.left.checked_sub(steps).ok_or(TooCostly(self.limit))?;
         Ok(())

@@ -1,5 +1,5 @@
-//! Character classes as Go reads them: `\w`, `\d` and `\s` are ASCII, classes do not nest and have
-//! no set operators, and a dash that cannot form a range is a literal.
+//! Character classes with Go's semantics: `\w`, `\d` and `\s` are ASCII, classes do not nest and
+//! have no set operators, and a dash that cannot form a range is a literal.
 
 use std::sync::LazyLock;
 
@@ -38,7 +38,7 @@ static CASED: LazyLock<ClassUnicode> = LazyLock::new(|| {
     from_tables(r"[\p{Cased}\p{Changes_When_Casemapped}]").unwrap_or_else(ClassUnicode::empty)
 });
 
-/// Reads classes from the start of `rest`, and charges their size to `memory`.
+/// Parses classes from the start of `rest`, charging their size to `memory`.
 pub(super) struct Classes<'t, 'p> {
     pub(super) rest: &'p mut &'t str,
     pub(super) memory: &'p mut Budget,
@@ -46,7 +46,7 @@ pub(super) struct Classes<'t, 'p> {
 }
 
 impl Classes<'_, '_> {
-    /// Reads what follows `[`, up to and including `]`.
+    /// Parses what follows `[`, up to and including `]`.
     pub(super) fn bracketed(&mut self) -> Result<ClassUnicode, PatternError> {
         let is_negated = self.take("^");
         let (mut written, mut named) = (Vec::new(), Vec::new());
@@ -76,7 +76,7 @@ impl Classes<'_, '_> {
         Ok(class)
     }
 
-    /// Reads `\d`, `\pL`, `\P{Greek}` or the like, if one is next.
+    /// Parses a class escape such as `\d`, `\pL` or `\P{Greek}`, if one is next.
     pub(super) fn escaped(&mut self) -> Result<Option<ClassUnicode>, PatternError> {
         let Some((head, rest)) = self.rest.split_at_checked(2) else { return Ok(None) };
         let mut is_negated = head.ends_with(|letter: char| letter.is_ascii_uppercase());
@@ -99,7 +99,7 @@ impl Classes<'_, '_> {
         self.finish(class, is_negated).map(Some)
     }
 
-    /// The class of one code point: empty for a surrogate, which no text contains.
+    /// Returns the class for one code point; empty for a surrogate, which cannot occur in a string.
     pub(super) fn single(&mut self, code_point: u32) -> Result<ClassUnicode, PatternError> {
         let mut class = ClassUnicode::new(characters(code_point, code_point));
         if self.ignore_case {
@@ -109,7 +109,7 @@ impl Classes<'_, '_> {
         Ok(class)
     }
 
-    /// Reads `[:alpha:]` or `[:^alpha:]`; `None` if no `:]` follows.
+    /// Parses `[:alpha:]` or `[:^alpha:]`. Returns `None` if no `:]` follows.
     fn posix(&mut self) -> Result<Option<ClassUnicode>, PatternError> {
         let found = self.rest.strip_prefix("[:").and_then(|rest| rest.split_once(":]"));
         let Some((name, rest)) = found else { return Ok(None) };
@@ -170,7 +170,7 @@ impl Classes<'_, '_> {
     }
 }
 
-/// The characters between two code points, without surrogates.
+/// Returns the range between two code points, excluding surrogates.
 fn characters(low: u32, high: u32) -> Option<ClassUnicodeRange> {
     let low = char::from_u32(low).unwrap_or('\u{e000}');
     let high = char::from_u32(high).unwrap_or('\u{d7ff}');
@@ -181,7 +181,7 @@ fn of_ranges(ranges: &[(char, char)]) -> ClassUnicode {
     ClassUnicode::new(ranges.iter().map(|(low, high)| ClassUnicodeRange::new(*low, *high)))
 }
 
-/// A general category or a script. Go knows no other Unicode properties.
+/// Looks up a general category or script, the only Unicode properties that Go supports.
 fn unicode(name: &str) -> Option<ClassUnicode> {
     if !name.bytes().all(|byte| byte.is_ascii_alphabetic() || b"_- ".contains(&byte)) {
         return None;

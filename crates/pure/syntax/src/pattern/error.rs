@@ -1,22 +1,21 @@
-//! Why a regular expression cannot be used.
+//! Regular expression errors.
 
 use super::{MAX_DEPTH, TooCostly};
 
-/// What is wrong with a pattern.
+/// An error compiling or matching a pattern.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
-    /// It is not valid in Go.
+    /// The pattern is not valid Go syntax.
     #[error("{0}")]
     Syntax(&'static str),
-    /// It nests too deeply.
     #[error("groups and repetitions nest deeper than {MAX_DEPTH} levels")]
     TooDeep,
-    /// It needs too much memory, alone or with the other patterns of its request.
+    /// The pattern exceeds the memory budget, alone or together with others in the request.
     #[error(
         "the compiled patterns exceed the size limit; use fewer or smaller repetitions and Unicode classes"
     )]
     TooLarge,
-    /// Matching it against a given text is too much work.
+    /// Matching the given input would exceed the step budget.
     #[error(transparent)]
     TooCostly(#[from] TooCostly),
 }

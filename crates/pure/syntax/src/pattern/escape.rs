@@ -1,10 +1,11 @@
-//! Escapes that stand for one code point: `\n`, `\x41`, `\x{e9}`, `\101`, `\.`.
+//! Escapes that denote one code point: `\n`, `\x41`, `\x{e9}`, `\101`, `\.`.
 
 use super::PatternError;
 
 const INVALID: PatternError = PatternError::Syntax("invalid escape sequence");
 
-/// Reads what follows a backslash. Returns the code point, which may be a surrogate, and the rest.
+/// Decodes the escape after a backslash. Returns the code point, which may be a surrogate, and the
+/// remaining input.
 pub(super) fn code_point(text: &str) -> Result<(u32, &str), PatternError> {
     let mut chars = text.chars();
     let first = chars.next().ok_or(PatternError::Syntax("the pattern ends with a backslash"))?;

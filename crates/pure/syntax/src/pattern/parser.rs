@@ -6,9 +6,9 @@ use super::{Budget, MAX_DEPTH, Parsed, PatternError, class::Classes, escape};
 
 /// Maximum count of a repetition, and maximum product of nested counts, as in Go.
 const MAX_REPEAT: u32 = 1_000;
-/// Charge for a node of the tree, in bytes.
+/// Memory charged per syntax tree node, in bytes.
 const NODE_BYTES: u64 = 16;
-/// The group around the whole pattern.
+/// Index of the capture group that wraps the whole pattern.
 const FIRST_GROUP: u32 = 1;
 
 const BAD_COUNT: PatternError =
@@ -77,7 +77,7 @@ struct Parser<'t, 'm> {
     memory: &'m mut Budget,
     flags: Flags,
     last_group: u32,
-    /// Number of groups that are open.
+    /// Number of currently open groups.
     open: u32,
 }
 
@@ -116,7 +116,7 @@ impl<'t> Parser<'t, '_> {
         Ok(Node::joined(items, Hir::concat))
     }
 
-    /// Reads a repetition operator, if one is next: its minimum and maximum.
+    /// Parses a repetition operator, if one is next, into its minimum and maximum.
     fn counts(&mut self) -> Result<Option<(u32, Option<u32>)>, PatternError> {
         for (operator, min, max) in [("*", 0, None), ("+", 1, None), ("?", 0, Some(1))] {
             if self.take(operator) {
@@ -143,7 +143,7 @@ impl<'t> Parser<'t, '_> {
         Node { repeats, ..item }.wrapped(repeat)
     }
 
-    /// Reads anything but an operator. Flags add no item, and `\Q…\E` one for each character.
+    /// Parses anything but an operator. Flags add no item; `\Q…\E` adds one per character.
     fn item(&mut self, items: &mut Vec<Node>) -> Result<(), PatternError> {
         if self.take("(") {
             items.extend(self.group()?);
@@ -199,7 +199,8 @@ impl<'t> Parser<'t, '_> {
         Ok(Hir::class(Class::Unicode(self.classes().single(code_point)?)))
     }
 
-    /// Reads what follows `(`. `None` for `(?flags)`, which holds until the enclosing group ends.
+    /// Parses what follows `(`. Returns `None` for `(?flags)`, which applies until the enclosing
+    /// group ends.
     fn group(&mut self) -> Result<Option<Node>, PatternError> {
         let outer = self.flags;
         let is_named = self.take("?P<") || self.take("?<");
@@ -272,7 +273,7 @@ fn capture(index: u32, sub: Hir) -> Hir {
     Hir::capture(Capture { index, name: None, sub: Box::new(sub) })
 }
 
-/// Reads `{2}`, `{2,}` or `{2,5}`, and returns the rest too. Any other `{` is a literal.
+/// Parses `{2}`, `{2,}` or `{2,5}` and returns the remaining input too. Any other `{` is a literal.
 fn braced_counts(text: &str) -> Option<(u32, Option<u32>, &str)> {
     let (min, rest) = count(text.strip_prefix('{')?)?;
     let (max, rest) = match rest.strip_prefix(',') {
@@ -283,7 +284,7 @@ fn braced_counts(text: &str) -> Option<(u32, Option<u32>, &str)> {
     Some((min, max, rest.strip_prefix('}')?))
 }
 
-/// Reads a decimal number without leading zeros.
+/// Parses a decimal number without leading zeros.
 fn count(text: &str) -> Option<(u32, &str)> {
     let length = text.bytes().take_while(u8::is_ascii_digit).count();
     let (digits, rest) = text.split_at_checked(length)?;

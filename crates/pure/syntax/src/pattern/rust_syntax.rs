@@ -7,9 +7,10 @@ use super::{Budget, MAX_DEPTH, Parsed};
 
 /// Maximum length of such a pattern, in bytes.
 const MAX_LENGTH: usize = 4096;
-/// Charge for a class, in bytes: the size of the largest Unicode table.
+/// Memory charged per class, in bytes: the size of the largest Unicode table.
 const CLASS_COST: usize = 8 * 1024;
-/// Charge for a class whose case may be ignored: folding visits each of its code points.
+/// Memory charged per class that may be case-insensitive, because folding visits each of its code
+/// points.
 const FOLDED_CLASS_COST: usize = 128 * 1024;
 
 /// Parses a pattern. The library's parser has no budget, so its worst case is charged first.

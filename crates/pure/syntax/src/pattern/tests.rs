@@ -1,4 +1,4 @@
-//! Patterns mean what they mean in Go, and stay within their limits.
+//! Tests of Go compatibility and resource limits.
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -10,14 +10,14 @@ fn go(text: &str) -> Result<Pattern, PatternError> {
 }
 
 #[test]
-fn a_match_may_be_anywhere() {
+fn matches_are_unanchored() {
     let pattern = Pattern::new("^web|api").unwrap();
     assert!(pattern.is_match("web-1") && pattern.is_match("old-api"));
     assert!(!pattern.is_match("old-web"));
 }
 
 #[test]
-fn syntax_and_meaning_are_those_of_go() {
+fn syntax_and_semantics_match_go() {
     for (pattern, matching, other) in [
         (r"^[\w-.]+$", "a-b.c", "a,b"),
         (r"^\Qa.b\E+$", "a.bb", "axb"),
@@ -51,7 +51,7 @@ fn syntax_and_meaning_are_those_of_go() {
 /// `null` if Consul rejects it, and otherwise with subjects and their groups: `null` without a
 /// match, and without the empty groups at the end.
 #[test]
-fn generated_patterns_give_the_recorded_results_of_consul() {
+fn generated_patterns_match_recorded_consul_results() {
     let (mut valid, mut matches, mut wrong) = (0, 0, Vec::new());
     for line in include_str!("../../tests/data/regexps.jsonl").lines() {
         let (text, results): (String, Option<Vec<(String, Value)>>) =
@@ -77,7 +77,7 @@ fn generated_patterns_give_the_recorded_results_of_consul() {
 }
 
 #[test]
-fn syntax_that_only_earlier_releases_accepted_still_works_outside_selectors() {
+fn rust_only_syntax_works_outside_selectors() {
     for (pattern, matching) in
         [(r"(?x) w e b", "web"), (r"\u{e9}", "é"), ("^a++$", "aa"), (r"\p{Alphabetic}", "a")]
     {
@@ -87,7 +87,7 @@ fn syntax_that_only_earlier_releases_accepted_still_works_outside_selectors() {
 }
 
 #[test]
-fn what_is_wrong_is_said_in_one_line() {
+fn rejects_invalid_and_deeply_nested_patterns() {
     let error = Pattern::new("a(").unwrap_err().to_string();
     assert_eq!(error, "unclosed group");
     assert!(Pattern::new("a{1000}{1000}{1000}").is_err());
@@ -105,7 +105,7 @@ fn patterns_share_one_budget() {
 }
 
 #[test]
-fn patterns_that_are_costly_to_parse_or_to_capture_are_rejected() {
+fn rejects_patterns_costly_to_parse_or_capture() {
     for text in [
         r"(?i)[\x00-\x{10FFFF}]{0}".repeat(500),
         r"\pL{0}".repeat(5_000),

@@ -1,5 +1,4 @@
-//! The facts of the pages about access control. No secret of a token is among them: the script
-//! fetches it when its reader asks for it.
+//! Data for the ACL pages. It never includes a token's secret, which the script fetches on demand.
 
 use std::sync::Arc;
 
@@ -15,73 +14,65 @@ use state::{
 
 use crate::page::{Acl, Noun, Opened};
 
-/// A list, or a thing in it; `None` in place of one that does not exist yet.
+/// An ACL list or a single ACL object. `None` stands for the form that creates one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "each is the page of the same name")]
 pub enum Acls {
     Tokens(Vec<TokenRow>),
     Policies(Vec<Arc<Policy>>),
     Roles(Vec<Arc<Role>>),
     AuthMethods(Vec<Arc<AuthMethod>>),
     Token(Option<TokenRow>, Choices),
-    /// With those who have it.
+    /// A policy with the tokens and roles that link to it.
     Policy(Option<Arc<Policy>>, Holders),
-    /// With those who have it.
+    /// A role with the tokens that link to it.
     Role(Option<Arc<Role>>, Choices, Holders),
-    /// With the rules that say what a login is worth.
+    /// An auth method with its binding rules.
     AuthMethod(Arc<AuthMethod>, Vec<Arc<BindingRule>>),
 }
 
 /// A token without its secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenRow {
-    /// Its public ID.
     pub accessor: Str,
-    /// For people.
     pub description: Str,
-    /// What it gives rights by, apart from roles.
+    /// Policies, identities and templated policies linked directly.
     pub grants: Grants,
-    /// Its roles.
     pub roles: Vec<Link>,
-    /// Whether it holds in this datacenter only.
+    /// `true` if the token is valid only in this datacenter.
     pub local: bool,
-    /// The auth method that made it; empty for others.
+    /// The auth method that created the token, or empty.
     pub auth_method: Str,
-    /// When it was made.
     pub created: Timestamp,
-    /// When it ends.
+    /// Expiration time, if the token has one.
     pub ends: Option<Timestamp>,
 }
 
-/// What a token or a role can link to.
+/// The policies and roles that a token or role can link to.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Choices {
-    /// All policies.
     pub policies: Vec<Link>,
-    /// All roles.
     pub roles: Vec<Link>,
 }
 
-/// Who has a policy or a role.
+/// The tokens and roles that link to a policy or role.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Holders {
-    /// The tokens, apart from those that have it by a role.
+    /// Tokens that link to it directly, not through a role.
     pub tokens: Vec<TokenRow>,
-    /// The roles.
     pub roles: Vec<Link>,
 }
 
-/// An OpenID provider with which people can log in.
+/// An OIDC provider offered on the login page.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Provider {
     /// The name of its auth method.
     pub method: Str,
-    /// What people call it.
+    /// Display name.
     pub name: Str,
 }
 
 impl Acls {
-    /// `None`: there is no such thing.
+    /// Reads the page's data, or returns `None` if the object does not exist.
     pub(super) fn read(
         reader: &Reader<'_>,
         place: &Tenancy,
@@ -150,7 +141,8 @@ impl Choices {
 }
 
 impl Provider {
-    /// Those who have no token yet must know where to get one: names of providers are no secret.
+    /// Lists OIDC providers without ACL filtering, because users need them before they have a
+    /// token.
     pub(super) fn all(reader: &Reader<'_>, place: &Tenancy) -> Vec<Self> {
         let methods = methods(reader.query_unfiltered(&all_methods(place))).into_iter();
         let of = |method: Arc<AuthMethod>| Self {
@@ -165,7 +157,7 @@ impl Provider {
 }
 
 impl TokenRow {
-    /// What people call it.
+    /// Returns the description, or the accessor ID if there is none.
     pub(crate) fn name(&self) -> &str {
         if self.description.is_empty() { &self.accessor } else { &self.description }
     }
@@ -195,7 +187,7 @@ fn policies(reader: &Reader<'_>, place: &Tenancy) -> Vec<Arc<Policy>> {
     reader.query(&query::PolicyList { tenancy: place.clone() })
 }
 
-/// All roles, or those that have a policy.
+/// Lists all roles, or those that link to `policy` if it is not empty.
 fn roles(reader: &Reader<'_>, place: &Tenancy, policy: &Str) -> Vec<Arc<Role>> {
     reader.query(&query::RoleList { tenancy: place.clone(), policy: policy.clone() })
 }
@@ -204,7 +196,7 @@ fn links(roles: &[Arc<Role>]) -> Vec<Link> {
     roles.iter().map(|role| Link { id: role.id.clone(), name: role.name.clone() }).collect()
 }
 
-/// The tokens with a policy or a role.
+/// Lists the tokens that link to a policy or role.
 fn holders(
     reader: &Reader<'_>,
     place: &Tenancy,
@@ -221,7 +213,7 @@ fn all_methods(place: &Tenancy) -> query::AuthMethodList {
     query::AuthMethodList { tenancy: place.clone() }
 }
 
-/// The methods of an answer without their secrets, which are on no page.
+/// Extracts the auth methods from a query result and redacts their secrets.
 fn methods(methods: impl IntoIterator<Item = Arc<AuthMethod>>) -> Vec<Arc<AuthMethod>> {
     methods.into_iter().map(|method| Arc::new(method.redacted())).collect()
 }

@@ -21,14 +21,14 @@ const ANY: &str = "*";
 pub struct Callers {
     /// The intentions that the token may read, highest precedence first.
     pub rows: Vec<CallerRow>,
-    /// Whether the token may see decisions. That takes `service:read`, as in the check endpoint;
-    /// without it the remaining fields are `false`.
+    /// `true` if the token may see decisions, which requires `service:read` as in the check
+    /// endpoint. Otherwise the remaining fields are `false`.
     pub is_decided: bool,
-    /// Whether ACLs hide intentions that match.
+    /// `true` if ACLs hide matching intentions.
     pub has_hidden: bool,
-    /// Whether an intention matches every local caller of the destination's namespace.
+    /// `true` if an intention matches every local caller in the destination's namespace.
     pub has_wildcard: bool,
-    /// Whether the service is exported to any peer.
+    /// `true` if the service is exported to any peer.
     pub is_exported: bool,
 }
 
@@ -41,7 +41,7 @@ pub struct CallerRow {
     pub decision: Option<Decision>,
 }
 
-/// What decides about the callers of an intention.
+/// The reason for the decision about an intention's callers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Decision {
     /// The intention itself.
@@ -95,12 +95,12 @@ impl Callers {
 pub struct PeerCallers {
     /// Caller and effect, highest precedence first. Overridden intentions are left out.
     pub rules: Vec<(Str, Effect)>,
-    /// Whether one of them is for `*/*`. A plain `*` matches only the peer's default namespace.
+    /// `true` if one of them is for `*/*`. A plain `*` matches only the peer's default namespace.
     pub covers_all_namespaces: bool,
 }
 
 impl PeerCallers {
-    /// `None` if ACLs may hide one of the intentions.
+    /// Reads the peer's effective intentions, or returns `None` if ACLs may hide one.
     pub(super) fn read(reader: &Reader<'_>, service: &Service, peer: &str) -> Option<Self> {
         let entries = entries_to(reader, service);
         let of_peer = |one: &Intention<'_>| one.source.peer.eq_ignore_ascii_case(peer);
@@ -123,13 +123,14 @@ impl PeerCallers {
         Some(Self { rules, covers_all_namespaces })
     }
 
-    /// The effect on callers that no intention names, or `None` if the default policy decides.
+    /// Returns the effect on callers that no intention names, or `None` if the default policy
+    /// decides.
     pub(crate) fn wildcard(&self) -> Option<Effect> {
         self.rules.iter().find(|(name, _)| &**name == ANY).map(|(_, effect)| *effect)
     }
 }
 
-/// The entries that may match a destination, not filtered by ACLs.
+/// Returns the config entries that may match a destination, not filtered by ACLs.
 fn entries_to(reader: &Reader<'_>, service: &Service) -> Vec<Arc<ConfigEntry>> {
     reader.query_unfiltered(&query::IntentionsTo { services: vec![service.clone()] })
 }
@@ -142,7 +143,7 @@ fn may_read(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> bool {
     reader.lack(&to_read(tenancy, "service-intentions", name)).is_none()
 }
 
-/// The peers that a service is exported to, not filtered by ACLs.
+/// Returns the peers that a service is exported to, not filtered by ACLs.
 fn importing_peers(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> Vec<Str> {
     let query = query::ExportedServices { partition: tenancy.partition.clone() };
     let all = reader.query_unfiltered(&query);
@@ -152,8 +153,8 @@ fn importing_peers(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> 
         .collect()
 }
 
-/// For each intention, the first earlier one that matches all of its callers. `sorted` is in the
-/// order of precedence, and all of it matches one destination.
+/// Returns, for each intention, the first earlier one that matches all of its callers. `sorted`
+/// must be in precedence order and match a single destination.
 fn overriding<'a, 'e>(sorted: &'a [Intention<'e>]) -> Vec<Option<&'a Intention<'e>>> {
     let mut first: BTreeMap<[String; 4], usize> = BTreeMap::new();
     let mut found = Vec::with_capacity(sorted.len());

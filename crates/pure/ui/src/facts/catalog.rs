@@ -1,4 +1,4 @@
-//! What the lists of services and nodes are made of: our own rows, and those of each peer.
+//! Data for the service and node lists, covering local and imported entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,33 +12,33 @@ use crate::{
     url::element_id,
 };
 
-/// A node in one row.
+/// A row of the node list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRow {
-    /// Its name.
     pub name: Str,
-    /// The peer that it was imported from; empty for one of ours.
+    /// The peer that the node was imported from; empty if local.
     pub peer: Str,
     /// IP address or host name.
     pub address: Str,
     /// The worst status among its node checks. Service checks do not count.
     pub status: Health,
-    /// Instances on it.
+    /// Number of service instances.
     pub instances: usize,
-    /// How many of them have a failing check, of their own or of the node.
+    /// Number of instances with a failing service or node check.
     pub failing: usize,
-    /// The first node check that is worse than passing.
+    /// Name of the worst node check, if it is failing.
     pub trouble: Option<Str>,
 }
 
 impl NodeRow {
-    /// The id of its row.
+    /// Returns the HTML `id` of the row.
     pub(crate) fn element_id(&self) -> String {
         element_id("n", &[&self.peer, &self.name])
     }
 }
 
-/// Whose rows a list shows: ours, and those of each peer, unless its address names one.
+/// Returns the scopes that a list covers: the local cluster and every peer, unless the URL selects
+/// one.
 fn scopes(page: &Page, peers: &[PeerRow]) -> Vec<Scope> {
     let (partition, wanted) = (&page.place.tenancy.partition, &page.list.peer);
     let one = if page.place.peer.is_empty() { wanted } else { &page.place.peer };
@@ -56,7 +56,7 @@ fn instances(reader: &Reader<'_>, scope: Scope, namespace: &Str) -> Vec<CheckSer
     reader.query(&query::InstanceList { scope, namespace: namespace.clone() })
 }
 
-/// All services that the page may show, ours first.
+/// Lists the page's services, local ones first.
 pub(super) fn services(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> Vec<ServiceRow> {
     let exported = consumers(reader, &page.place.tenancy);
     let mut all = Vec::new();
@@ -72,7 +72,7 @@ pub(super) fn services(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> V
     all
 }
 
-/// Who sees each service of the namespace.
+/// Maps each exported service of the namespace to the peers that it is exported to.
 pub(super) fn consumers(reader: &Reader<'_>, tenancy: &Tenancy) -> BTreeMap<Str, BTreeSet<Str>> {
     reader
         .query(&query::ExportedServices { partition: tenancy.partition.clone() })
@@ -82,7 +82,7 @@ pub(super) fn consumers(reader: &Reader<'_>, tenancy: &Tenancy) -> BTreeMap<Str,
         .collect()
 }
 
-/// All nodes that the page may show, ours first.
+/// Lists the page's nodes, local ones first.
 pub(super) fn nodes(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> Vec<NodeRow> {
     let mut all = Vec::new();
     for scope in scopes(page, peers) {

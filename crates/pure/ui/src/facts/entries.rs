@@ -1,4 +1,4 @@
-//! The configuration entries that pages are made of.
+//! Config entry queries for pages.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use state::{Reader, query};
 
 use crate::place::Place;
 
-/// Who may call what, in all namespaces of the partition.
+/// Returns the `service-intentions` entries of all namespaces in the partition.
 pub(super) fn intentions(reader: &Reader<'_>, place: &Place) -> Vec<Arc<ConfigEntry>> {
     let partition = place.tenancy.partition.clone();
     let tenancy = Tenancy { partition, namespace: ALL_NAMESPACES.into() };

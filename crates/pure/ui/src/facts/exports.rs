@@ -1,4 +1,4 @@
-//! The facts of the choice of services that a peer may see.
+//! Data for the form that exports services to a peer.
 
 use std::collections::BTreeMap;
 
@@ -9,43 +9,42 @@ use state::{Reader, query};
 use super::intentions::names;
 use crate::{place::Place, url::element_id};
 
-/// What can be exported, and the entry that says what is.
+/// The exportable services and the current state of the `exported-services` entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exports {
-    /// The peer.
     pub peer: Str,
-    /// The entry's index; 0 when there is none. A change is made only if it is still this one.
+    /// The entry's modify index, used for check-and-set; 0 if there is no entry.
     pub index: u64,
-    /// Free pairs of the entry.
+    /// The entry's metadata, preserved on write.
     pub meta: BTreeMap<Str, Str>,
-    /// Every service that could be chosen, by name.
+    /// Every selectable service, sorted by namespace and name.
     pub choices: Vec<Choice>,
 }
 
 /// A service that may be exported to the peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Choice {
-    /// Its name; `*` for all, also those that come later.
+    /// Service name, or `*` for all current and future services.
     pub name: Str,
-    /// Its namespace.
     pub namespace: Str,
-    /// Whether the peer sees it now.
+    /// `true` if it is currently exported to the peer.
     pub is_chosen: bool,
-    /// Who else sees it.
+    /// The service's other consumers.
     pub others: Vec<Consumer>,
-    /// Whether there is any instance.
+    /// `true` if the service has at least one instance.
     pub exists: bool,
 }
 
 impl Choice {
-    /// The id of its field.
+    /// Returns the HTML `id` of the checkbox.
     pub(crate) fn element_id(&self) -> String {
         element_id("x", &[&self.namespace, &self.name])
     }
 }
 
 impl Exports {
-    /// `peer` as it is spelled: consumers are compared byte for byte.
+    /// Reads the form's data. `peer` must be the stored spelling, because consumers are compared
+    /// case-sensitively.
     pub(super) fn read(reader: &Reader<'_>, place: &Place, peer: &Str) -> Self {
         let Tenancy { partition, namespace } = &place.tenancy;
         let known = names(reader, place, Scope::local(partition));

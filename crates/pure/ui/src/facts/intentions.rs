@@ -1,4 +1,4 @@
-//! The facts of the list of intentions, and of the form for another one.
+//! Data for the intention list and form.
 
 use std::collections::BTreeSet;
 
@@ -9,14 +9,14 @@ use state::{Reader, query};
 use super::{Rule, entries::intentions};
 use crate::{page::Draft, place::Place};
 
-/// Who may call what, and what could be called.
+/// All intentions, with service names for the form's autocompletion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Intentions {
-    /// The one that decides first comes first.
+    /// Intentions, highest precedence first.
     pub rules: Vec<Rule>,
-    /// Services of this cluster.
+    /// Local service names.
     pub services: BTreeSet<Str>,
-    /// Services that are known of the cluster that the form begins with.
+    /// Services imported from the form's preselected peer.
     pub callers: BTreeSet<Str>,
 }
 
@@ -34,7 +34,7 @@ impl Intentions {
     }
 }
 
-/// The services that somebody may have a reason to name.
+/// Returns the service names in `scope`, except sidecar proxies and `consul`.
 pub(super) fn names(reader: &Reader<'_>, place: &Place, scope: Scope) -> BTreeSet<Str> {
     let namespace = place.tenancy.namespace.clone();
     reader

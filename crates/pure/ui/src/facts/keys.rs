@@ -1,4 +1,4 @@
-//! The facts of a folder of keys, and of the key that is open beside it.
+//! Data for the KV browser: a folder and the selected key.
 
 use std::sync::Arc;
 
@@ -11,39 +11,38 @@ use state::{
 
 use crate::{page::Topic, place::Place};
 
-/// A folder, and perhaps a key.
+/// A folder listing with an optional selected key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keys {
-    /// With a slash at its end; empty for the whole store.
+    /// Path with a trailing slash; empty for the root.
     pub folder: Str,
-    /// What is in it.
+    /// The folder's direct children.
     pub rows: Vec<KeyRow>,
-    /// What the form beside it is about.
+    /// The content of the editor pane.
     pub open: Open,
 }
 
-/// A key or a folder in one row.
+/// A row for a key or a subfolder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRow {
-    /// The whole key, or the whole path of the folder with its slash.
+    /// The full key, or the full folder path with a trailing slash.
     pub key: Str,
-    /// Bytes of the value; `None` for a folder.
+    /// Size of the value in bytes; `None` for a folder.
     pub size: Option<usize>,
 }
 
-/// What is open beside the folder.
+/// The content of the editor pane next to the folder listing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Open {
-    /// Nothing.
     Nothing,
-    /// A key that does not exist yet.
+    /// The form for a new key.
     New,
-    /// A key, and the session that has locked it.
+    /// An existing key, and the session that holds its lock.
     Key(Arc<KvEntry>, Option<Arc<Session>>),
 }
 
 impl Keys {
-    /// `None`: the key that is asked for does not exist.
+    /// Reads the folder, or returns `None` if the requested key does not exist.
     pub(super) fn read(reader: &Reader<'_>, place: &Place, topic: &Topic) -> Option<Self> {
         let (folder, open) = match topic {
             Topic::Key { key } => {
@@ -70,13 +69,13 @@ fn holder(reader: &Reader<'_>, entry: &KvEntry) -> Option<Arc<Session>> {
     reader.query(&query::SessionGet { tenancy: entry.tenancy(), id })
 }
 
-/// Up to the last slash that has something behind it.
+/// Returns `key` up to and including its last slash, ignoring a trailing one.
 pub(crate) fn folder_of(key: &str) -> &str {
     let end = key.strip_suffix('/').unwrap_or(key).rfind('/').map_or(0, |at| at + 1);
     key.get(..end).unwrap_or_default()
 }
 
-/// Folders first. The folder itself may be a key, too.
+/// Converts a listing to rows, folders first. The listed folder may itself be a key.
 fn rows(listed: Vec<Listed>) -> Vec<KeyRow> {
     let row = |Listed { name, entry }| KeyRow { key: name, size: entry.map(|key| key.value.len()) };
     let (folders, keys): (Vec<_>, Vec<_>) =
@@ -89,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn folders_stand_before_keys() {
+    fn sorts_folders_before_keys() {
         let key: Arc<KvEntry> = Arc::new(
             serde_json::from_value(serde_json::json!({"Key": "a/", "Value": "aGk="})).unwrap(),
         );
@@ -100,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_in_the_folder_above_it() {
+    fn finds_parent_folder_of_key() {
         assert_eq!([folder_of("a/b/c"), folder_of("a/b/"), folder_of("a")], ["a/b/", "a/", ""]);
     }
 }

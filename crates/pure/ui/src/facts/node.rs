@@ -1,4 +1,4 @@
-//! The facts of one node: what runs on it, and how its checks stand.
+//! Data for the node page: instances, checks and sessions.
 
 use std::sync::Arc;
 
@@ -8,16 +8,14 @@ use state::{Reader, query};
 
 use crate::place::Place;
 
-/// A node of this cluster or of a peer.
+/// A local or imported node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// The node itself.
     pub node: Arc<Row>,
-    /// The instances on it.
     pub services: Vec<Arc<NodeService>>,
-    /// Its checks and those of its instances.
+    /// Node checks and the checks of the node's service instances.
     pub checks: Vec<Arc<HealthCheck>>,
-    /// The sessions that end with it; a peer's are not known.
+    /// Sessions bound to the node; always empty for an imported node.
     pub sessions: Vec<Arc<Session>>,
 }
 

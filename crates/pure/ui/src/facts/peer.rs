@@ -1,4 +1,4 @@
-//! The facts of one peer: what crosses between the clusters, and who may call.
+//! Data for the peer page: imported and exported services, and their allowed callers.
 
 use std::collections::BTreeMap;
 
@@ -9,40 +9,38 @@ use state::{Reader, exports::Exported, query};
 use super::{PeerCallers, service_row::ServiceRow, sidecars::mesh_endpoints};
 use crate::{live::Live, place::Place, url::element_id};
 
-/// What the page of a peer adds to its row.
+/// The details of a peer beyond those in its list row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
-    /// What this cluster calls it, as it is spelled.
+    /// The peering's name, in its stored spelling.
     pub name: Str,
-    /// Free pairs of the operator.
     pub meta: BTreeMap<Str, Str>,
-    /// Where this side dials, in order; empty when the other side does.
+    /// Server addresses in dial order; empty if this cluster is the acceptor.
     pub addresses: Vec<Str>,
-    /// Whether an operator gave these addresses with the token.
+    /// `true` if an operator supplied the addresses when generating the token.
     pub by_hand: bool,
-    /// When we last sent something to it.
+    /// Time of the last message sent to the peer.
     pub last_send: Option<Timestamp>,
-    /// What came from it.
+    /// Services imported from the peer.
     pub imported: Vec<ServiceRow>,
-    /// What it sees of ours.
+    /// Services exported to the peer.
     pub exported: Vec<ExportRow>,
 }
 
-/// A service that the peer sees.
+/// A service exported to the peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExportRow {
-    /// Its name.
     pub name: Str,
-    /// Its namespace.
     pub namespace: Str,
-    /// Whether anything accepts mesh connections for it. If not, intentions do not apply.
+    /// `true` if anything accepts mesh connections for the service. Otherwise intentions do not
+    /// apply.
     pub is_in_mesh: bool,
     /// The intentions for the peer's services; `None` if ACLs may hide some.
     pub callers: Option<PeerCallers>,
 }
 
 impl ExportRow {
-    /// The id of its row.
+    /// Returns the HTML `id` of the row.
     pub(crate) fn element_id(&self) -> String {
         element_id("e", &[&self.namespace, &self.name])
     }

@@ -1,4 +1,4 @@
-//! A peer in one row: what every page knows of each peer.
+//! The summary of a peer that is available to every page.
 
 use model::{
     PeeringState, Str, Timestamp,
@@ -6,30 +6,30 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 
-/// How a peer stands, and how fresh its data are.
+/// A peer's state and the age of its imported data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerRow {
-    /// What this cluster calls it.
+    /// The local name of the peering.
     pub name: Str,
-    /// This side's UUID of the peering.
+    /// The local UUID of the peering.
     pub id: Str,
-    /// As the leader sees it.
+    /// The state according to the leader.
     pub state: PeeringState,
-    /// Whether this side dials.
+    /// `true` if this cluster is the dialer.
     pub dials: bool,
-    /// The other cluster's datacenter; empty before it said so.
+    /// The peer's datacenter; empty until the peer reports it.
     pub datacenter: Str,
-    /// When anything last came from it.
+    /// Time of the last message from the peer.
     pub heard: Option<Timestamp>,
-    /// What is known of the imported rows.
+    /// The latest confirmation that imported data is current.
     pub freshness: Option<Freshness>,
-    /// Whether each side holds all that the other exports.
+    /// `true` if each side has everything that the other exports.
     pub synced: bool,
-    /// What broke the stream, or what was refused.
+    /// The error that ended the stream, or the reason a resource was rejected.
     pub trouble: Option<String>,
-    /// Services on its list; `None` as long as no stream told.
+    /// Number of imported services; `None` until a stream has reported it.
     pub imported: Option<usize>,
-    /// Services on our list; `None` as long as no stream told.
+    /// Number of exported services; `None` until a stream has reported it.
     pub exported: Option<usize>,
 }
 
@@ -57,12 +57,12 @@ impl PeerRow {
         }
     }
 
-    /// Connected, but something was refused.
+    /// Returns `true` if the peering is active but a resource was rejected.
     pub fn is_degraded(&self) -> bool {
         self.state == PeeringState::Active && self.trouble.is_some()
     }
 
-    /// Whether what was imported from it may be old.
+    /// Returns `true` if imported data may be out of date.
     pub fn is_stale(&self) -> bool {
         self.state != PeeringState::Active
     }

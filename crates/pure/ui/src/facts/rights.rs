@@ -1,4 +1,4 @@
-//! What the reader of a page may see and do there.
+//! The caller's ACL permissions on a page.
 
 use std::collections::BTreeMap;
 
@@ -12,29 +12,27 @@ use state::Reader;
 
 use crate::page::{Page, Topic};
 
-/// Something that can be done on a page.
+/// A write action that a page offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Act {
-    /// Making, renewing and deleting peerings.
+    /// Generate tokens, and establish or delete peerings.
     Connect,
-    /// Choosing what peers see.
+    /// Edit the `exported-services` config entry.
     Export,
-    /// Allowing and denying callers.
     Authorise,
-    /// Writing keys.
     Write,
-    /// Changing tokens, policies and roles.
+    /// Create, edit or delete tokens, policies and roles.
     Administer,
 }
 
-/// The rights that a reader has on a page.
+/// The permissions that the caller lacks on a page.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Rights {
-    /// Rights without which nothing is seen there: `service:read`.
+    /// Missing permissions without which the page is empty, such as `service:read`.
     pub unseen: Vec<Str>,
-    /// Whether there may be more than the reader sees.
+    /// `true` if ACLs may have filtered the page's results.
     pub is_partial: bool,
-    /// What cannot be done there, each with the right that it takes: `peering:write`.
+    /// The missing permission of each denied action, such as `peering:write`.
     pub lacking: BTreeMap<Act, Str>,
 }
 
@@ -79,7 +77,7 @@ impl Act {
             (Self::Write, Topic::Key { key }) => {
                 Right::to(Resource::Key, Access::Write, tenancy, key)
             }
-            // Which key it will be is not known yet.
+            // The key is not known yet, so write access to any key suffices.
             (Self::Write, _) => any(Resource::Key),
             (Self::Administer, _) => Right::to_all(Resource::Acl, Access::Write, tenancy),
         }
@@ -87,7 +85,8 @@ impl Act {
 }
 
 impl Topic {
-    /// What the page is about, as rights have it: without a right to any of it, the page is empty.
+    /// Returns the resources that the page displays. It is empty unless the caller can read each of
+    /// them.
     const fn shown(&self) -> &'static [Resource] {
         match self {
             Self::Peers | Self::Peer { .. } | Self::Exports { .. } => &[Resource::Peering],
@@ -100,7 +99,7 @@ impl Topic {
         }
     }
 
-    /// What can be done there; the first is what its dialogs do.
+    /// Returns the page's actions. The first is the one that its dialogs perform.
     pub(crate) const fn acts(&self) -> &'static [Act] {
         match self {
             Self::Peers => &[Act::Connect],
@@ -122,7 +121,7 @@ fn of(resource: Resource, access: Access, names: Names, tenancy: &Tenancy) -> Re
     Required::Right(Right { resource, access, names, tenancy: tenancy.clone() })
 }
 
-/// The missing right as pages name it: `key:write on "app/mode"`.
+/// Formats a missing permission for display: `key:write on "app/mode"`.
 pub(super) fn words(lack: Lack) -> Str {
     match lack {
         Lack::Right(Right { resource, access, names, .. }) => {
@@ -134,6 +133,6 @@ pub(super) fn words(lack: Lack) -> Str {
                 _ => right.into(),
             }
         }
-        Lack::Unnamed => "a right of another kind".into(),
+        Lack::Unnamed => "another permission".into(),
     }
 }

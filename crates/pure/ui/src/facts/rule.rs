@@ -1,4 +1,4 @@
-//! One intention in one row.
+//! An intention flattened into a table row.
 
 use std::sync::Arc;
 
@@ -14,42 +14,37 @@ use state::Reader;
 use super::rights::words;
 use crate::url::element_id;
 
-/// Who may or may not call what.
+/// A single intention: source, destination and effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rule {
-    /// The caller's peer; empty for this cluster.
+    /// The source's peer; empty if local.
     pub peer: Str,
-    /// The caller; `*` for all.
+    /// Source service name, or `*`.
     pub source: Str,
-    /// The caller's namespace.
     pub source_namespace: Str,
-    /// The caller's partition; empty if it is the destination's, and for callers of peers.
+    /// The source's partition; empty if it equals the destination's or the source is in a peer.
     pub source_partition: Str,
-    /// What is called; `*` for all.
+    /// Destination service name, or `*`.
     pub destination: Str,
-    /// Its namespace.
+    /// The destination's namespace.
     pub namespace: Str,
-    /// What happens.
     pub effect: Effect,
-    /// For people.
     pub description: Str,
-    /// The right that changing it takes, if the reader lacks it.
+    /// The permission needed to edit the intention, if the caller lacks it.
     pub lacking: Option<Str>,
 }
 
-/// What an intention does.
+/// The effect of an intention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Effect {
-    /// All calls are let through.
     Allow,
-    /// All calls are refused.
     Deny,
-    /// Each request is judged by its path, method or headers.
+    /// L7 permissions decide each request by its path, method or headers.
     ByRequest,
 }
 
 impl Rule {
-    /// The intentions of these entries, the one that decides first.
+    /// Returns the intentions of `entries`, highest precedence first.
     pub(super) fn of(reader: &Reader<'_>, entries: &[Arc<ConfigEntry>]) -> Vec<Self> {
         let all = by_precedence(entries.iter().map(|entry| &**entry));
         let with_rights = |one: &Intention<'_>| {
@@ -81,7 +76,7 @@ impl Rule {
         }
     }
 
-    /// The id of its row.
+    /// Returns the HTML `id` of the row.
     pub(crate) fn element_id(&self) -> String {
         let Self { peer, source_namespace, source, namespace, destination, .. } = self;
         match &*self.source_partition {
@@ -90,13 +85,13 @@ impl Rule {
         }
     }
 
-    /// The caller as the API's `source` names it: `web`, `team/web`, `peer:east/web`.
+    /// Formats the API's `source` parameter: `web`, `team/web` or `peer:east/web`.
     pub(crate) fn caller(&self) -> String {
         let name = self.source_name();
         if self.peer.is_empty() { name } else { format!("peer:{}/{name}", self.peer) }
     }
 
-    /// The caller without its peer: `web`, `team/web`, `finance/team/web`.
+    /// Formats the source without its peer: `web`, `team/web` or `finance/team/web`.
     pub(crate) fn source_name(&self) -> String {
         match &*self.source_partition {
             "" => full_name(&self.source_namespace, &self.source),
@@ -104,8 +99,8 @@ impl Rule {
         }
     }
 
-    /// Whether the form on a page of `namespace` writes this intention when given its names. The
-    /// form has no fields for namespaces and partitions.
+    /// Returns `true` if the form on a page of `namespace` can address this intention. The form has
+    /// no namespace or partition fields.
     pub(crate) fn is_in_form_of(&self, namespace: &str) -> bool {
         let callers = if self.peer.is_empty() { namespace } else { DEFAULT };
         *self.namespace == *namespace
@@ -113,7 +108,7 @@ impl Rule {
             && self.source_partition.is_empty()
     }
 
-    /// The called service as the API's `destination` names it.
+    /// Formats the API's `destination` parameter.
     pub(crate) fn called(&self) -> String {
         full_name(&self.namespace, &self.destination)
     }

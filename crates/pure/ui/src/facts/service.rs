@@ -1,4 +1,4 @@
-//! The facts of one service: its instances, who sees it, and who may call it.
+//! Data for the service page: instances, exports and intentions.
 
 use std::collections::BTreeSet;
 
@@ -13,20 +13,20 @@ use super::{
 };
 use crate::place::Place;
 
-/// A service of this cluster or of a peer.
+/// A local or imported service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Service {
-    /// Its name.
     pub name: Str,
-    /// Each with its node and its checks.
     pub instances: Vec<CheckServiceNode>,
-    /// The peers that see it.
+    /// The peers that the service is exported to.
     pub exported_to: BTreeSet<Str>,
     /// Its sidecar proxies that the token may read.
     pub sidecars: Vec<CheckServiceNode>,
-    /// Whether anything accepts mesh connections for it, even if ACLs hide that instance.
+    /// `true` if anything accepts mesh connections for the service, even if ACLs hide that
+    /// instance.
     pub is_in_mesh: bool,
-    /// Who may call it. Empty for an imported service, whose own cluster decides.
+    /// Matching intentions. Empty for an imported service, because the exporting cluster authorizes
+    /// its callers.
     pub callers: Callers,
 }
 

@@ -1,4 +1,4 @@
-//! A service in one row: its instances, counted.
+//! Per-service aggregation of instances and their health.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,36 +11,33 @@ use serde::{Deserialize, Serialize};
 use super::sidecars::{Sidecars, is_sidecar};
 use crate::url::element_id;
 
-/// All instances of one service of one cluster.
+/// A summary of all instances of one service in one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceRow {
-    /// Its name.
     pub name: Str,
-    /// Its namespace.
     pub namespace: Str,
-    /// The peer that it was imported from; empty for one of ours.
+    /// The peer that the service was imported from; empty if local.
     pub peer: Str,
-    /// Empty for a typical service; `mesh-gateway`, ….
+    /// Service kind, such as `mesh-gateway`; empty for a typical service.
     pub kind: Str,
     /// The worst status among the checks of all instances and their sidecars.
     pub status: Health,
-    /// How many instances there are.
+    /// Number of instances.
     pub instances: usize,
-    /// How many of them have no failing check, nor has their sidecar.
+    /// Number of instances with no failing check, including those of their sidecars.
     pub passing: usize,
-    /// Whether it has a sidecar or a mesh-native instance.
+    /// `true` if the service has a sidecar or a mesh-native instance.
     pub is_in_mesh: bool,
     /// The tags of all instances.
     pub tags: BTreeSet<Str>,
-    /// The check that makes it worse than passing, with its node.
+    /// Name and node of the worst failing check.
     pub trouble: Option<(Str, Str)>,
-    /// The peers that see it.
+    /// The peers that the service is exported to.
     pub exported_to: BTreeSet<Str>,
 }
 
-/// How a thing with checks stands, best first.
+/// Aggregate health status, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "the official words")]
 pub enum Health {
     /// There is no check. It counts as healthy, as in DNS.
     Unchecked,
@@ -50,7 +47,7 @@ pub enum Health {
 }
 
 impl Health {
-    /// The official word.
+    /// Returns the name that Consul's UI uses for the status.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Unchecked => "empty",
@@ -60,7 +57,7 @@ impl Health {
         }
     }
 
-    /// What a check's status amounts to; words that we do not know are no good sign.
+    /// Parses a check status. Unknown values count as critical.
     pub(crate) fn of(status: &str) -> Self {
         match CheckStatus::parse(status) {
             Some(CheckStatus::Passing) => Self::Passing,
@@ -69,20 +66,20 @@ impl Health {
         }
     }
 
-    /// The worst status among `checks`.
+    /// Returns the worst status among `checks`.
     pub(crate) fn worst<'c>(checks: impl IntoIterator<Item = &'c Arc<HealthCheck>>) -> Self {
         checks.into_iter().map(|check| Self::of(&check.status)).max().unwrap_or(Self::Unchecked)
     }
 
-    /// Whether it is warning or critical.
+    /// Returns `true` for warning and critical.
     pub(crate) const fn is_failing(self) -> bool {
         matches!(self, Self::Warning | Self::Critical)
     }
 }
 
 impl ServiceRow {
-    /// The services of these instances of one cluster, by name. Sidecars have no rows: their checks
-    /// count for their destination.
+    /// Groups one cluster's instances by service, sorted by name. Sidecars get no row; their checks
+    /// count toward their destination service.
     pub(super) fn summarise(instances: &[CheckServiceNode]) -> Vec<Self> {
         let sidecars = Sidecars::among(instances);
         let mut rows: BTreeMap<(&Str, &Str), Self> = BTreeMap::new();
@@ -109,7 +106,7 @@ impl ServiceRow {
         rows
     }
 
-    /// `3`, or `2 of 3` when not all pass.
+    /// Formats the instance count: `3`, or `2 of 3` if some are failing.
     pub(crate) fn counted(&self) -> String {
         match self.instances - self.passing {
             0 => self.instances.to_string(),
@@ -117,7 +114,7 @@ impl ServiceRow {
         }
     }
 
-    /// The id of its row.
+    /// Returns the HTML `id` of the row.
     pub(crate) fn element_id(&self) -> String {
         element_id("s", &[&self.peer, &self.namespace, &self.name])
     }

@@ -1,4 +1,4 @@
-//! Mesh membership: which sidecar proxies stand in front of an instance.
+//! Matches sidecar proxies to the service instances that they front.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,8 @@ impl<'a> Sidecars<'a> {
         Self(index)
     }
 
-    /// The sidecars of one instance: those on its node that name its ID, or no ID at all.
+    /// Returns the sidecars of an instance: those on its node whose destination ID is its ID or
+    /// empty.
     pub(crate) fn of(&self, instance: &CheckServiceNode) -> Vec<&'a CheckServiceNode> {
         let on_node = self.0.get(&key(instance, &instance.service.service));
         let is_its = |proxy: &&CheckServiceNode| {
@@ -39,8 +40,8 @@ pub(super) fn is_sidecar(instance: &CheckServiceNode) -> bool {
     &*instance.service.kind == CONNECT_PROXY
 }
 
-/// The query for all that accepts mesh connections for a service: sidecars, native instances and
-/// terminating gateways.
+/// Builds the query for everything that accepts mesh connections for a service: sidecars, native
+/// instances and terminating gateways.
 pub(super) fn mesh_endpoints(scope: Scope, namespace: &Str, name: &Str) -> ServiceQuery {
     let (namespace, name) = (namespace.clone(), name.clone());
     ServiceQuery { scope, namespace, name, connect: true, tags: Vec::new() }

@@ -1,4 +1,4 @@
-//! How long ago something happened. `assets/live.js` says the same every second.
+//! Relative times. `assets/script/clock.js` refreshes them every second in the same format.
 
 use std::fmt;
 
@@ -8,8 +8,8 @@ use model::Timestamp;
 const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
-/// `4 s`, `3 min 12 s`, `26 min`, `2 h`; older than a day, the date. The exact time is in the
-/// tooltip.
+/// An age such as `4 s`, `3 min 12 s`, `26 min` or `2 h`, or the date after one day. The tooltip
+/// has the exact time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Age {
     pub(super) at: Timestamp,
@@ -17,7 +17,8 @@ pub(crate) struct Age {
     pub(super) ago: bool,
 }
 
-/// A time of the day: `10:41:07`, in UTC until the script knows the reader's zone.
+/// A time of day such as `10:41:07`, in UTC until the script converts it to the browser's time
+/// zone.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock(pub(crate) Timestamp);
 
@@ -60,7 +61,7 @@ fn words(at: Timestamp, now: Timestamp, ago: bool) -> String {
     if ago { age + " ago" } else { age }
 }
 
-/// `9 Dec`, with the year when it is another one.
+/// Formats a date as `9 Dec`, adding the year unless it is the current one.
 fn date(at: Timestamp, now: Timestamp) -> String {
     let (text, today) = (at.to_string(), now.to_string());
     let number = |range| text.get(range).and_then(|digits: &str| digits.parse::<usize>().ok());
@@ -70,7 +71,7 @@ fn date(at: Timestamp, now: Timestamp) -> String {
     if today.starts_with(year) { format!("{day} {month}") } else { format!("{day} {month} {year}") }
 }
 
-/// Both are made of digits and our own words.
+/// Both render only digits and fixed text, so they need no escaping.
 impl HtmlSafe for Age {}
 impl HtmlSafe for Clock {}
 
@@ -91,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn ages_are_as_exact_as_anybody_wants_them() {
+    fn precision_decreases_with_age() {
         assert_eq!(after(4, false), "4 s");
         assert_eq!(after(192, false), "3 min 12 s");
         assert_eq!(after(1_560, true), "26 min ago");
@@ -101,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_happened_in_the_future_happened_now() {
+    fn future_time_has_zero_age() {
         assert_eq!(words(Timestamp(5_000_000_000), Timestamp(0), false), "0 s");
     }
 }

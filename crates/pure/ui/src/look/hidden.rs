@@ -1,20 +1,20 @@
-//! What stands above a page whose reader may not see all of it.
+//! The notice above a page whose content is restricted by ACLs.
 
 use askama::{Template, filters::HtmlSafe};
 
 use super::Look;
 use crate::shell::Visitor;
 
-/// Says which right is missing, or that there may be more, and where to log in.
+/// A notice about missing permissions or filtered results, with a login link.
 #[derive(Clone, Debug, Template)]
 #[template(path = "hidden.html")]
 pub(crate) struct Hidden {
     what: String,
     why: &'static str,
     is_urgent: bool,
-    /// What cannot be done. When that changes, the script reads the page again.
+    /// The missing write permissions. The script reloads the page when they change.
     lacking: String,
-    /// Where a token may help; empty for those who have one.
+    /// URL of the login page; empty if the user is logged in.
     to_login: String,
 }
 
@@ -26,20 +26,22 @@ impl Hidden {
         let has_token = matches!(look.shell.visitor, Visitor::Holder { .. });
         let (what, why) = match rights.unseen.as_slice() {
             _ if look.shell.visitor == Visitor::Former => (
-                "Your token is not valid any more.".to_owned(),
-                "It was deleted, or its time is over. You see what everybody may see.",
+                "Your token is no longer valid.".to_owned(),
+                "It was deleted or has expired. You are now logged out.",
             ),
             [] if !rights.is_partial => Default::default(),
-            [] if has_token => {
-                ("You see what your token may see.".to_owned(), "There may be more.")
-            }
-            [] => ("You see what everybody may see.".to_owned(), "There may be more."),
-            unseen if has_token => {
-                (format!("This page needs {}.", unseen.join(" and ")), "Your token lacks it.")
-            }
+            [] if has_token => (
+                "Results are filtered by your token's ACLs.".to_owned(),
+                "Some results may not be shown.",
+            ),
+            [] => ("You are not logged in.".to_owned(), "Some results may not be shown."),
+            unseen if has_token => (
+                format!("This page needs {}.", unseen.join(" and ")),
+                "Your token does not grant this access.",
+            ),
             unseen => (
                 format!("This page needs {}.", unseen.join(" and ")),
-                "Without a token you do not have it.",
+                "Log in with a token that grants this access.",
             ),
         };
         Self {

@@ -1,23 +1,23 @@
-//! A state: always a shape, a word and a colour.
+//! Status badges. Each has an icon, a label and a color, so none relies on color alone.
 
 use askama::{Template, filters::HtmlSafe};
 use model::PeeringState;
 
 use crate::facts::{Health, PeerRow};
 
-/// How urgent a state is.
+/// The severity of a status, which selects its color.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tone {
-    /// Nothing to say, or a setting of somebody.
+    /// Neutral.
     None,
     Ok,
     Warn,
     Bad,
-    /// Rules are settings, not states.
+    /// An intention's action, which is configuration and not a health status.
     Rule,
 }
 
-/// A state as it is drawn.
+/// A status badge.
 #[derive(Clone, Copy, Debug, Template)]
 #[template(
     source = r##"<span class="state"{{ tone.attribute() }}><svg{% if is_wide %} class="link"{% endif %} aria-hidden="true"><use href="#i-{{ icon }}"/></svg>{{ word }}</span>"##,
@@ -33,7 +33,7 @@ pub(crate) struct Mark {
 impl HtmlSafe for Mark {}
 
 impl Tone {
-    /// An attribute without anything that would have to be escaped.
+    /// Returns the `data-tone` attribute, which needs no escaping.
     const fn attribute(self) -> askama::filters::Safe<&'static str> {
         askama::filters::Safe(match self {
             Self::None => "",
@@ -44,7 +44,7 @@ impl Tone {
         })
     }
 
-    /// Places in a list: what needs somebody comes first.
+    /// Returns the sort key that puts the most severe status first.
     pub(crate) const fn urgency(self) -> u8 {
         match self {
             Self::Bad => 0,
@@ -54,7 +54,7 @@ impl Tone {
         }
     }
 
-    /// The value of the attribute.
+    /// Returns the value of the `data-tone` attribute.
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::None => "",
@@ -67,17 +67,17 @@ impl Tone {
 }
 
 impl Mark {
-    /// A small mark: health, or a step.
+    /// Creates a badge with a square icon, for health and setup steps.
     pub(crate) const fn small(tone: Tone, icon: &'static str, word: &'static str) -> Self {
         Self { tone, icon, word, is_wide: false }
     }
 
-    /// A mark of two ends: a link between clusters, or a rule between services.
+    /// Creates a badge with a wide icon, for peerings and intentions.
     pub(crate) const fn wide(tone: Tone, icon: &'static str, word: &'static str) -> Self {
         Self { tone, icon, word, is_wide: true }
     }
 
-    /// How a peer stands.
+    /// Returns the badge for a peering's state.
     pub(crate) fn peer(peer: &PeerRow) -> Self {
         match peer.state {
             PeeringState::Active if peer.is_degraded() => {
@@ -94,7 +94,7 @@ impl Mark {
         }
     }
 
-    /// How a service, an instance, a node or a check stands; `None` when nobody can know.
+    /// Returns the badge for a health status; `None` is shown as unknown.
     pub(crate) const fn health(health: Option<Health>) -> Self {
         match health {
             Some(Health::Unchecked) => Self::small(Tone::None, "unknown", "No checks"),

@@ -1,22 +1,19 @@
-//! The pages about access control: `acls/tokens`, `acls/policies/create`, `acls/roles/ID`.
+//! Paths of the ACL pages: `acls/tokens`, `acls/policies/create`, `acls/roles/ID`.
 
 use model::Str;
 use serde::{Deserialize, Serialize};
 
 use crate::url;
 
-/// A list, or a thing in it.
+/// An ACL list page, or the page of one ACL object.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Acl {
-    /// Which list.
     pub noun: Noun,
-    /// What of it is open.
     pub open: Opened,
 }
 
-/// What there are lists of.
+/// A type of ACL object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "each is the list of the same name")]
 pub enum Noun {
     Tokens,
     Policies,
@@ -24,23 +21,22 @@ pub enum Noun {
     AuthMethods,
 }
 
-/// What of a list is open.
+/// The view of an ACL page.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Opened {
-    /// The list itself.
     List,
-    /// The form for another one.
+    /// The form that creates an object.
     New,
-    /// The one with this ID, accessor or name.
+    /// The object with this ID, accessor ID or name.
     One(Str),
 }
 
 impl Noun {
-    /// All lists, in the order of their tabs.
+    /// All types, in tab order.
     pub(crate) const ALL: [Self; 4] =
         [Self::Tokens, Self::Policies, Self::Roles, Self::AuthMethods];
 
-    /// The last part of the list's path.
+    /// Returns the path segment of the type's list.
     pub(crate) const fn path(self) -> &'static str {
         match self {
             Self::Tokens => "tokens",
@@ -50,7 +46,7 @@ impl Noun {
         }
     }
 
-    /// One of them, in words.
+    /// Returns the singular display name.
     pub(crate) const fn one(self) -> &'static str {
         match self {
             Self::Tokens => "token",
@@ -62,7 +58,7 @@ impl Noun {
 }
 
 impl Acl {
-    /// Reads what follows `acls` in a path.
+    /// Parses the path segments after `acls`.
     pub(super) fn parse(parts: &[&str]) -> Option<Self> {
         let Some((first, rest)) = parts.split_first().filter(|(first, _)| !first.is_empty()) else {
             return Some(Self { noun: Noun::Tokens, open: Opened::List });
@@ -76,7 +72,7 @@ impl Acl {
         Some(Self { noun, open })
     }
 
-    /// The path below the datacenter.
+    /// Returns the path relative to the datacenter.
     pub(crate) fn path(&self) -> String {
         let list = format!("acls/{}", self.noun.path());
         match &self.open {

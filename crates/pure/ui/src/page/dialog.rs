@@ -1,26 +1,26 @@
-//! Dialogs have addresses too, so that they can be linked, and read without the script.
+//! Dialogs, which are encoded in the URL so that they can be linked and viewed without JavaScript.
 
 use model::Str;
 use serde::{Deserialize, Serialize};
 
 use crate::url;
 
-/// What is asked over a page.
+/// A dialog shown over a page.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Dialog {
-    /// `?add=generate`: a token for another cluster.
+    /// `?add=generate`: generates a peering token.
     Generate {
-        /// The name that stands in the form.
+        /// Initial peer name.
         name: Str,
     },
-    /// `?add=establish`: a token from another cluster.
+    /// `?add=establish`: establishes a peering from a token.
     Establish {
-        /// The name that stands in the form.
+        /// Initial peer name.
         name: Str,
     },
-    /// `?delete=NAME`: whether the thing of this name shall go.
+    /// `?delete=NAME`: confirms the deletion of an object.
     Delete(Str),
-    /// `?clone=ID`: another one with the same rights.
+    /// `?clone=ID`: clones an ACL token.
     Clone(Str),
 }
 
@@ -37,7 +37,7 @@ impl Dialog {
         }
     }
 
-    /// The query that opens it.
+    /// Returns the query string that opens the dialog.
     pub(crate) fn query(&self) -> String {
         let named = |add: &str, name: &str| match name {
             "" => format!("?add={add}"),

@@ -1,40 +1,38 @@
-//! What of a list is shown, and in which order. It stands in the page's address, so that a reload
-//! changes nothing.
+//! Search, filters and sort order of a list. They are encoded in the URL, so they survive a reload.
 
 use model::Str;
 use serde::{Deserialize, Serialize};
 
 use crate::url;
 
-/// Rows that are shown unless all are asked for.
+/// Maximum number of rows shown unless `all` is set.
 const MOST: usize = 200;
 
-/// A search, filters and an order; empty ones let everything through.
+/// The search, filters and sort order of a list. Empty filters match every row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct List {
-    /// `filter`: a text that the row has somewhere.
+    /// `filter`: a substring to search for, ignoring case.
     pub text: Str,
-    /// `status`: how the thing stands, in lower case.
+    /// `status`: the status label, in lower case.
     pub status: Str,
-    /// `peer`: whose things; `.` for those of this cluster.
+    /// `peer`: a peer name, or `.` for the local cluster.
     pub peer: Str,
-    /// `sort`: the order.
+    /// `sort`: the sort order.
     pub sort: Sort,
-    /// `all`: also the rows beyond the first two hundred.
+    /// `all`: lifts the limit of 200 rows.
     pub all: bool,
 }
 
-/// The order of rows.
+/// Sort order of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub enum Sort {
-    /// What needs somebody comes first, then by name.
+    /// By severity, then by name.
     #[default]
     Attention,
-    /// By name.
     Name,
 }
 
-/// Stands for this cluster where a peer could stand; no peer is called so.
+/// The `peer` filter value that selects the local cluster. It is not a valid peer name.
 pub(crate) const HERE: &str = ".";
 
 impl List {
@@ -53,7 +51,8 @@ impl List {
         list
     }
 
-    /// The query that says the same: `?filter=web&status=critical`, or nothing.
+    /// Encodes the options as a query string such as `?filter=web&status=critical`; empty for the
+    /// defaults.
     pub(crate) fn query(&self) -> String {
         let sort = if self.sort == Sort::Name { "name" } else { "" };
         let pairs = [
@@ -71,15 +70,15 @@ impl List {
         query
     }
 
-    /// Whether a row of this peer (empty: of this cluster) with these texts is shown, whatever its
-    /// status.
+    /// Returns `true` if a row passes the peer filter and one of `texts` matches the search. `peer`
+    /// is empty for local rows.
     pub(crate) fn fits<'t>(&self, peer: &str, texts: impl IntoIterator<Item = &'t str>) -> bool {
         let wanted = self.text.to_lowercase();
         let found = |text: &str| text.to_lowercase().contains(&wanted);
         self.is_about(peer) && (wanted.is_empty() || texts.into_iter().any(found))
     }
 
-    /// Whether rows of this peer (empty: of this cluster) are shown.
+    /// Returns `true` if rows of `peer` pass the peer filter. `peer` is empty for local rows.
     pub(crate) fn is_about(&self, peer: &str) -> bool {
         match &*self.peer {
             "" => true,
@@ -88,12 +87,12 @@ impl List {
         }
     }
 
-    /// Whether a row of this status is shown.
+    /// Returns `true` if `status` passes the status filter.
     pub(crate) fn has_status(&self, status: &str) -> bool {
         self.status.is_empty() || self.status.eq_ignore_ascii_case(status)
     }
 
-    /// How many of so many rows are shown.
+    /// Returns the number of rows to show out of `rows`.
     pub(crate) fn shown(&self, rows: usize) -> usize {
         if self.all { rows } else { rows.min(MOST) }
     }
@@ -108,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_comes_back_from_its_address() {
+    fn list_options_round_trip_through_query() {
         let query = "?filter=a%20b&status=critical&peer=east&sort=name&all=1";
         assert_eq!(read(&query[1..]).query(), query);
         assert_eq!(read("sort=Name%3Aasc&filter=").query(), "?sort=name");
@@ -116,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_shown_when_all_filters_let_it_through() {
+    fn row_must_match_all_filters() {
         let list = read("filter=WE&peer=east");
         assert!(list.fits("east", ["db", "web"]));
         assert!(!list.fits("", ["web"]) && !list.fits("east", ["db"]));

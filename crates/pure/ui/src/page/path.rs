@@ -1,10 +1,11 @@
-//! A page's own address, below the path of the UI.
+//! Formats a page as a path relative to the UI's base path.
 
 use super::{Draft, Page, Topic};
 use crate::url;
 
 impl Page {
-    /// What [`Page::parse`] reads as this page, without its dialog: `dc1/services?status=critical`.
+    /// Returns the path and query, such as `dc1/services?status=critical`. This is the inverse of
+    /// [`Page::parse`], except that it omits the dialog.
     pub fn path(&self) -> String {
         let named = |path: &str, name: &str| format!("{path}/{}", url::segment(name));
         let folder = |folder: &str, end: &str| format!("kv/{}{end}", url::path(folder));
@@ -38,7 +39,8 @@ impl Page {
 }
 
 impl Draft {
-    /// The query that fills the form so, after `mark`; nothing for an empty form.
+    /// Returns `mark` followed by the query that prefills the form, or an empty string for an empty
+    /// draft.
     pub(crate) fn query(&self, mark: &str) -> String {
         let fields = [
             ("source-peer", &self.peer),
@@ -57,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_comes_back_from_its_path() {
+    fn page_round_trips_through_path() {
         for path in [
             "dc1/peers?filter=a%20b&status=failing",
             "_lab/dc1/peers/east",

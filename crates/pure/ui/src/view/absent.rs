@@ -1,4 +1,4 @@
-//! The page of a thing that does not exist, or no longer.
+//! The page for an object that does not exist.
 
 use askama::Template;
 

@@ -1,4 +1,4 @@
-//! Access control: who has which token, and what it gives rights by.
+//! The ACL pages: tokens, policies, roles and auth methods.
 
 mod dialogs;
 mod grants;
@@ -18,7 +18,7 @@ use crate::{
     page::{Acl, Noun, Opened},
 };
 
-/// The page of a list, or of a thing in it.
+/// Renders an ACL list or the page of one object.
 pub(super) fn render(look: &Look<'_>, acls: &Acls) -> String {
     if !look.has_access_control() {
         return drawn(&Off { look, icons: ICONS });
@@ -38,7 +38,7 @@ pub(super) fn render(look: &Look<'_>, acls: &Acls) -> String {
     }
 }
 
-/// How access control is turned on.
+/// The page that explains how to enable ACLs.
 #[derive(Template)]
 #[template(path = "acl_off.html")]
 struct Off<'a> {
@@ -46,12 +46,12 @@ struct Off<'a> {
     icons: &'static str,
 }
 
-/// The address of a list.
+/// Returns the URL of an ACL list.
 fn to_list(look: &Look<'_>, noun: Noun) -> String {
     look.to(&Acl { noun, open: Opened::List }.path())
 }
 
-/// The address of a thing in it.
+/// Returns the URL of an ACL object.
 fn to_one(look: &Look<'_>, noun: Noun, id: &str) -> String {
     look.to(&Acl { noun, open: Opened::One(id.into()) }.path())
 }

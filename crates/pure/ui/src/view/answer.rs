@@ -1,8 +1,8 @@
-//! Where a form shows what the server said to it.
+//! The area of a form that displays errors.
 
 use askama::{Template, filters::HtmlSafe};
 
-/// Stands above the buttons of every form that sends something.
+/// The error placeholder above the buttons of every form.
 #[derive(Clone, Copy, Debug, Template)]
 #[template(path = "answer.html")]
 pub(super) struct Answer;

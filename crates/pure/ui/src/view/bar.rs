@@ -1,4 +1,5 @@
-//! Search and filters above a list. Each filter is a link, so that a reload and a bookmark keep it.
+//! The search box and filters above a list. Each filter is a link, so reloads and bookmarks
+//! preserve it.
 
 use askama::{
     Template,
@@ -10,13 +11,12 @@ use crate::{
     page::{HERE, List, Sort},
 };
 
-/// The bar above a list.
 #[derive(Clone, Debug, Template)]
 #[template(path = "bar.html")]
 pub(super) struct Bar {
     label: &'static str,
     text: String,
-    /// Where a search leads, without its text.
+    /// The list's URL without the search text.
     search: String,
     facets: Vec<Facet>,
     clusters: Vec<Cluster>,
@@ -44,7 +44,8 @@ struct Cluster {
 }
 
 impl Bar {
-    /// `statuses`: the words of all rows that the search lets through, with their tones.
+    /// Builds the bar. `statuses` holds the status label and tone of every row that matches the
+    /// search.
     pub(super) fn new(
         look: &Look<'_>,
         path: &str,
@@ -90,7 +91,7 @@ impl Bar {
         }
     }
 
-    /// With a choice of the cluster whose rows are shown.
+    /// Adds a selector that filters rows by cluster.
     pub(super) fn with_clusters(mut self, look: &Look<'_>, path: &str) -> Self {
         let list = &look.facts.page.list;
         let cluster = |word: String, peer: &str| {
@@ -99,7 +100,7 @@ impl Bar {
         };
         self.clusters = vec![cluster("All clusters".to_owned(), "")];
         if !look.facts.peers.is_empty() {
-            self.clusters.push(cluster(format!("{}, this cluster", look.here()), HERE));
+            self.clusters.push(cluster(format!("{} (local)", look.here()), HERE));
         }
         let peers = look.facts.peers.iter();
         self.clusters.extend(peers.map(|peer| cluster(peer.name.to_string(), &peer.name)));

@@ -1,40 +1,39 @@
-//! Buttons that change something, for those who may, and the missing right for others.
+//! Action buttons, which are disabled if the user lacks the required permission.
 
 use askama::{Template, filters::HtmlSafe};
 
 use crate::url::element_id;
 
-/// A link to where it is done, or the button of a form. Without the right to it, it is switched off
-/// and says which right is missing.
+/// A link or submit button. If a permission is missing, it is disabled and names that permission.
 #[derive(Clone, Debug, Template)]
 #[template(path = "button.html")]
 pub(super) struct Button {
     text: &'static str,
-    /// Where it leads; empty for the button of a form.
+    /// Target URL; empty for a submit button.
     to: String,
     opens_dialog: bool,
-    /// The one that the page is about.
+    /// `true` for the page's primary action.
     is_main: bool,
     lacking: Option<String>,
-    /// The id of the words about the right.
+    /// HTML `id` of the missing-permission hint.
     id: String,
 }
 
 impl HtmlSafe for Button {}
 
 impl Button {
-    /// Leads to a page.
+    /// Creates a link to a page.
     pub(super) fn link(text: &'static str, to: String, lacking: Option<String>) -> Self {
         let id = element_id("needs", &[text]);
         Self { text, to, opens_dialog: false, is_main: false, lacking, id }
     }
 
-    /// Opens a dialog.
+    /// Creates a link that opens a dialog.
     pub(super) fn dialog(text: &'static str, to: String, lacking: Option<String>) -> Self {
         Self { opens_dialog: true, ..Self::link(text, to, lacking) }
     }
 
-    /// Sends the form around it.
+    /// Creates a submit button.
     pub(super) fn send(text: &'static str, lacking: Option<String>) -> Self {
         Self { is_main: true, ..Self::link(text, String::new(), lacking) }
     }

@@ -1,4 +1,4 @@
-//! "Who may call": the decision for each caller of a service, ending with the default policy.
+//! The table of effective decisions for each caller of a service, ending with the default policy.
 
 use askama::{Template, filters::HtmlSafe};
 
@@ -51,7 +51,7 @@ impl CallerTable {
             reason: reason.to_owned(),
             description: String::new(),
         };
-        let other = "Any other caller";
+        let other = "Any other source";
         let local = if callers.has_wildcard { "Other namespaces" } else { other };
         let here = Some(Cluster::of(look, ""));
         rows.push(default("default-local", local, here, policy.allows_local, "Default policy"));
@@ -96,7 +96,7 @@ fn row(look: &Look<'_>, CallerRow { rule, decision }: &CallerRow) -> Row {
     }
 }
 
-/// `web → db (allow)`
+/// Formats an intention as `web → db (allow)`.
 fn summary(rule: &Rule) -> String {
     let action = match rule.effect {
         Effect::Allow => "allow",

@@ -1,4 +1,4 @@
-//! Checks with what they say, the worst first.
+//! The table of health checks and their output, worst first.
 
 use askama::{Template, filters::HtmlSafe};
 use model::HealthCheck;
@@ -20,12 +20,12 @@ struct Row<'a> {
     check: &'a HealthCheck,
     name: &'a str,
     mark: Mark,
-    /// The instance or the node that it looks after.
+    /// The instance or node that the check applies to.
     of: String,
 }
 
 impl<'a> Checks<'a> {
-    /// `is_stale`: nobody knows how they are by now.
+    /// Builds the table. If `is_stale`, every status is shown as unknown.
     pub(super) fn new(checks: impl IntoIterator<Item = &'a HealthCheck>, is_stale: bool) -> Self {
         let row = |check: &'a HealthCheck| Row {
             id: element_id("c", &[&check.node, &check.namespace, &check.check_id]),
@@ -39,7 +39,7 @@ impl<'a> Checks<'a> {
         };
         let mut rows: Vec<Row<'a>> = checks.into_iter().map(row).collect();
         rows.sort_by(|a, b| (a.mark.tone.urgency(), &a.id).cmp(&(b.mark.tone.urgency(), &b.id)));
-        // A node's check looks after each of its instances.
+        // A node check is repeated for each instance on that node.
         rows.dedup_by(|a, b| a.id == b.id);
         Self { rows }
     }

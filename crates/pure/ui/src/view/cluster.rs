@@ -1,4 +1,4 @@
-//! Which cluster a row belongs to.
+//! The label for the cluster that a row belongs to.
 
 use askama::{Template, filters::HtmlSafe};
 
@@ -9,7 +9,7 @@ use crate::{
     page::Tab,
 };
 
-/// This cluster in grey, a peer as a link to it.
+/// A cluster name: muted text for the local cluster, or a link for a peer.
 #[derive(Clone, Debug, Template)]
 #[template(
     source = r#"{% if to.is_empty() %}<span class="soft">{{ name }}</span>{% else %}<a href="{{ to }}">{{ name }}</a>{% endif %}"#,
@@ -35,8 +35,8 @@ impl Cluster {
     }
 }
 
-/// How something stands, and what is to be said about it. Of things of a peer that is not connected
-/// nobody knows.
+/// Returns the health badge and note of a row. Rows imported from a disconnected peer are shown as
+/// unknown.
 pub(super) fn health(look: &Look<'_>, peer: &str, status: Health, note: Note) -> (Mark, Note) {
     match look.facts.peer(peer).filter(|peer| peer.is_stale()) {
         Some(_) => (Mark::health(None), Note::new("Last known state")),

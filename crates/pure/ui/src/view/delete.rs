@@ -1,25 +1,26 @@
-//! The question before something goes.
+//! The confirmation dialog for deletions.
 
 use askama::{Template, filters::HtmlSafe};
 
 use super::answer::Answer;
 use crate::command::Commands;
 
-/// Names the thing and what goes with it; the focus starts on Cancel.
+/// A dialog that names the object and the consequences of deleting it. Cancel has the initial
+/// focus.
 #[derive(Clone, Debug, Template)]
 #[template(path = "dialog_delete.html")]
 pub(super) struct Delete {
     pub(super) name: String,
     pub(super) warning: &'static str,
-    /// What else goes away.
+    /// Side effects of the deletion.
     pub(super) losses: Vec<String>,
-    /// The call's path.
+    /// API path of the `DELETE` request.
     pub(super) call: String,
-    /// The page below.
+    /// URL of the page behind the dialog.
     pub(super) back: String,
-    /// The page that is shown afterwards.
+    /// URL to open after the deletion.
     pub(super) then: String,
-    /// What is said there.
+    /// Notification shown on success.
     pub(super) said: String,
     pub(super) commands: Commands,
 }

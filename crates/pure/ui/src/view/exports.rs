@@ -1,5 +1,7 @@
-//! The choice of services that a peer may see. The entry that says so is about all peers: each
-//! choice stands for two pieces of it, one with this peer and one without.
+//! The form that exports services to a peer.
+//!
+//! One config entry covers all peers, so each checkbox carries two versions of its service's
+//! element: with and without this peer.
 
 use askama::Template;
 use model::{config_entry::Consumer, tenancy::DEFAULT};
@@ -22,9 +24,9 @@ pub(super) struct View<'a> {
     to_peer: String,
     to_exported: String,
     call: String,
-    /// The entry without its services.
+    /// JSON of the entry without its services.
     entry: String,
-    /// The entry as it is.
+    /// JSON of the current entry, for the preview.
     file: String,
     rows: Vec<Row<'a>>,
     may_export: bool,
@@ -37,9 +39,9 @@ struct Row<'a> {
     choice: &'a Choice,
     name: String,
     note: String,
-    /// The piece with this peer.
+    /// JSON of the service with this peer as a consumer.
     chosen: String,
-    /// The piece without it; empty when nobody else sees the service.
+    /// JSON of the service without this peer; empty if it has no other consumers.
     left: String,
 }
 
@@ -73,7 +75,7 @@ impl<'a> View<'a> {
             send: Button::send("Export services", look.lacking(Act::Export)),
             commands: Commands::new(format!("consul config write{flag} exported-services.json"))
                 .and_curl(look, "--request PUT --data @exported-services.json ", &call)
-                .with_note("With the text above in a file:"),
+                .with_note("Save the preview as exported-services.json, then run:"),
             call,
         }
     }
@@ -96,11 +98,11 @@ fn row<'a>(choice: &'a Choice, peer: &str) -> Row<'a> {
             name => name.to_owned(),
         },
         note: match (&*choice.name, choice.exists, others.len()) {
-            ("*", ..) => "also those that come later".to_owned(),
-            (_, false, _) => "has no instance now".to_owned(),
+            ("*", ..) => "including services registered later".to_owned(),
+            (_, false, _) => "no instances".to_owned(),
             (_, true, 0) => String::new(),
-            (_, true, 1) => "seen by another one, too".to_owned(),
-            (_, true, count) => format!("seen by {count} others, too"),
+            (_, true, 1) => "exported to 1 other consumer".to_owned(),
+            (_, true, count) => format!("exported to {count} other consumers"),
         },
         chosen: piece(others.iter().cloned().chain([this]).collect()),
         left: if others.is_empty() { String::new() } else { piece(others.clone()) },

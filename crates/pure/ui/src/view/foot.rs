@@ -1,10 +1,10 @@
-//! Below a long list: how much of it is shown.
+//! The footer of a truncated list.
 
 use askama::{Template, filters::HtmlSafe};
 
 use crate::{look::Look, page::List};
 
-/// Says nothing when all is shown.
+/// A row count with a link to the full list. Renders nothing if all rows are shown.
 #[derive(Clone, Debug, Default, Template)]
 #[template(
     source = r#"{% if shown < all %}<p class="foot soft">{{ shown }} of {{ all }} shown. <a href="{{ to }}">Show all</a></p>{% endif %}"#,
@@ -19,7 +19,7 @@ pub(super) struct Foot {
 impl HtmlSafe for Foot {}
 
 impl Foot {
-    /// Cuts the rows to what is shown.
+    /// Truncates `rows` to the list's limit and returns the footer.
     pub(super) fn cut<T>(look: &Look<'_>, path: &str, rows: &mut Vec<T>) -> Self {
         let (list, all) = (&look.facts.page.list, rows.len());
         let shown = list.shown(all);

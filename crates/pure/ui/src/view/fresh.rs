@@ -1,4 +1,4 @@
-//! How fresh what came from a peer is. It stands wherever such data stand.
+//! The age of imported data, shown wherever such data appears.
 
 use askama::{Template, filters::HtmlSafe};
 use model::peering::Freshness;
@@ -8,8 +8,11 @@ use crate::{
     look::{Age, Look},
 };
 
-/// `verified 2 s ago`: the peer proved that we hold all that it exports. `heard 2 s ago`: it was
-/// there. `last known state, heard 3 min ago`: the link is down.
+/// A label for the age of a peer's data:
+///
+/// - `verified 2 s ago`: a proof confirmed that all exported data had been imported.
+/// - `last contact 2 s ago`: the peer sent a message, but no proof.
+/// - `last known state, last contact 3 min ago`: the stream is down.
 #[derive(Clone, Copy, Debug, Template)]
 #[template(source = "{{ words }}{% if let Some(age) = age %} {{ age }}{% endif %}", ext = "html")]
 pub(super) struct Fresh {
@@ -27,8 +30,8 @@ impl Fresh {
             None => peer.heard,
         };
         let words = match at.map(verified) {
-            None => "nothing heard yet",
-            Some((_, _)) if peer.is_stale() => "last known state, heard",
+            None => "no contact yet",
+            Some((_, _)) if peer.is_stale() => "last known state, last contact",
             Some((true, _)) => "verified",
             Some((false, _)) => "last contact",
         };

@@ -1,4 +1,4 @@
-//! The list of intentions, and the form for another one.
+//! The intention list and the form that creates or edits an intention.
 
 use askama::Template;
 use model::service_list::is_same_service;
@@ -30,10 +30,10 @@ pub(super) struct View<'a> {
     icons: &'static str,
     facts: &'a Intentions,
     draft: &'a Draft,
-    /// The choices for the caller's peer. The draft's is among them even if the token cannot list
-    /// it, or the form would write an intention for the local service of that name.
+    /// The choices for the source peer. The draft's peer is included even if the token cannot list
+    /// it; otherwise the form would write an intention for the local service of that name.
     peers: Vec<&'a str>,
-    /// Whether Deny is selected.
+    /// `true` if Deny is selected.
     denies: bool,
     description: &'a str,
     may_write: bool,
@@ -95,7 +95,7 @@ impl<'a> View<'a> {
             icons: ICONS,
             facts,
             draft,
-            bar: Bar::new(look, "intentions", "Search caller or service", &statuses)
+            bar: Bar::new(look, "intentions", "Search source or destination", &statuses)
                 .with_clusters(look, "intentions"),
             is_filtered: *list != List::default(),
             foot: Foot::cut(look, "intentions", &mut rows),
@@ -114,14 +114,13 @@ impl<'a> View<'a> {
 fn row<'a>(look: &Look<'_>, rule: &'a Rule) -> Row<'a> {
     let id = rule.element_id();
     let menu = Menu::new(format!("{id}.name")).needing(rule.lacking.as_deref().map(str::to_owned));
-    // The form knows no rules for single requests, and would take them away. It writes into the
-    // namespace of its page.
+    // The form would drop L7 permissions, and writes only to the page's namespace.
     let is_here = rule.is_in_form_of(&look.facts.page.place.tenancy.namespace);
     let menu = match rule.effect {
         Effect::Allow | Effect::Deny if is_here => {
             let Rule { peer, source, destination, .. } = rule.clone();
             let draft = Draft { peer, source, destination };
-            menu.change("Change", look.to("intentions") + &draft.query("?"))
+            menu.change("Edit", look.to("intentions") + &draft.query("?"))
         }
         _ => menu,
     };
@@ -143,14 +142,14 @@ fn delete(look: &Look<'_>, rule: &Rule) -> Delete {
     let call = look.call_partition(&format!("/v1/connect/intentions/exact?{ends}"));
     Delete {
         name: format!(
-            "the intention of {} for {}",
+            "the intention from {} to {}",
             caller(&rule.source),
             caller(&rule.destination)
         ),
         warning: match &*rule.peer {
-            "" => "Its calls then follow the other intentions, or the default policy.",
+            "" => "Other intentions or the default policy will then apply to these connections.",
             _ => {
-                "Without another intention, calls from a peer are refused, unless default_intention_policy allows them."
+                "Unless another intention or default_intention_policy allows them, connections from the peer will be denied."
             }
         },
         losses: Vec::new(),
@@ -167,7 +166,7 @@ fn delete(look: &Look<'_>, rule: &Rule) -> Delete {
     }
 }
 
-/// The same as the form, as the entry that it writes and as a call.
+/// Builds the form's equivalents: a config entry and a `curl` command.
 fn commands(look: &Look<'_>, draft: &Draft, action: &str) -> Commands {
     let or = |name: &str, example: &str| {
         if name.is_empty() { example.to_owned() } else { name.to_owned() }
@@ -197,5 +196,8 @@ fn commands(look: &Look<'_>, draft: &Draft, action: &str) -> Commands {
         .follow("body", quoted(&body.to_string()))
         .then(" \\\n  ")
         .follow("call", quoted(&look.url(&call)))
-        .with_note("The file holds all intentions of the service: add yours to those that it has.")
+        .with_note(
+            "This file replaces all intentions for the destination, so include its existing \
+             sources.",
+        )
 }

@@ -1,4 +1,4 @@
-//! The forms for a key: its value, or a new one.
+//! The forms that edit or create a key.
 
 use askama::{Template, filters::HtmlSafe};
 use model::{KvEntry, Session};
@@ -13,20 +13,20 @@ use crate::{
     url,
 };
 
-/// A key's value.
+/// The editor for an existing key.
 #[derive(Clone, Debug, Template)]
 #[template(path = "key.html")]
 pub(super) struct Editor<'a> {
     look: &'a Look<'a>,
     key: &'a str,
     name: &'a str,
-    /// Whether a browser asks for this key when it is told to.
+    /// `false` if a browser would normalize the key's path and request a different one.
     can_be_sent: bool,
-    /// `None`: a form would not give back what it was given.
+    /// `None` if the value would not round-trip through a text area.
     text: Option<String>,
     is_crlf: bool,
     size: String,
-    /// The session that has locked it.
+    /// The session that holds the key's lock.
     holder: Option<&'a Session>,
     index: u64,
     call: String,
@@ -38,7 +38,7 @@ pub(super) struct Editor<'a> {
 
 impl HtmlSafe for Editor<'_> {}
 
-/// A key that does not exist yet.
+/// The form for a new key.
 #[derive(Clone, Debug, Template)]
 #[template(path = "new_key.html")]
 pub(super) struct NewKey<'a> {
@@ -55,7 +55,7 @@ impl<'a> Editor<'a> {
     pub(super) fn new(look: &'a Look<'a>, entry: &'a KvEntry, holder: Option<&'a Session>) -> Self {
         let (key, index) = (&*entry.key, entry.modify_index);
         let (text, is_crlf) = editable(&entry.value);
-        // The flags of a key are its clients' own, and stay.
+        // Preserve the key's flags, which belong to the application.
         let flags = entry.flags;
         let call = look.call(&format!("/v1/kv/{}?cas={index}&flags={flags}", url::api_path(key)));
         Self {
@@ -109,13 +109,13 @@ impl<'a> NewKey<'a> {
     }
 }
 
-/// The question before a key goes.
+/// Builds the confirmation dialog for deleting a key.
 pub(super) fn delete(look: &Look<'_>, entry: &KvEntry) -> Delete {
     let (key, index) = (&*entry.key, entry.modify_index);
     let call = look.call(&format!("/v1/kv/{}?cas={index}", url::api_path(key)));
     Delete {
         name: key.to_owned(),
-        warning: "Its value cannot be brought back.",
+        warning: "This cannot be undone.",
         losses: Vec::new(),
         back: look.to(&format!("kv/{}/edit", url::path(key))),
         then: look.to(&format!("kv/{}", url::path(folder_of(key)))),
@@ -130,13 +130,13 @@ pub(super) fn delete(look: &Look<'_>, entry: &KvEntry) -> Delete {
     }
 }
 
-/// `curl` takes `..` out of a path as browsers do, unless it is told not to.
+/// Returns the flag that stops `curl` from resolving `.` and `..` segments, if the key has any.
 fn as_is(key: &str) -> &'static str {
     if url::survives(key) { "" } else { "--path-as-is " }
 }
 
-/// The text that a form can show and give back byte for byte, and whether its lines end with CR LF,
-/// which browsers turn into LF.
+/// Returns the value as text if it round-trips through a text area byte for byte, and whether it
+/// uses CRLF line endings, which browsers convert to LF.
 fn editable(value: &[u8]) -> (Option<String>, bool) {
     let Ok(text) = std::str::from_utf8(value) else { return (None, false) };
     let (ends, returns) = (text.matches('\n').count(), text.matches('\r').count());
@@ -145,7 +145,7 @@ fn editable(value: &[u8]) -> (Option<String>, bool) {
     (is_kept.then(|| text.to_owned()), is_crlf)
 }
 
-/// `148 B`, `1.4 KB`.
+/// Formats a size as `148 B` or `1.4 KB`.
 pub(super) fn size(bytes: usize) -> String {
     match bytes {
         0..1_000 => format!("{bytes} B"),
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_a_form_gives_back_unchanged_can_be_edited() {
+    fn only_values_that_round_trip_are_editable() {
         assert_eq!(editable(b"a\nb"), (Some("a\nb".to_owned()), false));
         assert_eq!(editable(b"a\r\nb"), (Some("a\r\nb".to_owned()), true));
         for lost in [&b"a\rb"[..], b"a\r\nb\n", b"a\0", &[0x9f]] {

@@ -1,4 +1,4 @@
-//! A folder of keys, and the key that is open beside it.
+//! The KV browser: a folder listing next to the selected key.
 
 use askama::Template;
 use syntax::shell::quoted;
@@ -22,9 +22,9 @@ use crate::{
 pub(super) struct View<'a> {
     look: &'a Look<'a>,
     icons: &'static str,
-    /// The name of the folder.
+    /// The folder's name.
     title: &'a str,
-    /// The folders above it.
+    /// Name and URL of each parent folder.
     path: Vec<(&'a str, String)>,
     add: Button,
     search: String,
@@ -38,7 +38,7 @@ pub(super) struct View<'a> {
 struct Row<'a> {
     id: String,
     name: &'a str,
-    /// Empty for a key whose page a browser would not find.
+    /// URL of the row's page; empty if a browser would normalize it to another path.
     to: String,
     is_open: bool,
     /// Empty for a folder.
@@ -95,7 +95,7 @@ impl<'a> View<'a> {
     }
 }
 
-/// The folders from the top to this one, each with its path.
+/// Returns the name and path of each folder from the root down to `folder`.
 fn parents(folder: &str) -> Vec<(&str, &str)> {
     let ends = folder.match_indices('/').map(|(at, _)| at);
     let mut start = 0;
@@ -116,7 +116,7 @@ fn row<'a>(look: &Look<'_>, folder: &str, open: &str, row: &'a KeyRow) -> Row<'a
     let name = key.get(folder.len()..).unwrap_or_default();
     Row {
         id: url::element_id(if row.size.is_some() { "k" } else { "f" }, &[key]),
-        name: if name.is_empty() { "(the folder itself)" } else { name },
+        name: if name.is_empty() { "(this folder)" } else { name },
         to: if url::survives(key) { look.to(&path) } else { String::new() },
         is_open: key == open,
         size: row.size.map(size).unwrap_or_default(),

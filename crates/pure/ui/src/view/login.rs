@@ -1,4 +1,4 @@
-//! Logging in: with a token, or by a provider that vouches for people.
+//! The login page, for an ACL token or an OIDC provider.
 
 use askama::Template;
 use serde_json::json;
@@ -11,7 +11,7 @@ use crate::{facts::Provider, look::Look};
 pub(super) struct View<'a> {
     look: &'a Look<'a>,
     icons: &'static str,
-    /// What people call each, and how calls name its auth method.
+    /// Each provider's display name, and the JSON that identifies its auth method in API requests.
     providers: Vec<(&'a str, String)>,
 }
 

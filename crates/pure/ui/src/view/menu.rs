@@ -1,12 +1,12 @@
-//! "More": what can be done with the thing of a row.
+//! The "More" menu with the actions for a table row.
 
 use askama::{Template, filters::HtmlSafe};
 
-/// A menu beside its button. It opens and closes without the script.
+/// A popover menu that works without JavaScript.
 #[derive(Clone, Debug, Template)]
 #[template(path = "menu.html")]
 pub(super) struct Menu {
-    /// The id of the element that names the thing.
+    /// HTML `id` of the element that names the row's object.
     about: String,
     items: Vec<Item>,
     lacking: Option<String>,
@@ -19,9 +19,9 @@ struct Item {
     text: &'static str,
     to: String,
     opens_dialog: bool,
-    /// Stands apart: it takes something away.
+    /// `true` for a delete action, which is set apart from the others.
     is_last: bool,
-    /// The right that it takes, if the reader lacks it.
+    /// The required permission, if the user lacks it.
     lacking: Option<String>,
 }
 
@@ -30,18 +30,18 @@ impl Menu {
         Self { about, items: Vec::new(), lacking: None }
     }
 
-    /// The reader lacks this right, which changes of the thing take.
+    /// Disables the write actions added afterwards if a permission is missing.
     pub(super) fn needing(self, lacking: Option<String>) -> Self {
         Self { lacking, ..self }
     }
 
-    /// Leads to where the thing is seen.
+    /// Adds a link to a read-only view.
     pub(super) fn link(mut self, text: &'static str, to: String) -> Self {
         self.items.push(Item { text, to, opens_dialog: false, is_last: false, lacking: None });
         self
     }
 
-    /// Leads to where the thing is changed.
+    /// Adds a link to an edit form.
     pub(super) fn change(self, text: &'static str, to: String) -> Self {
         self.item(text, to, false, false)
     }

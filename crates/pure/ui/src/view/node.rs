@@ -1,4 +1,4 @@
-//! The page of one node: what runs on it, and its checks.
+//! The node page: instances, checks and sessions.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub(super) struct View<'a> {
     /// Each instance with the worst of its own checks and the node's.
     instances: Vec<(&'a NodeService, Mark)>,
     cluster: Cluster,
-    /// `None`: the node is ours.
+    /// `None` for a local node.
     fresh: Option<Fresh>,
     checks: Checks<'a>,
     commands: Commands,

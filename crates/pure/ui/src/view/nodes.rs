@@ -1,4 +1,4 @@
-//! The list of nodes, ours and imported ones.
+//! The list of local and imported nodes.
 
 use askama::Template;
 

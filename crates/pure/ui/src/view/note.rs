@@ -1,8 +1,8 @@
-//! What is wrong with a thing, and the next step.
+//! A short description of a problem, with a link to the next step.
 
 use askama::{Template, filters::HtmlSafe};
 
-/// A sentence with a link behind it; empty when all is well.
+/// A sentence with an optional link; empty if there is no problem.
 #[derive(Clone, Debug, Default, Template)]
 #[template(
     source = r#"{{ text }}{% if let Some((to, word)) = step %} <a href="{{ to }}"{% if opens_dialog %} data-dialog{% endif %}>{{ word }}</a>{% endif %}"#,

@@ -1,4 +1,4 @@
-//! The page of one peer: what crosses, how fresh it is, and what is left to do.
+//! The peer page: imported and exported services, data age and setup steps.
 
 use std::collections::BTreeSet;
 
@@ -99,7 +99,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Of a peer that is not connected nobody knows how its services are.
+    /// Returns a service's health badge, which is unknown while the peer is disconnected.
     fn health(&self, service: &ServiceRow) -> Mark {
         Mark::health((!self.row.is_stale()).then_some(service.status))
     }
@@ -121,7 +121,7 @@ impl<'a> View<'a> {
     }
 }
 
-/// What says the same as the open tab.
+/// Builds the commands equivalent to the open tab.
 fn commands(look: &Look<'_>, name: &str, tab: Tab) -> Commands {
     let (flags, word) = (look.partition_flag(), quoted(name));
     let escaped = url::segment(name);

@@ -1,4 +1,4 @@
-//! The dialogs about peers: a token for another cluster, a token from one, and the end.
+//! The dialogs that generate a token, establish a peering and delete a peering.
 
 use askama::{Template, filters::HtmlSafe};
 use model::PeeringState;
@@ -7,29 +7,29 @@ use syntax::shell::quoted;
 use super::{answer::Answer, delete::Delete};
 use crate::{command::Commands, facts::PeerRow, look::Look, page::Dialog, url};
 
-/// What [`model::peering::validate_name`] accepts, as browsers write it.
+/// The HTML `pattern` equivalent of [`model::peering::validate_name`].
 const NAME: &str = r"[a-z0-9]([a-z0-9\-]*[a-z0-9])?";
 
-/// "Add peer connection", with a tab for each side.
+/// The "Add peer connection" dialog, with tabs for the acceptor and the dialer.
 #[derive(Clone, Debug, Template)]
 #[template(path = "dialog_add.html")]
 pub(super) struct Add<'a> {
     look: &'a Look<'a>,
     establishes: bool,
     name: &'a str,
-    /// The peer has had a token.
+    /// `true` if a token was already generated for this peer.
     is_again: bool,
     generate: String,
     establish: String,
     commands: Commands,
-    /// What the other cluster does with the token.
+    /// The command to run in the other cluster.
     next: Commands,
 }
 
 impl HtmlSafe for Add<'_> {}
 
 impl<'a> Add<'a> {
-    /// The dialog if the page's address opens it.
+    /// Returns the dialog if the page's URL opens it.
     pub(super) fn of(look: &'a Look<'a>) -> Option<Self> {
         let (name, establishes) = match look.dialog()? {
             Dialog::Generate { name } => (name, false),
@@ -65,28 +65,29 @@ fn generate(look: &Look<'_>, name: &str) -> Commands {
         .then(format!(" {}", quoted(&look.url(&look.call_partition("/v1/peering/token")))))
 }
 
-/// A token is read from a file: what stands in a command is kept in the shell's history.
+/// Builds the `establish` command. It reads the token from a file to keep it out of the shell
+/// history.
 fn establish(look: &Look<'_>, name: &str) -> Commands {
     Commands::new("consul peering establish -name ")
         .follow("PeerName", quoted(name))
         .then(format!("{} -peering-token \"$(cat token)\"", look.partition_flag()))
 }
 
-/// What deleting a peering takes away.
+/// Builds the confirmation dialog for deleting a peering.
 pub(super) fn delete(look: &Look<'_>, peer: &PeerRow, back: String) -> Delete {
     let (name, call) = (&*peer.name, format!("/v1/peering/{}", url::segment(&peer.name)));
     let count = |count: Option<usize>| count.filter(|count| *count > 0);
     let services =
         |count| if count == 1 { "1 service".to_owned() } else { format!("{count} services") };
     let imported = count(peer.imported)
-        .map(|count| format!("{} of {name} can no longer be called from here.", services(count)));
+        .map(|count| format!("{} imported from {name} will be removed.", services(count)));
     let exported = count(peer.exported)
-        .map(|count| format!("{} of ours can no longer be called from there.", services(count)));
+        .map(|count| format!("{} will no longer be exported to this peer.", services(count)));
     Delete {
         name: name.to_owned(),
         warning: match peer.state {
-            PeeringState::Terminated => "The other cluster has deleted this peering already.",
-            _ => "This cannot be undone. To connect again, a new token is needed.",
+            PeeringState::Terminated => "The peer has already deleted this peering.",
+            _ => "This cannot be undone. Peering again requires a new token.",
         },
         losses: imported.into_iter().chain(exported).collect(),
         back,

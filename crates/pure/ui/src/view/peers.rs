@@ -24,7 +24,7 @@ use crate::{
 pub(super) struct View<'a> {
     look: &'a Look<'a>,
     icons: &'static str,
-    /// `None` where peering is off.
+    /// `None` if peering is disabled.
     add: Option<Button>,
     is_filtered: bool,
     bar: Bar,
@@ -78,7 +78,7 @@ impl<'a> View<'a> {
     }
 }
 
-/// What needs somebody comes first.
+/// Returns the sort key that puts peers that need attention first.
 fn urgency(peer: &PeerRow) -> u8 {
     match peer.state {
         PeeringState::Failing => 0,
@@ -101,7 +101,7 @@ fn row<'a>(look: &Look<'_>, peer: &'a PeerRow) -> Row<'a> {
     }
 }
 
-/// What can be done with a peer. Of one that is being deleted nothing but to look at it.
+/// Builds a peer's action menu. A peering that is being deleted can only be viewed.
 pub(super) fn menu(look: &Look<'_>, peer: &PeerRow, about: String) -> Menu {
     let to = |dialog: Dialog| look.to("peers") + &dialog.query();
     let name = &peer.name;
@@ -118,17 +118,17 @@ pub(super) fn menu(look: &Look<'_>, peer: &PeerRow, about: String) -> Menu {
     menu.delete(to(Dialog::Delete(name.clone())))
 }
 
-/// What is wrong with a peer, and the next step.
+/// Describes a peer's problem and links to the next step.
 fn note(look: &Look<'_>, peer: &PeerRow) -> Note {
     let trouble = || peer.trouble.clone().unwrap_or_default();
     let page = || look.to_peer(&peer.name, Tab::Overview);
     let to = |dialog: Dialog| look.to("peers") + &dialog.query();
     match peer.state {
         PeeringState::Failing if peer.trouble.is_some() => {
-            Note::new(trouble()).with_link(page(), "See what to check")
+            Note::new(trouble()).with_link(page(), "Troubleshoot")
         }
         PeeringState::Failing => {
-            Note::new("The other cluster is silent.").with_link(page(), "See what to check")
+            Note::new("The peer is not responding.").with_link(page(), "Troubleshoot")
         }
         PeeringState::Active if peer.is_degraded() => Note::new(trouble()),
         PeeringState::Pending => {
@@ -136,10 +136,10 @@ fn note(look: &Look<'_>, peer: &PeerRow) -> Note {
         }
         PeeringState::Establishing => Note::new(trouble()),
         PeeringState::Terminated if look.lacking(Act::Connect).is_none() => {
-            Note::new("The other cluster deleted this peering.")
-                .with_dialog(to(Dialog::Delete(peer.name.clone())), "Delete it here too")
+            Note::new("The peer deleted this peering.")
+                .with_dialog(to(Dialog::Delete(peer.name.clone())), "Delete local peering")
         }
-        PeeringState::Terminated => Note::new("The other cluster deleted this peering."),
+        PeeringState::Terminated => Note::new("The peer deleted this peering."),
         PeeringState::Deleting | PeeringState::Active => Note::default(),
     }
 }

@@ -1,4 +1,4 @@
-//! Which services of a peer can call an exported service.
+//! The services of a peer that are allowed to call an exported service.
 
 use std::fmt;
 
@@ -7,14 +7,14 @@ use crate::{
     look::Look,
 };
 
-/// The effective answer, from mesh membership, intentions and the default policy.
+/// The effective set of callers, derived from mesh membership, intentions and the default policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Reach {
     /// The service has no sidecar, so callers connect to it directly.
     OutsideMesh,
     /// ACLs hide intentions.
     Unknown,
-    /// Every service but these.
+    /// Every service except these.
     AllExcept(Vec<String>),
     /// These services only; possibly none.
     Only(Vec<String>),
@@ -47,7 +47,7 @@ impl Reach {
         }
     }
 
-    /// Whether intentions apply and deny every caller.
+    /// Returns `true` if intentions apply and deny every caller.
     pub(super) const fn is_nobody(&self) -> bool {
         matches!(self, Self::Only(names) if names.is_empty())
     }

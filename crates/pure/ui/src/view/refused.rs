@@ -1,4 +1,4 @@
-//! What stands in place of a page that the reader may not see, or that the server cannot answer.
+//! The error page shown if permission is denied or the server cannot serve the page.
 
 use askama::Template;
 

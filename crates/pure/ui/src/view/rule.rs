@@ -1,20 +1,20 @@
-//! How an intention is drawn: a setting of somebody, not a state.
+//! Display of an intention's action and service names.
 
 use crate::{
     facts::Effect,
     look::{Mark, Tone},
 };
 
-/// What happens to the calls.
+/// Returns the badge for an intention's effect.
 pub(super) const fn effect(effect: Effect) -> Mark {
     match effect {
         Effect::Allow => Mark::wide(Tone::Rule, "allow", "Allow"),
         Effect::Deny => Mark::wide(Tone::Rule, "deny", "Deny"),
-        Effect::ByRequest => Mark::wide(Tone::Rule, "partly", "By request"),
+        Effect::ByRequest => Mark::wide(Tone::Rule, "partly", "L7 rules"),
     }
 }
 
-/// A service's name, or what `*` stands for.
+/// Returns a service's display name, spelling out the `*` wildcard.
 pub(super) fn caller(name: &str) -> String {
-    if name == "*" { "Any service".to_owned() } else { name.to_owned() }
+    if name == "*" { "All services (*)".to_owned() } else { name.to_owned() }
 }

@@ -1,4 +1,4 @@
-//! The page of one service: its instances, its checks, and who may call it.
+//! The service page: instances, checks and intentions.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ pub(super) struct View<'a> {
     mark: Mark,
     counted: String,
     cluster: Cluster,
-    /// `None`: the service is ours.
+    /// `None` for a local service.
     fresh: Option<Fresh>,
     consumers: Vec<Cluster>,
     tags: String,
@@ -36,7 +36,7 @@ pub(super) struct View<'a> {
     foot: Foot,
     checks: Checks<'a>,
     callers: CallerTable,
-    /// Whether it has instances that clients can only reach directly, because none is in the mesh.
+    /// `true` if the service has instances but none is in the mesh, so clients connect directly.
     is_outside_mesh: bool,
     allow: Button,
     commands: Commands,
@@ -92,7 +92,7 @@ impl<'a> View<'a> {
             mark: Mark::health(worst.filter(|_| !is_stale)),
             counted: match rows.len() - passing {
                 0 => rows.len().to_string(),
-                _ => format!("{passing} of {} pass", rows.len()),
+                _ => format!("{passing} of {} passing", rows.len()),
             },
             cluster: Cluster::of(look, &place.peer),
             fresh: peer.map(|peer| Fresh::of(look, peer)),
@@ -113,7 +113,7 @@ impl<'a> View<'a> {
             callers: CallerTable::new(look, &service.callers),
             is_outside_mesh: !service.is_in_mesh && service.instances.iter().any(is_typical),
             allow: Button::link(
-                "Allow a caller",
+                "Create intention",
                 look.to("intentions") + &draft.query("?"),
                 look.lacking(Act::Authorise),
             ),
@@ -132,7 +132,7 @@ fn row<'a>(
     let health = |check: &std::sync::Arc<model::HealthCheck>| Health::of(&check.status);
     let of_sidecars = Health::worst(sidecars.iter().flat_map(|one| &one.checks));
     let status = Health::worst(&instance.checks).max(of_sidecars);
-    // Node checks are among those of the instance already.
+    // The instance's checks already include the node checks.
     let own = sidecars.iter().flat_map(|one| &one.checks).filter(|one| !one.service_id.is_empty());
     let checks: Vec<_> = instance.checks.iter().chain(own).collect();
     let passing = checks.iter().filter(|check| health(check) == Health::Passing).count();

@@ -1,4 +1,4 @@
-//! The list of services, ours and imported ones.
+//! The list of local and imported services.
 
 use askama::Template;
 

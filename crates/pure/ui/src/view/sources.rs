@@ -1,17 +1,17 @@
-//! Below a list with rows of peers: how fresh they are, the oldest first.
+//! The footer that shows the age of each peer's imported data, oldest first.
 
 use askama::{Template, filters::HtmlSafe};
 
 use super::{cluster::Cluster, fresh::Fresh};
 use crate::look::Look;
 
-/// Peers that are named; the others are fresher.
+/// Maximum number of peers listed by name. The rest have more recent data.
 const MOST: usize = 8;
 
-/// Says nothing when there are no peers.
+/// A list of peers with the age of their data. Renders nothing if there are none.
 #[derive(Clone, Debug, Template)]
 #[template(
-    source = r#"{% if !peers.is_empty() %}<p class="foot soft">From peers: {% for (peer, fresh) in peers %}{% if !loop.first %}; {% endif %}{{ peer }} {{ fresh }}{% endfor %}{% if others > 0 %}; {{ others }} more, fresher{% endif %}.</p>{% endif %}"#,
+    source = r#"{% if !peers.is_empty() %}<p class="foot soft">Imported from: {% for (peer, fresh) in peers %}{% if !loop.first %}; {% endif %}{{ peer }} {{ fresh }}{% endfor %}{% if others > 0 %}; {{ others }} more with newer data{% endif %}.</p>{% endif %}"#,
     ext = "html"
 )]
 pub(super) struct Sources {
@@ -22,7 +22,7 @@ pub(super) struct Sources {
 impl HtmlSafe for Sources {}
 
 impl Sources {
-    /// Those peers whose rows the list may show.
+    /// Collects the peers that pass the list's peer filter and have made contact.
     pub(super) fn of(look: &Look<'_>) -> Self {
         let list = &look.facts.page.list;
         let mut peers: Vec<_> = look

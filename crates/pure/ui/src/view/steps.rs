@@ -1,5 +1,5 @@
-//! The steps of a peering, as the store knows them: they survive a reload, and what was done by
-//! command shows too.
+//! The setup steps of a peering. They are derived from the store, so they survive a reload and
+//! reflect changes made with the CLI.
 
 use model::PeeringState;
 
@@ -10,25 +10,25 @@ use crate::{
     page::{Draft, Tab},
 };
 
-/// One step with how far it is.
+/// A setup step and its status.
 #[derive(Clone, Debug)]
 pub(super) struct Step {
     pub(super) word: &'static str,
     pub(super) mark: Mark,
     pub(super) text: String,
-    /// Where it is done; empty when somebody else is awaited.
+    /// URL of the page that completes the step; empty if there is nothing to do in this cluster.
     pub(super) to: String,
 }
 
 const DONE: Mark = Mark::small(Tone::Ok, "done", "Done");
-const NOW: Mark = Mark::small(Tone::None, "half", "Now");
+const NOW: Mark = Mark::small(Tone::None, "half", "Next");
 const WAITING: Mark = Mark::small(Tone::None, "unknown", "Waiting");
 const BROKEN: Mark = Mark::small(Tone::Bad, "critical", "Needs attention");
 const PARTLY: Mark = Mark::small(Tone::Warn, "warning", "Needs attention");
 const UNENFORCED: Mark = Mark::small(Tone::Warn, "warning", "Not enforced");
 const HIDDEN: Mark = Mark::small(Tone::None, "unknown", "Unknown");
 
-/// Connect, stream, export, authorise.
+/// Returns the four steps: connect, stream, export and authorize.
 pub(super) fn steps(look: &Look<'_>, row: &PeerRow, peer: &Peer) -> Vec<Step> {
     let step = |word, mark, text: &str, to: String| Step { word, mark, text: text.to_owned(), to };
     let is_used = row.state != PeeringState::Pending;
@@ -39,7 +39,7 @@ pub(super) fn steps(look: &Look<'_>, row: &PeerRow, peer: &Peer) -> Vec<Step> {
     let stream = match row.state {
         PeeringState::Active => step("Stream", DONE, "The clusters are connected", String::new()),
         PeeringState::Pending | PeeringState::Establishing => {
-            step("Stream", WAITING, "The clusters find each other", String::new())
+            step("Stream", WAITING, "Waiting for the clusters to connect", String::new())
         }
         _ => step("Stream", BROKEN, "The clusters are not connected", String::new()),
     };
@@ -49,7 +49,7 @@ pub(super) fn steps(look: &Look<'_>, row: &PeerRow, peer: &Peer) -> Vec<Step> {
         0 => step(
             "Export",
             if is_used { NOW } else { WAITING },
-            "You choose what the other side sees",
+            "Choose the services to export",
             to_export,
         ),
         1 => step("Export", DONE, "1 service", to_export),
@@ -69,19 +69,21 @@ pub(super) fn steps(look: &Look<'_>, row: &PeerRow, peer: &Peer) -> Vec<Step> {
     };
     let to_authorise = look.to("intentions") + &draft.query("?");
     let authorise = match uncalled {
-        _ if exports == 0 => step("Authorise", WAITING, "You choose who may call it", to_authorise),
+        _ if exports == 0 => {
+            step("Authorize", WAITING, "Create intentions for exported services", to_authorise)
+        }
         Some((export, Reach::OutsideMesh)) => {
             let text = format!("{} is not in the mesh: intentions do not apply", export.name);
-            step("Authorise", UNENFORCED, &text, to_authorise)
+            step("Authorize", UNENFORCED, &text, to_authorise)
         }
         Some((_, Reach::Unknown)) => {
-            step("Authorise", HIDDEN, "Needs intention:read", to_authorise)
+            step("Authorize", HIDDEN, "Needs intention:read", to_authorise)
         }
         Some((export, _)) => {
-            let text = format!("Nobody there may call {}", export.name);
-            step("Authorise", PARTLY, &text, to_authorise)
+            let text = format!("No service in the peer may call {}", export.name);
+            step("Authorize", PARTLY, &text, to_authorise)
         }
-        None => step("Authorise", DONE, "Every export has a caller", to_authorise),
+        None => step("Authorize", DONE, "Every exported service allows a source", to_authorise),
     };
     vec![connect, stream, export, authorise]
 }

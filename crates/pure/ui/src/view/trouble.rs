@@ -1,10 +1,10 @@
-//! Why a peer is not well, what that means, and what to do.
+//! Explanations and remedies for a peering that is not healthy.
 
 use model::PeeringState;
 
 use crate::facts::PeerRow;
 
-/// What happened, then what to do; the server's own words below.
+/// A summary of the problem, advice, and the server's error message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Trouble {
     pub(super) what: String,
@@ -13,37 +13,37 @@ pub(super) struct Trouble {
 }
 
 impl Trouble {
-    /// `None`: all is well.
+    /// Describes the peer's problem, or returns `None` if it is healthy.
     pub(super) fn of(peer: &PeerRow) -> Option<Self> {
         let name = &peer.name;
         let said = peer.trouble.clone().unwrap_or_default();
         let (what, meaning) = match peer.state {
             PeeringState::Active if peer.is_degraded() => (
-                "Connected, but something was refused.".to_owned(),
-                "What was refused stays as it was at the other side.".to_owned(),
+                "Connected, but an update was rejected.".to_owned(),
+                "The importing cluster keeps its previous version of that resource.".to_owned(),
             ),
             PeeringState::Active => return None,
             PeeringState::Failing if peer.dials => (
-                format!("No server of {name} answers."),
-                "Calls go on to the instances that were last known; changes there are not seen. Is a server running there, and does a firewall let its port 8503 (ports.grpc_tls) through?".to_owned(),
+                format!("Cannot reach any server of {name}."),
+                "Traffic still goes to the last known instances, but changes in the peer are not received. Check that its servers are running and that firewalls allow port 8503 (ports.grpc_tls).".to_owned(),
             ),
             PeeringState::Failing => (
-                format!("{name} is silent."),
-                "Calls go on to the instances that were last known; changes there are not seen. It dials this cluster: its own page of this peering says what stops it.".to_owned(),
+                format!("{name} is not responding."),
+                "Traffic still goes to the last known instances, but changes in the peer are not received. The peer dials this cluster, so check the peering's page there for the cause.".to_owned(),
             ),
             PeeringState::Pending => (
                 "The token has not been used yet.".to_owned(),
-                "In the other cluster, open Peers, press Add peer connection, and paste it under Establish peering.".to_owned(),
+                "In the other cluster, open Peers, select Add peer connection, and paste the token under Establish peering.".to_owned(),
             ),
             PeeringState::Establishing => {
-                ("Connecting.".to_owned(), "The first connection is being made.".to_owned())
+                ("Connecting.".to_owned(), "Waiting for the first connection to the peer.".to_owned())
             }
             PeeringState::Terminated => (
-                "The other cluster deleted this peering.".to_owned(),
-                "Its services are gone here. Delete it here too; to connect again, a new token is needed.".to_owned(),
+                "The peer deleted this peering.".to_owned(),
+                "Its imported services were removed. Delete the peering here too; peering again requires a new token.".to_owned(),
             ),
             PeeringState::Deleting => {
-                ("This peering is being deleted.".to_owned(), "What came from it is removed.".to_owned())
+                ("This peering is being deleted.".to_owned(), "Its imported data is being removed.".to_owned())
             }
         };
         Some(Self { what, meaning, said })

@@ -1,4 +1,4 @@
-//! What pages show to whom, and what they say of what they do not.
+//! ACL enforcement in pages, and the notices about missing permissions.
 
 use model::Timestamp;
 use ui::{
@@ -11,7 +11,7 @@ use super::{
     written::PAGES,
 };
 
-/// Everything can be read, and nothing changed.
+/// ACL rules that allow every read and no write.
 const READER: &str = r#"
 acl = "read" peering = "read" mesh = "read" operator = "read"
 service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }
@@ -19,7 +19,7 @@ key_prefix "" { policy = "read" } session_prefix "" { policy = "read" }
 "#;
 
 #[test]
-fn a_reader_who_may_not_write_is_offered_nothing_and_told_which_right_it_takes() {
+fn read_only_token_disables_actions_and_names_permissions() {
     let sample = Sample::new();
     for path in PAGES.iter().filter(|path| **path != "fra1/login") {
         let html = sample.facts_within(path, READER).html(&shell());
@@ -42,7 +42,7 @@ fn a_reader_who_may_not_write_is_offered_nothing_and_told_which_right_it_takes()
 }
 
 #[test]
-fn a_right_to_one_thing_offers_that_thing() {
+fn scoped_permission_enables_only_matching_actions() {
     let sample = Sample::new();
     let rules = r#"key_prefix "shop/" { policy = "write" }
         service "orders" { policy = "read" intentions = "write" }
@@ -56,7 +56,7 @@ fn a_right_to_one_thing_offers_that_thing() {
 }
 
 #[test]
-fn a_page_says_what_it_hides_and_who_may_see_more() {
+fn notice_reports_filtered_results_and_offers_login() {
     let sample = Sample::new();
     let said = |rules: &str, visitor: Visitor| {
         let html = sample.facts_within("fra1/services", rules).html(&Shell { visitor, ..shell() });
@@ -66,21 +66,21 @@ fn a_page_says_what_it_hides_and_who_may_see_more() {
     let holder = || shell().visitor;
     assert!(said(READER, holder()).contains("hidden"));
     let some = r#"service "orders" { policy = "read" } node_prefix "" { policy = "read" }"#;
-    assert!(said(some, holder()).contains("There may be more"));
+    assert!(said(some, holder()).contains("Some results may not be shown"));
     let nothing = said("", Visitor::Anonymous);
     assert!(nothing.contains("needs service:read and node:read"), "{nothing}");
     assert!(nothing.contains("/ui/fra1/login?then=fra1%2Fservices"), "{nothing}");
-    assert!(said(READER, Visitor::Former).contains("Your token is not valid any more"));
+    assert!(said(READER, Visitor::Former).contains("Your token is no longer valid"));
     let html = sample.facts_within("fra1/services/orders", "").html(&shell());
-    assert!(html.contains("that you may see"), "{html}");
-    // The updates are those of nobody: they would take away at once that the token has ended.
+    assert!(html.contains("that your token can read"), "{html}");
+    // Anonymous updates would immediately remove the invalid-token notice.
     let former = Shell { visitor: Visitor::Former, ..shell() };
     let html = sample.facts_within("fra1/services", "").html(&former);
     assert!(html.contains("data-updates=\"\""), "{html}");
 }
 
 #[test]
-fn no_page_has_a_secret() {
+fn pages_never_contain_secrets() {
     let sample = Sample::new();
     for path in PAGES {
         assert!(!sample.html(path).contains(SECRET), "{path}");
@@ -90,7 +90,7 @@ fn no_page_has_a_secret() {
 }
 
 #[test]
-fn commands_send_the_token_of_the_environment_where_one_counts() {
+fn curl_commands_send_token_only_with_acls() {
     let html = |visitor| Sample::new().facts("fra1/peers").html(&Shell { visitor, ..shell() });
     let header = "--header &#34;X-Consul-Token: $CONSUL_HTTP_TOKEN&#34;";
     assert!(html(Visitor::Anonymous).contains(header));
@@ -98,15 +98,15 @@ fn commands_send_the_token_of_the_environment_where_one_counts() {
 }
 
 #[test]
-fn without_access_control_nobody_logs_in_and_its_pages_say_how_to_turn_it_on() {
+fn disabled_acls_hide_login_and_show_instructions() {
     let shell = Shell { visitor: Visitor::Anybody, ..shell() };
     let html = |path| Sample::new().facts(path).html(&shell);
     assert!(!html("fra1/peers").contains("Log in"));
-    assert!(html("fra1/acls/tokens").contains("Access control is off"));
+    assert!(html("fra1/acls/tokens").contains("ACLs are disabled"));
 }
 
 #[test]
-fn a_provider_is_named_with_the_place_of_its_auth_method() {
+fn provider_button_includes_auth_method_partition() {
     let page = Page::parse("_team/fra1/login", "").unwrap();
     let mut facts = Sample::new().facts_of(&page);
     let method = Provider { method: "people".into(), name: "Example".into() };
@@ -117,7 +117,7 @@ fn a_provider_is_named_with_the_place_of_its_auth_method() {
 }
 
 #[test]
-fn a_refused_page_says_why_and_follows_nothing() {
+fn error_page_shows_reason_and_has_no_updates() {
     let page = Page::parse("fra1/kv/app/edit", "").unwrap();
     let facts = Facts::refused(page, "Permission denied: <b>", Timestamp(0));
     let html = facts.html(&Shell { visitor: Visitor::Anonymous, ..shell() });

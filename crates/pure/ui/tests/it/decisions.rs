@@ -1,4 +1,4 @@
-//! Pages show the effective decision for a call, and the form keeps what an intention says.
+//! Effective intention decisions on pages, and prefilling of the intention form.
 
 use serde_json::{Value, json};
 use ui::{IntentionPolicy, Shell};
@@ -28,7 +28,7 @@ fn form(html: &str) -> &str {
 }
 
 #[test]
-fn an_overridden_intention_shows_the_decision_and_the_default_comes_last() {
+fn shows_overridden_intentions_and_default_policy_last() {
     let mut sample = Sample::empty();
     sample.register("", "n1", "api", "passing");
     sample.register("", "n1", "db", "passing");
@@ -37,20 +37,20 @@ fn an_overridden_intention_shows_the_decision_and_the_default_comes_last() {
     assert_eq!(
         callers(&sample.html("fra1/services/api")),
         [
-            "Any service fra1 Deny * → api (deny)",
+            "All services (*) fra1 Deny * → api (deny)",
             "prometheus fra1 Deny prometheus → * (allow) is overridden by * → api (deny)",
             "Other namespaces fra1 Allow Default policy",
         ]
     );
     for (allows, default) in [(true, "Allow"), (false, "Deny")] {
         let html = sample.facts("fra1/services/db").html(&with_policy(allows, false));
-        let last = format!("Any other caller fra1 {default} Default policy");
+        let last = format!("Any other source fra1 {default} Default policy");
         assert_eq!(callers(&html), ["prometheus fra1 Allow prometheus → * (allow)", &last]);
     }
 }
 
 #[test]
-fn a_peer_is_denied_what_is_not_exported_to_it() {
+fn denies_peer_if_service_is_not_exported() {
     let mut sample = Sample::new();
     let sources = json!([{"Name": "web", "Peer": "ams1", "Action": "allow"}]);
     intentions(&mut sample, "invoices", &sources);
@@ -59,14 +59,14 @@ fn a_peer_is_denied_what_is_not_exported_to_it() {
         callers(&html),
         [
             "web ams1 Deny Not exported to ams1; web → invoices (allow) has no effect",
-            "Any other caller fra1 Allow Default policy",
-            "Any other caller Peers Deny Not exported to any peer",
+            "Any other source fra1 Allow Default policy",
+            "Any other source Peers Deny Not exported to any peer",
         ]
     );
 }
 
 #[test]
-fn intentions_that_acls_hide_are_not_listed_and_the_page_says_so() {
+fn omits_intentions_hidden_by_acls_and_shows_notice() {
     let mut sample = Sample::empty();
     sample.register("", "n1", "api", "passing");
     intentions(&mut sample, "api", &json!([{"Name": "intruder", "Action": "deny"}]));
@@ -77,20 +77,20 @@ fn intentions_that_acls_hide_are_not_listed_and_the_page_says_so() {
 }
 
 #[test]
-fn an_export_without_a_sidecar_is_not_said_to_be_protected() {
+fn export_without_sidecar_is_shown_as_outside_mesh() {
     let mut sample = Sample::new();
     let outside = "products Not in the mesh: intentions do not apply";
     assert_eq!(row(&sample.html(EXPORTED), "products"), outside);
-    assert!(!sample.html("fra1/peers/ams1").contains("Nobody there may call"));
+    assert!(!sample.html("fra1/peers/ams1").contains("No service in the peer may call"));
     assert!(sample.html("fra1/services/products").contains("intentions do not apply"));
     sample.register_sidecar("fra1-app-04", "products", "passing");
-    assert_eq!(row(&sample.html(EXPORTED), "products"), "products nobody");
-    assert!(sample.html("fra1/peers/ams1").contains("Nobody there may call products"));
+    assert_eq!(row(&sample.html(EXPORTED), "products"), "products none");
+    assert!(sample.html("fra1/peers/ams1").contains("No service in the peer may call products"));
     assert!(!sample.html("fra1/services/products").contains("intentions do not apply"));
 }
 
 #[test]
-fn the_callers_of_an_export_follow_precedence_and_the_default_policy() {
+fn export_callers_follow_precedence_and_default_policy() {
     let mut sample = Sample::new();
     sample.register_sidecar("fra1-app-04", "products", "passing");
     let from = |name, action| json!({"Name": name, "Peer": "ams1", "Action": action});
@@ -103,18 +103,18 @@ fn the_callers_of_an_export_follow_precedence_and_the_default_policy() {
     assert_eq!(shown(&sample, false), "products audit");
     assert_eq!(shown(&sample, true), "products all services except batch");
     intentions(&mut sample, "products", &json!([from("*", "deny")]));
-    assert_eq!(shown(&sample, false), "products nobody");
+    assert_eq!(shown(&sample, false), "products none");
     assert_eq!(shown(&sample, true), "products services outside the default namespace");
     let everyone = json!([{"Name": "*", "Namespace": "*", "Peer": "ams1", "Action": "deny"}]);
     intentions(&mut sample, "*", &json!([from("audit", "deny")]));
     intentions(&mut sample, "products", &everyone);
-    assert_eq!(shown(&sample, true), "products nobody");
+    assert_eq!(shown(&sample, true), "products none");
     let html = sample.facts_within(EXPORTED, r#"peering = "read" mesh = "read""#).html(&shell());
     assert_eq!(row(&html, "products"), "products Unknown: needs intention:read");
 }
 
 #[test]
-fn the_form_opens_with_the_stored_action_description_and_peer() {
+fn form_is_prefilled_from_stored_intention() {
     let mut sample = Sample::empty();
     let sources = json!([
         {"Name": "web", "Action": "deny", "Description": "incident"},
@@ -133,7 +133,7 @@ fn the_form_opens_with_the_stored_action_description_and_peer() {
 }
 
 #[test]
-fn an_intention_that_the_form_would_write_elsewhere_is_not_offered_for_editing() {
+fn intention_from_other_tenancy_is_not_editable() {
     let mut sample = Sample::empty();
     let sources = json!([
         {"Name": "own", "Action": "deny"},

@@ -1,4 +1,4 @@
-//! Which checks decide the health of a service and of a node.
+//! Aggregation of checks into service and node health.
 
 use model::{NodeService, Scope, catalog::Registration};
 use serde_json::json;
@@ -11,7 +11,7 @@ fn heading(html: &str) -> &str {
 }
 
 #[test]
-fn a_critical_sidecar_makes_its_service_critical() {
+fn critical_sidecar_makes_service_critical() {
     let mut sample = Sample::empty();
     for node in ["n1", "n2"] {
         sample.register("", node, "web", "passing");
@@ -30,7 +30,7 @@ fn a_critical_sidecar_makes_its_service_critical() {
 }
 
 #[test]
-fn a_service_or_node_without_checks_is_not_called_passing() {
+fn service_or_node_without_checks_is_not_passing() {
     let mut sample = Sample::empty();
     sample.apply(Command::Register(Registration {
         scope: Scope::default(),
@@ -45,7 +45,7 @@ fn a_service_or_node_without_checks_is_not_called_passing() {
 }
 
 #[test]
-fn a_failing_instance_is_counted_and_leaves_its_node_passing() {
+fn failing_instance_does_not_fail_its_node() {
     let mut sample = Sample::empty();
     sample.register("", "n1", "web", "critical");
     sample.register("", "n1", "db", "passing");

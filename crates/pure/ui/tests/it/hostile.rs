@@ -1,5 +1,4 @@
-//! Whatever stands in a name, a tag, an output or a value is text: it never becomes an element or
-//! an attribute.
+//! HTML escaping: no name, tag, check output or value can inject an element or attribute.
 
 use proptest::prelude::*;
 use serde_json::Value;
@@ -10,12 +9,12 @@ use super::{
     written::PAGES,
 };
 
-/// A text that ends whatever it could stand in, and begins an element of its own.
+/// A payload that breaks out of any HTML context and opens its own element.
 const EVIL: &str =
     r#"'"`></textarea></script></pre>--><evil evil=1 onclick=evil><!--[--><a href='javascript:"#;
 
-/// Reads a page as a browser does, as far as our own pages go. Everything that is out of the
-/// ordinary is an error.
+/// Tokenizes a page, supporting only the HTML that our templates produce, and returns everything
+/// suspicious.
 fn problems(html: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut rest = html;
@@ -36,7 +35,7 @@ fn problems(html: &str) -> Vec<String> {
     found
 }
 
-/// The names and `name=value` pairs of a tag, and what follows it.
+/// Splits a tag into its name and `name=value` pairs, and returns the remaining input.
 fn tag(text: &str) -> (Vec<String>, &str) {
     let (mut words, mut word, mut is_quoted) = (Vec::new(), String::new(), false);
     for (at, c) in text.char_indices() {
@@ -50,7 +49,7 @@ fn tag(text: &str) -> (Vec<String>, &str) {
             c => word.push(c),
         }
     }
-    (vec![format!("evil: an open tag: {text:.100}")], "")
+    (vec![format!("evil: unclosed tag: {text:.100}")], "")
 }
 
 fn is_wrong(word: &str) -> bool {
@@ -61,7 +60,7 @@ fn is_wrong(word: &str) -> bool {
     name.contains("evil") || !name.chars().all(is_plain) || name.starts_with("on") || leads_away
 }
 
-/// All places of texts in a value, and the names in what an operator names freely.
+/// Calls `change` on every string in a JSON value, including the keys of metadata maps.
 fn texts(value: &mut Value, change: &mut dyn FnMut(&mut String)) {
     match value {
         Value::String(text) => change(text),
@@ -82,8 +81,8 @@ fn texts(value: &mut Value, change: &mut dyn FnMut(&mut String)) {
     }
 }
 
-/// The facts with this text in the places of theirs that are chosen; `None` if only some words are
-/// possible there.
+/// Replaces the selected strings in the page data with `text`. Returns `None` if the result does
+/// not deserialize, as with an enum field.
 fn with(facts: &Value, text: &str, is_chosen: impl Fn(usize) -> bool) -> Option<Facts> {
     let (mut facts, mut place) = (facts.clone(), 0);
     texts(&mut facts, &mut |old| {
@@ -102,7 +101,7 @@ fn count(facts: &Value) -> usize {
 }
 
 #[test]
-fn facts_come_back_from_json() {
+fn page_data_round_trips_through_json() {
     let sample = Sample::new();
     for path in PAGES {
         let facts = sample.facts(path);
@@ -112,7 +111,7 @@ fn facts_come_back_from_json() {
 }
 
 #[test]
-fn no_text_of_any_fact_becomes_markup() {
+fn every_string_in_page_data_is_escaped() {
     let sample = Sample::new();
     for path in PAGES {
         let facts = serde_json::to_value(sample.facts(path)).unwrap();
@@ -121,13 +120,13 @@ fn no_text_of_any_fact_becomes_markup() {
             .collect();
         let evil = with(&facts, EVIL, |place| free[place]).unwrap_or_else(|| panic!("{path}"));
         let html = evil.html(&shell());
-        assert!(html.contains("evil=1 onclick=evil"), "{path} shows nothing of it");
+        assert!(html.contains("evil=1 onclick=evil"), "{path} does not display the payload");
         assert_eq!(problems(&html), Vec::<String>::new(), "{path}");
     }
 }
 
 #[test]
-fn markup_would_be_found() {
+fn scanner_detects_injected_markup() {
     assert_eq!(problems("<p class=\"a b\" hidden>x</p>"), Vec::<String>::new());
     for html in
         ["<p><evil>", "<p evil=\"1\">", "<p onclick=\"x\">", "<a href=\"javascript:x\">", "<p '>"]
@@ -139,7 +138,7 @@ fn markup_would_be_found() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 100, ..ProptestConfig::default() })]
     #[test]
-    fn any_text_anywhere_is_text(
+    fn arbitrary_text_in_any_field_is_escaped(
         page in 0..PAGES.len(),
         place in any::<prop::sample::Index>(),
         text in r#"([<>"'&=/ -]|evil|<!--|\PC){0,20}"#,
@@ -151,7 +150,7 @@ proptest! {
         }
     }
     #[test]
-    fn any_address_is_a_page_or_none(
+    fn arbitrary_url_renders_safely_or_is_rejected(
         topic in "(peers|services|nodes|intentions|kv|acls/(tokens|policies|roles|auth-methods))?",
         rest in r#"([/%<>"'&=?:_~. -]|[a-z0-9]|create|edit|\PC){0,20}"#,
         query in r#"([/%<>"'&=+]|add|delete|clone|peer|status|source|filter|sort|\PC){0,20}"#,

@@ -1,4 +1,4 @@
-//! Whole pages from a whole store.
+//! Integration tests that render complete pages from a store.
 
 mod access;
 mod decisions;

@@ -1,4 +1,4 @@
-//! A cluster with peers in every state, as its store and its leader know it.
+//! A sample cluster with peers in every state.
 
 use std::sync::Arc;
 
@@ -16,25 +16,25 @@ use ui::{Facts, Live, Page, Shell, Visitor};
 pub(crate) const POLICY: &str = "1f0e9d8c-7b6a-4594-8372-615f4e3d2c1b";
 pub(crate) const ROLE: &str = "7c6b5a49-3827-4160-9f5e-4d3c2b1a0f9e";
 pub(crate) const TOKEN: &str = "5e4d3c2b-1a0f-4e9d-8c7b-6a5948372612";
-/// Stands for all secrets, which no page has.
+/// The value of every secret in the sample. It must not appear on any page.
 pub(crate) const SECRET: &str = "9a8b7c6d-5e4f-4a3b-8c2d-1e0f9a8b7c6d";
 
 /// 2026-12-18T10:41:07Z
 const NOW: u64 = 1_797_590_467_000;
 
-/// The store, and the leader's view of its streams.
+/// A store and the leader's peering stream state.
 pub(crate) struct Sample {
     store: Store,
     live: Live,
 }
 
 impl Sample {
-    /// A cluster without anything.
+    /// Creates an empty cluster.
     pub(crate) fn empty() -> Self {
         Self { store: Store::default(), live: Live::default() }
     }
 
-    /// A cluster with a bit of everything.
+    /// Creates a cluster with services, peers, config entries, ACL objects and keys.
     pub(crate) fn new() -> Self {
         let mut sample = Self::empty();
         sample.register_services();
@@ -54,14 +54,14 @@ impl Sample {
         sample
     }
 
-    /// The facts of the page that this path names.
+    /// Reads the data of the page at `path`, without ACLs.
     pub(crate) fn facts(&self, path: &str) -> Facts {
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let page = Page::parse(path, query).unwrap_or_else(|| panic!("no page {path}"));
         self.facts_of(&page)
     }
 
-    /// The same for a reader with the rights of these rules.
+    /// Reads the data of the page at `path` as a token with these ACL rules.
     pub(crate) fn facts_within(&self, path: &str, rules: &str) -> Facts {
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let page = Page::parse(path, query).unwrap_or_else(|| panic!("no page {path}"));
@@ -98,7 +98,7 @@ impl Sample {
         self.apply(Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None });
     }
 
-    /// An instance with one check of its own and one of its node.
+    /// Registers an instance with one service check and one node check.
     pub(crate) fn register(&mut self, peer: &str, node: &str, name: &str, status: &str) {
         let scope = if peer.is_empty() { Scope::default() } else { Scope::peer("default", peer) };
         let node: Node = serde_json::from_value(json!({
@@ -131,7 +131,8 @@ impl Sample {
         }));
     }
 
-    /// A sidecar with one check, for the instance that [`Self::register`] put on this node.
+    /// Registers a sidecar with one check for the instance that [`Self::register`] put on this
+    /// node.
     pub(crate) fn register_sidecar(&mut self, node: &str, name: &str, status: &str) {
         let id = format!("{name}-sidecar-proxy");
         let mut service = NodeService::new(id.as_str().into(), id.as_str().into());
@@ -169,7 +170,7 @@ impl Sample {
         let at = |seconds: u64| Timestamp::from_millis(NOW - seconds * 1_000);
         let verified = |seconds| Some(Freshness::Verified { at: at(seconds), index: 48_112 });
         let refused = "dial tcp 10.4.0.12:8503: connect: connection refused";
-        let too_large = "invoices is not sent: its 9000000 bytes are more than a peer takes (8 MiB), which keeps what it had";
+        let too_large = "invoices was not sent: its 9000000 bytes exceed the 8 MiB message limit; the peer keeps its previous version";
         let peers = [
             ("ams1", PeeringState::Active, verified(4), None),
             ("warehouse-leipzig", PeeringState::Active, verified(2), None),
@@ -211,7 +212,8 @@ impl Sample {
         self.live = Live::new(rows);
     }
 
-    /// Every second peer gave its addresses: this side dials it.
+    /// Creates a peering. This cluster is the dialer for odd indexes and the acceptor for even
+    /// ones.
     fn generate(&mut self, place: usize, name: &str) -> StoredPeering {
         let addresses =
             if place % 2 == 1 { vec!["10.4.0.12:8503", "10.4.0.13:8503"] } else { vec![] };
@@ -236,7 +238,7 @@ impl Sample {
 
     fn write_access(&mut self) {
         let of = |value: Value| serde_json::from_value(json!({ "Acl": value })).unwrap();
-        let policy = json!({"ID": POLICY, "Name": "readers", "Description": "Who only looks",
+        let policy = json!({"ID": POLICY, "Name": "readers", "Description": "Read-only access",
             "Rules": "key_prefix \"\" { policy = \"read\" }", "Datacenters": ["fra1"]});
         self.apply(of(json!({"PolicyPut": {"policy": policy, "create": true}})));
         let links = json!([{"ID": POLICY, "Name": "readers"}]);
@@ -276,7 +278,7 @@ impl Sample {
     }
 }
 
-/// An agent with access control, and a reader with a token.
+/// Returns a shell with ACLs enabled and a logged-in user.
 pub(crate) fn shell() -> Shell {
     let visitor = Visitor::Holder { name: "Ada".into(), accessor: "5e4d3c2b-1a0f".into() };
     Shell { visitor, ..Shell::new("fra1", "0.4.0") }

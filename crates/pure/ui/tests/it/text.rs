@@ -1,6 +1,6 @@
 //! The visible text of table rows.
 
-/// The body rows of all tables in `html`, without tags and with single spaces between words.
+/// Returns the body rows of all tables in `html`, without tags and with whitespace collapsed.
 pub(crate) fn rows(html: &str) -> Vec<String> {
     let text = |row: &str| {
         let row = row.split_once("</tr>").unwrap().0;
@@ -10,7 +10,7 @@ pub(crate) fn rows(html: &str) -> Vec<String> {
     html.split("<tr id=").skip(1).map(text).collect()
 }
 
-/// The first row whose first word is `name`.
+/// Returns the first row whose first word is `name`.
 pub(crate) fn row(html: &str, name: &str) -> String {
     let found = rows(html).into_iter().find(|row| row.split(' ').next() == Some(name));
     found.unwrap_or_else(|| panic!("no row {name} in {html}"))

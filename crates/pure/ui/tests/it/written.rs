@@ -1,6 +1,5 @@
-//! Every page as a file, to be looked at: served from below `target/tmp/ui/`, with `assets/` beside
-//! them.
-#![allow(clippy::disallowed_methods, reason = "pages to look at are files")]
+//! Renders every page to `target/tmp/ui/`, next to `assets/`, for manual inspection.
+#![allow(clippy::disallowed_methods, reason = "the test writes pages to disk for inspection")]
 
 use std::{fs, path::Path};
 
@@ -10,7 +9,7 @@ use ui::{Facts, Shell, Switch};
 
 use super::sample::{Sample, shell};
 
-/// Each page and dialog with the sample's facts.
+/// The paths of all pages and dialogs for the sample cluster.
 pub(crate) const PAGES: &[&str] = &[
     "fra1/peers",
     "fra1/peers?add=generate",
@@ -60,7 +59,7 @@ pub(crate) const PAGES: &[&str] = &[
 ];
 
 #[test]
-fn every_page_is_written_and_small() {
+fn every_page_renders_within_size_budget() {
     let (folder, sample) = (Path::new(env!("CARGO_TARGET_TMPDIR")).join("ui"), Sample::new());
     fs::create_dir_all(folder.join("assets")).unwrap();
     let mut first_load = 0;
@@ -86,7 +85,7 @@ fn every_page_is_written_and_small() {
 }
 
 #[test]
-fn a_page_without_a_change_sends_nothing_whatever_the_time() {
+fn elapsed_time_alone_sends_no_update() {
     let sample = Sample::new();
     for path in PAGES {
         let facts = sample.facts(path);
@@ -98,7 +97,7 @@ fn a_page_without_a_change_sends_nothing_whatever_the_time() {
 }
 
 #[test]
-fn a_locked_key_says_who_has_locked_it_and_a_node_which_sessions_it_has() {
+fn shows_lock_holder_on_key_and_sessions_on_node() {
     let mut sample = Sample::empty();
     sample.register("", "n1", "web", "passing");
     let of = |value: serde_json::Value| serde_json::from_value(value).unwrap();

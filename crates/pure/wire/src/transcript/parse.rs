@@ -1,15 +1,15 @@
-//! Text of a recording to `Transcript`.
+//! Parser for the text format of recordings.
 
 use std::fmt;
 
 use super::{Direction, Event, EventKind, Phase, Transcript};
 
-/// A line that does not fit the format.
+/// A line that does not match the recording format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TranscriptError {
-    /// Line number, from 1.
+    /// One-based line number.
     pub line: usize,
-    /// What was expected there.
+    /// Description of the expected content.
     pub expected: &'static str,
 }
 
@@ -54,7 +54,7 @@ impl<'a> Lines<'a> {
         self.rest.next()
     }
 
-    /// The next line of an event: none at an empty line.
+    /// Returns the next line of the current event, or `None` at an empty line.
     fn next_of_block(&mut self) -> Option<&'a str> {
         self.next().filter(|line| !line.is_empty())
     }
@@ -70,7 +70,7 @@ fn phase(text: &str, lines: &Lines<'_>) -> Parsed<Phase> {
     Ok(Phase { start_ms, title: title.to_owned(), events: Vec::new() })
 }
 
-/// `12.046s` to 12046.
+/// Parses a time such as `12.046s` into milliseconds.
 fn milliseconds(text: &str) -> Option<u64> {
     let (seconds, fraction) = text.strip_suffix('s')?.split_once('.')?;
     if fraction.len() != 3 {
@@ -117,7 +117,7 @@ fn headers(lines: &mut Lines<'_>) -> Parsed<Vec<(String, String)>> {
     let mut fields = Vec::new();
     while let Some(line) = lines.next_of_block() {
         let line = line.trim();
-        // A pseudo-header's name begins with a colon of its own.
+        // Skip the leading colon of a pseudo-header.
         let start = usize::from(line.starts_with(':'));
         let colon = line.get(start..).and_then(|rest| rest.find(':')).map(|at| at + start);
         let field = colon.and_then(|at| line.split_at_checked(at));
@@ -139,7 +139,7 @@ fn message(method: &str, length: &str, lines: &mut Lines<'_>) -> Parsed<EventKin
         };
         let bytes = decode_hex(hex).ok_or_else(|| lines.expected("pairs of hex digits"))?;
         if bytes.len() != length {
-            return Err(lines.expected("as many bytes as the event says"));
+            return Err(lines.expected("the number of bytes stated in the event"));
         }
         return Ok(EventKind::Message { method: method.to_owned(), json, bytes });
     }

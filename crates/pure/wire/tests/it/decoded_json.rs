@@ -1,4 +1,5 @@
-//! Decoded messages as the recordings print them: original field names, unset fields left out.
+//! Renders decoded messages as JSON in the recordings' format: original field names, with unset
+//! fields omitted.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use wire::service::{
 };
 use wire::{Any, Message, type_url};
 
-/// An object without its empty members; messages that are present stay, though empty.
+/// JSON object builder that omits empty values but keeps present, empty messages.
 #[derive(Default)]
 struct Object(Map<String, Value>);
 

@@ -1,4 +1,4 @@
-//! The messages against recordings of official servers.
+//! Tests of the messages against recordings of Consul servers.
 
 mod decoded_json;
 mod recordings;

@@ -1,4 +1,4 @@
-//! Every recorded message decodes, says what the JSON beside it says, and encodes again.
+//! Checks that every recorded message decodes, matches its recorded JSON, and re-encodes.
 
 use serde_json::Value;
 use wire::Message;
@@ -9,7 +9,7 @@ use wire::transcript::{
 
 use crate::decoded_json;
 
-/// Decodes, compares with `json`, and encodes again; the name of the message for the count.
+/// Checks one message against `json` and returns its kind, for counting.
 fn check(event: &Event, method: &str, json: &str, bytes: &[u8]) -> &'static str {
     let printed: Value = serde_json::from_str(json).expect("JSON of the recording");
     match (method, event.direction) {
@@ -32,13 +32,13 @@ fn check(event: &Event, method: &str, json: &str, bytes: &[u8]) -> &'static str 
     }
 }
 
-/// Nothing is lost: same value again, and as many bytes as the official encoder wrote (map order
-/// is free, so the bytes themselves may differ).
+/// Decodes `bytes` and asserts that re-encoding preserves the value and the length. The bytes may
+/// differ from Consul's, because map order is unspecified.
 fn round_trip<M: Message + Default + PartialEq + std::fmt::Debug>(bytes: &[u8]) -> M {
     let message = M::decode(bytes).expect("a recorded message");
     let again = message.encode_to_vec();
     assert_eq!(again.len(), bytes.len());
-    assert_eq!(M::decode(again.as_slice()).expect("our own bytes"), message);
+    assert_eq!(M::decode(again.as_slice()).expect("re-encoded bytes"), message);
     message
 }
 
@@ -58,7 +58,7 @@ fn recorded_messages_decode_and_encode() {
     }
 }
 
-/// The encoding is a function of the value: maps are written in key order.
+/// Encoding is deterministic: maps are written in key order.
 #[test]
 fn maps_encode_in_key_order() {
     use wire::service::Node;

@@ -1,34 +1,31 @@
-//! Where the agent is: the forms of an HTTP address.
+//! Parsing of the agent's HTTP address.
 
 use std::path::PathBuf;
 
 use super::error::ClientError;
 
-/// A parsed address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Address {
     pub(super) endpoint: Endpoint,
-    /// True for https.
     pub(super) tls: bool,
-    /// The `Host` header and the host in messages: `127.0.0.1:8500`, or
-    /// `localhost` for a socket file.
+    /// Host for the `Host` header and for messages, such as `127.0.0.1:8500`; `localhost` for a
+    /// Unix socket.
     pub(super) host: String,
-    /// What stands before `/v1/…`: empty or `/prefix`.
+    /// Path prefix before `/v1/…`: empty or `/prefix`.
     pub(super) prefix: String,
 }
 
-/// What to dial.
+/// The socket address to dial.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Endpoint {
-    /// A name or IP address without brackets, and a port.
+    /// Host name or IP address (without brackets), and port.
     Tcp(String, u16),
-    /// A socket file.
     Unix(PathBuf),
 }
 
 impl Address {
-    /// Reads `host:port`, `http://…`, `https://…` or `unix://…`. `tls` (from `CONSUL_HTTP_SSL`)
-    /// makes the first two forms mean https.
+    /// Parses `host:port`, `http://…`, `https://…` or `unix://…`. If `tls` is set (by
+    /// `CONSUL_HTTP_SSL`), the first two forms also use HTTPS.
     pub(super) fn parse(text: &str, tls: bool) -> Result<Self, ClientError> {
         let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
         let tls = match scheme {
@@ -41,7 +38,7 @@ impl Address {
             }
             scheme => return Err(ClientError::UnknownScheme(scheme.to_owned())),
         };
-        // A password may have a slash in it.
+        // Checked before splitting off the path, because a password may contain a slash.
         if rest.contains('@') {
             return Err(ClientError::CredentialsInAddress);
         }
@@ -66,14 +63,14 @@ impl Address {
         })
     }
 
-    /// `http://host` with the prefix, as messages show it.
+    /// Returns the base URL, including the path prefix.
     pub(super) fn base(&self) -> String {
         let scheme = if self.tls { "https" } else { "http" };
         format!("{scheme}://{}{}", self.host, self.prefix)
     }
 }
 
-/// The host without brackets, and the port if there is one.
+/// Splits an authority into the host, without brackets, and an optional port.
 fn split_port(host: &str) -> Option<(&str, Option<&str>)> {
     if let Some(rest) = host.strip_prefix('[') {
         let (name, rest) = rest.split_once(']')?;
@@ -99,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_of_a_tcp_address() {
+    fn parses_tcp_address_forms() {
         for (text, tls, host, port, base) in [
             ("127.0.0.1:8500", false, "127.0.0.1", 8500, "http://127.0.0.1:8500"),
             ("http://consul:80", false, "consul", 80, "http://consul:80"),
@@ -116,14 +113,14 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_file() {
+    fn parses_unix_socket_address() {
         let address = Address::parse("unix:///run/consul.sock", false).unwrap();
         assert_eq!(address.endpoint, Endpoint::Unix("/run/consul.sock".into()));
         assert_eq!(address.base(), "http://localhost");
     }
 
     #[test]
-    fn what_is_no_address() {
+    fn rejects_invalid_addresses() {
         assert_eq!(
             Address::parse("ftp://x", false).unwrap_err().to_string(),
             "Unknown protocol scheme: ftp"

@@ -1,4 +1,4 @@
-//! Opening a connection to the agent: TCP or a socket file, with or without TLS.
+//! Connects to the agent over TCP or a Unix socket, optionally with TLS.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,18 +15,17 @@ use super::options::ClientOptions;
 use super::tunnel;
 use crate::input::reason;
 
-/// How long a connection may be silent before the system asks whether the other side is there.
+/// Idle time before the first TCP keepalive probe.
 const SILENCE: Duration = Duration::from_secs(30);
-/// Pause between such questions. After the third one without an answer the connection is broken.
+/// Interval between keepalive probes. The connection is dropped after three unanswered probes.
 const ASK_AGAIN: Duration = Duration::from_secs(10);
 
-/// A connected stream of bytes.
+/// A connected byte stream.
 pub(super) trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Connection for S {}
 
-/// Opens a connection. The error is the reason in the words of Go's
-/// network stack where there are such.
+/// Opens a connection. Errors use the wording of Go's network stack where one exists.
 pub(super) async fn dial(
     options: &ClientOptions,
     tls: Option<&Arc<ClientConfig>>,
@@ -49,12 +48,12 @@ pub(super) async fn dial(
     }
 }
 
-/// What follows when nobody listens where an agent was looked for.
-const NOBODY: &str = "; no agent answers there: start one (`consul agent -dev`), or name another \
-    with -http-addr";
+/// Hint appended when the agent's address refuses the connection.
+const NOBODY: &str =
+    "; no agent is listening at this address: start one (`consul agent -dev`), or set -http-addr";
 
-/// Tries every address of `host`; the reason is that of the first one, with this advice if nobody
-/// listens there.
+/// Tries each address of `host` in turn. Reports the first failure, with `advice` appended if the
+/// connection was refused.
 async fn connect(host: &str, port: u16, advice: &str) -> Result<TcpStream, String> {
     let lookup = |why: &str| format!("dial tcp: lookup {host}: {why}");
     let found = tokio::net::lookup_host((host, port)).await.map_err(|_| lookup("no such host"))?;
@@ -62,8 +61,8 @@ async fn connect(host: &str, port: u16, advice: &str) -> Result<TcpStream, Strin
     for address in found {
         match TcpStream::connect(address).await {
             Ok(stream) => {
-                // Requests are small, and some wait long for an answer, which must not be for ever
-                // when the agent's machine is gone. A failure to say so changes nothing else.
+                // Requests are small, so disable Nagle. Keepalive stops a blocking query from
+                // hanging forever when the agent's host disappears. Both options are best effort.
                 drop(stream.set_nodelay(true));
                 let alive = TcpKeepalive::new().with_time(SILENCE).with_interval(ASK_AGAIN);
                 drop(SockRef::from(&stream).set_tcp_keepalive(&alive.with_retries(3)));
@@ -84,7 +83,8 @@ async fn connect(host: &str, port: u16, advice: &str) -> Result<TcpStream, Strin
     Err(first.unwrap_or_else(|| lookup("no such host")))
 }
 
-/// With `tls`, the encrypted stream to the server that the options name, or else `host`.
+/// Wraps `stream` in TLS if `tls` is set. The server name comes from the options and defaults to
+/// `host`.
 async fn encrypt(
     options: &ClientOptions,
     tls: Option<&Arc<ClientConfig>>,
@@ -101,7 +101,7 @@ async fn encrypt(
     }
 }
 
-/// Why there is no TLS connection, and what to do.
+/// Describes a failed TLS handshake, with a suggested fix.
 fn refused(options: &ClientOptions, error: &std::io::Error) -> String {
     match error.get_ref().and_then(|error| error.downcast_ref()) {
         Some(rustls::Error::InvalidMessage(_)) => {

@@ -1,4 +1,4 @@
-//! Percent-encoding of paths and query strings, as Go's `net/url` does it.
+//! Percent-encoding of paths and query strings, compatible with Go's `net/url`.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -16,8 +16,8 @@ const PATH: &AsciiSet = &COMPONENT
     .remove(b'@');
 const QUERY: &AsciiSet = &COMPONENT.remove(b' ');
 
-/// A path: `/` stays, as do the marks that are legal in a path. Servers take empty, `.` and `..`
-/// parts out of a path, so where they belong to a name they are escaped.
+/// Encodes a path, keeping `/` and the other characters that are legal in one. Empty, `.` and `..`
+/// segments are escaped so that servers do not normalize them out of a name.
 pub(super) fn path(text: &str) -> String {
     let encoded = utf8_percent_encode(text, PATH).to_string();
     let (root, rest) = encoded.split_at(usize::from(encoded.starts_with('/')));
@@ -32,7 +32,7 @@ pub(super) fn path(text: &str) -> String {
     parts.fold(root.to_owned(), |path, part| path + part)
 }
 
-/// A name or value of a query string; a space becomes `+`.
+/// Encodes a query parameter name or value; a space becomes `+`.
 pub(crate) fn query(text: &str) -> String {
     utf8_percent_encode(text, QUERY).to_string().replace(' ', "+")
 }

@@ -1,76 +1,61 @@
-//! What can go wrong between a command and the agent. No message holds a token or a password.
+//! Errors of the HTTP client. No message contains a token or password.
 
-/// A request that could not be made, sent, or answered as expected.
+/// A failure to build or send a request, or an unexpected response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ClientError {
-    /// The address begins with something other than `http://`, `https://` or `unix://`.
+    /// The address has a scheme other than `http`, `https` or `unix`.
     #[error("Unknown protocol scheme: {0}")]
     UnknownScheme(String),
-    /// The address has a user or a password in it, which would show up in messages.
+    /// The address contains credentials, which would leak into messages.
     #[error(
         "the address must not contain a user or password; set CONSUL_HTTP_AUTH=user:password instead"
     )]
     CredentialsInAddress,
-    /// The address is not of any known form.
     #[error(
         "{0:?} is not an address; use host:port, http://host:port, https://host:port or unix:///path"
     )]
     BadAddress(String),
-    /// A port alone, which would be taken for a host.
+    /// The address is a bare port, which would be mistaken for a host name.
     #[error("{0} is a port: write 127.0.0.1:{0}")]
     OnlyPort(String),
-    /// An environment variable that is neither true nor false.
+    /// A boolean environment variable has an invalid value.
     #[error("the environment variable {name} is {value:?}; use true or false")]
-    BadVariable {
-        /// The variable.
-        name: &'static str,
-        /// What it is set to.
-        value: String,
-    },
-    /// The token file cannot be read.
+    BadVariable { name: &'static str, value: String },
     #[error("Error loading token file {path} : open {path}: {reason}")]
-    TokenFile {
-        /// The file.
-        path: String,
-        /// Why.
-        reason: String,
-    },
-    /// A value that cannot stand in an HTTP header.
+    TokenFile { path: String, reason: String },
+    /// A value is not valid in an HTTP header.
     #[error("the {0} contains characters that cannot be sent in an HTTP header")]
     BadHeader(&'static str),
-    /// A certificate, key or trust store that cannot be used.
+    /// A certificate, key or trust store cannot be loaded.
     #[error("Error loading {what} {path}: {reason}")]
     TlsFile {
-        /// What it should have been.
+        /// Kind of file, such as `CA file`.
         what: &'static str,
-        /// The file or directory.
         path: String,
-        /// Why.
         reason: String,
     },
-    /// TLS cannot be set up.
+    /// The TLS configuration is invalid.
     #[error("tls: {0}")]
     Tls(String),
-    /// No connection, or a broken one.
+    /// The connection failed or was interrupted.
     #[error("{method} \"{url}\": {reason}")]
     Transport {
-        /// `Get`, `Put`, …
+        /// HTTP method as Go capitalizes it: `Get`, `Put`, …
         method: String,
-        /// With the query string.
+        /// Full URL, including the query string.
         url: String,
-        /// In the words of Go's network stack where there are such.
+        /// Cause, in the wording of Go's network stack where one exists.
         reason: String,
     },
-    /// An answer other than 200.
+    /// The response status is not 200.
     #[error("Unexpected response code: {code} ({body})")]
     Status {
-        /// The status code.
         code: u16,
-        /// The trimmed body.
+        /// Response body, trimmed.
         body: String,
     },
-    /// An answer that is not the JSON it should be.
-    #[error("the agent's answer is not what was expected: {0}")]
+    /// The response body is not the expected JSON.
+    #[error("unexpected response from the agent: {0}")]
     Decode(String),
 }
 
@@ -100,13 +85,14 @@ impl ClientError {
     }
 }
 
-/// Why an exchange broke, without the layers around it.
+/// Returns the root cause of a failed HTTP exchange.
 pub(super) fn broken(error: &hyper::Error) -> String {
     if error.is_incomplete_message() || error.is_closed() || error.is_canceled() {
         return "EOF".to_owned();
     }
     if error.is_parse() {
-        return "the answer is no HTTP; if the server speaks TLS there, use https://".to_owned();
+        return "the response is not HTTP; if the server uses TLS on this port, use https://"
+            .to_owned();
     }
     let mut innermost: &dyn std::error::Error = error;
     while let Some(source) = innermost.source() {

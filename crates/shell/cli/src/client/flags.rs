@@ -1,9 +1,8 @@
-//! The flags that most commands share: how to reach the agent, and in whose name.
+//! Flags shared by most commands: agent address, TLS, ACL token and tenancy.
 
 use crate::goflag::{FlagSet, Section};
 
-/// Which of the shared flags a command takes. The letters of the constants stand for C client, S
-/// server, M namespace and partition, P partition only.
+/// The groups of shared flags that a command accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Groups {
     server: bool,
@@ -20,7 +19,7 @@ impl Groups {
     pub(crate) const CSM: Self = Self { namespace: true, ..Self::CSP };
 }
 
-/// The values of the shared flags as typed; none when a flag was not given.
+/// Raw values of the shared flags; `None` if a flag was not given.
 #[derive(Clone, Default)]
 pub(crate) struct ClientFlags {
     pub(crate) address: Option<String>,
@@ -38,7 +37,7 @@ pub(crate) struct ClientFlags {
 }
 
 impl ClientFlags {
-    /// Adds the flags of `groups` to `set`.
+    /// Registers the flags of `groups` in `set`.
     pub(crate) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>, groups: Groups) {
         set.section(Section::Http);
         set.optional(&mut self.address, "http-addr", "address", HTTP_ADDR);
@@ -63,26 +62,27 @@ impl ClientFlags {
     }
 }
 
-const HTTP_ADDR: &str = "Where the agent's HTTP API listens: host:port, http://host:port, \
-    https://host:port, unix:///path, the first three with a path prefix if need be. Default \
-    127.0.0.1:8500. Environment: CONSUL_HTTP_ADDR; CONSUL_HTTP_SSL=true means https.";
-const TOKEN: &str = "The ACL token of the request. Without one the agent uses its own default \
-    token. Environment: CONSUL_HTTP_TOKEN.";
-const TOKEN_FILE: &str = "A file that holds the ACL token; it wins over -token. Environment: \
-    CONSUL_HTTP_TOKEN_FILE.";
-const CA_FILE: &str = "A PEM file with the certificate authorities that may vouch for the agent. \
-    Without it those of the system do. Environment: CONSUL_CACERT.";
-const CA_PATH: &str = "A directory of PEM files, used like -ca-file. Environment: CONSUL_CAPATH.";
-const CLIENT_CERT: &str = "A PEM file with the certificate that identifies this client to an agent \
-    that asks for one. Environment: CONSUL_CLIENT_CERT.";
-const CLIENT_KEY: &str = "A PEM file with the private key of -client-cert. Environment: \
-    CONSUL_CLIENT_KEY.";
-const TLS_SERVER_NAME: &str = "The name that the agent's certificate must carry, when it is not \
-    the host of the address. Environment: CONSUL_TLS_SERVER_NAME.";
-const DATACENTER: &str = "The datacenter to ask. Default: that of the agent.";
-const STALE: &str = "Let any server answer a read, not only the leader: faster, possibly a little \
-    behind. No effect on writes.";
-const NAMESPACE: &str = "The namespace to work in. Default: that of the token, else `default`. \
-    Environment: CONSUL_NAMESPACE.";
-const PARTITION: &str = "The admin partition to work in. Default: that of the token, else \
-    `default`. Environment: CONSUL_PARTITION.";
+const HTTP_ADDR: &str = "Address of the agent's HTTP API: host:port, http://host:port, https://host:port or \
+     unix:///path. TCP addresses may include a path prefix. Default: 127.0.0.1:8500. \
+     Environment: CONSUL_HTTP_ADDR; set CONSUL_HTTP_SSL=true to use HTTPS.";
+const TOKEN: &str = "ACL token to send with the request. If unset, the agent uses its default token. \
+     Environment: CONSUL_HTTP_TOKEN.";
+const TOKEN_FILE: &str = "Path to a file containing the ACL token. Takes precedence over -token. Environment: \
+     CONSUL_HTTP_TOKEN_FILE.";
+const CA_FILE: &str = "Path to a PEM file of CA certificates for verifying the agent. Default: the system trust \
+     store. Environment: CONSUL_CACERT.";
+const CA_PATH: &str =
+    "Path to a directory of PEM files, as an alternative to -ca-file. Environment: CONSUL_CAPATH.";
+const CLIENT_CERT: &str = "Path to a PEM client certificate, for agents that require mutual TLS. Environment: \
+     CONSUL_CLIENT_CERT.";
+const CLIENT_KEY: &str =
+    "Path to the PEM private key for -client-cert. Environment: CONSUL_CLIENT_KEY.";
+const TLS_SERVER_NAME: &str = "Server name to verify in the agent's certificate, if it differs from the host in the \
+     address. Environment: CONSUL_TLS_SERVER_NAME.";
+const DATACENTER: &str = "Datacenter to query. Default: the agent's datacenter.";
+const STALE: &str = "Allow any server, not just the leader, to answer reads. This is faster, but results may be \
+     stale. Has no effect on writes.";
+const NAMESPACE: &str = "Namespace to operate in. Default: the token's namespace, or `default`. Environment: \
+     CONSUL_NAMESPACE.";
+const PARTITION: &str = "Admin partition to operate in. Default: the token's partition, or `default`. Environment: \
+     CONSUL_PARTITION.";

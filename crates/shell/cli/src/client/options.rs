@@ -1,4 +1,4 @@
-//! What flags and environment say about reaching the agent, resolved: a flag beats its variable.
+//! Resolves connection options from flags and environment variables. Flags take precedence.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,25 +12,25 @@ use crate::client::flags::ClientFlags;
 use crate::environment::Environment;
 use crate::input::reason;
 
-/// Everything a client needs to know.
+/// Resolved connection options for a client.
 pub(crate) struct ClientOptions {
     pub(super) address: Address,
-    /// Marked sensitive: hyper and we never print it.
+    /// ACL token, marked sensitive so that it is never printed.
     pub(super) token: Option<HeaderValue>,
     /// The `Authorization` header for `CONSUL_HTTP_AUTH`.
     pub(super) authorization: Option<HeaderValue>,
     pub(super) tls: TlsOptions,
-    /// Query parameters of every request: datacenter, namespace, partition.
+    /// Query parameters added to every request: datacenter, namespace and partition.
     pub(super) defaults: Vec<(&'static str, String)>,
-    /// Ask any server, on reads.
+    /// Allows stale reads from any server.
     pub(super) stale: bool,
-    /// Whether it is an agent that is asked.
+    /// `false` if the target is a third-party server rather than an agent.
     pub(super) is_agent: bool,
     /// The forward proxy to tunnel through; never set for an agent.
     pub(super) proxy: Option<hyper_util::client::proxy::matcher::Intercept>,
 }
 
-/// Files and names for TLS; paths as typed.
+/// TLS files and verification settings.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct TlsOptions {
     pub(super) ca_file: Option<std::path::PathBuf>,
@@ -38,11 +38,11 @@ pub(super) struct TlsOptions {
     pub(super) client_cert: Option<std::path::PathBuf>,
     pub(super) client_key: Option<std::path::PathBuf>,
     pub(super) server_name: Option<String>,
-    /// `CONSUL_HTTP_SSL_VERIFY=false`
+    /// Set by `CONSUL_HTTP_SSL_VERIFY=false`.
     pub(super) skip_verify: bool,
 }
 
-/// The host of `host:port` or `[host]:port`. A bare IPv6 address is unchanged.
+/// Strips the port from `host:port` or `[host]:port`. A bare IPv6 address is unchanged.
 fn without_port(name: &str) -> &str {
     if let Some((host, _)) = name.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         return host;
@@ -54,7 +54,7 @@ fn without_port(name: &str) -> &str {
 }
 
 impl ClientOptions {
-    /// Resolves flags and environment; reads the token file if there is one.
+    /// Resolves the options, reading the token file if one is configured.
     pub(crate) fn resolve(
         flags: &ClientFlags,
         environment: &Environment,
@@ -95,8 +95,8 @@ impl ClientOptions {
         })
     }
 
-    /// Options for a server that is no agent: it gets no token, and the machine's certificates say
-    /// whether it is trusted.
+    /// Returns options for a third-party server: no token is sent, and the system trust store is
+    /// used.
     pub(crate) fn elsewhere(url: &str) -> Result<Self, ClientError> {
         Ok(Self {
             address: Address::parse(url, false)?,
@@ -111,7 +111,7 @@ impl ClientOptions {
     }
 }
 
-/// Where the command works, by the flags, else by the environment.
+/// Returns the partition and namespace from the flags, falling back to the environment.
 pub(crate) fn tenancy(flags: &ClientFlags, environment: &Environment) -> Tenancy {
     let or_default = |name: Option<String>| name.map_or_else(default_name, Into::into);
     Tenancy {
@@ -120,15 +120,15 @@ pub(crate) fn tenancy(flags: &ClientFlags, environment: &Environment) -> Tenancy
     }
 }
 
-/// A flag that was given and is not empty, else the variable.
+/// Returns the flag's value if it is non-empty, otherwise the environment variable `name`.
 pub(crate) fn pick(flag: &Option<String>, environment: &Environment, name: &str) -> Option<String> {
     flag.clone()
         .filter(|value| !value.is_empty())
         .or_else(|| environment.variable(name).map(str::to_owned))
 }
 
-/// `-token-file` > `-token` > `CONSUL_HTTP_TOKEN_FILE` > `CONSUL_HTTP_TOKEN`; an
-/// empty file counts for nothing.
+/// Resolves the token, in order of precedence: `-token-file`, `-token`, `CONSUL_HTTP_TOKEN_FILE`,
+/// `CONSUL_HTTP_TOKEN`. Empty files are ignored.
 fn token(flags: &ClientFlags, environment: &Environment) -> Result<Option<String>, ClientError> {
     let given = |flag: &Option<String>| flag.clone().filter(|value| !value.is_empty());
     if let Some(path) = given(&flags.token_file)

@@ -1,4 +1,4 @@
-//! Building and sending one request.
+//! Builds and sends HTTP requests.
 
 mod transfer;
 
@@ -22,17 +22,17 @@ use super::{Client, encode};
 
 const TOKEN: HeaderName = HeaderName::from_static("x-consul-token");
 
-/// A request that is being built. Nothing is sent before one of the `send` methods.
+/// A request builder. Nothing is sent until one of the send methods is called.
 pub(crate) struct Request<'a> {
     client: &'a Client,
     method: Method,
     path: String,
-    /// Sorted by name, as the official client sends them.
+    /// Query parameters, sorted by name as Consul's client sends them.
     query: BTreeMap<&'static str, Vec<String>>,
-    /// Beside those that every request has.
+    /// Headers in addition to the default ones.
     headers: Vec<(String, String)>,
     body: Option<Bytes>,
-    /// Sent in place of `body`.
+    /// Streamed body, which takes precedence over `body`.
     upload: Option<Box<Upload>>,
 }
 
@@ -56,13 +56,13 @@ impl<'a> Request<'a> {
         request
     }
 
-    /// Adds a parameter; one of the same name stays.
+    /// Appends a query parameter, keeping any others of the same name.
     pub(crate) fn query(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.query.entry(name).or_default().push(value.into());
         self
     }
 
-    /// Replaces what flags or environment say, unless the value is empty.
+    /// Overrides a default query parameter, unless `value` is empty.
     pub(crate) fn instead(mut self, name: &'static str, value: &str) -> Self {
         if !value.is_empty() {
             self.query.insert(name, vec![value.to_owned()]);
@@ -70,29 +70,29 @@ impl<'a> Request<'a> {
         self
     }
 
-    /// Adds a parameter when there is a value.
+    /// Appends a query parameter, unless `value` is empty.
     pub(crate) fn query_opt(self, name: &'static str, value: &str) -> Self {
         if value.is_empty() { self } else { self.query(name, value) }
     }
 
-    /// Sends these headers along, in place of those of the same names that every request has.
+    /// Sets extra headers, which override default headers of the same name.
     pub(crate) fn headers(mut self, headers: Vec<(String, String)>) -> Self {
         self.headers = headers;
         self
     }
 
-    /// Sends this JSON along.
+    /// Sets a JSON body.
     pub(crate) fn json(self, value: &Value) -> Self {
         self.bytes(value.to_string().into_bytes())
     }
 
-    /// Sends these bytes along.
+    /// Sets a raw body.
     pub(crate) fn bytes(mut self, bytes: Vec<u8>) -> Self {
         self.body = Some(bytes.into());
         self
     }
 
-    /// Sends it; any answer is fine.
+    /// Sends the request and returns the response, whatever its status.
     pub(crate) async fn send(self) -> Result<Response, ClientError> {
         let client = self.client;
         let describe = self.describe();
@@ -102,22 +102,22 @@ impl<'a> Request<'a> {
         Ok(response)
     }
 
-    /// Sends it; an answer other than 200 is an error.
+    /// Sends the request and fails unless the status is 200.
     pub(crate) async fn send_ok(self) -> Result<Response, ClientError> {
         self.send().await?.ok()
     }
 
-    /// Sends it; the JSON of a 200.
+    /// Sends the request and decodes the JSON body of a 200 response.
     pub(crate) async fn fetch<T: DeserializeOwned>(self) -> Result<T, ClientError> {
         self.send_ok().await?.json()
     }
 
-    /// Sends it; the answer if it is a 200, none if it is a 404.
+    /// Sends the request and maps a 404 to `None`. Any other status except 200 is an error.
     pub(crate) async fn find(self) -> Result<Option<Response>, ClientError> {
         self.send().await?.found()
     }
 
-    /// Sends it and reads the answer line by line while it arrives.
+    /// Sends the request and streams the response line by line.
     pub(crate) async fn send_lines(self) -> Result<Lines, ClientError> {
         let describe = self.describe();
         let (response, sender) = self.exchange().await?;
@@ -127,7 +127,7 @@ impl<'a> Request<'a> {
         Err(Response::read(response).await.map_err(describe)?.unexpected())
     }
 
-    /// Turns the reason of a broken exchange into an error that names method and URL.
+    /// Returns a function that wraps a transport failure with the method and URL.
     fn describe(&self) -> impl Fn(String) -> ClientError + use<> {
         let method = capitalised(&self.method);
         let url = format!("{}{}", self.client.options.address.base(), self.path_and_query());
@@ -193,7 +193,7 @@ impl<'a> Request<'a> {
 }
 
 impl Client {
-    /// The connection of the request before, if the agent has not closed it.
+    /// Takes the idle connection, unless the agent has closed it.
     async fn reusable(&self) -> Option<SendRequest<Outgoing>> {
         let mut sender = self.idle.take()?;
         sender.ready().await.ok()?;
@@ -205,13 +205,13 @@ impl Client {
         let stream = TokioIo::new(AskingFirst::new(stream));
         let (sender, connection) =
             http1::handshake(stream).await.map_err(|error| broken(&error))?;
-        // Ends when the sender is dropped; an error reaches whoever waits for the answer.
+        // The task ends when the sender is dropped; errors surface through the pending request.
         drop(tokio::spawn(async move { drop(connection.await) }));
         Ok(sender)
     }
 }
 
-/// `GET` as `Get`, the way Go names the operation in its errors.
+/// Converts `GET` to `Get`, as Go names the operation in its errors.
 fn capitalised(method: &Method) -> String {
     let name = method.as_str();
     name.get(..1).map_or_else(String::new, |first| {

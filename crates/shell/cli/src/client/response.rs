@@ -1,4 +1,4 @@
-//! Reading an answer: whole, or line by line.
+//! Buffered and line-by-line HTTP responses.
 
 use bytes::Bytes;
 use http::HeaderMap;
@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::error::{ClientError, broken};
 use super::upload::Outgoing;
 
-/// An answer with all of its body.
+/// A response with a fully buffered body.
 #[derive(Debug)]
 pub(crate) struct Response {
     pub(crate) status: u16,
@@ -30,12 +30,12 @@ impl Response {
         Self { status: parts.status.as_u16(), headers: parts.headers, body: Bytes::new() }
     }
 
-    /// The answer if it is a 200.
+    /// Fails unless the status is 200.
     pub(crate) fn ok(self) -> Result<Self, ClientError> {
         if self.status == 200 { Ok(self) } else { Err(self.unexpected()) }
     }
 
-    /// The answer if it is a 200, none if it is a 404.
+    /// Maps a 404 to `None`. Any other status except 200 is an error.
     pub(crate) fn found(self) -> Result<Option<Self>, ClientError> {
         if self.status == 404 { Ok(None) } else { self.ok().map(Some) }
     }
@@ -45,33 +45,33 @@ impl Response {
         ClientError::Status { code: self.status, body }
     }
 
-    /// The body as JSON of a known shape.
+    /// Decodes the body as JSON.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
         serde_json::from_slice(&self.body).map_err(|error| ClientError::Decode(error.to_string()))
     }
 
-    /// The body as JSON of any shape, keys in the order in which they came.
+    /// Decodes the body as untyped JSON, preserving key order.
     pub(crate) fn value(&self) -> Result<Value, ClientError> {
         self.json()
     }
 
-    /// A header's text; none when it is missing or not a text.
+    /// Returns a header's value, or `None` if it is missing or not valid text.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
 
-    /// What the agent has to say about a request that it carried out.
+    /// Returns the `X-Consul-Warning` headers of a successful request.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = &str> {
         self.headers.get_all("x-consul-warning").iter().filter_map(|value| value.to_str().ok())
     }
 
-    /// `X-Consul-Index`; none when it is missing or not a number.
+    /// Returns `X-Consul-Index`, or `None` if it is missing or not a number.
     pub(crate) fn index(&self) -> Option<u64> {
         self.headers.get("x-consul-index")?.to_str().ok()?.parse().ok()
     }
 }
 
-/// The lines of an answer that goes on for as long as the agent sends.
+/// A streaming response body, read line by line.
 pub(crate) struct Lines {
     body: Incoming,
     buffer: Vec<u8>,
@@ -84,7 +84,7 @@ impl Lines {
         Self { body: response.into_body(), buffer: Vec::new(), _sender: sender }
     }
 
-    /// The next line without its end; none when the agent has stopped.
+    /// Returns the next line without its newline, or `None` once the stream has ended.
     pub(crate) async fn next(&mut self) -> Option<String> {
         loop {
             if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {

@@ -1,4 +1,4 @@
-//! The TLS side of a client: whom to trust, and what to show.
+//! Client TLS configuration: trust roots and the client certificate.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::error::ClientError;
 use super::options::TlsOptions;
 use crate::input::reason;
 
-/// A configuration for one connection.
+/// Builds the rustls client configuration.
 pub(super) fn config(options: &TlsOptions) -> Result<ClientConfig, ClientError> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = ClientConfig::builder_with_provider(provider)
@@ -33,7 +33,7 @@ pub(super) fn config(options: &TlsOptions) -> Result<ClientConfig, ClientError> 
     }
 }
 
-/// What `parse` makes of a file. An error names the file, and nothing that is in it.
+/// Reads and parses a PEM file. Errors name the file but never include its contents.
 fn read<T>(
     path: &Path,
     what: &'static str,
@@ -73,7 +73,7 @@ fn certificates(
         .map_err(|error| pem_error(what, path, &error))
 }
 
-/// The certificates of every file of a directory; files without any are passed over.
+/// Loads the certificates from every file in a directory, skipping files without any.
 fn directory_certificates(directory: &Path) -> Result<Vec<CertificateDer<'static>>, ClientError> {
     let entries = std::fs::read_dir(directory).map_err(|error| ClientError::TlsFile {
         what: "CA directory",
@@ -90,7 +90,7 @@ fn directory_certificates(directory: &Path) -> Result<Vec<CertificateDer<'static
         .collect())
 }
 
-/// Says which file is wrong; what is in it stays out of the message.
+/// Converts a PEM error to one that names the file but omits its contents.
 fn pem_error(
     what: &'static str,
     path: &Path,
@@ -99,7 +99,7 @@ fn pem_error(
     use rustls::pki_types::pem::Error;
     let reason = match error {
         Error::Io(error) => reason(error),
-        Error::NoItemsFound => "no such PEM section in it".to_owned(),
+        Error::NoItemsFound => "no matching PEM block found".to_owned(),
         _ => "not valid PEM".to_owned(),
     };
     ClientError::TlsFile { what, path: path.display().to_string(), reason }

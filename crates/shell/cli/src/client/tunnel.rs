@@ -26,7 +26,7 @@ impl ClientOptions {
     }
 }
 
-/// The proxy's host and port.
+/// Returns the proxy's host and port.
 pub(super) fn address(proxy: &Intercept) -> Result<(&str, u16), String> {
     let uri = proxy.uri();
     match (uri.scheme_str(), uri.host()) {
@@ -37,7 +37,7 @@ pub(super) fn address(proxy: &Intercept) -> Result<(&str, u16), String> {
     }
 }
 
-/// Turns a connection to the proxy into one to `host`.
+/// Opens a tunnel to `host` over a connection to the proxy.
 pub(super) async fn open(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     proxy: &Intercept,
@@ -52,7 +52,7 @@ pub(super) async fn open(
     let credentials = credentials.unwrap_or_default();
     let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{credentials}\r\n");
     stream.write_all(request.as_bytes()).await.map_err(failed)?;
-    // Byte by byte, because whatever follows the head belongs to the tunnel.
+    // Read byte by byte, because everything after the headers belongs to the tunnel.
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         if head.len() == MAX_HEAD {
@@ -81,7 +81,7 @@ mod tests {
 
     /// The proxy is an in-memory pipe; nothing is dialed.
     #[tokio::test]
-    async fn remote_https_servers_are_reached_by_connect() {
+    async fn tunnels_to_remote_https_servers_with_connect() {
         for direct in ["http://sts.example", "https://sts.internal", "https://127.0.0.1:1"] {
             assert!(proxy_for(direct).is_none(), "{direct}");
         }

@@ -1,4 +1,4 @@
-//! The body of a request: bytes, or a file that is too large for memory.
+//! Request bodies: in-memory bytes, or a streamed file.
 
 use std::{
     fs::File,
@@ -13,19 +13,19 @@ use hyper::body::{Body, Frame, SizeHint};
 
 use crate::output::progress::Progress;
 
-/// Number of bytes that are read from a file at a time.
+/// Size of each file read, in bytes.
 const CHUNK_BYTES: u64 = 256 << 10;
 
-/// The body of a request.
 pub(super) type Outgoing = Either<Full<Bytes>, Upload>;
 
-/// A file as the body of a request. Reads block, which holds up nothing else in a command.
+/// A file streamed as a request body. Reads block, which is harmless because a command runs nothing
+/// else concurrently.
 pub(crate) struct Upload {
     pub(crate) file: File,
-    /// Number of bytes that are left to send; unknown for a pipe.
+    /// Bytes left to send; `None` for a pipe.
     pub(crate) remaining: Option<u64>,
     pub(crate) progress: Progress,
-    /// Shown in place of the progress once all is sent.
+    /// Message that replaces the progress line once the upload is complete.
     pub(crate) waiting: &'static str,
 }
 

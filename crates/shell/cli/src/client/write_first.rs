@@ -1,6 +1,8 @@
-//! A connection whose answers count only after a question. An agent with too many connections
-//! answers 429 and hangs up before it is asked; an HTTP client would take that for garbage, and the
-//! user would not learn the reason.
+//! A stream wrapper that defers reads until the first write.
+//!
+//! An agent at its connection limit sends 429 and closes before it receives a request. The HTTP
+//! client would treat that unsolicited response as a protocol error, hiding the reason from the
+//! user.
 
 use std::{
     io,
@@ -10,7 +12,7 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The stream. Nothing is read from it before something was written.
+/// A stream whose reads stay pending until something has been written.
 pub(super) struct AskingFirst<S> {
     stream: S,
     asked: bool,
@@ -52,7 +54,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for AskingFirst<S> {
     ) -> Poll<io::Result<usize>> {
         let written = match Pin::new(&mut self.stream).poll_write(context, bytes) {
             Poll::Pending => return Poll::Pending,
-            // The agent has hung up. Why it did so can still be read.
+            // The agent closed the connection, but its response can still be read.
             Poll::Ready(Err(error)) if is_end(&error) => Ok(bytes.len()),
             Poll::Ready(written) => written,
         };
@@ -83,7 +85,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_answer_that_came_first_is_read_after_the_question() {
+    async fn early_response_is_read_after_first_write() {
         let (ours, mut agent) = duplex(64);
         agent.write_all(b"429").await.unwrap();
         drop(agent);
@@ -93,7 +95,7 @@ mod tests {
             Poll::Ready(Pin::new(&mut stream).poll_read(context, &mut ReadBuf::new(&mut early)))
         });
         assert!(read.await.is_pending());
-        // Nobody takes the question, and yet the answer is there.
+        // The write succeeds although the peer is gone, and the response is readable.
         stream.write_all(b"GET").await.unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).await.unwrap();

@@ -1,4 +1,4 @@
-//! `consul acl`: policies, roles, tokens, and the ways to log in for one.
+//! `consul acl`: manages tokens, policies, roles, auth methods and binding rules.
 
 mod auth_method;
 mod binding_rule;
@@ -43,11 +43,12 @@ use crate::help::Page;
 
 pub(crate) const GROUP: Page = Page {
     path: "acl",
-    synopsis: "Looks after tokens and what they allow",
+    synopsis: "Manage ACL tokens, policies and roles",
     usage: &["<subcommand> [options] [args]"],
     about: &[
-        "Looks after tokens, the policies and roles that they link to, and the ways to log in for \
-         a token. The first token of a cluster, and one for a service:",
+        "Manage ACL tokens, the policies and roles linked to them, and the auth methods that \
+         issue tokens at login. For example, bootstrap the ACL system, then create a policy and \
+         a token for a service:",
         "$ consul acl bootstrap",
         "$ consul acl policy create -name readers -rules 'node_prefix \"\" { policy = \"read\" }'",
         "$ consul acl token create -service-identity web -policy-name readers",
@@ -66,19 +67,22 @@ macro_rules! groups {
 }
 
 groups! {
-    AUTH_METHOD "acl auth-method" "Looks after the ways to log in"
-        "An auth method says whom the servers ask whether somebody is who they say. With `consul \
-         login` that somebody then gets a token.";
-    BINDING_RULE "acl binding-rule" "Says what a login gives"
-        "A binding rule says what those get who log in by an auth method, and whom it is about.";
-    POLICY "acl policy" "Looks after policies"
-        "A policy is a text of rules under a name.";
-    ROLE "acl role" "Looks after roles"
-        "A role is a bundle of policies and identities under a name.";
-    TEMPLATED_POLICY "acl templated-policy" "Shows the built-in templates of policies"
-        "A templated policy is a built-in one with a gap for a name, for services, nodes and the \
-         like.";
-    TOKEN "acl token" "Looks after tokens"
-        "A token is a secret that requests carry. What it allows is said by the policies, roles and \
-         identities that it links to.";
+    AUTH_METHOD "acl auth-method" "Manage ACL auth methods"
+        "An auth method delegates authentication to an external identity provider. Applications \
+         and users exchange that provider's credentials for an ACL token with `consul login`.";
+    BINDING_RULE "acl binding-rule" "Manage ACL binding rules"
+        "A binding rule determines which role, policy or identity a token receives at login \
+         through an auth method. Its selector restricts the rule to matching identities.";
+    POLICY "acl policy" "Manage ACL policies"
+        "A policy is a named set of ACL rules. Link it to a token or role to grant its \
+         permissions.";
+    ROLE "acl role" "Manage ACL roles"
+        "A role is a named set of policies, service identities and node identities that many \
+         tokens can share.";
+    TEMPLATED_POLICY "acl templated-policy" "Inspect the built-in templated policies"
+        "A templated policy is a built-in policy for a common use case, such as a service or a \
+         node. Its rules are generated from variables, such as the service name.";
+    TOKEN "acl token" "Manage ACL tokens"
+        "A token authenticates requests with its secret ID. Its permissions come from the \
+         policies, roles and identities linked to it.";
 }

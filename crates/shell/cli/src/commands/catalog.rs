@@ -1,4 +1,4 @@
-//! `consul catalog`: datacenters, nodes and services of the whole cluster.
+//! `consul catalog`: lists the datacenters, nodes and services in the catalog.
 
 mod datacenters;
 mod nodes;
@@ -15,20 +15,20 @@ use crate::help::Page;
 
 pub(crate) const GROUP: Page = Page {
     path: "catalog",
-    synopsis: "Lists datacenters, nodes and services",
+    synopsis: "Query the catalog of datacenters, nodes and services",
     usage: &["<subcommand> [options] [args]"],
     about: &[
-        "Lists what the cluster knows about datacenters, nodes and services:",
+        "List the datacenters, nodes and services registered in the catalog:",
         "$ consul catalog datacenters",
         "$ consul catalog nodes",
         "$ consul catalog services",
     ],
 };
 
-const NODE_META: &str = "Only nodes with this metadata, as key=value. May be given several times; \
-    a node must have all of it.";
+const NODE_META: &str =
+    "Filter by node metadata, as key=value. Can be repeated; a node must match all pairs.";
 
-/// Adds a `-node-meta` filter to a request.
+/// Adds `-node-meta` filters to a request.
 fn with_meta<'a>(request: Request<'a>, meta: &BTreeMap<String, String>) -> Request<'a> {
     meta.iter()
         .fold(request, |request, (key, value)| request.query("node-meta", format!("{key}:{value}")))

@@ -1,4 +1,4 @@
-//! `consul config`: config entries, the settings of a whole cluster.
+//! `consul config`: manages config entries.
 
 mod delete;
 mod entry;
@@ -17,11 +17,11 @@ use crate::report::Failure;
 
 pub(crate) const GROUP: Page = Page {
     path: "config",
-    synopsis: "Reads and writes the settings of the whole cluster",
+    synopsis: "Manage config entries",
     usage: &["<subcommand> [options] [args]"],
     about: &[
-        "Reads and writes config entries, the settings of a whole cluster, such as which services \
-         a peer gets to see and who may call whom:",
+        "Read and write config entries. They hold cluster-wide configuration, such as the \
+         services exported to peers and the intentions between services:",
         "$ consul config write exports.hcl",
         "$ consul config read -kind exported-services -name default",
         "$ consul config list -kind service-intentions",
@@ -29,7 +29,7 @@ pub(crate) const GROUP: Page = Page {
     ],
 };
 
-/// The `-kind` or `-name` flag, which must be given.
+/// Fails if the required `-kind` or `-name` flag is empty.
 fn required<'a>(value: &'a str, flag: &str) -> Result<&'a str, Failure> {
     if value.is_empty() {
         return Err(Failure::new(format!("Must specify the -{flag} parameter")));

@@ -1,4 +1,4 @@
-//! `consul connect`: the service mesh.
+//! `consul connect`: service mesh commands.
 
 mod ca_current;
 mod ca_get_config;
@@ -13,14 +13,22 @@ use crate::help::Page;
 
 pub(crate) const GROUP: Page = Page {
     path: "connect",
-    synopsis: "Looks after the service mesh",
+    synopsis: "Run the built-in proxy and manage the service mesh CA",
     usage: &["<subcommand> [options] [args]"],
-    about: &["Looks after the service mesh.", "$ consul connect ca get-config"],
+    about: &[
+        "Run the built-in sidecar proxy, or manage the certificate authority (CA) of the \
+         service mesh:",
+        "$ consul connect ca get-config",
+    ],
 };
 
 pub(crate) const CA: Page = Page {
     path: "connect ca",
-    synopsis: "Looks after the mesh's certificate authority",
+    synopsis: "Manage the service mesh certificate authority",
     usage: &["<subcommand> [options] [args]"],
-    about: &["Looks after the mesh's certificate authority.", "$ consul connect ca get-config"],
+    about: &[
+        "Show or update the configuration of the certificate authority (CA) that issues the \
+         service mesh's certificates:",
+        "$ consul connect ca get-config",
+    ],
 };

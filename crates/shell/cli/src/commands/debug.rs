@@ -1,4 +1,5 @@
-//! `consul debug`: puts into one file what somebody needs who looks for a fault from afar.
+//! `consul debug`: captures an agent's state, logs, metrics and profiles into an archive for
+//! troubleshooting.
 
 mod archive;
 mod profiles;
@@ -23,16 +24,16 @@ use crate::report::{Doing, Failure, Report};
 use crate::system::interrupt::Interrupt;
 use crate::verb::{Call, Verb};
 
-/// What is read once: its name, and where it is.
+/// Targets that are captured once, as pairs of name and API path.
 const ONCE: [(&str, &str); 4] = [
     ("agent", "/v1/agent/self"),
     ("host", "/v1/agent/host"),
     ("members", "/v1/agent/members"),
     ("peerings", "/v1/peering/doctor/"),
 ];
-/// How long one look at the metrics may take when there is no time to follow them.
+/// Minimum time allowed for the first metrics request, even if `-duration` is shorter.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// What is followed for a while.
+/// Targets that are captured for the whole duration.
 const METRICS: &str = "metrics";
 const LOGS: &str = "logs";
 const PROFILES: &str = "pprof";
@@ -62,13 +63,13 @@ impl Default for Debug {
 impl Verb for Debug {
     const PAGE: Page = Page {
         path: "debug",
-        synopsis: "Puts what helps to find a fault into one file",
+        synopsis: "Capture a debug archive",
         usage: &["[options]"],
         about: &[
-            "Asks the agent for its configuration, its machine, the members of the cluster and the \
-             state of its peerings, and follows its log, its metrics and what it does with its time for \
-             a while. All of it goes into one archive for whoever looks for the fault. Secrets are not \
-             in it; names and addresses are.",
+            "Capture an agent's configuration, host information, cluster members and peering \
+             state, then record its logs, metrics and profiles for the given duration. The \
+             results are saved in one archive for troubleshooting. It contains no secrets, but \
+             does contain names and addresses.",
             "$ consul debug -duration=1m",
             "$ consul debug -capture=agent -capture=peerings -duration=0s",
         ],
@@ -79,24 +80,29 @@ impl Verb for Debug {
         set.list(
             &mut self.capture,
             "capture",
-            "One thing to capture instead of all: agent, host, members, peerings, metrics, logs or \
-             pprof. May be given several times.",
+            "Capture only this target: agent, host, members, peerings, metrics, logs or pprof. \
+             Can be repeated. Default: all targets.",
         );
         set.duration(
             &mut self.interval,
             "interval",
-            "Time between two looks at metrics and memory.",
+            "Interval between samples of metrics and memory profiles.",
         );
         set.duration(
             &mut self.duration,
             "duration",
-            "How long to follow log, metrics and profiles.",
+            "Duration for which to record logs, metrics and profiles.",
         );
-        set.switch(&mut self.archive, "archive", "Make one .tar.gz of the files.");
+        set.switch(
+            &mut self.archive,
+            "archive",
+            "Pack the captured files into a .tar.gz archive. Use -archive=false to keep a \
+             directory instead.",
+        );
         set.string(
             &mut self.output,
             "output",
-            "Name of the archive, without .tar.gz, or of the directory. Default: \
+            "Path of the output directory or archive, without the .tar.gz suffix. Default: \
              consul-debug-TIME.",
         );
     }
@@ -107,7 +113,7 @@ impl Verb for Debug {
         let mut interrupt = Interrupt::listen().doing(invalid)?;
         let client = call.client(&self.http)?;
         let own = interrupt.or(client.get("/v1/agent/self").fetch::<Value>()).await;
-        let own = own.ok_or_else(|| Failure::new("Interrupted before the agent answered"))?;
+        let own = own.ok_or_else(|| Failure::new("Interrupted before the agent responded"))?;
         let own = own.doing(invalid)?;
         if self.captures(PROFILES)
             && let Some(why) = profiles::refusal(&client).await
@@ -137,7 +143,7 @@ impl Verb for Debug {
         ] {
             call.print(&Report::text(format!("    {what:>14}: '{value}'")));
         }
-        // Whoever interrupts has seen enough, and gets what there is.
+        // An interrupt ends the capture early but still saves what was collected.
         let capture = Box::pin(self.capture(call, &client, &folder));
         interrupt.or(capture).await.transpose()?;
         let index = json!({
@@ -153,7 +159,7 @@ impl Verb for Debug {
 }
 
 impl Debug {
-    /// Names all that is captured.
+    /// Validates the flags, and selects all targets if none was given.
     fn check(&mut self) -> Result<(), String> {
         let known: Vec<&str> =
             ONCE.iter().map(|(what, _)| *what).chain([METRICS, LOGS, PROFILES]).collect();
@@ -173,7 +179,7 @@ impl Debug {
         self.capture.iter().any(|one| one == what)
     }
 
-    /// Writes what there is to know into the folder.
+    /// Writes the selected targets into the directory.
     async fn capture(
         &self,
         call: &mut Call<'_>,
@@ -181,7 +187,7 @@ impl Debug {
         folder: &Folder,
     ) -> Result<(), Failure> {
         for (what, path) in ONCE.into_iter().filter(|(what, _)| self.captures(what)) {
-            // Part of it is better than nothing: what is wrong may be why somebody asks.
+            // Continue after a failure: it may be the very fault under investigation.
             match client.get(path).fetch::<Value>().await {
                 Ok(answer) => folder.write(what, &answer).doing("Static capture failed")?,
                 Err(error) => call.say(&format!("==> Static capture failed: {error}")),
@@ -205,7 +211,7 @@ impl Debug {
         Ok(())
     }
 
-    /// Writes metrics once, and again until the time is up.
+    /// Writes a metrics sample immediately, then one per interval until `end`.
     async fn follow_metrics(
         &self,
         client: &Client,
@@ -225,7 +231,7 @@ impl Debug {
             let Ok(now) = timeout_at(limit, look).await else { return Ok(()) };
             let now = now.map_err(|error| error.to_string())?;
             writeln!(file, "{now}").map_err(|error| error.to_string())?;
-            // A tick that is due counts as in time, however late it is.
+            // `timeout_at` succeeds for a tick that is already due, so check the deadline too.
             if timeout_at(end, ticks.tick()).await.is_err() || Instant::now() >= end {
                 return Ok(());
             }
@@ -233,7 +239,7 @@ impl Debug {
         }
     }
 
-    /// Writes the lines of the log until the time is up.
+    /// Streams the agent's log to a file until `end`.
     async fn follow_log(
         &self,
         client: &Client,
@@ -249,7 +255,7 @@ impl Debug {
             let mut lines = request.send_lines().await.map_err(|error| error.to_string())?;
             while Instant::now() < end {
                 let Some(line) = lines.next().await else {
-                    return Err("the agent ended its log".to_owned());
+                    return Err("the agent closed the log stream".to_owned());
                 };
                 writeln!(file, "{line}").map_err(|error| error.to_string())?;
             }
@@ -259,13 +265,13 @@ impl Debug {
     }
 }
 
-/// Now, in RFC 3339, to the second.
+/// Returns the current time in RFC 3339, with second precision.
 fn now() -> String {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     gotime::format_rfc3339(i64::try_from(since.as_secs()).unwrap_or_default() * 1_000_000_000)
 }
 
-/// Where the files are collected. Only their owner may read them.
+/// The output directory, readable only by its owner.
 struct Folder(PathBuf);
 
 impl Folder {
@@ -278,7 +284,7 @@ impl Folder {
         OpenOptions::new().write(true).create_new(true).mode(0o600).open(self.0.join(name))
     }
 
-    /// Another folder inside.
+    /// Creates a subdirectory.
     fn below(&self, name: &str) -> io::Result<Self> {
         Self::create(self.0.join(name))
     }
@@ -287,8 +293,8 @@ impl Folder {
         writeln!(self.file(&format!("{name}.json"))?, "{value:#}")
     }
 
-    /// Makes the file of the archive beside the folder, which goes if there is such a file already:
-    /// better now than when all has been collected.
+    /// Creates the archive file next to the directory. This happens before the capture, so that an
+    /// existing file fails early; the directory is then removed.
     fn archive(&self) -> io::Result<File> {
         let mut name = self.0.clone().into_os_string();
         name.push(".tar.gz");
@@ -296,7 +302,7 @@ impl Folder {
         file.inspect_err(|_| drop(fs::remove_dir(&self.0)))
     }
 
-    /// Puts the files into the archive, and removes them.
+    /// Writes the files into the archive and removes the directory.
     fn pack(self, archive: File) -> io::Result<()> {
         archive::write(&self.0, archive)?;
         fs::remove_dir_all(&self.0)

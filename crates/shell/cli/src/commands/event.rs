@@ -25,11 +25,12 @@ struct Fired {
 impl Verb for Event {
     const PAGE: Page = Page {
         path: "event",
-        synopsis: "Fires an event",
+        synopsis: "Fire a user event",
         usage: &["-name NAME [options] [PAYLOAD]"],
         about: &[
-            "Tells all agents, or those that the filters choose, that something has happened. \
-             `consul watch -type=event` runs a program then.",
+            "Broadcast a user event, with an optional payload, to all agents or to those that \
+             match the filters. Use `consul watch -type=event` to run a handler when the event \
+             arrives.",
             "$ consul event -name=deploy -service=web 1.2.3",
         ],
     };
@@ -37,7 +38,7 @@ impl Verb for Event {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::C);
-        set.string(&mut self.name, "name", "What has happened.");
+        set.string(&mut self.name, "name", "(Required) Name of the event.");
         self.filters.bind(set);
     }
 

@@ -1,5 +1,5 @@
-//! `consul exec`: runs something on the machines of many agents. They find the job under a key, and
-//! write below that key what comes of it; all of it is gone when the command ends.
+//! `consul exec`: runs a command on many nodes. The job is stored in the KV store, and agents write
+//! their results under the same prefix. All keys are deleted when the command ends.
 
 mod results;
 
@@ -51,11 +51,12 @@ impl Default for Exec {
 impl Verb for Exec {
     const PAGE: Page = Page {
         path: "exec",
-        synopsis: "Runs a command on the machines of many agents",
+        synopsis: "Run a command on multiple nodes",
         usage: &["[options] COMMAND...", "[options] -"],
         about: &[
-            "Runs a command, or with - a script from standard input, wherever an agent allows it \
-             (disable_remote_exec = false), and prints what it prints there.",
+            "Run a command on every node whose agent allows remote execution \
+             (disable_remote_exec = false), and print the output from each. Pass - to read a \
+             script from standard input.",
             "$ consul exec -service=web uptime",
         ],
     };
@@ -64,15 +65,19 @@ impl Verb for Exec {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CS);
         self.filters.bind(set);
-        set.string(&mut self.prefix, "prefix", "Keep the job below this key.");
-        let shell = "Run the command through a shell (that of the variable SHELL there).";
+        set.string(
+            &mut self.prefix,
+            "prefix",
+            "KV prefix under which the job and its results are stored.",
+        );
+        let shell = "Run the command through a shell, chosen by each agent's SHELL variable.";
         set.switch(&mut self.shell, "shell", shell);
-        let wait = "How long to wait for news before it counts as over.";
+        let wait = "Time to wait for further responses before ending the job.";
         set.duration(&mut self.wait, "wait", wait);
         let replication =
-            "How long to wait before agents are told, so that all servers know the job.";
+            "Time to wait for the job to replicate to all servers before notifying the agents.";
         set.duration(&mut self.wait_for_replication, "wait-repl", replication);
-        set.switch(&mut self.verbose, "verbose", "Say what happens.");
+        set.switch(&mut self.verbose, "verbose", "Print progress messages.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -91,16 +96,16 @@ impl Verb for Exec {
             outcome = self.carry_out(call, &client, &session, &place, job) => outcome,
             () = session.keep(&client) => Err(Failure::new("the session has ended")),
         };
-        // In this order, so that no agent can write after the keys are gone.
+        // Destroy the session first, so that no agent can write after the keys are deleted.
         session.end(&client).await;
-        // What was locked has gone with the session.
+        // The session's locked keys are already gone; this removes the rest.
         drop(client.delete(&format!("/v1/kv/{place}")).query("recurse", "").send().await);
         outcome
     }
 }
 
 impl Exec {
-    /// What the agents are to run.
+    /// Builds the job specification for the agents.
     fn job(&self, call: &mut Call<'_>) -> Result<Vec<u8>, Failure> {
         let mut job = Map::new();
         let words = std::mem::take(&mut call.args);

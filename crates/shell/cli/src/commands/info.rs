@@ -15,7 +15,7 @@ pub(crate) struct Info {
     http: ClientFlags,
 }
 
-/// The part of `/v1/agent/self` that is printed: values by name, by section.
+/// The `Stats` of `/v1/agent/self`, keyed by section and then by name.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Own {
@@ -25,9 +25,10 @@ struct Own {
 impl Verb for Info {
     const PAGE: Page = Page {
         path: "info",
-        synopsis: "Shows figures for finding out what is wrong",
+        synopsis: "Show agent statistics for troubleshooting",
         usage: &["[options]"],
-        about: &["Shows figures about the agent for finding out what is wrong with it."],
+        about: &["Print the agent's runtime statistics, grouped by subsystem. Useful for \
+             troubleshooting."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {

@@ -1,4 +1,4 @@
-//! `consul intention`: who may call whom.
+//! `consul intention`: manages service mesh intentions.
 
 mod check;
 mod create;
@@ -21,11 +21,11 @@ use crate::help::Page;
 
 pub(crate) const GROUP: Page = Page {
     path: "intention",
-    synopsis: "Says which services may call which",
+    synopsis: "Manage service mesh intentions",
     usage: &["<subcommand> [options] [args]"],
     about: &[
-        "Intentions say which services may call which. For example, allow web to call db, ask \
-         whether it may, and take it back:",
+        "Intentions control which services may connect to each other in the service mesh. For \
+         example, allow web to connect to db, check the result, and delete the intention:",
         "$ consul intention create web db",
         "$ consul intention check web db",
         "$ consul intention delete web db",

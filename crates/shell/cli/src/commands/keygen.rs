@@ -8,7 +8,7 @@ use crate::help::Page;
 use crate::report::{Failure, Report};
 use crate::verb::{Call, Verb};
 
-/// Length of a key, in bytes.
+/// Length of a gossip key, in bytes.
 const LENGTH: usize = 32;
 
 #[derive(Default)]
@@ -17,11 +17,11 @@ pub(crate) struct Keygen;
 impl Verb for Keygen {
     const PAGE: Page = Page {
         path: "keygen",
-        synopsis: "Makes a key for `encrypt`",
+        synopsis: "Generate a gossip encryption key",
         usage: &[""],
         about: &[
-            "Makes a random key in the form that the setting `encrypt` of official agents wants: \
-             32 bytes in base64.",
+            "Generate a random 32-byte key, encoded in base64, for use in the agent's `encrypt` \
+             setting or with `consul keyring -install`.",
         ],
     };
 

@@ -26,7 +26,7 @@ pub(crate) struct Keyring {
     local_only: bool,
 }
 
-/// The keys of the agents that share them.
+/// The keyring of one gossip pool.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Pool {
@@ -47,26 +47,39 @@ struct Pool {
 impl Verb for Keyring {
     const PAGE: Page = Page {
         path: "keyring",
-        synopsis: "Looks after the keys that protect gossip",
+        synopsis: "Manage gossip encryption keys",
         usage: &["-list | -install KEY | -use KEY | -remove KEY"],
         about: &[
-            "Lists and changes the keys with which agents protect what they tell each other. A new \
-             key is installed first, then used, and then the old one is removed.",
+            "List and rotate the keys that encrypt gossip traffic. To rotate, install the new \
+             key, make it the primary key with -use, and then remove the old key.",
             "$ consul keyring -install \"$(consul keygen)\"",
         ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::C);
-        set.string(&mut self.install, "install", "Have all agents accept this key.");
-        set.string(&mut self.put_to_use, "use", "Use this key, which is installed, from now on.");
-        set.string(&mut self.remove, "remove", "Forget this key, which must not be in use.");
-        set.switch(&mut self.list, "list", "List all keys, and how many agents have each.");
-        let primary = "List the keys that are in use.";
+        set.string(&mut self.install, "install", "Install this key on all agents.");
+        set.string(
+            &mut self.put_to_use,
+            "use",
+            "Make this installed key the primary key, which encrypts outgoing messages.",
+        );
+        set.string(
+            &mut self.remove,
+            "remove",
+            "Remove this key from all agents. The primary key cannot be removed.",
+        );
+        set.switch(
+            &mut self.list,
+            "list",
+            "List all installed keys and the number of agents that have each.",
+        );
+        let primary = "List the primary keys in use.";
         set.switch(&mut self.list_primary, "list-primary", primary);
-        let relays = "Have agents answer by way of so many others as well, 5 at most.";
+        let relays =
+            "Number of other agents through which each response is also relayed, from 0 to 5.";
         set.int(&mut self.relay_factor, "relay-factor", relays);
-        let local = "With -list: leave out the pool of all datacenters.";
+        let local = "With -list, omit the WAN gossip pool.";
         set.switch(&mut self.local_only, "local-only", local);
     }
 

@@ -1,4 +1,4 @@
-//! `consul kv`: the key-value store.
+//! `consul kv`: reads and writes the KV store.
 
 mod delete;
 mod export;
@@ -21,17 +21,18 @@ use crate::verb::Call;
 
 pub(crate) const GROUP: Page = Page {
     path: "kv",
-    synopsis: "Reads and writes the key-value store",
+    synopsis: "Read and write the key/value store",
     usage: &["<subcommand> [options] [args]"],
     about: &[
-        "Reads and writes the key-value store. For example, write a value, read it, delete it:",
+        "Read and write data in the key/value (KV) store. For example, write a key, read it \
+         back, and delete it:",
         "$ consul kv put config/limit 5",
         "$ consul kv get config/limit",
         "$ consul kv delete config/limit",
     ],
 };
 
-/// The one key or prefix that follows the flags. None is empty.
+/// Returns the single key or prefix argument, or `""` if there is none.
 fn key(call: &Call<'_>) -> Result<String, Failure> {
     match call.args.as_slice() {
         [] => Ok(String::new()),
@@ -40,18 +41,17 @@ fn key(call: &Call<'_>) -> Result<String, Failure> {
     }
 }
 
-/// The key that somebody means who types this: people begin with a `/` that is not part of it. For
-/// a key that does begin so they type two.
+/// Strips one leading `/`. A key that really starts with a slash is written with two.
 fn typed(word: &str) -> &str {
     word.strip_prefix('/').unwrap_or(word)
 }
 
-/// Where the store keeps `key`.
+/// Returns the API path of `key`.
 fn path(key: &str) -> String {
     format!("/v1/kv/{key}")
 }
 
-/// The bytes behind a text in base64, which may be broken into lines.
+/// Decodes base64, ignoring line breaks.
 fn unpacked(base64: &str) -> Result<Vec<u8>, DecodeError> {
     STANDARD.decode(base64.replace(['\r', '\n'], ""))
 }

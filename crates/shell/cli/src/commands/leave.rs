@@ -14,9 +14,12 @@ pub(crate) struct Leave {
 impl Verb for Leave {
     const PAGE: Page = Page {
         path: "leave",
-        synopsis: "Makes the agent leave the cluster and stop",
+        synopsis: "Gracefully leave the cluster and stop the agent",
         usage: &["[options]"],
-        about: &["Makes the agent say goodbye to the cluster and stop."],
+        about: &[
+            "Make the agent leave the cluster gracefully and shut down. Other members then see \
+             it as left rather than failed.",
+        ],
     };
     const ARGUMENTS: Arguments = Arguments::Taken;
 
@@ -26,7 +29,7 @@ impl Verb for Leave {
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
         if !call.args.is_empty() {
-            // A stray word could be a node's name: better nobody leaves than the wrong one.
+            // A stray argument may be meant as a node name; fail rather than stop the wrong agent.
             let text = format!("Error found unexpected args: [{}]", call.args.join(" "));
             return Ok(Report::text(page_of::<Self>().trim_end()).remark(text).exit(1));
         }

@@ -1,4 +1,9 @@
-//! `consul lock`: runs a program while holding a lock.
+//! `consul lock`: runs a child process while holding a lock or semaphore.
+//!
+//! The command creates a session, acquires the lock, and starts the child under a supervisor
+//! process. While the child runs, it renews the session and watches the lock. If either is lost,
+//! the child and its descendants are terminated before another contender can acquire the lock. The
+//! KV layout matches Consul's, so both clients can contend for the same lock.
 
 mod child;
 mod contention;
@@ -30,11 +35,11 @@ use crate::report::{Doing, Failure, Report};
 use crate::system::interrupt::Interrupt;
 use crate::verb::{Arguments, Call, Verb};
 
-/// Exit code with `-child-exit-code` when the program has failed.
+/// Exit code with `-child-exit-code` if the child fails.
 const CHILD_FAILED: u8 = 2;
-/// How long the agent may take to free the lock at the end. It does so by itself a little later.
+/// Timeout for releasing the lock. If it expires, the lock is freed when the session ends.
 const PARTING: Duration = Duration::from_secs(5);
-/// Why there is no lock, in the official words.
+/// Consul's message for an acquisition that was interrupted or timed out.
 const GIVEN_UP: &str = "Shutdown triggered or timeout during lock acquisition";
 const LOCK_LOST: &str = "The lock was lost while the child was running; it may not have finished";
 
@@ -47,7 +52,7 @@ pub(crate) struct Lock {
     pass_stdin: bool,
     shell: bool,
     timeout: GoDuration,
-    /// `-timeout` by its old name.
+    /// `-try`, the deprecated alias of `-timeout`.
     attempt: GoDuration,
     verbose: bool,
 }
@@ -72,13 +77,13 @@ impl Default for Lock {
 impl Verb for Lock {
     const PAGE: Page = Page {
         path: "lock",
-        synopsis: "Runs a program while holding a lock",
+        synopsis: "Run a command while holding a lock",
         usage: &["[options] PREFIX child..."],
         about: &[
-            "Waits for the lock at PREFIX in the key-value store, runs the program, and gives the \
-             lock back when the program has ended. If the lock is lost meanwhile, the program and \
-             all its descendants get SIGTERM, then SIGKILL five seconds later, and the exit code \
-             is 1. With -n, several may hold the lock at the same time.",
+            "Acquire a lock at PREFIX in the KV store, run the child command, and release the \
+             lock when it exits. If the lock is lost, the child and all its descendants receive \
+             SIGTERM, then SIGKILL five seconds later, and the exit code is 1. With -n greater \
+             than 1, the lock is a semaphore that allows multiple holders.",
             "$ consul lock jobs/backup ./backup.sh",
         ],
     };
@@ -89,33 +94,33 @@ impl Verb for Lock {
         set.switch(
             &mut self.child_exit_code,
             "child-exit-code",
-            "Exit with code 2 if the program fails.",
+            "Exit with code 2 if the child command fails.",
         );
-        set.int(&mut self.holders, "n", "How many may hold the lock at the same time.");
+        set.int(&mut self.holders, "n", "Maximum number of concurrent lock holders.");
         set.int(
             &mut self.monitor_retry,
             "monitor-retry",
-            "How many times in a row the agent may fail to answer, a second apart, before the lock \
-             counts as lost.",
+            "Number of consecutive errors to tolerate while monitoring the lock, retrying once \
+             per second, before it is considered lost.",
         );
         set.string(
             &mut self.name,
             "name",
-            "A name for the session. Default: one made of the program and PREFIX.",
+            "Name of the lock's session. Default: derived from the child command and PREFIX.",
         );
-        set.switch(&mut self.pass_stdin, "pass-stdin", "Let the program read standard input.");
+        set.switch(&mut self.pass_stdin, "pass-stdin", "Pass standard input to the child command.");
         set.switch(
             &mut self.shell,
             "shell",
-            "Run the program through a shell (that of the variable SHELL, else /bin/sh).",
+            "Run the child command through a shell: $SHELL, or /bin/sh if that is unset.",
         );
         set.duration(
             &mut self.timeout,
             "timeout",
-            "Give up if the lock cannot be had in this time.",
+            "Maximum time to wait for the lock. By default, wait indefinitely.",
         );
-        set.duration(&mut self.attempt, "try", "The old name of -timeout.");
-        set.switch(&mut self.verbose, "verbose", "Say on stderr what happens.");
+        set.duration(&mut self.attempt, "try", "Deprecated alias for -timeout.");
+        set.switch(&mut self.verbose, "verbose", "Print progress messages to standard error.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -135,7 +140,7 @@ impl Verb for Lock {
 }
 
 impl Lock {
-    /// The prefix, if flags and words make sense.
+    /// Validates the flags and arguments, and returns the key prefix.
     fn check(&self, words: &[String]) -> Result<String, Failure> {
         let wrong = match words {
             _ if self.holders <= 0 => "Lock holder limit must be positive",
@@ -150,12 +155,13 @@ impl Lock {
         Err(Failure::new(wrong))
     }
 
-    /// Zero for ever.
+    /// Returns the acquisition timeout; zero waits indefinitely.
     fn patience(&self) -> GoDuration {
         if self.timeout == GoDuration::ZERO { self.attempt } else { self.timeout }
     }
 
-    /// A connection of its own. Only the leader knows who holds a lock, whatever `-stale` says.
+    /// Creates a client with its own connection. `-stale` is ignored, because lock state must come
+    /// from the leader.
     fn client(&self, call: &Call<'_>) -> Result<Client, Failure> {
         call.client(&ClientFlags { stale: false, ..self.http.clone() })
     }
@@ -166,7 +172,7 @@ impl Lock {
         }
     }
 
-    /// Holds the lock with a session that is renewed meanwhile.
+    /// Creates a session and keeps it renewed while acquiring and holding the lock.
     async fn compete(
         &self,
         call: &mut Call<'_>,
@@ -197,7 +203,8 @@ impl Lock {
         outcome
     }
 
-    /// `ended` tells when the session has ended without being asked to.
+    /// Acquires the lock, runs the child and releases the lock. `ended` is notified if the session
+    /// is lost.
     async fn hold(
         &self,
         call: &mut Call<'_>,
@@ -219,15 +226,15 @@ impl Lock {
         }
         let mut outcome = self.guard(call, interrupt, contest, (session, ended)).await;
         let parting = async {
-            // The child may have ended before the loss was noticed.
+            // The child may have exited before the loss was noticed.
             if !contest.release(client, &session.id).await.doing("Lock release failed")? {
                 outcome = Outcome::LockLost;
             }
             contest.clean_up(client).await.doing("Lock cleanup failed")
         };
         let is_clean = timeout(PARTING, parting).await.unwrap_or_else(|_| {
-            let text = "Lock release failed: the agent does not answer; the lock is free when its \
-                        session has ended";
+            let text = "Lock release failed: the agent is not responding; the lock will be released \
+                 when its session expires";
             Err(Failure::new(text))
         });
         if outcome == Outcome::LockLost {
@@ -242,7 +249,7 @@ impl Lock {
         Ok(Report::silent().exit(if has_failed { CHILD_FAILED } else { 0 }))
     }
 
-    /// Runs the program until it ends, or must end.
+    /// Runs the child until it exits, the lock is lost, or the command is interrupted.
     async fn guard(
         &self,
         call: &mut Call<'_>,

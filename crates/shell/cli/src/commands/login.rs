@@ -1,4 +1,4 @@
-//! `consul login`: a proof from elsewhere against a token.
+//! `consul login`: exchanges an external credential for an ACL token.
 
 mod aws;
 mod aws_credentials;
@@ -35,27 +35,39 @@ pub(crate) struct Login {
 impl Verb for Login {
     const PAGE: Page = Page {
         path: "login",
-        synopsis: "Gets a token by an auth method",
+        synopsis: "Log in with an auth method to obtain a token",
         usage: &[
             "-method <auth method> -bearer-token-file <file> -token-sink-file <file>",
             "-type=oidc -method <auth method> -token-sink-file <file>",
         ],
         about: &[
-            "Shows a proof from elsewhere, such as a JWT, to an auth method, and writes the secret of \
-             the token that it gives into a file that only its owner can read. `consul logout` gives \
-             the token back.",
+            "Exchange a credential from an identity provider, such as a JWT, for an ACL token. \
+             The token's secret ID is written to a file that only its owner can read. Use \
+             `consul logout` to destroy the token.",
         ],
     };
     const ARGUMENTS: Arguments = Arguments::Taken;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
-        set.string(&mut self.method, "method", "(Required) The auth method's name.");
-        set.string(&mut self.kind, "type", "Its type. With oidc you log in with a browser.");
-        set.string(&mut self.bearer_file, "bearer-token-file", "A file with the proof.");
-        let doc = "(Required) The file that gets the token's secret.";
+        set.string(
+            &mut self.method,
+            "method",
+            "(Required) Name of the auth method to log in with.",
+        );
+        set.string(
+            &mut self.kind,
+            "type",
+            "Type of the auth method. Set it to oidc to log in through a browser.",
+        );
+        set.string(
+            &mut self.bearer_file,
+            "bearer-token-file",
+            "Path to a file containing the bearer token to log in with.",
+        );
+        let doc = "(Required) Path of the file to which the token's secret ID is written.";
         set.string(&mut self.sink, "token-sink-file", doc);
-        let doc = "Something to remember with the token, as key=value.";
+        let doc = "Metadata to attach to the token, as key=value. Can be repeated.";
         set.pairs(&mut self.meta, "meta", doc);
         self.aws.bind(set);
         self.browser.bind(set);
@@ -72,7 +84,7 @@ impl Verb for Login {
         }
         let is_person = self.kind == "oidc";
         let bearer = if is_person { String::new() } else { self.bearer(call.environment).await? };
-        // An old token says nothing about who asks for a new one.
+        // Do not send an existing token: it is irrelevant to the login.
         (self.http.token, self.http.token_file) = (None, None);
         for variable in ["CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE"] {
             call.environment.variables.remove(variable);
@@ -93,7 +105,7 @@ impl Verb for Login {
 }
 
 impl Login {
-    /// What proves who asks.
+    /// Returns the bearer token to log in with.
     async fn bearer(&self, environment: &Environment) -> Result<String, Failure> {
         self.aws.check()?;
         let file = &self.bearer_file;

@@ -1,4 +1,4 @@
-//! `consul logout`: gives back the token of a login.
+//! `consul logout`: destroys a token obtained by `consul login`.
 
 use crate::client::flags::{ClientFlags, Groups};
 use crate::goflag::FlagSet;
@@ -14,9 +14,12 @@ pub(crate) struct Logout {
 impl Verb for Logout {
     const PAGE: Page = Page {
         path: "logout",
-        synopsis: "Gives back the token of a login",
+        synopsis: "Destroy a token obtained by logging in",
         usage: &["-token-file <file>"],
-        about: &["Deletes the token that the command uses, if `consul login` has made it."],
+        about: &[
+            "Destroy the ACL token that this command authenticates with. The token must have \
+             been created by `consul login`.",
+        ],
     };
     const ARGUMENTS: Arguments = Arguments::Taken;
 

@@ -1,4 +1,4 @@
-//! `consul maint`: takes the node or a service out of all answers, and brings it back.
+//! `consul maint`: toggles maintenance mode for the node or a service.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub(crate) struct Maint {
     service: String,
 }
 
-/// A row of `/v1/agent/checks`.
+/// An entry of `/v1/agent/checks`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 #[derive(Default)]
@@ -37,25 +37,35 @@ struct Check {
 impl Verb for Maint {
     const PAGE: Page = Page {
         path: "maint",
-        synopsis: "Takes a node or a service out of service for a while",
+        synopsis: "Enable or disable maintenance mode for a node or service",
         usage: &["[options]"],
         about: &[
-            "Puts the local agent's node, or one of its services, into maintenance: a critical \
-             check keeps it out of DNS and of answers that ask for healthy instances. That lasts \
-             until it is disabled, also over restarts of the agent.",
+            "Put the agent's node, or one of its services, into maintenance mode. This \
+             registers a critical health check, which excludes it from DNS results and from \
+             queries for healthy instances. Maintenance mode persists across agent restarts \
+             until it is disabled.",
             "$ consul maint -enable -reason \"new disks\"",
             "$ consul maint -enable -service web-1",
             "$ consul maint -disable",
-            "Without -enable and -disable it shows what is in maintenance.",
+            "Without -enable or -disable, list the node and services currently in maintenance \
+             mode.",
         ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::C);
-        set.switch(&mut self.enable, "enable", "Begin maintenance.");
-        set.switch(&mut self.disable, "disable", "End maintenance.");
-        set.string(&mut self.reason, "reason", "Why, for those who look at the check.");
-        set.string(&mut self.service, "service", "The ID of one service instead of the node.");
+        set.switch(&mut self.enable, "enable", "Enable maintenance mode.");
+        set.switch(&mut self.disable, "disable", "Disable maintenance mode.");
+        set.string(
+            &mut self.reason,
+            "reason",
+            "Reason for the maintenance, shown in the health check's notes. Requires -enable.",
+        );
+        set.string(
+            &mut self.service,
+            "service",
+            "ID of the service to apply the change to, instead of the whole node.",
+        );
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {

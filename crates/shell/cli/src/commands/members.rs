@@ -14,7 +14,7 @@ use crate::output::columns;
 use crate::report::{Doing, Failure, Report};
 use crate::verb::{Call, Verb};
 
-/// Every segment, as a value of `-segment`.
+/// The `-segment` value that selects all segments.
 const ALL_SEGMENTS: &str = "_all";
 
 pub(crate) struct Members {
@@ -42,23 +42,30 @@ impl Default for Members {
 impl Verb for Members {
     const PAGE: Page = Page {
         path: "members",
-        synopsis: "Lists the agents of the cluster",
+        synopsis: "List the members of the cluster",
         usage: &["[options]"],
-        about: &["Lists the agents that this agent knows, itself included, and how each stands."],
+        about: &[
+            "List the cluster members known to this agent, including itself, with their status. \
+             Exits with code 2 if no member matches.",
+        ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CP);
-        set.switch(&mut self.detailed, "detailed", "Show all tags.");
-        set.switch(&mut self.wan, "wan", "List the servers of all datacenters instead.");
+        set.switch(&mut self.detailed, "detailed", "Show all tags of each member.");
+        set.switch(
+            &mut self.wan,
+            "wan",
+            "List the WAN gossip pool, which contains the servers of all datacenters.",
+        );
         set.string(
             &mut self.status,
             "status",
-            "Only agents whose status (alive, leaving, left, failed) matches this regular \
-             expression.",
+            "Regular expression that a member's status must match: alive, leaving, left or \
+             failed.",
         );
-        set.string(&mut self.segment, "segment", "Only agents of this network segment.");
-        set.string(&mut self.filter, "filter", "Only agents that match this filter expression.");
+        set.string(&mut self.segment, "segment", "List only the members of this network segment.");
+        set.string(&mut self.filter, "filter", "Filter expression that members must match.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -87,7 +94,7 @@ impl Members {
     }
 }
 
-/// A row of `/v1/agent/members`.
+/// An entry of `/v1/agent/members`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Member {
@@ -115,7 +122,7 @@ impl Member {
         matches!(self.tag("ap"), "" | "default")
     }
 
-    /// Names what the tags leave unsaid: the default partition, and which segments an agent is in.
+    /// Fills in the implicit partition and segment tags for display.
     fn complete_tags(&mut self, all_segments: bool) {
         if self.tag("ap").is_empty() {
             self.tags.insert("ap".to_owned(), "default".to_owned());
@@ -152,7 +159,8 @@ impl Member {
         }
     }
 
-    /// Servers first, then the default partition, then by segment, partition and name.
+    /// Returns the sort key: servers first, then the default partition, then segment, partition and
+    /// name.
     fn order(&self) -> impl Ord + '_ {
         (
             Reverse(self.is_server()),
@@ -211,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_come_first_then_the_default_partition() {
+    fn sorts_servers_first_then_default_partition() {
         let mut members = [
             member("a", json!({ "role": "node", "ap": "team" })),
             member("c", json!({ "role": "node" })),
@@ -224,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn the_type_follows_the_role_and_ipv6_has_brackets() {
+    fn derives_type_from_role_and_brackets_ipv6() {
         let text = standard(&[
             member("s", json!({ "role": "consul", "build": "1.2.3:abc", "vsn": "2", "dc": "d" })),
             member("x", json!({ "build": "1.2.3" })),

@@ -1,4 +1,4 @@
-//! `consul join` and `consul force-leave`: who belongs to the cluster.
+//! `consul join` and `consul force-leave`: change the cluster's membership.
 
 use crate::client::flags::{ClientFlags, Groups};
 use crate::goflag::FlagSet;
@@ -15,11 +15,11 @@ pub(crate) struct Join {
 impl Verb for Join {
     const PAGE: Page = Page {
         path: "join",
-        synopsis: "Makes the agent join a cluster",
+        synopsis: "Join the agent to a cluster",
         usage: &["[options] ADDRESS..."],
         about: &[
-            "Makes the agent join the cluster of the agents at these addresses. One that answers \
-             is enough.",
+            "Join the agent to a cluster by contacting existing members at the given addresses. \
+             The command succeeds if at least one of them responds.",
             "$ consul join 10.0.0.2 10.0.0.3",
         ],
     };
@@ -27,7 +27,11 @@ impl Verb for Join {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CP);
-        set.switch(&mut self.wan, "wan", "Join a server of another datacenter.");
+        set.switch(
+            &mut self.wan,
+            "wan",
+            "Join the WAN gossip pool through a server in another datacenter.",
+        );
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -63,11 +67,11 @@ pub(crate) struct ForceLeave {
 impl Verb for ForceLeave {
     const PAGE: Page = Page {
         path: "force-leave",
-        synopsis: "Lets a member that is gone count as one that has left",
+        synopsis: "Force a failed member into the \"left\" state",
         usage: &["[options] NODE"],
         about: &[
-            "Lets a member that failed and will not come back count as one that has left, so that \
-             nobody looks for it any more. One that still runs joins again by itself.",
+            "Mark a failed member that will not return as left, so that the cluster stops \
+             trying to reconnect to it. A member that is still running rejoins automatically.",
             "$ consul force-leave old-node",
         ],
     };
@@ -75,8 +79,8 @@ impl Verb for ForceLeave {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CP);
-        set.switch(&mut self.prune, "prune", "Take it off the list of members too.");
-        set.switch(&mut self.wan, "wan", "Only among the servers of all datacenters.");
+        set.switch(&mut self.prune, "prune", "Also remove the member from the member list.");
+        set.switch(&mut self.wan, "wan", "Apply only to the WAN gossip pool.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {

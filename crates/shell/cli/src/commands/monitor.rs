@@ -22,11 +22,11 @@ impl Default for Monitor {
 impl Verb for Monitor {
     const PAGE: Page = Page {
         path: "monitor",
-        synopsis: "Shows the agent's log as it is written",
+        synopsis: "Stream an agent's logs",
         usage: &["[options]"],
         about: &[
-            "Shows the agent's log as it is written, in as much detail as you like, whatever the \
-             agent's own log level is. Ends when you interrupt it.",
+            "Stream the agent's log messages until interrupted. The level is independent of the \
+             agent's configured log level, so you can see debug messages without a restart.",
         ],
     };
 
@@ -35,9 +35,9 @@ impl Verb for Monitor {
         set.string(
             &mut self.log_level,
             "log-level",
-            "The least important lines to show: trace, debug, info, warn or err.",
+            "Minimum level to show: trace, debug, info, warn or err.",
         );
-        set.switch(&mut self.log_json, "log-json", "Show each line as JSON.");
+        set.switch(&mut self.log_json, "log-json", "Print each log message as JSON.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {

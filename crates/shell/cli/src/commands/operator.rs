@@ -1,4 +1,4 @@
-//! `consul operator`: looking after the servers.
+//! `consul operator`: cluster-level tools for operators.
 
 mod autopilot_config;
 mod autopilot_get_config;
@@ -21,34 +21,41 @@ use crate::help::Page;
 
 pub(crate) const GROUP: Page = Page {
     path: "operator",
-    synopsis: "Looks after the servers of the cluster",
+    synopsis: "Manage Raft, Autopilot and other cluster-level operations",
     usage: &["<subcommand> [options] [args]"],
-    about: &["Looks after the servers of the cluster. Most of it needs rights on `operator`."],
+    about: &[
+        "Inspect and manage the cluster's servers. Most subcommands require `operator:read` or \
+         `operator:write` when ACLs are enabled.",
+    ],
 };
 
 pub(crate) const RAFT: Page = Page {
     path: "operator raft",
-    synopsis: "Looks after the servers' agreement",
+    synopsis: "Inspect and change the Raft peer set",
     usage: &["<subcommand> [options] [args]"],
     about: &[
-        "Looks after Raft, with which the servers agree.",
+        "List or remove the servers that take part in Raft consensus, or transfer leadership:",
         "$ consul operator raft list-peers",
     ],
 };
 
 pub(crate) const AUTOPILOT: Page = Page {
     path: "operator autopilot",
-    synopsis: "Shows how the servers are, and when they count as healthy",
+    synopsis: "Show server health and configure Autopilot",
     usage: &["<subcommand> [options]"],
     about: &[
-        "Shows how the servers are, and the settings by which they are judged.",
+        "Autopilot monitors the health of the servers and removes failed ones. Show its current \
+         state, or read and change its configuration:",
         "$ consul operator autopilot state",
     ],
 };
 
 pub(crate) const USAGE: Page = Page {
     path: "operator usage",
-    synopsis: "Counts what there is",
+    synopsis: "Show cluster usage statistics",
     usage: &["<subcommand> [options]"],
-    about: &["Counts what there is in the cluster.", "$ consul operator usage instances"],
+    about: &[
+        "Show how many nodes, services and service instances are registered in the cluster:",
+        "$ consul operator usage instances",
+    ],
 };

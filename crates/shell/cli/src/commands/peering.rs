@@ -1,4 +1,4 @@
-//! `consul peering`: connections with other clusters. `consul peerings` is the same.
+//! `consul peering`: manages cluster peerings. `consul peerings` is an alias.
 
 mod delete;
 mod doctor;
@@ -25,36 +25,35 @@ use crate::report::Failure;
 
 pub(crate) const GROUP: Page = Page {
     path: "peering",
-    synopsis: "Connects this cluster with others",
+    synopsis: "Manage cluster peerings",
     usage: &["<subcommand> [options] [args]"],
     about: &[
-        "Connects this cluster with others. One side generates a token, the other establishes the \
-         connection with it:",
+        "Manage peering connections with other clusters. To create one, generate a token in one \
+         cluster and use it to establish the peering from the other:",
         "$ consul peering generate-token -name cluster-02",
         "$ consul peering establish -name cluster-01 -peering-token <token>",
-        "Both see how it stands, and either can end it:",
+        "Either cluster can inspect or delete the peering:",
         "$ consul peering list",
         "$ consul peering read -name cluster-02",
         "$ consul peering exported-services -name cluster-02",
         "$ consul peering delete -name cluster-02",
-        "When something is wrong, this says what, and what to do:",
+        "To diagnose a problem and get suggested fixes:",
         "$ consul peering doctor",
     ],
 };
 
-const NAME: &str = "(Required) What this cluster calls the other one.";
-const META: &str = "Something to remember about the peering, as key=value. May be given several \
-    times.";
-const FORMAT: &str = "How to print it: pretty (default) or json.";
+const NAME: &str = "(Required) Local name for the peer cluster.";
+const META: &str = "Metadata for the peering, as key=value. Can be repeated.";
+const FORMAT: &str = "Output format: pretty (default) or json.";
 
-/// How a command prints its answer.
+/// Output format.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Format {
     Pretty,
     Json,
 }
 
-/// The `-format` flag; empty when it was not given.
+/// Parses the `-format` flag; empty means the default.
 fn format(text: &str) -> Result<Format, Failure> {
     match text {
         "" | "pretty" => Ok(Format::Pretty),
@@ -63,7 +62,7 @@ fn format(text: &str) -> Result<Format, Failure> {
     }
 }
 
-/// The `-name` flag, which must be given.
+/// Fails if a required flag is empty.
 fn required<'a>(value: &'a str, flag: &str) -> Result<&'a str, Failure> {
     if value.is_empty() {
         return Err(Failure::new(format!("Missing the required -{flag} flag")));
@@ -71,7 +70,7 @@ fn required<'a>(value: &'a str, flag: &str) -> Result<&'a str, Failure> {
     Ok(value)
 }
 
-/// One peering by its name; none if there is no such.
+/// Fetches a peering by name.
 async fn find(client: &Client, name: &str) -> Result<Option<Response>, ClientError> {
     client.get(&path(name)).find().await
 }
@@ -80,7 +79,7 @@ fn path(name: &str) -> String {
     format!("/v1/peering/{name}")
 }
 
-/// That failure when [`find`] finds none.
+/// Returns the error for a peering that does not exist.
 fn absent(name: &str) -> Failure {
     Failure::new(format!("No peering with name {name} found."))
 }

@@ -14,11 +14,11 @@ pub(crate) struct Reload {
 impl Verb for Reload {
     const PAGE: Page = Page {
         path: "reload",
-        synopsis: "Makes the agent read its configuration again",
+        synopsis: "Reload the agent's configuration",
         usage: &["[options]"],
         about: &[
-            "Makes the agent read its configuration again. Not every setting can change while the \
-             agent runs; its log names those that did not.",
+            "Make the agent reread its configuration files. Some settings cannot change without \
+             a restart; the agent logs any such changes that it did not apply.",
         ],
     };
 

@@ -19,7 +19,7 @@ pub(crate) struct Rtt {
     wan: bool,
 }
 
-/// The servers of one datacenter, as `/v1/coordinate/datacenters` lists them.
+/// One datacenter's servers, from `/v1/coordinate/datacenters`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Datacenter {
@@ -33,21 +33,20 @@ struct Datacenter {
 impl Verb for Rtt {
     const PAGE: Page = Page {
         path: "rtt",
-        synopsis: "Estimates the network round trip between two nodes",
+        synopsis: "Estimate the round-trip time between two nodes",
         usage: &["[options] NODE [NODE]"],
         about: &[
-            "Estimates how long a packet takes from one node to another and back, from the \
-             coordinates that agents measure. The second node is that of the agent if it is not \
-             given.",
+            "Estimate the network round-trip time between two nodes from their network \
+             coordinates. If the second node is omitted, the agent's own node is used.",
             "$ consul rtt n1 n2",
-            "With -wan it is about servers of datacenters, written as NODE.DATACENTER.",
+            "With -wan, the nodes are servers in the WAN pool, written as NODE.DATACENTER.",
         ],
     };
     const ARGUMENTS: Arguments = Arguments::Taken;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::C);
-        set.switch(&mut self.wan, "wan", "Between servers of datacenters.");
+        set.switch(&mut self.wan, "wan", "Use WAN coordinates instead of LAN coordinates.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -93,8 +92,9 @@ impl Rtt {
     }
 }
 
-/// The agent's own coordinate, unless `known` has it: an agent publishes it to the catalog only
-/// some seconds after its start. `None` too if the token may not read the agent.
+/// Returns the agent's coordinate unless `known` already has it: an agent publishes it to the
+/// catalog only some seconds after starting. Also returns `None` if the token may not read the
+/// agent.
 async fn own_coordinate(
     client: &Client,
     known: &[Arc<NodeCoordinate>],
@@ -109,7 +109,7 @@ async fn nodes(client: &Client) -> Result<Vec<Arc<NodeCoordinate>>, Failure> {
     client.get("/v1/coordinate/nodes").fetch().await.doing("Error getting coordinates")
 }
 
-/// The servers of all datacenters, named as with `-wan`.
+/// Fetches the WAN coordinates of all servers, named `NODE.DATACENTER`.
 async fn servers(client: &Client) -> Result<Vec<Arc<NodeCoordinate>>, Failure> {
     let datacenters: Vec<Datacenter> = client
         .get("/v1/coordinate/datacenters")
@@ -121,7 +121,8 @@ async fn servers(client: &Client) -> Result<Vec<Arc<NodeCoordinate>>, Failure> {
             coordinates.into_iter().map(move |server| {
                 Arc::new(NodeCoordinate {
                     node: format!("{}.{datacenter}", server.node).into(),
-                    // Like segments, areas cannot be compared.
+                    // Coordinates from different areas are not comparable, just like those from
+                    // different segments.
                     segment: area_id.as_str().into(),
                     ..server
                 })

@@ -1,4 +1,4 @@
-//! `consul services`: the services of the local agent, and which of them other clusters get to see.
+//! `consul services`: registers services with the local agent and exports them to peers.
 
 mod definition;
 mod deregister;
@@ -18,21 +18,21 @@ use crate::report::Failure;
 
 pub(crate) const GROUP: Page = Page {
     path: "services",
-    synopsis: "Registers services and shares them with peers",
+    synopsis: "Register services and export them to peers",
     usage: &["<subcommand> [options] [args]"],
     about: &[
-        "Registers services with the local agent:",
+        "Register or deregister services on the local agent:",
         "$ consul services register web.json",
         "$ consul services deregister web.json",
-        "Shares a service with another cluster:",
+        "Export a service to a peer, and list the exported services:",
         "$ consul services export -name web -consumer-peers cluster-02",
         "$ consul services exported-services",
     ],
 };
 
-const FORMAT: &str = "How to print it: pretty (default) or json.";
+const FORMAT: &str = "Output format: pretty (default) or json.";
 
-/// Whether the `-format` flag asks for JSON; empty when it was not given.
+/// Returns `true` if `-format` selects JSON. An empty value means the default.
 fn wants_json(format: &str) -> Result<bool, Failure> {
     match format {
         "" | "pretty" => Ok(false),

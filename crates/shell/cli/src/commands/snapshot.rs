@@ -1,4 +1,4 @@
-//! `consul snapshot`: all that a cluster knows, in one file.
+//! `consul snapshot`: saves, restores and inspects snapshots of the cluster's state.
 
 mod decode;
 mod inspect;
@@ -18,18 +18,19 @@ use crate::verb::Call;
 
 pub(crate) const GROUP: Page = Page {
     path: "snapshot",
-    synopsis: "Saves, restores and inspects all that a cluster knows",
+    synopsis: "Save, restore and inspect snapshots of the cluster state",
     usage: &["<subcommand> [options] [args]"],
     about: &[
-        "Keeps all that the servers of a cluster know in one file: services, keys, config entries, \
-         peerings, certificates, sessions and tokens. The file has every secret of the cluster.",
+        "Back up and restore the state of the servers: the catalog, KV data, config entries, \
+         peerings, certificates, sessions and ACL tokens. A snapshot contains all of the \
+         cluster's secrets, so store it securely.",
         "$ consul snapshot save backup.snap",
         "$ consul snapshot inspect backup.snap",
         "$ consul snapshot restore backup.snap",
     ],
 };
 
-/// The one file that follows the flags.
+/// Returns the single file argument.
 fn file(call: &Call<'_>) -> Result<String, Failure> {
     match call.args.as_slice() {
         [] => Err(Failure::new("Missing FILE argument")),

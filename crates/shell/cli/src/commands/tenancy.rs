@@ -1,5 +1,5 @@
-//! `consul partition` and `consul namespace`: the two levels of tenancy. They are the
-//! same commands about two nouns.
+//! `consul partition` and `consul namespace`. Both groups share one implementation, generic over
+//! the tenancy level.
 
 mod create;
 mod delete;
@@ -21,10 +21,10 @@ pub(crate) use write::Write;
 
 use crate::report::Failure;
 
-const FORMAT: &str = "How to print it: pretty (default) or json.";
-const SHOW_META: &str = "Print when it was created and last changed, as indexes.";
+const FORMAT: &str = "Output format: pretty (default) or json.";
+const SHOW_META: &str = "Also show the create and modify indexes.";
 
-/// The one name that follows the flags.
+/// Returns the single name argument.
 fn name(args: &[String]) -> Result<&str, Failure> {
     match args {
         [name] if !name.is_empty() => Ok(name),

@@ -1,4 +1,5 @@
-//! `consul tls`: certificates for agents and their clients, made without any agent.
+//! `consul tls`: creates a CA and certificates for agents and their clients, without contacting an
+//! agent.
 
 mod ca_create;
 mod cert_create;
@@ -14,11 +15,11 @@ use crate::report::Failure;
 
 pub(crate) const GROUP: Page = Page {
     path: "tls",
-    synopsis: "Makes certificates for agents and their clients",
+    synopsis: "Create a CA and certificates for agent TLS",
     usage: &["<subcommand> <subcommand> [options]"],
     about: &[
-        "Makes an authority of your own, and certificates that it signs: for the HTTPS port of \
-         servers and clients, and for whoever calls it.",
+        "Create a certificate authority (CA), and use it to issue TLS certificates for servers, \
+         client agents and the CLI. These commands run locally and do not need an agent.",
         "$ consul tls ca create",
         "$ consul tls cert create -server",
         "$ consul tls cert create -client",
@@ -27,22 +28,25 @@ pub(crate) const GROUP: Page = Page {
 
 pub(crate) const CA: Page = Page {
     path: "tls ca",
-    synopsis: "Makes an authority",
+    synopsis: "Create a certificate authority",
     usage: &["<subcommand> [options]"],
-    about: &["Makes an authority that can sign certificates.", "$ consul tls ca create"],
+    about: &[
+        "Create a certificate authority (CA) that can issue TLS certificates for agents:",
+        "$ consul tls ca create",
+    ],
 };
 
 pub(crate) const CERT: Page = Page {
     path: "tls cert",
-    synopsis: "Makes certificates",
+    synopsis: "Create TLS certificates",
     usage: &["<subcommand> [options]"],
     about: &[
-        "Makes certificates that an authority of `consul tls ca create` signs.",
+        "Create TLS certificates signed by the CA from `consul tls ca create`:",
         "$ consul tls cert create -server",
     ],
 };
 
-/// The life that `-days` asks for.
+/// Converts `-days` to a duration.
 fn lifetime(days: i64) -> Result<Duration, Failure> {
     match u64::try_from(days) {
         Ok(days) if days > 0 => Ok(Duration::from_secs(days.saturating_mul(86_400))),
@@ -50,7 +54,7 @@ fn lifetime(days: i64) -> Result<Duration, Failure> {
     }
 }
 
-/// A name that becomes a part of names in certificates, and of the names of files.
+/// Validates a name that will appear in certificates and file names.
 fn require_name(flag: &str, name: &str) -> Result<(), Failure> {
     if name.contains(':') || pki::server_name(name).is_err() {
         let text = format!("-{flag} is {name:?}: use letters, digits, - and _, with dots between");
@@ -59,7 +63,7 @@ fn require_name(flag: &str, name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Seconds since the Unix epoch.
+/// Returns the current time, in seconds since the Unix epoch.
 fn now() -> u64 {
     std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)

@@ -18,12 +18,12 @@ pub(crate) struct Validate {
 impl Verb for Validate {
     const PAGE: Page = Page {
         path: "validate",
-        synopsis: "Checks configuration files",
+        synopsis: "Validate agent configuration files",
         usage: &["[options] FILE_OR_DIRECTORY..."],
         about: &[
-            "Reads configuration files and directories as an agent would, and says what is wrong \
-             with them. Give it all that the agent gets: a part of a configuration is hardly ever \
-             valid. The exit code is 0 when an agent could start with it.",
+            "Load configuration files and directories as the agent would, and report any \
+             errors. Pass the complete configuration, since a fragment is rarely valid on its \
+             own. The exit code is 0 if an agent could start with it.",
             "$ consul validate /etc/consul.d",
         ],
     };
@@ -33,9 +33,9 @@ impl Verb for Validate {
         set.string(
             &mut self.config_format,
             "config-format",
-            "Read all files as `hcl` or as `json`, whatever their names.",
+            "Parse all files as `hcl` or `json`, regardless of their extensions.",
         );
-        set.switch(&mut self.quiet, "quiet", "Print nothing when all is well.");
+        set.switch(&mut self.quiet, "quiet", "Print nothing if the configuration is valid.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -60,7 +60,7 @@ impl Verb for Validate {
         warnings.extend(FileDefinitions::read(&agent).doing(failed)?.warnings);
         data_dir_is_no_file(&agent, call.environment).doing(failed)?;
         let report = if self.quiet { Report::silent() } else { valid(&warnings) };
-        // No error: the setting may be in a file that is not among these.
+        // Not an error: the setting may be in a file that was not passed.
         Ok(match agent.server || self.quiet {
             true => report,
             false => report.remark(NO_SERVER),
@@ -68,8 +68,8 @@ impl Verb for Validate {
     }
 }
 
-const NO_SERVER: &str =
-    "This version starts servers only: some file, or the flag -server, has to say server = true.";
+const NO_SERVER: &str = "This version runs only as a server: set server = true in a file, or pass -server to the \
+     agent.";
 
 fn valid(warnings: &[Warning]) -> Report {
     warnings.iter().fold(Report::text("Configuration is valid!"), |report, warning| {

@@ -1,5 +1,4 @@
-//! `consul version`: which official release this binary stands in for,
-//! and which release of ours it is.
+//! `consul version`: prints the compatible Consul version and the Proconsul version.
 
 use model::release::{Build, COMPATIBLE_VERSION};
 use serde_json::json;
@@ -10,10 +9,10 @@ use crate::output::go_json::Layout;
 use crate::report::{Failure, Report};
 use crate::verb::{Call, Verb};
 
-/// Our own version.
+/// Proconsul's own version.
 pub(crate) const PROCONSUL_VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The agent protocol: spoken by default, oldest, newest.
+/// Agent protocol versions: default, minimum and maximum.
 const PROTOCOL: (u8, u8, u8) = (2, 2, 3);
 
 pub(crate) struct Version {
@@ -29,13 +28,14 @@ impl Default for Version {
 impl Verb for Version {
     const PAGE: Page = Page {
         path: "version",
-        synopsis: "Shows which version this is",
+        synopsis: "Print version information",
         usage: &["[options]"],
-        about: &["Shows the official version whose behaviour this binary has, and its own."],
+        about: &["Print the Consul version that this binary is compatible with, and its own \
+             Proconsul version."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        set.string(&mut self.format, "format", "How to print it: pretty or json.");
+        set.string(&mut self.format, "format", "Output format: pretty (default) or json.");
     }
 
     async fn run(self, _: &mut Call<'_>) -> Result<Report, Failure> {

@@ -52,12 +52,12 @@ impl Default for Watch {
 impl Verb for Watch {
     const PAGE: Page = Page {
         path: "watch",
-        synopsis: "Runs a program whenever something changes",
+        synopsis: "Run a handler whenever watched data changes",
         usage: &["[options] [child...]"],
         about: &[
-            "Asks for something and runs a program with the answer, as JSON on its standard input, \
-             now and after every change. The variable CONSUL_INDEX tells the program how new the \
-             answer is. Without a program the first answer is printed, and that is all.",
+            "Watch data such as a key or a service, and run a handler once at the start and \
+             again after every change. The handler receives the data as JSON on standard input, \
+             and its index in CONSUL_INDEX. Without a handler, print the current data and exit.",
             "$ consul watch -type=service -service=web ./reconfigure",
         ],
     };
@@ -68,29 +68,30 @@ impl Verb for Watch {
         set.string(
             &mut self.kind,
             "type",
-            "What to watch: key, keyprefix, services, nodes, service, checks or event.",
+            "(Required) Type of watch: key, keyprefix, services, nodes, service, checks or \
+             event.",
         );
-        set.string(&mut self.key, "key", "For key: which.");
-        set.string(&mut self.prefix, "prefix", "For keyprefix: which.");
-        set.string(&mut self.service, "service", "For service and checks: of which service.");
+        set.string(&mut self.key, "key", "Key to watch, for type key.");
+        set.string(&mut self.prefix, "prefix", "Key prefix to watch, for type keyprefix.");
+        set.string(&mut self.service, "service", "Service to watch, for types service and checks.");
         set.list(
             &mut self.tags,
             "tag",
-            "For service: only with this tag. May be given several times.",
+            "Include only instances with this tag, for type service. Can be repeated.",
         );
         set.string(
             &mut self.passing_only,
             "passingonly",
-            "For service: true leaves out instances with a check that does not pass.",
+            "Set to true to include only instances whose checks all pass, for type service.",
         );
         set.switch(
             &mut self.shell,
             "shell",
-            "Run the program through a shell (that of the variable SHELL, else /bin/sh).",
+            "Run the handler through a shell: $SHELL, or /bin/sh if that is unset.",
         );
-        set.string(&mut self.state, "state", "For checks: only those in this state.");
-        set.string(&mut self.name, "name", "For event: only those with this name.");
-        set.string(&mut self.filter, "filter", "Only rows that match this filter expression.");
+        set.string(&mut self.state, "state", "Include only checks in this state, for type checks.");
+        set.string(&mut self.name, "name", "Include only events with this name, for type event.");
+        set.string(&mut self.filter, "filter", "Filter expression that results must match.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -136,7 +137,7 @@ impl Watch {
         })
     }
 
-    /// Asks for ever, or once if there is no program.
+    /// Runs blocking queries indefinitely, or one query if there is no handler.
     async fn follow(
         &self,
         call: &mut Call<'_>,
@@ -144,7 +145,7 @@ impl Watch {
         question: &Question,
     ) -> Result<Report, Failure> {
         let querying = "Error querying Consul agent";
-        // Needs no rights, so it tells whether there is an agent at all.
+        // This endpoint needs no ACL permissions, so it tests only that the agent is reachable.
         client.get("/v1/status/leader").send_ok().await.doing(querying)?;
         let handler = Handler::new(self.shell, &call.args, call.environment);
         let mut seen = Seen::default();
@@ -190,6 +191,7 @@ async fn ask(
     let index = answer.index();
     let found = if question.may_find_nothing() { answer.found()? } else { Some(answer.ok()?) };
     let found = found.map(|answer| answer.value()).transpose()?;
-    let index = index.ok_or_else(|| ClientError::Decode("it has no X-Consul-Index".to_owned()))?;
+    let index =
+        index.ok_or_else(|| ClientError::Decode("missing X-Consul-Index header".to_owned()))?;
     Ok((index, question.value(found)))
 }

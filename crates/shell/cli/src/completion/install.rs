@@ -1,5 +1,5 @@
-//! Teaching the user's shells to ask for completions, and having them forget it: one line in the
-//! start file of bash and zsh, a file of its own for fish.
+//! Installs and removes shell completion: one line in the bash and zsh startup files, and a
+//! dedicated file for fish.
 
 use std::fs;
 use std::io::{self, Write};
@@ -9,16 +9,16 @@ use crate::environment::Environment;
 use crate::input::reason;
 use crate::report::{Failure, Report};
 
-/// A file that gets the line, or for fish the whole text.
+/// A shell file to modify, and the text to put in it.
 struct Place {
-    /// How the user knows it.
+    /// Path as shown to the user.
     name: String,
     path: PathBuf,
     text: String,
     is_own_file: bool,
 }
 
-/// Has every shell that the user has a start file for ask `binary`. Doing it again changes nothing.
+/// Installs completion through `binary` for every shell that the user has configured. Idempotent.
 pub(crate) fn install(environment: &Environment, binary: &Path) -> Result<Report, Failure> {
     let places = places(environment, binary)?;
     for place in &places {
@@ -34,7 +34,7 @@ pub(crate) fn install(environment: &Environment, binary: &Path) -> Result<Report
                 kept
             }
         };
-        // A line that is there already stays where it is.
+        // An existing line is left in place.
         let has_line = old
             .split_inclusive(|byte| *byte == b'\n')
             .any(|line| line.trim_ascii_end() == place.text.as_bytes().trim_ascii_end());
@@ -43,11 +43,11 @@ pub(crate) fn install(environment: &Environment, binary: &Path) -> Result<Report
         }
     }
     let names: Vec<&str> = places.iter().map(|place| &*place.name).collect();
-    let text = format!("Completion is set up in {}; open a new shell to use it.", names.join(", "));
+    let text = format!("Installed completion in {}; open a new shell to use it.", names.join(", "));
     Ok(Report::text(text))
 }
 
-/// Takes back what [`install`] did, and what the official command did in its place.
+/// Removes completion installed by [`install`] or by Consul.
 pub(crate) fn uninstall(environment: &Environment) -> Result<Report, Failure> {
     for place in places(environment, Path::new("consul"))? {
         let old = read(&place)?;
@@ -64,12 +64,14 @@ pub(crate) fn uninstall(environment: &Environment) -> Result<Report, Failure> {
             write(&place, &new)?;
         }
     }
-    Ok(Report::text("Completion is removed; shells that are open forget it at their end."))
+    Ok(Report::text("Removed completion; shells that are already open keep it until they exit."))
 }
 
 fn places(environment: &Environment, binary: &Path) -> Result<Vec<Place>, Failure> {
     let Some(home) = environment.variable("HOME") else {
-        return Err(Failure::new("HOME is not set: whose shell is meant?"));
+        return Err(Failure::new(
+            "HOME is not set, so the shell's startup files cannot be located",
+        ));
     };
     let home = PathBuf::from(home);
     let binary = quoted(&binary.to_string_lossy());
@@ -83,7 +85,7 @@ fn places(environment: &Environment, binary: &Path) -> Result<Vec<Place>, Failur
         });
     };
     let is_file = |name: &&&str| home.join(name).is_file();
-    // The first one that bash reads.
+    // Use the first startup file that exists.
     if let Some(name) = [".bashrc", ".bash_profile", ".bash_login", ".profile"].iter().find(is_file)
     {
         add(name, format!("complete -o default -C {binary} consul\n"));
@@ -104,13 +106,13 @@ fn places(environment: &Environment, binary: &Path) -> Result<Vec<Place>, Failur
         places.push(Place { name, path, text: fish(&binary), is_own_file: true });
     }
     if places.is_empty() {
-        let text = "Found no ~/.bashrc, ~/.zshrc or ~/.config/fish: make the one of your shell, and try again";
+        let text = "Found no ~/.bashrc, ~/.zshrc or ~/.config/fish: create the one for your shell and try again";
         return Err(Failure::new(text));
     }
     Ok(places)
 }
 
-/// fish has no `complete -C`: it gets the typed line through the same variable.
+/// fish has no `complete -C`, so this function sets `COMP_LINE` itself.
 fn fish(binary: &str) -> String {
     format!(
         "function __consul_candidates\n    \
@@ -121,7 +123,7 @@ fn fish(binary: &str) -> String {
     )
 }
 
-/// A word for the shell, whatever is in it.
+/// Quotes a word for the shell, if necessary.
 fn quoted(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-+".contains(c);
     if word.chars().all(is_plain) {
@@ -130,7 +132,7 @@ fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', "'\\''"))
 }
 
-/// The text without the lines that set up completion for `consul`.
+/// Removes the lines that set up completion for `consul`.
 fn without_line(text: &[u8]) -> Vec<u8> {
     let is_ours = |line: &[u8]| {
         let line = String::from_utf8_lossy(line);
@@ -151,10 +153,10 @@ fn read(place: &Place) -> Result<Vec<u8>, Failure> {
     }
 }
 
-/// Writes a file anew beside the old one, so that a full disk cannot leave half of a start file.
+/// Replaces a file atomically, so that a full disk cannot leave a truncated startup file.
 fn write(place: &Place, text: &[u8]) -> Result<(), Failure> {
     let written = || -> io::Result<()> {
-        // Many keep their start files elsewhere and link to them.
+        // Startup files are often symlinks; replace the target rather than the link.
         let target = fs::canonicalize(&place.path).unwrap_or_else(|_| place.path.clone());
         let folder = target.parent().unwrap_or_else(|| Path::new("."));
         fs::create_dir_all(folder)?;
@@ -183,13 +185,13 @@ mod tests {
     use super::{quoted, without_line};
 
     #[test]
-    fn only_lines_about_consul_go() {
+    fn strips_only_consul_completion_lines() {
         let text = b"alias a=b\ncomplete -C /usr/bin/consul consul\ncomplete -C /usr/bin/vault vault\n\xff";
         assert_eq!(without_line(text), b"alias a=b\ncomplete -C /usr/bin/vault vault\n\xff");
     }
 
     #[test]
-    fn a_path_is_one_word_for_the_shell() {
+    fn quotes_paths_for_the_shell() {
         assert_eq!(quoted("/usr/bin/consul"), "/usr/bin/consul");
         assert_eq!(quoted("/my bin/it's"), "'/my bin/it'\\''s'");
     }

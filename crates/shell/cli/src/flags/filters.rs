@@ -1,4 +1,4 @@
-//! `-node`, `-service` and `-tag`: which agents are meant.
+//! The `-node`, `-service` and `-tag` flags, which select the agents that receive an event.
 
 use syntax::pattern::Pattern;
 
@@ -6,7 +6,6 @@ use crate::client::Request;
 use crate::goflag::FlagSet;
 use crate::report::{Doing, Failure};
 
-/// The flags as typed.
 #[derive(Default)]
 pub(crate) struct Filters {
     node: String,
@@ -16,11 +15,11 @@ pub(crate) struct Filters {
 
 impl Filters {
     pub(crate) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        let node = "Only nodes whose name this regular expression matches.";
+        let node = "Regular expression that selects agents by node name.";
         set.string(&mut self.node, "node", node);
-        let service = "Only agents with a service whose name this regular expression matches.";
+        let service = "Regular expression that selects agents by the names of their services.";
         set.string(&mut self.service, "service", service);
-        let tag = "Only if that service has a tag which this regular expression matches.";
+        let tag = "Regular expression that selects agents by service tag. Requires -service.";
         set.string(&mut self.tag, "tag", tag);
     }
 
@@ -35,7 +34,7 @@ impl Filters {
         Ok(())
     }
 
-    /// Sends them along with an event.
+    /// Adds the filters to an event request.
     pub(crate) fn apply<'a>(&self, request: Request<'a>) -> Request<'a> {
         request
             .query_opt("node", &self.node)

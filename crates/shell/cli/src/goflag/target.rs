@@ -1,4 +1,4 @@
-//! The variable behind a flag, and how a word becomes its value.
+//! The variable bound to a flag, and the parsing of its value.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,6 @@ use syntax::{
     strconv::{parse_bool, quote},
 };
 
-/// A bound variable.
 #[derive(Debug)]
 pub(super) enum Target<'a> {
     Switch(&'a mut bool),
@@ -31,7 +30,7 @@ impl Target<'_> {
         matches!(self, Self::Switch(_) | Self::OptionalSwitch(_))
     }
 
-    /// The value it has now, as a usage dump prints a default; none for the zero value.
+    /// Returns the current value in Go's format for defaults, or `None` for the zero value.
     pub(super) fn default(&self) -> Option<String> {
         match self {
             Self::Switch(true) => Some("true".to_owned()),
@@ -43,7 +42,7 @@ impl Target<'_> {
         }
     }
 
-    /// Sets it from a word; the error says why the word does not fit.
+    /// Parses `word` and stores it in the variable.
     pub(super) fn set(&mut self, word: &str) -> Result<(), String> {
         match self {
             Self::Switch(target) => **target = parse_bool(word).ok_or(PARSE_ERROR)?,

@@ -1,4 +1,4 @@
-//! The rules of Go's `flag` package, one by one.
+//! Tests for compatibility with Go's `flag` package.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use syntax::flags::FlagError;
 
 use super::FlagSet;
 
-/// A flag of every kind.
+/// One flag of each type.
 #[derive(Debug, Default, PartialEq)]
 struct Values {
     name: String,
@@ -52,7 +52,7 @@ fn error(line: &[&str]) -> String {
 }
 
 #[test]
-fn four_spellings_of_one_flag() {
+fn accepts_one_or_two_dashes_with_or_without_equals() {
     for line in [
         &["-name", "cluster-02"][..],
         &["-name=cluster-02"],
@@ -64,7 +64,7 @@ fn four_spellings_of_one_flag() {
 }
 
 #[test]
-fn repeated_pairs_add_up_and_the_last_value_of_a_key_wins() {
+fn repeated_flags_accumulate_and_last_key_wins() {
     let meta = values(&["-meta", "env=production", "-meta=region=us", "-meta", "env=test"]).meta;
     let pairs: Vec<_> = meta.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
     assert_eq!(pairs, [("env", "test"), ("region", "us")]);
@@ -72,7 +72,7 @@ fn repeated_pairs_add_up_and_the_last_value_of_a_key_wins() {
 }
 
 #[test]
-fn a_switch_takes_a_value_only_after_an_equals_sign() {
+fn boolean_flag_takes_value_only_after_equals() {
     assert!(values(&["-cas"]).cas);
     assert!(!values(&["-cas", "-cas=false"]).cas);
     let (values, rest) = parse(&["-cas", "false"]).unwrap();
@@ -81,14 +81,14 @@ fn a_switch_takes_a_value_only_after_an_equals_sign() {
 }
 
 #[test]
-fn other_flags_eat_the_next_word_even_when_it_looks_like_a_flag() {
+fn value_flag_consumes_next_arg_even_with_dash() {
     assert_eq!(values(&["-name", "-cas"]).name, "-cas");
     assert_eq!(values(&["-n", "-5"]).n, -5);
     assert_eq!(values(&["-name", "--"]).name, "--");
 }
 
 #[test]
-fn parsing_stops_at_the_first_other_word() {
+fn parsing_stops_at_first_positional_arg() {
     assert_eq!(rest(&["-cas", "k", "-5"]), ["k", "-5"]);
     assert_eq!(rest(&["k", "-"]), ["k", "-"]);
     assert_eq!(rest(&["-", "-cas"]), ["-", "-cas"]);
@@ -97,7 +97,7 @@ fn parsing_stops_at_the_first_other_word() {
 }
 
 #[test]
-fn values_are_read_as_go_reads_them() {
+fn parses_values_like_go() {
     for (word, cas) in [("1", true), ("t", true), ("True", true), ("F", false), ("0", false)] {
         assert_eq!(values(&[&format!("-cas={word}")]).cas, cas);
     }
@@ -112,7 +112,7 @@ fn values_are_read_as_go_reads_them() {
 }
 
 #[test]
-fn errors_have_the_words_of_go() {
+fn error_messages_match_go() {
     for (line, text) in [
         (&["-x"][..], "flag provided but not defined: -x"),
         (&["--x=1"], "flag provided but not defined: -x"),
@@ -142,13 +142,13 @@ fn errors_have_the_words_of_go() {
 
 proptest! {
     #[test]
-    fn no_line_panics(line in prop::collection::vec("(-|--)?(name|cas|n|meta|wait|=|é|.){0,3}", 0..8)) {
+    fn parsing_never_panics(line in prop::collection::vec("(-|--)?(name|cas|n|meta|wait|=|é|.){0,3}", 0..8)) {
         let words: Vec<&str> = line.iter().map(String::as_str).collect();
         drop(parse(&words));
     }
 
     #[test]
-    fn what_follows_two_dashes_comes_back(line in prop::collection::vec(".*", 0..5)) {
+    fn args_after_double_dash_are_positional(line in prop::collection::vec(".*", 0..5)) {
         let mut words = vec!["-cas", "--"];
         words.extend(line.iter().map(String::as_str));
         prop_assert_eq!(rest(&words), line);

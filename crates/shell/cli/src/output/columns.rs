@@ -1,9 +1,9 @@
-//! Text in columns: the plain table of most commands, and the tab-stop table of a few.
+//! Column-aligned text tables.
 
 use crate::output::terminal;
 
-/// Rows under each other, columns two spaces apart, the last column not padded. A
-/// heading is an ordinary first row.
+/// Formats rows with two spaces between columns and no padding after the last. A header is just the
+/// first row.
 pub(crate) fn table<R, C>(rows: impl IntoIterator<Item = R>) -> String
 where
     R: IntoIterator<Item = C>,
@@ -18,7 +18,7 @@ where
     lines.join("\n")
 }
 
-/// A name and its value per row, the values starting six columns after the longest name.
+/// Formats name-value pairs, with values starting six columns after the longest name.
 pub(crate) fn tab_stops<N, V>(rows: impl IntoIterator<Item = (N, V)>) -> String
 where
     N: Into<String>,
@@ -31,7 +31,7 @@ where
     lines.join("\n")
 }
 
-/// Rows in columns that are six apart and at least eight wide.
+/// Formats rows with six spaces between columns, each column at least eight wide.
 pub(crate) fn tab_table(rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let rows: Vec<Vec<String>> = rows.into_iter().map(|row| escaped(&row)).collect();
     let widths: Vec<usize> = widths(&rows).into_iter().map(|width| width.max(2)).collect();
@@ -70,13 +70,13 @@ mod tests {
     use super::{tab_stops, table};
 
     #[test]
-    fn the_last_column_is_not_padded_but_the_gap_before_an_empty_one_stays() {
+    fn pads_all_columns_except_the_last() {
         let rows = [["Name", "State", "Meta"], ["x", "PENDING", ""], ["west", "ACTIVE", "a=b"]];
         assert_eq!(table(rows), "Name  State    Meta\nx     PENDING  \nwest  ACTIVE   a=b");
     }
 
     #[test]
-    fn an_empty_first_cell_keeps_its_column() {
+    fn empty_first_cell_keeps_its_column() {
         assert_eq!(table([["ID", "Source"], ["", "web"]]), "ID  Source\n    web");
     }
 
@@ -86,13 +86,13 @@ mod tests {
     }
 
     #[test]
-    fn short_rows_and_no_rows_are_fine() {
+    fn accepts_short_rows_and_empty_tables() {
         assert_eq!(table([vec!["a", "b"], vec!["long"], vec![]]), "a     b\nlong\n");
         assert_eq!(table(Vec::<Vec<String>>::new()), "");
     }
 
     #[test]
-    fn tab_stops_are_six_columns_after_the_longest_name() {
+    fn tab_stops_start_six_columns_after_longest_name() {
         assert_eq!(
             tab_stops([("Flags", "0"), ("CreateIndex", "7")]),
             "Flags            0\nCreateIndex      7"

@@ -1,25 +1,24 @@
-//! JSON as Go's encoder prints it: `<`, `>` and `&` escaped, the
-//! indentation that a command asks for.
+//! JSON output that matches Go's encoder, which escapes `<`, `>` and `&`.
 
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::ser::{PrettyFormatter, Serializer};
 use syntax::gojson::escape_html;
 
-/// How a command lays out its JSON.
+/// Whitespace style of JSON output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout {
-    /// Everything on one line, no spaces.
+    /// A single line without spaces.
     Compact,
-    /// Indented by this text per level: `"    "`, `"   "`, `"\t"`.
+    /// Pretty-printed, with this string for each level of indentation.
     Indented(&'static str),
 }
 
-/// `value` as text, keys in the order they have.
+/// Serializes `value`, preserving key order.
 #[must_use]
 pub(crate) fn to_text(value: &Value, layout: Layout) -> String {
     let mut bytes = Vec::new();
-    // A Value always serialises, and a Vec takes every write.
+    // Serializing a `Value` into a `Vec` cannot fail.
     drop(match layout {
         Layout::Compact => serde_json::to_writer(&mut bytes, value),
         Layout::Indented(indent) => {
@@ -50,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn text_survives_the_round_trip() {
+    fn escaped_json_round_trips() {
         let value = json!(["<\u{2029}>&\\u003c", "plain"]);
         let back: serde_json::Value =
             serde_json::from_str(&to_text(&value, Layout::Indented("    "))).unwrap();

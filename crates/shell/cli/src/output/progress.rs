@@ -1,4 +1,4 @@
-//! A line on the terminal that shows how far a long transfer has come. Scripts never see it.
+//! A progress line for long transfers, shown only on a terminal.
 
 use std::{
     io::{self, Read, Write},
@@ -7,7 +7,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// Where progress is shown: stderr if that is a terminal, otherwise nowhere.
+/// Destination of progress output: stderr if it is a terminal, otherwise none.
 #[derive(Clone, Default)]
 pub(crate) struct Terminal(Option<Arc<Mutex<Screen>>>);
 
@@ -21,14 +21,14 @@ impl Terminal {
         Self(Some(Arc::new(Mutex::new(Screen { to, line: String::new() }))))
     }
 
-    /// Begins a transfer of `total` bytes, if that is known.
+    /// Starts tracking a transfer of `total` bytes, if known.
     pub(crate) fn start(&self, label: &'static str, total: Option<u64>) -> Progress {
         let mut progress = Progress { terminal: self.clone(), label, done: 0, total };
         progress.advance(0);
         progress
     }
 
-    /// Replaces the line. Spaces erase the old one, so that no escape sequence is needed.
+    /// Overwrites the line, padding with spaces so that no escape sequence is needed.
     fn show(&self, line: &str) {
         let Some(screen) = &self.0 else { return };
         let mut screen = screen.lock();
@@ -36,13 +36,14 @@ impl Terminal {
             return;
         }
         let (width, end) = (screen.line.len(), if line.is_empty() { "\r" } else { "" });
-        // A terminal that has gone does not stop the transfer.
+        // A closed terminal must not abort the transfer.
         drop(screen.to.write_all(format!("\r{line:width$}{end}").as_bytes()));
         drop(screen.to.flush());
         line.clone_into(&mut screen.line);
     }
 
-    /// Erases the line for good, also for transfers that another task still holds.
+    /// Clears the line and disables further output, including from transfers still held by other
+    /// tasks.
     pub(crate) fn close(&self) {
         self.show("");
         if let Some(screen) = &self.0 {
@@ -51,17 +52,17 @@ impl Terminal {
     }
 }
 
-/// One transfer.
+/// Progress of one transfer.
 pub(crate) struct Progress {
     terminal: Terminal,
     label: &'static str,
-    /// In bytes, as is `total`.
+    /// Bytes transferred so far.
     done: u64,
     total: Option<u64>,
 }
 
 impl Progress {
-    /// Adds bytes. The line changes once per MiB or percent at most.
+    /// Records transferred bytes. The line changes at most once per MiB or percent.
     pub(crate) fn advance(&mut self, bytes: usize) {
         self.done += bytes as u64;
         if self.terminal.0.is_none() {
@@ -77,12 +78,12 @@ impl Progress {
         });
     }
 
-    /// Shows what happens after the transfer.
+    /// Replaces the progress line with a message about the next step.
     pub(crate) fn finish(&self, next: &str) {
         self.terminal.show(next);
     }
 
-    /// Counts what is read from `from`.
+    /// Wraps a reader so that reads advance the progress.
     pub(crate) fn reading(self, from: impl Read) -> impl Read {
         Counted { from, progress: self }
     }

@@ -1,28 +1,28 @@
 //! Escapes characters that a terminal would interpret. Names and check output come from other
-//! clients and from peers, and must not move the cursor, set the title or forge a line.
+//! clients and from peers, and must not be able to move the cursor, set the title or forge a line.
 //!
-//! The escapes are JSON's, so escaping a JSON document leaves its value unchanged.
+//! The escapes are JSON's, so escaping a JSON document does not change its value.
 
 use std::fmt::Write;
 
-/// Text of several lines: line ends and tabs stay.
+/// Escapes multi-line text, preserving newlines and tabs.
 pub(crate) fn block(text: &str) -> String {
     let lines: Vec<String> =
         text.split("\r\n").map(|part| escape(part, |c| matches!(c, '\n' | '\t'))).collect();
     lines.join("\r\n")
 }
 
-/// Text that must stay on one line: only tabs stay.
+/// Escapes a single line, preserving only tabs.
 pub(crate) fn line(text: &str) -> String {
     escape(text, |c| c == '\t')
 }
 
-/// A table cell or a single value: no control character stays.
+/// Escapes a table cell or single value, preserving no control characters.
 pub(crate) fn cell(text: &str) -> String {
     escape(text, |_| false)
 }
 
-/// Control characters, Unicode's line separators, and the overrides of text direction.
+/// Returns `true` for control characters, Unicode line separators and bidirectional overrides.
 fn is_interpreted(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_context_keeps_only_its_own_layout() {
+    fn each_context_preserves_only_its_whitespace() {
         let text = "a\x1b[2J\x07\u{9b}\u{202e}\tgrün\r\nb\rc\n";
         let start = r"a\u001b[2J\u0007\u009b\u202e";
         assert_eq!(block(text), format!("{start}\tgrün\r\nb\\rc\n"));
@@ -61,7 +61,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_interpreted_is_left_and_json_keeps_its_value(text in "[\\x00-\\xa0\u{2020}-\u{2070}]*") {
+        fn escapes_all_controls_and_preserves_json_value(text in "[\\x00-\\xa0\u{2020}-\u{2070}]*") {
             let escaped = cell(&text);
             prop_assert!(!escaped.contains(is_interpreted));
             prop_assert_eq!(&block(&escaped), &escaped);

@@ -1,24 +1,24 @@
-//! Waiting for the user to interrupt a command.
+//! Handling of SIGINT and SIGTERM.
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// SIGINT or SIGTERM, whichever comes first.
+/// A listener for SIGINT and SIGTERM.
 pub(crate) struct Interrupt {
     interrupt: Signal,
     terminate: Signal,
 }
 
 impl Interrupt {
-    /// Listens from now on.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// When the system does not let this process handle signals.
+    /// Fails if a handler cannot be registered.
     pub(crate) fn listen() -> std::io::Result<Self> {
         let interrupt = signal(SignalKind::interrupt())?;
         Ok(Self { interrupt, terminate: signal(SignalKind::terminate())? })
     }
 
-    /// What `work` yields, unless one comes first.
+    /// Runs `work` to completion, or returns `None` if a signal arrives first.
     pub(crate) async fn or<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -27,7 +27,7 @@ impl Interrupt {
         }
     }
 
-    /// Returns when one has come. Safe to drop and call again.
+    /// Waits for either signal. Cancel safe.
     pub(crate) async fn wait(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}

@@ -1,4 +1,4 @@
-//! Files with secrets in them.
+//! Writes files that contain secrets.
 
 use std::{
     fs::{self, File, Metadata, OpenOptions},
@@ -10,23 +10,23 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// A file that is being written for its owner alone. Readers see the old content or the new one,
-/// never a part. A pipe or a device is written into instead, and never replaced.
+/// An owner-only file that is replaced atomically: readers see either the old or the new content.
+/// Pipes and devices are written in place instead.
 pub(crate) struct PrivateFile {
     file: File,
-    /// The temporary path and the final one, until the file is renamed.
+    /// Temporary and final paths; `Some` until the file has been renamed.
     rename: Option<(PathBuf, PathBuf)>,
     is_stdout: bool,
 }
 
-/// Writes a whole [`PrivateFile`].
+/// Writes `content` to a [`PrivateFile`] and commits it.
 pub(crate) fn write(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut file = PrivateFile::create(path)?;
     file.append(content)?;
     file.commit()
 }
 
-/// A file without a name in the directory for temporary files.
+/// Creates an anonymous file in the temporary directory.
 pub(crate) fn unlinked() -> io::Result<File> {
     let path = std::env::temp_dir().join(format!("consul-{:016x}", rand::random::<u64>()));
     let file = create_new(&path)?;
@@ -35,9 +35,10 @@ pub(crate) fn unlinked() -> io::Result<File> {
 }
 
 impl PrivateFile {
-    /// For a named pipe, this waits for a reader.
+    /// Opens the file for writing. For a named pipe, blocks until there is a reader.
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
-        // `/dev/stdout` and `/dev/fd/3` are links, also where they lead to a regular file.
+        // `/dev/stdout` and `/dev/fd/3` are symlinks and must not be replaced, even if they point
+        // to a regular file.
         let names_descriptor =
             ["/dev", "/dev/fd"].map(Path::new).map(Some).contains(&path.parent());
         match fs::metadata(path) {
@@ -59,7 +60,7 @@ impl PrivateFile {
         let (owner, user) = (fs::symlink_metadata(path)?.uid(), rustix::process::geteuid());
         if may_be_planted(directory.mode(), owner, user.as_raw()) {
             return Err(io::Error::other(
-                "it is a pipe or device of another user in a directory that everybody can write to; choose another path",
+                "it is another user's pipe or device in a world-writable directory; choose another path",
             ));
         }
         let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
@@ -72,12 +73,12 @@ impl PrivateFile {
         Ok(Self { file, rename: None, is_stdout })
     }
 
-    /// Whether the content goes to the standard output of this process.
+    /// Returns `true` if the target is this process's standard output.
     pub(crate) const fn is_stdout(&self) -> bool {
         self.is_stdout
     }
 
-    /// Whether a temporary file would be left behind if the process were killed.
+    /// Returns `true` if killing the process now would leave a temporary file behind.
     pub(crate) const fn is_temporary(&self) -> bool {
         self.rename.is_some()
     }
@@ -86,7 +87,7 @@ impl PrivateFile {
         self.file.write_all(bytes)
     }
 
-    /// Makes the content durable, and puts the file in its place.
+    /// Syncs the content to disk and renames the file to its final path.
     pub(crate) fn commit(mut self) -> io::Result<()> {
         let Some((temporary, path)) = &self.rename else {
             // Pipes and character devices cannot be synced.
@@ -104,7 +105,7 @@ impl PrivateFile {
 impl Drop for PrivateFile {
     fn drop(&mut self) {
         if let Some((temporary, _)) = &self.rename {
-            // It holds a secret, and nobody will look for it.
+            // Do not leave a stray file that contains a secret.
             drop(fs::remove_file(temporary));
         }
     }
@@ -114,7 +115,8 @@ fn create_new(path: &Path) -> io::Result<File> {
     OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)
 }
 
-/// Whether another user may have put a pipe or a link there, as in `/tmp`, to receive the secret.
+/// Returns `true` if another user could have planted a pipe or symlink there, as in `/tmp`, to
+/// capture the secret.
 const fn may_be_planted(directory_mode: u32, owner: u32, user: u32) -> bool {
     directory_mode & 0o002 != 0 && owner != user && owner != 0
 }
@@ -124,7 +126,7 @@ mod tests {
     use super::may_be_planted;
 
     #[test]
-    fn only_another_users_pipe_in_a_world_writable_directory_is_distrusted() {
+    fn distrusts_other_users_pipe_in_world_writable_dir() {
         assert!(may_be_planted(0o1777, 1001, 1000) && may_be_planted(0o777, 1001, 0));
         assert!(!may_be_planted(0o1777, 1000, 1000) && !may_be_planted(0o1777, 0, 1000));
         assert!(!may_be_planted(0o755, 1001, 1000));

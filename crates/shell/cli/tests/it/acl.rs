@@ -1,4 +1,4 @@
-//! `consul acl`, `login` and `logout`: what is printed, and what the agent is asked.
+//! Output and API requests of `consul acl`, `login` and `logout`.
 
 use serde_json::{Value, json};
 
@@ -59,7 +59,7 @@ Templated Policies:
 ";
 
 #[test]
-fn a_policy_is_found_by_its_name_and_printed_with_its_hash_in_hex() {
+fn policy_read_by_name_prints_hex_hash() {
     let server = Server::start(vec![
         Answer::get("/v1/acl/policy/name/cli-p", policy()),
         Answer::new("GET", "/v1/acl/policy/name/absent", 404, "no"),
@@ -86,7 +86,7 @@ key_prefix \"app/\" {
 }
 
 #[test]
-fn a_token_is_made_of_what_was_typed() {
+fn token_create_sends_flag_values() {
     let server = Server::start(vec![Answer::put("/v1/acl/token", token())]);
     let line = "acl token create -description cli -policy-name cli-p -service-identity web \
                 -service-identity api:dc1,dc2 -node-identity n1:dc1 -templated-policy builtin/node \
@@ -108,7 +108,7 @@ fn a_token_is_made_of_what_was_typed() {
 
 /// acl/A-38
 #[test]
-fn an_update_adds_to_what_a_token_has_and_keeps_the_rest() {
+fn token_update_appends_and_keeps_other_fields() {
     let path = format!("/v1/acl/token/{ACCESSOR}");
     let server = Server::start(vec![
         Answer::get("/v1/acl/tokens", json!([token()])),
@@ -125,7 +125,7 @@ fn an_update_adds_to_what_a_token_has_and_keeps_the_rest() {
 }
 
 #[test]
-fn what_the_agent_says_of_an_auth_method_is_said_beside_it() {
+fn prints_agent_warnings_for_auth_methods() {
     let stored = json!({"Name": "m", "Type": "jwt", "Config": {}});
     let path = "/v1/acl/auth-method";
     let server = Server::start(vec![
@@ -141,7 +141,7 @@ fn what_the_agent_says_of_an_auth_method_is_said_beside_it() {
 }
 
 #[test]
-fn json_has_the_order_of_the_official_client() {
+fn json_uses_consul_field_order() {
     let server = Server::start(vec![Answer::get("/v1/acl/token/self", token())]);
     let own = Run::against(&server).consul(&["acl", "token", "read", "-self", "-format=json"]);
     let begin = "{\n    \"CreateIndex\": 5,\n    \"ModifyIndex\": 5,\n    \"AccessorID\": ";
@@ -149,7 +149,7 @@ fn json_has_the_order_of_the_official_client() {
 }
 
 #[test]
-fn a_login_leaves_the_secret_to_its_owner_alone() {
+fn login_writes_secret_to_owner_only_file() {
     let server = Server::start(vec![
         Answer::post("/v1/acl/login", token()),
         Answer::new("POST", "/v1/acl/logout", 200, ""),
@@ -177,7 +177,7 @@ fn a_login_leaves_the_secret_to_its_owner_alone() {
 }
 
 #[test]
-fn templates_may_stand_in_a_file() {
+fn previews_templated_policy_from_file() {
     let preview = "/v1/acl/templated-policy/preview/builtin/service";
     let server = Server::start(vec![Answer::post(preview, policy())]);
     let directory = tempfile::tempdir().unwrap();
@@ -190,14 +190,14 @@ fn templates_may_stand_in_a_file() {
 }
 
 #[test]
-fn a_missing_flag_is_named_without_the_page_of_help() {
+fn missing_flag_error_omits_help_page() {
     let server = Server::start(Vec::new());
     let said = Run::against(&server).consul(&["acl", "policy", "create"]);
     assert_eq!((said.exit, &*said.stderr), (1, "Missing required '-name' flag\n"));
 }
 
 #[test]
-fn the_name_of_a_built_in_policy_is_accepted_as_its_id() {
+fn accepts_builtin_policy_name_as_id() {
     let server = Server::start(vec![Answer::put("/v1/acl/role", json!({"Name": "r"}))]);
     let ids = ["-policy-id=global-management", "-policy-id=builtin/global-read-only"];
     let outcome =

@@ -1,4 +1,4 @@
-//! `consul config write`, where the recordings are silent.
+//! Cases of `consul config write` that the recordings do not cover.
 
 use serde_json::json;
 
@@ -14,7 +14,7 @@ fn write(exports: Answer) -> Outcome {
 }
 
 #[test]
-fn an_intention_for_a_peer_that_does_not_see_the_service_is_written_with_a_remark() {
+fn warns_if_intention_source_peer_lacks_export() {
     let path = "/v1/config/exported-services/default";
     let exports = |service: &str, peer: &str| {
         Answer::get(
@@ -28,7 +28,11 @@ fn an_intention_for_a_peer_that_does_not_see_the_service_is_written_with_a_remar
     let written = || success("Config entry written: service-intentions/backend-service\n");
     assert_eq!(write(exports("backend-service", "cluster-02")), written());
     assert_eq!(write(exports("*", "cluster-02")), written());
-    assert_eq!(write(Answer::new("GET", path, 500, "no")), written(), "nothing is known");
+    assert_eq!(
+        write(Answer::new("GET", path, 500, "no")),
+        written(),
+        "a failed lookup yields no warning"
+    );
     let remarked = |reason: &str| Outcome {
         stderr: format!("Warning: backend-service is not exported to cluster-02 ({reason})\n"),
         ..written()
@@ -42,7 +46,7 @@ fn an_intention_for_a_peer_that_does_not_see_the_service_is_written_with_a_remar
 }
 
 #[test]
-fn a_typographic_quote_is_named_with_its_file() {
+fn typographic_quote_error_names_the_file() {
     let scratch = Scratch::new("config-quotes");
     scratch.write("smart.hcl", "Kind = “service-intentions”\n");
     let server = Server::start(Vec::new());

@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 use crate::run::{Run, failure, success};
 use crate::server::{Answer, Server};
 
-/// Official servers want objects, where HCL has lists of blocks.
+/// Consul servers require objects where HCL has lists of blocks.
 #[test]
-fn the_authority_is_set_from_hcl_and_from_what_get_config_prints() {
+fn ca_set_config_accepts_hcl_and_json() {
     let folder = tempfile::tempdir().unwrap();
     let hcl = "provider = \"consul\"\nconfig { leaf_cert_ttl = \"5h\" }";
     std::fs::write(folder.path().join("ca.hcl"), hcl).unwrap();
@@ -51,7 +51,7 @@ fn roots(id: &str) -> Answer {
 }
 
 #[test]
-fn the_settings_in_force_are_shown_with_their_defaults() {
+fn ca_get_config_includes_defaults() {
     let server = Server::start(vec![configuration(&json!({ "LeafCertTTL": "5h" })), roots("a")]);
     let shown = Run::against(&server).consul(&["connect", "ca", "get-config"]);
     let shown: Value = serde_json::from_str(&shown.stdout).unwrap();
@@ -63,7 +63,7 @@ fn the_settings_in_force_are_shown_with_their_defaults() {
 }
 
 #[test]
-fn what_setting_the_authority_has_changed_is_said() {
+fn ca_set_config_reports_what_changed() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("ca.json"), r#"{"Provider": "consul"}"#).unwrap();
     let set = |before: &str, after: &str| {
@@ -77,7 +77,7 @@ fn what_setting_the_authority_has_changed_is_said() {
         run.consul(&["connect", "ca", "set-config", "-config-file=ca.json"])
     };
     let same = set("a", "a");
-    assert_eq!(same, success("Nothing changed: these settings are in force already.\n"));
+    assert_eq!(same, success("Nothing changed: this configuration is already in effect.\n"));
     let changed = set("a", "b");
     assert_eq!(changed.stdout, "Configuration updated!\n");
     assert!(changed.stderr.starts_with("New root b; the old one is trusted for another 10 h"));

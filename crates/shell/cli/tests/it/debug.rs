@@ -10,7 +10,7 @@ use crate::run::{Run, Scratch};
 use crate::server::{Answer, Server};
 
 #[test]
-fn what_helps_to_find_a_fault_is_put_into_one_archive() {
+fn captures_targets_into_one_archive() {
     let server = Server::start(vec![
         Answer::get("/v1/agent/self", json!({ "Config": { "Version": "1.22.0" } })),
         Answer::get("/v1/peering/doctor/", json!([{ "Verdict": "OK" }])),
@@ -33,7 +33,11 @@ fn what_helps_to_find_a_fault_is_put_into_one_archive() {
     let asked = server.lines().len();
     let again = run.consul(&line);
     assert!(again.stderr.contains("could not create fault.tar.gz: File exists"), "{again:?}");
-    assert_eq!(server.lines().len(), asked + 1, "nothing is collected that cannot be saved");
+    assert_eq!(
+        server.lines().len(),
+        asked + 1,
+        "nothing is captured if the archive cannot be created"
+    );
     let archive = scratch.path().join("fault.tar.gz");
     let listed =
         Command::new("tar").arg("-xvzf").arg(&archive).current_dir(scratch.path()).output();
@@ -49,7 +53,7 @@ fn what_helps_to_find_a_fault_is_put_into_one_archive() {
 }
 
 #[test]
-fn profiles_have_their_official_names_and_need_an_agent_that_serves_them() {
+fn profiles_use_consul_names_and_require_pprof_access() {
     let own = || Answer::get("/v1/agent/self", json!({ "Config": { "Version": "1.22.0" } }));
     let first = |status| Answer::new("GET", "/debug/pprof/cmdline", status, "");
     let profile = |name: &str| Answer::bytes("GET", &format!("/debug/pprof/{name}"), b"\x1f\x8b");
@@ -70,7 +74,7 @@ fn profiles_have_their_official_names_and_need_an_agent_that_serves_them() {
     };
     let all = names(&folder);
     assert_eq!(all[1..], ["index.json", "profile.prof", "trace.out"]);
-    // The first is called after the moment.
+    // The first entry is the timestamped directory.
     assert_eq!(names(&folder.join(&all[0])), ["goroutine.prof", "heap.prof"]);
     assert!(server.lines().contains(&"GET /debug/pprof/profile?seconds=1".to_owned()));
 
@@ -86,7 +90,7 @@ fn profiles_have_their_official_names_and_need_an_agent_that_serves_them() {
         assert_eq!((outcome.exit, server.lines().len()), (0, 2));
     }
 
-    // One that is refused leaves the others alone.
+    // A failed profile does not affect the others.
     let mut answers = ["trace", "heap", "goroutine"].map(profile).to_vec();
     answers.extend([own(), first(200), Answer::new("GET", "/debug/pprof/profile", 500, "busy")]);
     let server = Server::start(answers);
@@ -100,7 +104,7 @@ fn profiles_have_their_official_names_and_need_an_agent_that_serves_them() {
 }
 
 #[test]
-fn it_ends_in_time_also_when_the_agent_is_slower_than_the_interval() {
+fn ends_on_time_when_agent_is_slower_than_interval() {
     let server = Server::start(vec![
         Answer::get("/v1/agent/self", json!({ "Config": { "Version": "1.22.0" } })),
         Answer::get("/v1/agent/metrics", json!({ "Gauges": [] })),

@@ -1,4 +1,4 @@
-//! Names and check output reach the terminal as text; data stays raw.
+//! Names and check output are escaped for the terminal, while KV data stays raw.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ const NAME: &str = "x\x1b[2J\x07\u{9b}\nforged";
 const ESCAPED: &str = r"x\u001b[2J\u0007\u009b\nforged";
 
 #[test]
-fn control_characters_are_escaped_in_tables_and_sentences() {
+fn escapes_control_characters_in_tables_and_messages() {
     let diagnosis = json!([{
         "Name": "east", "Verdict": "IMPAIRED", "Summary": NAME, "Details": [NAME],
         "Steps": [{"Purpose": NAME, "Place": "", "Command": "c", "Remark": NAME}],
@@ -44,14 +44,14 @@ fn control_characters_are_escaped_in_tables_and_sentences() {
 }
 
 #[test]
-fn an_error_of_the_agent_is_escaped() {
+fn escapes_agent_error_messages() {
     let server = Server::start(vec![Answer::new("GET", "/v1/catalog/services", 500, "a\x1b[2J")]);
     let outcome = Run::against(&server).consul(&["catalog", "services"]);
     assert!(outcome.stderr.contains(r"(a\u001b[2J)"), "{outcome:?}");
 }
 
 #[test]
-fn keys_and_values_stay_raw() {
+fn kv_keys_and_values_stay_raw() {
     let server = Server::start(vec![
         Answer::get("/v1/kv/k", json!([{"Key": "k", "Value": STANDARD.encode(NAME)}])),
         Answer::get("/v1/kv/dir", json!([NAME])),

@@ -1,8 +1,7 @@
-//! The recorded official commands, replayed: same exit code, same
-//! stdout, same stderr, byte for byte.
+//! Replays commands recorded from Consul, and compares exit code, stdout and stderr byte for byte.
 //!
-//! `tests/data` holds the recordings without help pages. The answers of the agent come from the
-//! HTTP steps of the same recording; what it does not hold (answers to writes) is scripted here.
+//! `tests/data` holds the recordings, without help pages. The mock agent's responses come from the
+//! HTTP steps of the same recording. Responses to writes were not recorded and are scripted.
 
 mod answers;
 mod transcript;
@@ -14,26 +13,26 @@ use self::transcript::{Command, Recording, Step};
 use crate::run::{Outcome, Run, Scratch};
 use crate::server::Server;
 
-/// Steps that are meant to end otherwise, with the reason.
+/// Returns the expected outcome of commands that intentionally differ from Consul.
 fn departure(command: &Command) -> Option<Outcome> {
     let line = command.line();
     if line.contains("-name x extra") {
-        // A stray word is pointed out.
-        let stderr = "Warning: ignored what follows the flags: extra\n".to_owned();
+        // We warn about a stray argument.
+        let stderr = "Warning: ignoring the positional arguments: extra\n".to_owned();
         return Some(Outcome { stderr, ..command.expected() });
     }
     if line == "peering delete -name absent" {
-        // A name that was never there is pointed out.
+        // We point out that the peering did not exist.
         let stderr = "There was no peering with name absent; nothing changed.\n".to_owned();
         return Some(Outcome { stderr, ..command.expected() });
     }
     if line == "config write seed-verbatim.hcl" {
-        // `PeerName`, the spelling of older versions, is understood.
+        // We accept `PeerName`, the spelling of older versions.
         let stdout = "Config entry written: exported-services/default\n".to_owned();
         return Some(Outcome { exit: 0, stdout, stderr: String::new() });
     }
     if line == "intention list" {
-        // The peer whose service may call is shown.
+        // We show the source's peer.
         let expected = command.expected();
         let is_renamed = expected.stdout.contains("web-shop");
         let peer = if is_renamed { " (peer west-2)" } else { " (peer cluster-02)" };
@@ -44,7 +43,7 @@ fn departure(command: &Command) -> Option<Outcome> {
     None
 }
 
-/// Go prints maps in random order: metadata is sorted before comparing.
+/// Sorts metadata before comparing, since Go prints maps in random order.
 fn canonical(command: &Command, outcome: Outcome) -> Outcome {
     let lines: Vec<String> = match command.line().as_str() {
         line if line.starts_with("peering read") => {
@@ -70,7 +69,7 @@ fn canonical(command: &Command, outcome: Outcome) -> Outcome {
     Outcome { stdout: lines.join("\n"), ..outcome }
 }
 
-/// Replays a set of recordings; returns how many commands it compared.
+/// Replays a set of recordings and returns the number of commands compared.
 fn replay(set: &str, names: &[(&str, &str)]) -> usize {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
     let scratch = Scratch::new(set);
@@ -97,7 +96,7 @@ fn replay(set: &str, names: &[(&str, &str)]) -> usize {
         if ours != expected {
             let line = command.line();
             wrong.push(format!(
-                "{} $ consul {line}\n expected {expected:#?}\n ours {ours:#?}\n asked {:?}",
+                "{} $ consul {line}\n expected {expected:#?}\n actual {ours:#?}\n requests {:?}",
                 command.chapter,
                 server.lines()
             ));
@@ -108,12 +107,12 @@ fn replay(set: &str, names: &[(&str, &str)]) -> usize {
 }
 
 #[test]
-fn recorded_commands_answer_the_same() {
+fn output_matches_consul_recordings() {
     assert_eq!(replay("1.22", &[]), 64);
 }
 
 #[test]
-fn recorded_commands_with_other_names_answer_the_same() {
+fn output_matches_consul_recordings_with_other_names() {
     let names = [
         ("backend-service", "orders"),
         ("frontend-service", "web-shop"),

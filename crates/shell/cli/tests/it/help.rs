@@ -1,4 +1,4 @@
-//! Finding a command: help pages, unknown words, exit codes and which stream they go with.
+//! Command dispatch: help pages, unknown commands, exit codes and output streams.
 
 use crate::run::{Run, success};
 
@@ -8,7 +8,7 @@ fn consul(line: &[&str]) -> (i32, String, String) {
 }
 
 #[test]
-fn without_a_command_all_are_listed_on_stderr() {
+fn no_command_lists_commands_on_stderr() {
     let (exit, stdout, stderr) = consul(&[]);
     assert_eq!((exit, stdout.as_str()), (127, ""));
     let start =
@@ -19,15 +19,15 @@ fn without_a_command_all_are_listed_on_stderr() {
 }
 
 #[test]
-fn a_mistyped_command_or_flag_is_answered_in_one_line_with_what_was_meant() {
+fn typos_get_one_line_error_with_suggestion() {
     for (line, exit, said) in [
-        (&["perring", "list"][..], 127, "there is no command \"perring\"; did you mean peering?"),
-        (&["nosuch", "-h"], 127, "there is no command \"nosuch\"; `consul -h` lists what there is"),
-        (&["peering", "lst"], 1, "there is no command \"peering lst\"; did you mean peering list?"),
+        (&["perring", "list"][..], 127, "unknown command \"perring\"; did you mean peering?"),
+        (&["nosuch", "-h"], 127, "unknown command \"nosuch\"; run `consul -h` for a list"),
+        (&["peering", "lst"], 1, "unknown command \"peering lst\"; did you mean peering list?"),
         (
             &["peering", "nosuch"],
             1,
-            "there is no command \"peering nosuch\"; `consul peering -h` lists what there is",
+            "unknown command \"peering nosuch\"; run `consul peering -h` for a list",
         ),
         (
             &["peering", "read", "-nam=x"],
@@ -52,7 +52,7 @@ fn a_mistyped_command_or_flag_is_answered_in_one_line_with_what_was_meant() {
 }
 
 #[test]
-fn asking_for_help_is_success_on_stdout() {
+fn help_flag_prints_to_stdout_and_succeeds() {
     for line in [&["-h"][..], &["--help"], &["-help"]] {
         let (exit, stdout, stderr) = consul(line);
         assert_eq!((exit, stderr.as_str()), (0, ""));
@@ -69,20 +69,20 @@ fn asking_for_help_is_success_on_stdout() {
         assert!(stdout.starts_with("Usage: consul peering list [options]\n\n  "), "{stdout}");
         let own = stdout.find("\nCommand Options\n\n  -format=<string>\n     ").unwrap();
         let shared = stdout.find("\nHTTP API Options\n\n  -ca-file=<value>\n     ").unwrap();
-        assert!(own < shared, "what one looks for comes first: {stdout}");
+        assert!(own < shared, "command options should come first: {stdout}");
         assert!(stdout.ends_with(".\n") && !stdout.ends_with("\n\n"));
     }
 }
 
 #[test]
-fn help_after_two_dashes_is_an_ordinary_word() {
+fn help_after_double_dash_is_positional() {
     let (exit, stdout, stderr) = consul(&["config", "write", "--", "-h", "x"]);
     assert_eq!((exit, stdout.as_str()), (1, ""));
     assert!(stderr.starts_with("Must provide exactly one positional argument"));
 }
 
 #[test]
-fn a_group_alone_lists_its_commands() {
+fn group_without_subcommand_lists_subcommands() {
     let (exit, stdout, stderr) = consul(&["peering"]);
     assert_eq!((exit, stdout.as_str()), (1, ""));
     assert!(stderr.starts_with("Usage: consul peering <subcommand> [options] [args]\n"));
@@ -95,12 +95,12 @@ fn a_group_alone_lists_its_commands() {
 }
 
 #[test]
-fn a_plural_is_forgiven() {
+fn peerings_is_an_alias_for_peering() {
     assert_eq!(consul(&["peerings", "delete", "-h"]), consul(&["peering", "delete", "-h"]));
 }
 
 #[test]
-fn flags_before_the_command_are_refused() {
+fn rejects_flags_before_the_command() {
     let (exit, stdout, stderr) = consul(&["-token=x", "info"]);
     assert_eq!((exit, stdout.as_str()), (1, ""));
     let start = "Invalid flags before the subcommand. If these flags are for\n\
@@ -109,7 +109,7 @@ fn flags_before_the_command_are_refused() {
 }
 
 #[test]
-fn commands_to_come_say_so() {
+fn reports_unimplemented_commands() {
     for (line, named) in [
         (&["connect", "envoy"][..], "connect envoy"),
         (&["troubleshoot", "proxy", "-h"], "troubleshoot"),
@@ -122,7 +122,7 @@ fn commands_to_come_say_so() {
 }
 
 #[test]
-fn version_has_the_official_one_first_and_ours_on_a_line_of_its_own() {
+fn version_prints_consul_then_proconsul_version() {
     let text = format!(
         "Consul v1.22.0\nProconsul {}\nBuild Date 1970-01-01T00:00:01Z\n\
          Protocol 2 spoken by default, understands 2 to 3 (agent will automatically use protocol >2 \

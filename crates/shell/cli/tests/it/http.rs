@@ -1,4 +1,4 @@
-//! The HTTP client: headers, addresses, TLS, and errors in the official words.
+//! The HTTP client: headers, addresses, TLS, and Consul-compatible errors.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -20,14 +20,14 @@ fn list_server() -> Server {
 }
 
 #[test]
-fn a_token_travels_in_a_header_and_nowhere_else() {
+fn token_is_sent_only_in_header() {
     let server = list_server();
     let run = Run::against(&server).variable("CONSUL_HTTP_TOKEN", "s3cret");
     assert_eq!(run.consul(&["peering", "list"]), success(NO_PEERINGS));
     let asked = server.asked();
     assert_eq!(asked[0].headers["x-consul-token"], "s3cret");
     assert_eq!(asked[0].line, "GET /v1/peerings?details=");
-    // Neither does it show up when things go wrong.
+    // The token does not appear in errors either.
     let refused = Server::start(vec![Answer::new("GET", "/v1/peerings", 403, "Permission denied")]);
     let outcome = Run::against(&refused).consul(&["peering", "list", "-token=s3cret"]);
     let text = "Error listing peerings: Unexpected response code: 403 (Permission denied)\n";
@@ -38,7 +38,7 @@ fn a_token_travels_in_a_header_and_nowhere_else() {
 }
 
 #[test]
-fn without_a_token_or_password_there_are_no_such_headers() {
+fn auth_headers_are_sent_only_when_configured() {
     let server = list_server();
     Run::against(&server).consul(&["peering", "list"]);
     let headers = &server.asked()[0].headers;
@@ -49,7 +49,7 @@ fn without_a_token_or_password_there_are_no_such_headers() {
 }
 
 #[test]
-fn shared_flags_become_parameters() {
+fn shared_flags_become_query_parameters() {
     let server = Server::start(vec![Answer::get("/v1/catalog/services", json!({ "a": [] }))]);
     let line = [
         "catalog",
@@ -69,7 +69,7 @@ fn shared_flags_become_parameters() {
 }
 
 #[test]
-fn nobody_listening_is_told_in_the_official_words_with_advice() {
+fn connection_refused_uses_go_wording_with_hint() {
     let port = {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         listener.local_addr().unwrap().port()
@@ -77,9 +77,9 @@ fn nobody_listening_is_told_in_the_official_words_with_advice() {
     let address = format!("http://127.0.0.1:{port}");
     let outcome = Run::default().consul(&["peering", "list", "-http-addr", &address]);
     let text = format!(
-        "Error listing peerings: Get \"{address}/v1/peerings?details=\": dial tcp 127.0.0.1:{port}: connect: \
-         connection refused; no agent answers there: start one (`consul agent -dev`), or name \
-         another with -http-addr\n"
+        "Error listing peerings: Get \"{address}/v1/peerings?details=\": dial tcp \
+         127.0.0.1:{port}: connect: connection refused; no agent is listening at this address: \
+         start one (`consul agent -dev`), or set -http-addr\n"
     );
     assert_eq!(outcome, failure(1, &text));
     let outcome = Run::default().consul(&["peering", "list", "-http-addr=unix:///no/such.sock"]);
@@ -89,7 +89,7 @@ fn nobody_listening_is_told_in_the_official_words_with_advice() {
 }
 
 #[test]
-fn an_agent_that_hangs_up_is_told_as_go_does() {
+fn closed_connection_is_reported_as_eof() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let server = std::thread::spawn(move || {
@@ -104,7 +104,7 @@ fn an_agent_that_hangs_up_is_told_as_go_does() {
 }
 
 #[test]
-fn a_path_prefix_comes_before_every_path() {
+fn address_path_prefix_is_prepended() {
     let server = Server::start(vec![Answer::get("/proxy/v1/peerings", json!([]))]);
     let address = format!("http://{}/proxy/", server.address);
     let outcome = Run::default().consul(&["peering", "list", "-http-addr", &address]);
@@ -112,7 +112,7 @@ fn a_path_prefix_comes_before_every_path() {
 }
 
 #[test]
-fn a_socket_file_is_an_address_too() {
+fn connects_over_unix_socket() {
     let scratch = Scratch::new("socket");
     let path = scratch.path().join("consul.sock");
     let listener = UnixListener::bind(&path).unwrap();
@@ -127,7 +127,7 @@ fn a_socket_file_is_an_address_too() {
     assert!(server.join().unwrap().contains("host: localhost\r\n"));
 }
 
-/// Reads a request, answers `[]`, returns the request.
+/// Reads one request, responds with `[]`, and returns the request.
 fn answer_empty_list(stream: &mut (impl Read + Write)) -> String {
     let mut request = Vec::new();
     let mut buffer = [0; 1024];
@@ -141,21 +141,24 @@ fn answer_empty_list(stream: &mut (impl Read + Write)) -> String {
 }
 
 #[test]
-fn wrong_addresses_and_answers_are_explained() {
+fn reports_invalid_addresses_and_responses() {
     let list =
         |address: &str| Run::default().consul(&["peering", "list", "-http-addr", address]).stderr;
     assert_eq!(list("ftp://x"), "Error connecting to Consul agent: Unknown protocol scheme: ftp\n");
     assert!(!list("http://me:s3cret@x:1").contains("s3cret"));
     let server = Server::start(vec![Answer::new("GET", "/v1/peerings", 200, "<html>")]);
     let text = list(&server.address);
-    assert!(text.starts_with("Error listing peerings: the agent's answer is not"), "{text}");
+    assert!(
+        text.starts_with("Error listing peerings: unexpected response from the agent"),
+        "{text}"
+    );
 }
 
 #[test]
-fn one_connection_carries_many_requests() {
+fn reuses_one_connection_for_many_requests() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    // It accepts once only: a second connection would wait for ever.
+    // Only one connection is accepted, so a second one would hang.
     let server = std::thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
         let mut requests = 0;
@@ -172,7 +175,7 @@ fn one_connection_carries_many_requests() {
     assert_eq!(server.join().unwrap(), 3);
 }
 
-/// An HTTPS server for as many connections; returns its port and its certificate.
+/// Starts an HTTPS server for `connections` connections, and returns its port and certificate.
 fn https_server(connections: usize) -> (u16, String) {
     let CertifiedKey { cert, signing_key } =
         generate_simple_self_signed(vec!["agent.example".to_owned()]).unwrap();
@@ -229,13 +232,13 @@ fn https_with_a_directory_of_cas() {
 }
 
 #[test]
-fn https_trusts_nobody_without_reason() {
+fn https_rejects_untrusted_certificates_by_default() {
     let (port, pem) = https_server(3);
     let address = format!("https://127.0.0.1:{port}");
     let line = ["peering", "list", "-http-addr", &address];
     let scratch = Scratch::new("https-distrust");
     scratch.write("ca.pem", &pem);
-    // A CA that nobody vouches for, then a name that the certificate does not have.
+    // First an untrusted CA, then a server name that the certificate lacks.
     let start = format!("Error listing peerings: Get \"{address}/v1/peerings?details=\": tls: ");
     let run = Run::default().directory(scratch.path());
     for line in [line.to_vec(), [&line[..], &["-ca-file=ca.pem"]].concat()] {

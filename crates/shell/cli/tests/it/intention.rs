@@ -1,4 +1,4 @@
-//! `consul intention`: what is sent, and every official message.
+//! Requests and Consul-compatible messages of `consul intention`.
 
 use serde_json::json;
 
@@ -13,7 +13,7 @@ fn intention(run: &Run, line: &[&str]) -> crate::run::Outcome {
 }
 
 #[test]
-fn intentions_are_created() {
+fn creates_intention() {
     let server = Server::start(vec![Answer::post(ALL, json!({ "ID": "x" }))]);
     let run = Run::against(&server);
     let outcome = intention(&run, &["create", "-deny", "-meta", "a=b", "web", "n/db"]);
@@ -36,7 +36,7 @@ fn intentions_are_created() {
 }
 
 #[test]
-fn intentions_are_created_from_files() {
+fn creates_intentions_from_files() {
     let server = Server::start(vec![Answer::post(ALL, json!({ "ID": "x" }))]);
     let scratch = Scratch::new("intentions");
     let row = json!({ "SourceName": "a", "DestinationName": "b", "Action": "allow" });
@@ -53,7 +53,7 @@ fn intentions_are_created_from_files() {
 }
 
 #[test]
-fn an_intention_is_replaced_only_when_told_to() {
+fn replaces_intention_only_with_replace_flag() {
     let row = json!({ "SourceName": "a", "DestinationName": "b", "Action": "allow" });
     let server = Server::start(vec![Answer::get(EXACT, row), Answer::put(EXACT, true)]);
     let outcome = intention(&Run::against(&server), &["create", "-replace", "a", "b"]);
@@ -66,7 +66,7 @@ fn an_intention_is_replaced_only_when_told_to() {
 }
 
 #[test]
-fn a_check_answers_by_exit_code() {
+fn check_reports_result_in_exit_code() {
     let check = "/v1/connect/intentions/check";
     let server = Server::start(vec![
         Answer::get(check, json!({ "Allowed": true })),
@@ -85,7 +85,7 @@ fn a_check_answers_by_exit_code() {
 }
 
 #[test]
-fn matches_are_listed_in_order() {
+fn match_lists_intentions_in_order() {
     let path = "/v1/connect/intentions/match";
     let row =
         |source: &str| json!({ "SourceName": source, "DestinationName": "db", "Action": "allow" });
@@ -104,7 +104,7 @@ fn matches_are_listed_in_order() {
 }
 
 #[test]
-fn one_intention_is_shown_and_deleted() {
+fn gets_and_deletes_intention() {
     let row = json!({
         "ID": "", "SourceName": "web", "DestinationName": "db", "Permissions": [{ "Action": "allow" }],
     });
@@ -126,7 +126,7 @@ fn one_intention_is_shown_and_deleted() {
 }
 
 #[test]
-fn an_intention_is_created_for_a_service_of_a_peer() {
+fn creates_intention_with_peer_source() {
     let edited = "cannot use legacy intention API to edit intentions with a destination of \"db\"";
     let server = Server::start(vec![
         Answer::post(ALL, json!({ "ID": "x" })),
@@ -147,12 +147,15 @@ fn an_intention_is_created_for_a_service_of_a_peer() {
     assert_eq!(server.lines()[2], format!("PUT {EXACT}?destination=db&source=peer%3Aeast%2Fweb"));
     assert_eq!(create().exit, 1);
     let remote = intention(&run, &["create", "web", "peer:east/db"]);
-    assert!(remote.exit == 1 && remote.stderr.contains("that cluster decides"), "{remote:?}");
+    assert!(
+        remote.exit == 1 && remote.stderr.contains("create the intention in that cluster"),
+        "{remote:?}"
+    );
     assert_eq!(server.lines().len(), 4);
 }
 
 #[test]
-fn deleting_an_intention_that_does_not_exist_says_so() {
+fn deleting_missing_intention_prints_notice() {
     let absent = Answer::new("GET", EXACT, 404, "Intention not found");
     let server = Server::start(vec![absent, Answer::delete(EXACT, true)]);
     let outcome = intention(&Run::against(&server), &["delete", "web", "db"]);

@@ -1,4 +1,4 @@
-//! `consul kv`: what is sent, and every official message.
+//! Requests and Consul-compatible messages of `consul kv`.
 
 use serde_json::json;
 
@@ -20,7 +20,7 @@ fn put(server: &Server, line: &[&str]) -> crate::run::Outcome {
 }
 
 #[test]
-fn values_come_literally_from_a_file_or_from_stdin() {
+fn put_reads_value_from_argument_file_or_stdin() {
     let scratch = Scratch::new("kv");
     scratch.write("value", "from file\n");
     let at_file = format!("@{}", scratch.path().join("value").display());
@@ -45,7 +45,7 @@ fn values_come_literally_from_a_file_or_from_stdin() {
 }
 
 #[test]
-fn locks_and_comparisons_are_parameters() {
+fn put_sends_lock_and_cas_parameters() {
     for (line, request, said) in [
         (&["-flags=42"][..], "PUT /v1/kv/a/b?flags=42", "Data written to"),
         (&["-cas", "-modify-index=3"], "PUT /v1/kv/a/b?cas=3", "Data written to"),
@@ -60,7 +60,7 @@ fn locks_and_comparisons_are_parameters() {
 }
 
 #[test]
-fn a_write_that_did_not_happen_says_why() {
+fn failed_put_reports_the_reason() {
     for (line, text) in [
         (&["-cas", "-modify-index=3"][..], "Did not write to a/b: CAS failed"),
         (&["-cas"], "Did not write to a/b: CAS performed with index=0 and key already exists."),
@@ -84,7 +84,7 @@ fn a_write_that_did_not_happen_says_why() {
 }
 
 #[test]
-fn one_key_in_every_form() {
+fn get_prints_one_key_in_each_format() {
     let server = Server::start(vec![Answer::get("/v1/kv/a", vec![row("a", "aGk=")])]);
     let run = Run::against(&server);
     assert_eq!(run.consul(&["kv", "get", "/a"]), success("hi\n"));
@@ -99,7 +99,7 @@ fn one_key_in_every_form() {
 }
 
 #[test]
-fn many_keys_in_every_form() {
+fn get_prints_prefix_in_each_format() {
     let rows = vec![row("a/x", "MQ=="), row("a/y", "Mg==")];
     let recurse = || Answer::get("/v1/kv/a/", rows.clone());
     let server = Server::start(vec![recurse(), recurse(), recurse()]);
@@ -117,7 +117,7 @@ fn many_keys_in_every_form() {
 }
 
 #[test]
-fn deletions() {
+fn deletes_keys_and_prefixes() {
     let server = Server::start(vec![Answer::delete("/v1/kv/a", true)]);
     let run = Run::against(&server);
     assert_eq!(run.consul(&["kv", "delete", "a"]), success("Success! Deleted key: a\n"));
@@ -138,7 +138,7 @@ fn deletions() {
 }
 
 #[test]
-fn an_export_can_be_imported() {
+fn export_and_import_round_trip() {
     let rows = vec![row("a/x", "MQ=="), row("a/d/", "")];
     let server = Server::start(vec![
         Answer::get("/v1/kv/a", rows),
@@ -157,12 +157,12 @@ fn an_export_can_be_imported() {
 }
 
 #[test]
-fn an_answer_of_the_api_can_be_imported_and_every_key_keeps_its_name() {
+fn imports_api_response_without_normalizing_keys() {
     let puts = ["/v1/kv/a/%2Fb", "/v1/kv/%2Fv9/", "/v1/kv/%2E%2E/x"];
     let server = Server::start(puts.map(|path| Answer::put(path, true)).into());
     let mut rows = [row("a//b", "MQ=\r\n=\n"), row("/v9/", ""), row("../x", "Mg==")];
     rows[1]["Value"] = json!(null);
-    // As PowerShell writes it.
+    // UTF-16 with a BOM, as PowerShell writes it.
     let text = json!(rows).to_string();
     let scratch = Scratch::new("kv-utf16");
     let bytes: Vec<u8> =
@@ -178,7 +178,7 @@ fn an_answer_of_the_api_can_be_imported_and_every_key_keeps_its_name() {
 }
 
 #[test]
-fn an_export_keeps_the_place_of_its_keys() {
+fn export_preserves_namespace() {
     let mut pair = row("a", "MQ==");
     pair["Namespace"] = json!("team");
     let server =
@@ -190,7 +190,7 @@ fn an_export_keeps_the_place_of_its_keys() {
 }
 
 #[test]
-fn an_import_that_fails_keeps_what_was_said() {
+fn failed_import_keeps_earlier_output() {
     let server = Server::start(vec![
         Answer::put("/v1/kv/a", true),
         Answer::new("PUT", "/v1/kv/b", 413, "too large"),

@@ -1,5 +1,5 @@
-//! `consul login -aws-auto-bearer-token` before a stand-in for AWS: what is signed, and whether the
-//! server of an auth method can read it.
+//! `consul login -aws-auto-bearer-token` against a mock STS: the signed requests, and whether an
+//! auth method can parse them.
 
 use std::collections::BTreeSet;
 
@@ -13,11 +13,11 @@ const IDENTITY: &str = "<GetCallerIdentityResponse><GetCallerIdentityResult>\
     <Arn>arn:aws:sts::123456789012:assumed-role/web+shop/s1</Arn><UserId>AROA1:s1</UserId>\
     <Account>123456789012</Account></GetCallerIdentityResult></GetCallerIdentityResponse>";
 
-/// What stands in `SignedHeaders`, but for what is not among the headers.
+/// Returns the names in `SignedHeaders` that are missing from the request's headers.
 fn missing_headers(request: &SignedRequest) -> Vec<String> {
     let headers = || request.headers.iter().map(|(name, _)| name.to_lowercase());
     let present: BTreeSet<String> = headers().collect();
-    assert_eq!(present.len(), headers().count(), "none is there twice");
+    assert_eq!(present.len(), headers().count(), "duplicate header");
     let (_, signature) = request.headers.iter().find(|(name, _)| name == "Authorization").unwrap();
     let signed = signature.split("SignedHeaders=").nth(1).unwrap().split(',').next().unwrap();
     signed.split(';').map(str::to_owned).filter(|name| !present.contains(name)).collect()
@@ -33,7 +33,7 @@ fn login(run: &Run, sts: &str, more: &[&str]) -> crate::run::Outcome {
 }
 
 #[test]
-fn the_request_for_the_role_is_signed_along_and_can_be_read_by_the_auth_method() {
+fn signed_get_role_request_is_readable_by_auth_method() {
     let scratch = Scratch::new("login-aws");
     let server = Server::start(vec![
         Answer::new("POST", "/sts/", 200, IDENTITY),
@@ -56,7 +56,7 @@ fn the_request_for_the_role_is_signed_along_and_can_be_read_by_the_auth_method()
         },
     });
     let Ok(Method::AwsIam(settings)) = Method::of(&serde_json::from_value(method).unwrap()) else {
-        panic!("another method")
+        panic!("expected an aws-iam method")
     };
     let bearer = asked[1].json()["BearerToken"].as_str().unwrap().to_owned();
     assert!(!bearer.contains("hunter2"));
@@ -70,7 +70,7 @@ fn the_request_for_the_role_is_signed_along_and_can_be_read_by_the_auth_method()
 }
 
 #[test]
-fn without_an_answer_of_aws_there_is_no_login_and_the_reason_is_told() {
+fn login_fails_on_sts_error_or_missing_region() {
     let scratch = Scratch::new("login-aws-refused");
     let server = Server::start(vec![Answer::new("POST", "/sts/", 403, "<Error>no</Error>")]);
     let run = Run::against(&server).directory(scratch.path());
@@ -78,7 +78,7 @@ fn without_an_answer_of_aws_there_is_no_login_and_the_reason_is_told() {
     let text = "Error with aws-iam auth method: failed to get the caller's identity: \
                 Unexpected response code: 403 (<Error>no</Error>)\n";
     assert_eq!(login(&run, &sts, &["-aws-region", "eu-west-1"]), failure(1, text));
-    let text = "Error with aws-iam auth method: AWS region not found; name it with -aws-region\n";
+    let text = "Error with aws-iam auth method: AWS region not found; set it with -aws-region\n";
     assert_eq!(login(&run, &sts, &[]), failure(1, text));
     assert_eq!(server.asked().len(), 1);
 }

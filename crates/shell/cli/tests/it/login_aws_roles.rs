@@ -1,5 +1,5 @@
-//! Where `consul login -aws-auto-bearer-token` finds credentials. Every endpoint is a mock on the
-//! loopback address; `Run` disables the metadata service unless a test names its mock.
+//! Credential sources of `consul login -aws-auto-bearer-token`. Every endpoint is a mock on
+//! loopback; `Run` disables the metadata service unless a test points it at a mock.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ use crate::server::{Answer, Server};
 
 const ROLES: &str = "/latest/meta-data/iam/security-credentials/";
 
-/// One server that plays the agent and all AWS endpoints.
+/// One mock server that acts as the agent and as all AWS endpoints.
 struct World {
     server: Server,
     scratch: Scratch,
@@ -21,8 +21,8 @@ impl World {
         Self { server: Server::start(responses), scratch: Scratch::new(name) }
     }
 
-    /// Logs in with these variables, in which `MOCK` stands for the server's URL. Returns the
-    /// signed headers, or the error.
+    /// Logs in with the given variables, replacing `MOCK` with the server's URL. Returns the signed
+    /// headers, or stderr on failure.
     fn log_in(&self, variables: &[(&str, &str)]) -> Result<String, String> {
         let url = format!("http://{}", self.server.address);
         let mut run = Run::against(&self.server)
@@ -55,7 +55,7 @@ fn assert_signed_by_the_role(headers: &str) {
 }
 
 #[test]
-fn a_container_gets_credentials_from_its_endpoint() {
+fn uses_container_credentials_endpoint() {
     let world = World::start("aws-container", vec![keys("/v1/credentials")]);
     world.scratch.write("pod-token", "pod\n");
     let headers = world.log_in(&[
@@ -69,7 +69,7 @@ fn a_container_gets_credentials_from_its_endpoint() {
 }
 
 #[test]
-fn an_instance_gets_credentials_by_imds_v2_or_v1() {
+fn uses_instance_metadata_v2_or_v1() {
     let responses = vec![
         Answer::new("PUT", "/latest/api/token", 200, "imds"),
         Answer::new("PUT", "/latest/api/token", 403, ""),
@@ -90,7 +90,7 @@ fn an_instance_gets_credentials_by_imds_v2_or_v1() {
 }
 
 #[test]
-fn a_web_identity_is_exchanged_at_sts() {
+fn exchanges_web_identity_at_sts() {
     let granted = "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult>\
         <Credentials><AccessKeyId>AKID</AccessKeyId><SecretAccessKey>k</SecretAccessKey>\
         <SessionToken>session</SessionToken></Credentials></AssumeRoleWithWebIdentityResult>\
@@ -113,7 +113,7 @@ fn a_web_identity_is_exchanged_at_sts() {
 }
 
 #[test]
-fn a_configured_source_that_fails_never_falls_back_to_the_instance_role() {
+fn failed_source_does_not_fall_back_to_instance_role() {
     let world = World::start("aws-no-fallback", Vec::new());
     world.scratch.write("config", "[profile sso]\nsso_session = corp\n");
     let always = [("AWS_EC2_METADATA_SERVICE_ENDPOINT", "MOCK"), ("AWS_CONFIG_FILE", "config")];
@@ -130,7 +130,7 @@ fn a_configured_source_that_fails_never_falls_back_to_the_instance_role() {
 }
 
 #[test]
-fn a_profile_gives_keys_and_region() {
+fn reads_keys_and_region_from_profile() {
     let world = World::start("aws-profile", Vec::new());
     world.scratch.write("config", "[profile ci]\nregion = ap-south-1\n");
     world.scratch.write("keys", "[ci]\naws_access_key_id = OWN\naws_secret_access_key = k\n");

@@ -1,4 +1,5 @@
-//! The commands from the outside: command line in; exit code, stdout, stderr and HTTP requests out.
+//! Black-box tests of the commands: given a command line, they check the exit code, stdout, stderr
+//! and HTTP requests.
 
 mod rtt;
 mod run;

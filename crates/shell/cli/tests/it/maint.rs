@@ -6,7 +6,7 @@ use crate::run::{Run, failure, success};
 use crate::server::{Answer, Server};
 
 #[test]
-fn nodes_and_services_are_taken_out_and_brought_back() {
+fn toggles_node_and_service_maintenance() {
     let server = Server::start(vec![
         Answer::new("PUT", "/v1/agent/maintenance", 200, ""),
         Answer::new("PUT", "/v1/agent/service/maintenance/web-1", 200, ""),
@@ -24,7 +24,7 @@ fn nodes_and_services_are_taken_out_and_brought_back() {
 }
 
 #[test]
-fn what_is_in_maintenance_is_listed() {
+fn lists_node_and_services_in_maintenance() {
     let check =
         |id: &str, service: &str| json!({ "CheckID": id, "ServiceID": service, "Notes": "why" });
     let server = Server::start(vec![
@@ -43,7 +43,7 @@ fn what_is_in_maintenance_is_listed() {
 }
 
 #[test]
-fn flags_that_contradict_each_other_are_refused() {
+fn rejects_conflicting_flags() {
     for (line, text) in [
         (&["maint", "-enable", "-disable"][..], "Only one of -enable or -disable may be provided"),
         (&["maint", "-disable", "-reason=x"], "Reason may only be provided with -enable"),

@@ -4,7 +4,7 @@ use crate::run::{Run, failure, success};
 use crate::server::{Answer, Server};
 
 #[test]
-fn one_address_that_answers_is_enough_to_join() {
+fn join_succeeds_if_one_address_responds() {
     let server = Server::start(vec![
         Answer::new("PUT", "/v1/agent/join/a", 500, "no"),
         Answer::new("PUT", "/v1/agent/join/b", 200, ""),
@@ -22,7 +22,7 @@ fn one_address_that_answers_is_enough_to_join() {
 }
 
 #[test]
-fn one_member_is_made_to_leave() {
+fn force_leave_takes_exactly_one_node() {
     let path = "/v1/agent/force-leave/old";
     let server = Server::start(vec![Answer::new("PUT", path, 200, "")]);
     let run = Run::against(&server);

@@ -1,4 +1,4 @@
-//! `consul operator`, `keyring`, `event` and `exec`: what is sent, and the official messages.
+//! Requests and Consul-compatible messages of `consul operator`, `keyring`, `event` and `exec`.
 
 use serde_json::json;
 
@@ -16,7 +16,7 @@ fn autopilot() -> serde_json::Value {
 const CONFIGURATION: &str = "/v1/operator/autopilot/configuration";
 
 #[test]
-fn settings_of_autopilot_are_shown_and_changed_one_by_one() {
+fn autopilot_set_config_changes_only_given_settings() {
     let server = Server::start(vec![
         Answer::get(CONFIGURATION, autopilot()),
         Answer::put(CONFIGURATION, true),
@@ -50,7 +50,7 @@ fn settings_of_autopilot_are_shown_and_changed_one_by_one() {
 }
 
 #[test]
-fn the_state_of_the_servers_is_a_page() {
+fn autopilot_state_prints_text_or_json() {
     let server = json!({
         "ID": "1-1", "Name": "s1", "Address": "10.0.0.1:8300", "NodeStatus": "alive", "Version": "1.22.0",
         "LastContact": "0s", "LastTerm": 2, "LastIndex": 27, "Healthy": true, "ReadReplica": false,
@@ -88,7 +88,7 @@ fn the_state_of_the_servers_is_a_page() {
 }
 
 #[test]
-fn servers_are_removed_and_made_to_lead() {
+fn raft_removes_peer_and_transfers_leadership() {
     let server = Server::start(vec![
         Answer::new("DELETE", "/v1/operator/raft/peer", 200, ""),
         Answer::post("/v1/operator/raft/transfer-leader", json!({"Success": true})),
@@ -106,7 +106,7 @@ fn servers_are_removed_and_made_to_lead() {
 }
 
 #[test]
-fn usage_is_three_tables() {
+fn usage_prints_three_tables() {
     let of_mesh = json!({"connect-native": 1, "connect-proxy": 12});
     let usage = json!({"Usage": {"dc1": {
         "Nodes": 2, "Services": 4, "ServiceInstances": 5, "ConnectServiceInstances": of_mesh,
@@ -128,7 +128,7 @@ fn usage_is_three_tables() {
 }
 
 #[test]
-fn keys_of_gossip_are_listed_and_changed() {
+fn keyring_lists_installs_and_removes_keys() {
     const PATH: &str = "/v1/operator/keyring";
     let pool = |wan: bool, nodes: u64| {
         json!({
@@ -158,7 +158,7 @@ fn keys_of_gossip_are_listed_and_changed() {
 }
 
 #[test]
-fn an_event_is_fired_with_its_filters() {
+fn event_is_fired_with_filters() {
     let server = Server::start(vec![Answer::put(
         "/v1/event/fire/deploy",
         json!({"ID": "2-2", "Name": "deploy"}),
@@ -179,7 +179,7 @@ fn an_event_is_fired_with_its_filters() {
 }
 
 #[test]
-fn a_job_without_a_command_is_refused() {
+fn exec_rejects_missing_command() {
     let run = Run::default();
     let nothing = run.consul(&["exec"]);
     assert!(

@@ -1,4 +1,5 @@
-//! `consul peering`, where the recordings are silent: token files, JSON, what is sent, errors.
+//! Cases of `consul peering` that the recordings do not cover: token files, JSON output, requests
+//! and errors.
 
 use serde_json::{Value, json};
 
@@ -9,13 +10,13 @@ fn establish(run: &Run, line: &[&str]) -> crate::run::Outcome {
     run.consul(&[&["peering", "establish"], line].concat())
 }
 
-/// The body of the last request that had one.
+/// Returns the body of the last request that had one.
 fn sent(server: &Server) -> Value {
     server.asked().iter().rfind(|asked| !asked.body.is_empty()).unwrap().json()
 }
 
 #[test]
-fn establishing_waits_until_the_stream_stands() {
+fn establish_waits_for_the_stream() {
     let state =
         |state: &str| Answer::get("/v1/peering/c", json!({})).header("X-Consul-Peer-State", state);
     let server = Server::start(vec![
@@ -30,7 +31,7 @@ fn establishing_waits_until_the_stream_stands() {
 }
 
 #[test]
-fn a_file_that_lacks_its_at_sign_is_no_token() {
+fn token_path_without_at_sign_is_rejected() {
     let scratch = Scratch::new("forgotten-sign");
     scratch.write("token.txt", "abc=\n");
     let run = Run::default().directory(scratch.path());
@@ -41,7 +42,7 @@ fn a_file_that_lacks_its_at_sign_is_no_token() {
 }
 
 #[test]
-fn the_peerings_of_all_partitions_are_told_apart() {
+fn list_of_all_partitions_has_partition_column() {
     let row = |partition: &str| json!({ "ID": "i", "Name": "c", "State": "ACTIVE", "Partition": partition });
     let rows = json!([row("team"), row("default")]);
     let server = Server::start(vec![Answer::get("/v1/peerings", rows)]);
@@ -54,7 +55,7 @@ fn the_peerings_of_all_partitions_are_told_apart() {
 }
 
 #[test]
-fn a_token_is_sent_with_name_and_metadata() {
+fn establish_sends_token_name_and_metadata() {
     let server = Server::start(vec![Answer::post("/v1/peering/establish", json!({}))]);
     let run = Run::against(&server);
     let line = ["-name", "cluster-01", "-peering-token", "abc=", "-meta", "a=b=c"];
@@ -67,7 +68,7 @@ fn a_token_is_sent_with_name_and_metadata() {
 }
 
 #[test]
-fn a_token_is_read_from_stdin_or_from_a_file() {
+fn establish_reads_token_from_stdin_or_file() {
     let server = Server::start(vec![Answer::post("/v1/peering/establish", json!({}))]);
     let scratch = Scratch::new("tokens");
     scratch.write("bare.txt", "abc=\n");
@@ -79,7 +80,7 @@ fn a_token_is_read_from_stdin_or_from_a_file() {
         assert_eq!(establish(&run, &["-name", "n", "-peering-token", word]).exit, 0);
         assert_eq!(sent(&server), expected);
     }
-    // The file that one would post to the HTTP API names the peer itself; a flag still wins.
+    // The JSON form includes the peer name, but flags take precedence.
     let outcome = establish(&run, &["-peering-token", "@peering_token.json"]);
     assert_eq!(outcome, success("Successfully established peering connection with cluster-01\n"));
     assert_eq!(sent(&server), file);
@@ -89,15 +90,18 @@ fn a_token_is_read_from_stdin_or_from_a_file() {
 }
 
 #[test]
-fn a_token_without_its_flag_is_not_repeated() {
+fn stray_token_argument_is_not_echoed() {
     let server = Server::start(vec![]);
     let outcome = establish(&Run::against(&server), &["-name", "west", "eyJhunter2"]);
     assert_eq!(outcome.exit, 1);
-    assert!(outcome.stderr.contains("ignored what follows") && !outcome.stderr.contains("hunter"));
+    assert!(
+        outcome.stderr.contains("ignoring the positional arguments")
+            && !outcome.stderr.contains("hunter")
+    );
 }
 
 #[test]
-fn what_a_token_source_lacks_is_said() {
+fn reports_missing_or_invalid_token_input() {
     let scratch = Scratch::new("bad-tokens");
     scratch.write("empty.txt", "\n");
     scratch.write("broken.json", "{\"PeeringToken\": \"s3cret\"");
@@ -116,7 +120,7 @@ fn what_a_token_source_lacks_is_said() {
         ),
         (
             &["-name", "n", "-peering-token", "@broken.json"],
-            "Error reading the peering token: not the JSON that it looks like (line 1, column 25)\n",
+            "Error reading the peering token: invalid JSON (line 1, column 25)\n",
         ),
     ] {
         assert_eq!(establish(&run, line), failure(1, stderr));
@@ -124,7 +128,7 @@ fn what_a_token_source_lacks_is_said() {
 }
 
 #[test]
-fn the_agents_words_end_an_error() {
+fn establish_error_includes_agent_message() {
     let words = "failed to decode token: illegal base64 data at input byte 20: this looks like a JWT, \
                  not a peering token";
     let server = Server::start(vec![Answer::new("POST", "/v1/peering/establish", 500, words)]);
@@ -135,7 +139,7 @@ fn the_agents_words_end_an_error() {
 }
 
 #[test]
-fn a_token_request_carries_everything() {
+fn generate_token_sends_all_flags() {
     let answer = json!({ "PeeringToken": "abc=" });
     let server = Server::start(vec![Answer::post("/v1/peering/token", answer)]);
     let run = Run::against(&server);
@@ -164,9 +168,9 @@ fn a_token_request_carries_everything() {
     assert_eq!(run.consul(&line), failure(1, text));
 }
 
-/// Scripts read the token from stdout; a person sees the warning.
+/// Scripts read the token from stdout, so the warning must not go there.
 #[test]
-fn a_warning_about_a_token_goes_to_stderr() {
+fn generate_token_warning_goes_to_stderr() {
     let answer = json!({ "PeeringToken": "abc=" });
     let answer = Answer::post("/v1/peering/token", answer).warning("the token names 10.0.0.5:8503");
     let run = Run::against(&Server::start(vec![answer]));
@@ -178,7 +182,7 @@ fn a_warning_about_a_token_goes_to_stderr() {
 }
 
 #[test]
-fn exported_services_as_json_and_as_nothing() {
+fn exported_services_prints_json_or_empty_line() {
     let peering = |services: Value| json!({ "ID": "i", "Name": "c", "State": "ACTIVE", "StreamStatus": { "ExportedServices": services } });
     let server = Server::start(vec![
         Answer::get("/v1/peering/c", peering(json!(["a", "b"]))),
@@ -194,7 +198,7 @@ fn exported_services_as_json_and_as_nothing() {
 }
 
 #[test]
-fn a_peering_that_may_not_be_read_may_still_be_deleted() {
+fn delete_succeeds_without_read_permission() {
     let server = Server::start(vec![
         Answer::new("GET", "/v1/peering/c", 403, "Permission denied"),
         Answer::new("DELETE", "/v1/peering/c", 200, ""),
@@ -204,8 +208,8 @@ fn a_peering_that_may_not_be_read_may_still_be_deleted() {
 }
 
 #[test]
-fn the_help_does_not_offer_deletion_as_a_remedy() {
+fn help_does_not_suggest_deletion_as_a_fix() {
     let help = Run::default().consul(&["peering", "-h"]).stdout;
-    let (before, remedies) = help.split_once("When something is wrong").unwrap();
+    let (before, remedies) = help.split_once("To diagnose a problem").unwrap();
     assert!(before.contains("peering delete") && !remedies.contains("peering delete"), "{help}");
 }

@@ -25,7 +25,7 @@ fn server() -> Server {
 }
 
 #[test]
-fn the_way_between_two_nodes_or_datacenters_is_estimated() {
+fn estimates_lan_and_wan_round_trip_time() {
     let server = server();
     let run = Run::against(&server);
     let told = |text: &str| success(&format!("Estimated {text} coordinates)\n"));
@@ -36,7 +36,7 @@ fn the_way_between_two_nodes_or_datacenters_is_estimated() {
 }
 
 #[test]
-fn what_is_unknown_is_named() {
+fn reports_unknown_nodes_and_bad_arguments() {
     let server = server();
     let run = Run::against(&server);
     for (arguments, text) in [
@@ -53,7 +53,7 @@ fn what_is_unknown_is_named() {
 }
 
 #[test]
-fn the_agent_has_a_coordinate_before_it_has_published_one() {
+fn uses_agent_coordinate_before_it_is_published() {
     let own = json!({"Config": {"NodeName": "n1"}, "Coord": row("n1", 0.0)["Coord"]});
     let server = Server::start(vec![
         Answer::get("/v1/coordinate/nodes", json!([row("n2", 0.002)])),

@@ -1,4 +1,4 @@
-//! Runs one command line in this process.
+//! Runs a command line in-process.
 
 use std::collections::BTreeMap;
 use std::io::{Cursor, Write};
@@ -10,7 +10,7 @@ use cli::report::Console;
 
 use crate::server::Server;
 
-/// What a command left behind.
+/// Exit code and output of a command.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Outcome {
     pub(crate) exit: i32,
@@ -18,7 +18,7 @@ pub(crate) struct Outcome {
     pub(crate) stderr: String,
 }
 
-/// A command line and the world that it sees.
+/// Builder for the environment that commands run in.
 #[derive(Clone, Default)]
 pub(crate) struct Run {
     variables: BTreeMap<String, String>,
@@ -27,7 +27,7 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// Commands talk to this server.
+    /// Points commands at `server`.
     pub(crate) fn against(server: &Server) -> Self {
         Self::default().variable("CONSUL_HTTP_ADDR", &server.address)
     }
@@ -47,11 +47,11 @@ impl Run {
         self
     }
 
-    /// Runs `consul` with these words.
+    /// Runs `consul` with the given arguments.
     pub(crate) fn consul(&self, line: &[&str]) -> Outcome {
         let (out, err) = (Pipe::default(), Pipe::default());
         let mut variables = self.variables.clone();
-        // No test may reach the real instance metadata service: it names a mock, or gets none.
+        // No test may reach the real instance metadata service, so disable it unless a mock is set.
         if variables.get("AWS_EC2_METADATA_SERVICE_ENDPOINT").is_none_or(String::is_empty) {
             variables.insert("AWS_EC2_METADATA_DISABLED".to_owned(), "true".to_owned());
         }
@@ -67,17 +67,17 @@ impl Run {
     }
 }
 
-/// Success with this on stdout.
+/// Returns a successful outcome with this stdout.
 pub(crate) fn success(stdout: &str) -> Outcome {
     Outcome { exit: 0, stdout: stdout.to_owned(), stderr: String::new() }
 }
 
-/// Failure with this on stderr.
+/// Returns a failed outcome with this stderr.
 pub(crate) fn failure(exit: i32, stderr: &str) -> Outcome {
     Outcome { exit, stdout: String::new(), stderr: stderr.to_owned() }
 }
 
-/// A writer whose content can be read afterwards.
+/// A shared in-memory writer that captures output.
 #[derive(Clone, Default)]
 struct Pipe(Arc<Mutex<Vec<u8>>>);
 
@@ -97,7 +97,7 @@ impl Write for Pipe {
     }
 }
 
-/// A directory of this test's own, removed with it.
+/// A per-test temporary directory, removed on drop.
 pub(crate) struct Scratch(PathBuf);
 
 impl Scratch {

@@ -1,4 +1,4 @@
-//! An HTTP server that replays scripted answers and remembers what it was asked.
+//! A mock HTTP server that replays scripted responses and records requests.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::Value;
 
-/// An answer to one method and path (the query string does not matter).
+/// A scripted response for one method and path, regardless of the query string.
 #[derive(Clone, Debug)]
 pub(crate) struct Answer {
     method: String,
@@ -59,12 +59,12 @@ impl Answer {
     }
 }
 
-/// A request as it came.
+/// A request received by the mock server.
 #[derive(Clone, Debug)]
 pub(crate) struct Asked {
-    /// `GET /v1/peerings?stale=`.
+    /// Method and target, such as `GET /v1/peerings?stale=`.
     pub(crate) line: String,
-    /// Names in lower case.
+    /// Headers, with lowercase names.
     pub(crate) headers: BTreeMap<String, String>,
     pub(crate) body: Vec<u8>,
 }
@@ -75,15 +75,16 @@ impl Asked {
     }
 }
 
-/// A server on a port of its own. Its thread ends with the process.
+/// A mock server on an ephemeral port. Its thread runs until the process exits.
 pub(crate) struct Server {
-    /// `127.0.0.1:port`.
+    /// Listen address, as `127.0.0.1:port`.
     pub(crate) address: String,
     asked: Arc<Mutex<Vec<Asked>>>,
 }
 
 impl Server {
-    /// Several answers to one method and path are given in turn; the last one stays.
+    /// Starts the server. Multiple responses for one method and path are served in order, and the
+    /// last one repeats.
     pub(crate) fn start(answers: Vec<Answer>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -98,12 +99,12 @@ impl Server {
         Self { address, asked }
     }
 
-    /// What it was asked so far.
+    /// Returns the requests received so far.
     pub(crate) fn asked(&self) -> Vec<Asked> {
         self.asked.lock().unwrap().clone()
     }
 
-    /// The request lines so far.
+    /// Returns the request lines received so far.
     pub(crate) fn lines(&self) -> Vec<String> {
         self.asked().into_iter().map(|asked| asked.line).collect()
     }

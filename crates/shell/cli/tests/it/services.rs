@@ -1,4 +1,4 @@
-//! `consul services` and `consul config`: what is read from files and what is sent.
+//! File parsing and requests of `consul services` and `consul config`.
 
 use serde_json::{Value, json};
 
@@ -10,7 +10,7 @@ fn bodies(server: &Server) -> Vec<Value> {
 }
 
 #[test]
-fn services_are_registered_from_flags() {
+fn registers_service_from_flags() {
     let server = Server::start(vec![Answer::new("PUT", "/v1/agent/service/register", 200, "")]);
     let line = [
         "services",
@@ -32,7 +32,7 @@ fn services_are_registered_from_flags() {
 }
 
 #[test]
-fn services_are_registered_and_removed_by_files() {
+fn registers_and_deregisters_services_from_files() {
     let server = Server::start(vec![
         Answer::new("PUT", "/v1/agent/service/register", 200, ""),
         Answer::new("PUT", "/v1/agent/service/deregister/web-1", 200, ""),
@@ -56,7 +56,7 @@ fn services_are_registered_and_removed_by_files() {
 }
 
 #[test]
-fn flags_beside_a_file_add_to_its_service_and_are_ignored_with_a_warning_where_there_are_several() {
+fn flags_merge_into_one_service_but_not_several() {
     let server = Server::start(vec![Answer::new("PUT", "/v1/agent/service/register", 200, "")]);
     let scratch = Scratch::new("services-flags");
     scratch.write("web.hcl", "service { name = \"web\" port = 80 meta { a = \"1\" } }");
@@ -74,7 +74,7 @@ fn flags_beside_a_file_add_to_its_service_and_are_ignored_with_a_warning_where_t
 }
 
 #[test]
-fn a_misspelled_field_of_a_service_file_is_named_with_its_place() {
+fn misspelled_field_error_includes_position() {
     let scratch = Scratch::new("services-field");
     scratch.write("web.hcl", "service {\n  name = \"web\"\n  prot = 80\n}\n");
     let run = Run::default().directory(scratch.path());
@@ -85,7 +85,7 @@ fn a_misspelled_field_of_a_service_file_is_named_with_its_place() {
 }
 
 #[test]
-fn what_the_agent_warns_of_is_shown() {
+fn export_prints_agent_warnings() {
     let path = "/v1/config/exported-services/default";
     let warning = "no service \"weeb\" is registered; did you mean web?";
     let server = Server::start(vec![
@@ -99,7 +99,7 @@ fn what_the_agent_warns_of_is_shown() {
 }
 
 #[test]
-fn service_arguments_are_checked() {
+fn validates_service_arguments() {
     for (line, text) in [
         (&["register"][..], "Service registration requires at least one argument or flags."),
         (
@@ -126,7 +126,7 @@ fn service_arguments_are_checked() {
 }
 
 #[test]
-fn an_export_keeps_the_rest_of_the_entry_and_compares_its_index() {
+fn export_preserves_entry_and_uses_cas() {
     let entry = json!({
         "Kind": "exported-services", "Name": "default",
         "Services": [{ "Name": "web", "Consumers": [{ "Peer": "a" }] }],
@@ -157,7 +157,7 @@ fn an_export_keeps_the_rest_of_the_entry_and_compares_its_index() {
 }
 
 #[test]
-fn the_first_export_makes_the_entry() {
+fn first_export_creates_the_entry() {
     let path = "/v1/config/exported-services/default";
     let missing = "Config entry not found for \"exported-services\" / \"default\"";
     let server = Server::start(vec![
@@ -177,7 +177,7 @@ fn the_first_export_makes_the_entry() {
 }
 
 #[test]
-fn exported_and_imported_services_are_tables_or_json() {
+fn prints_exported_and_imported_services() {
     let row = |name: &str, peer: &str| json!({ "Service": name, "Consumers": { "Peers": [peer] } });
     let server = Server::start(vec![
         Answer::get("/v1/exported-services", vec![row("web", "a"), row("db", "b")]),
@@ -199,7 +199,7 @@ fn exported_and_imported_services_are_tables_or_json() {
 }
 
 #[test]
-fn config_entries_compare_indexes_when_told_to() {
+fn config_write_and_delete_support_cas() {
     let server = Server::start(vec![
         Answer::put("/v1/config", false),
         Answer::delete("/v1/config/exported-services/default", false),
@@ -218,7 +218,7 @@ fn config_entries_compare_indexes_when_told_to() {
 }
 
 #[test]
-fn config_arguments_are_checked() {
+fn validates_config_arguments() {
     for (line, text) in [
         (&["read"][..], "Must specify the -kind parameter"),
         (&["read", "-kind=k"], "Must specify the -name parameter"),
@@ -242,7 +242,7 @@ fn config_arguments_are_checked() {
 }
 
 #[test]
-fn files_are_validated_without_an_agent() {
+fn validate_checks_files_without_an_agent() {
     let scratch = Scratch::new("validate");
     scratch.write("good.hcl", "data_dir = \"data\"\ndatacenter = \"dc1\"\n");
     scratch.write("bad.json", r#"{"data_dir": "data", "nosuch": 1}"#);

@@ -1,11 +1,11 @@
-//! What shells ask: completion, and setting it up.
+//! Shell completion and its installation.
 
 use std::fs;
 
 use crate::run::{Run, success};
 
 #[test]
-fn a_shell_gets_the_words_that_fit_and_no_command_is_run() {
+fn completion_prints_candidates_without_running_command() {
     let asked =
         |line: &str| Run::default().variable("COMP_LINE", line).consul(&["consul", "m", "consul"]);
     assert_eq!(asked("consul m"), success("maint\nmembers\nmonitor\n"));
@@ -16,14 +16,14 @@ fn a_shell_gets_the_words_that_fit_and_no_command_is_run() {
 }
 
 #[test]
-fn start_files_get_one_line_and_lose_nothing_else() {
+fn install_adds_one_line_and_preserves_startup_files() {
     let home = tempfile::tempdir().unwrap();
     let path = |name: &str| home.path().join(name);
     let run = Run::default().variable("HOME", home.path().to_str().unwrap());
     let none = run.consul(&["-autocomplete-install"]);
     assert!(none.exit == 1 && none.stderr.starts_with("Found no ~/.bashrc"), "{none:?}");
 
-    // Without a line end, and with the line of another binary.
+    // No trailing newline, and a completion line for another binary.
     fs::write(path("real"), "complete -C /old/consul consul\nalias a=b").unwrap();
     std::os::unix::fs::symlink("real", path(".bashrc")).unwrap();
     fs::write(path(".zshrc"), "setopt x\n").unwrap();

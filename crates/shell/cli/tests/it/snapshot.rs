@@ -6,7 +6,7 @@ use crate::run::{Run, Scratch, failure, success};
 use crate::server::{Answer, Server};
 use serde_json::json;
 
-/// An archive with two keys.
+/// Builds an archive with two KV entries.
 pub(crate) fn archive() -> Vec<u8> {
     let mut store = state::Store::default();
     for (index, key) in [(7, "app/a/1"), (8, "app/b")] {
@@ -32,7 +32,7 @@ fn scratch(name: &str) -> (Scratch, Run) {
 }
 
 #[test]
-fn the_node_and_its_raft_status_are_appended_to_the_file_name() {
+fn save_appends_node_and_status_to_file_name() {
     let scratch = Scratch::new("snapshot-append");
     let own = json!({"Config": {"NodeName": "a/b"}, "Stats": {"consul": {"leader": "true"}}});
     let server = Server::start(vec![
@@ -45,7 +45,7 @@ fn the_node_and_its_raft_status_are_appended_to_the_file_name() {
 }
 
 #[test]
-fn a_snapshot_is_checked_and_only_its_owner_can_read_it() {
+fn save_verifies_and_writes_owner_only_file() {
     let (scratch, _) = scratch("snapshot-save");
     let own = json!({"Config": {"Version": "1.22.0", "Datacenter": "east"}});
     let server = Server::start(vec![
@@ -66,7 +66,7 @@ fn a_snapshot_is_checked_and_only_its_owner_can_read_it() {
 }
 
 #[test]
-fn a_snapshot_that_did_not_arrive_whole_replaces_nothing() {
+fn truncated_download_keeps_existing_file() {
     let (scratch, _) = scratch("snapshot-broken");
     let whole = archive();
     let server =
@@ -79,7 +79,7 @@ fn a_snapshot_that_did_not_arrive_whole_replaces_nothing() {
 }
 
 #[test]
-fn a_restore_sends_the_file_and_says_what_the_agent_says() {
+fn restore_uploads_file_and_prints_warnings() {
     let (scratch, _) = scratch("snapshot-restore");
     let server =
         Server::start(vec![Answer::new("PUT", "/v1/snapshot", 200, "").warning("2 rows left out")]);
@@ -91,7 +91,7 @@ fn a_restore_sends_the_file_and_says_what_the_agent_says() {
 }
 
 #[test]
-fn inspect_has_the_official_layout() {
+fn inspect_uses_consul_layout() {
     let (_scratch, run) = scratch("snapshot-inspect");
     let shown = run.consul(&["snapshot", "inspect", "-kvdetails", "a.snap"]);
     let text = &shown.stdout;
@@ -110,7 +110,7 @@ fn inspect_has_the_official_layout() {
 }
 
 #[test]
-fn decode_prints_a_row_on_each_line() {
+fn decode_prints_one_record_per_line() {
     let (_scratch, run) = scratch("snapshot-decode");
     let shown = run.consul(&["snapshot", "decode", "a.snap"]);
     let lines: Vec<serde_json::Value> =
@@ -121,7 +121,7 @@ fn decode_prints_a_row_on_each_line() {
 }
 
 #[test]
-fn files_that_are_not_there_are_named() {
+fn reports_missing_file() {
     let (_scratch, run) = scratch("snapshot-missing");
     let missing = "Error opening snapshot file: open no.snap: no such file or directory\n";
     for verb in ["inspect", "decode", "restore"] {
@@ -131,7 +131,7 @@ fn files_that_are_not_there_are_named() {
 }
 
 #[test]
-fn official_snapshots_are_shown_with_the_official_names_and_without_secrets() {
+fn consul_snapshots_use_consul_type_names_and_hide_secrets() {
     let archives = concat!(env!("CARGO_MANIFEST_DIR"), "/../../pure/state/tests/archives");
     let run = Run::default().directory(archives.into());
     let shown = run.consul(&["snapshot", "inspect", "1.22-accepts.snap"]).stdout;

@@ -1,4 +1,4 @@
-//! `consul snapshot` with pipes, devices and terminals, and the warnings that it passes on.
+//! `consul snapshot` with pipes, devices and terminals, and its relaying of warnings.
 
 use std::{
     fs::{self, File},
@@ -28,7 +28,7 @@ fn serving_archive() -> Answer {
 }
 
 #[test]
-fn save_writes_into_a_named_pipe_and_does_not_replace_it() {
+fn save_writes_to_named_pipe_without_replacing_it() {
     let (scratch, server) = (Scratch::new("save-pipe"), Server::start(vec![serving_archive()]));
     let pipe = named_pipe(&scratch);
     let reader = thread::spawn(move || fs::read(pipe).unwrap());
@@ -38,10 +38,10 @@ fn save_writes_into_a_named_pipe_and_does_not_replace_it() {
     assert_eq!(reader.join().unwrap(), archive());
 }
 
-/// Through a link, so that a regression replaces the link and not the device.
+/// Uses a symlink, so that a regression would replace the link rather than the device.
 #[cfg(target_os = "linux")]
 #[test]
-fn save_reports_a_device_that_is_full_and_a_directory() {
+fn save_fails_on_full_device_or_directory() {
     let (scratch, server) = (Scratch::new("save-device"), Server::start(vec![serving_archive()]));
     std::os::unix::fs::symlink("/dev/full", scratch.path().join("full")).unwrap();
     let run = Run::against(&server).directory(scratch.path());
@@ -63,7 +63,7 @@ fn inspect_reads_a_named_pipe() {
 }
 
 #[test]
-fn save_passes_on_the_warning_that_the_archive_cannot_be_restored() {
+fn save_prints_unrestorable_archive_warning() {
     let scratch = Scratch::new("save-warning");
     let server = Server::start(vec![serving_archive().warning("this snapshot cannot be restored")]);
     let saved = Run::against(&server).directory(scratch.path()).consul(&["snapshot", "save", "a"]);
@@ -72,7 +72,7 @@ fn save_passes_on_the_warning_that_the_archive_cannot_be_restored() {
 }
 
 #[test]
-fn restore_prints_every_warning_of_the_body_once() {
+fn restore_prints_each_warning_once() {
     let scratch = Scratch::new("restore-warnings");
     scratch.write("a.snap", "x");
     let response = Answer::new("PUT", "/v1/snapshot", 200, "one\ntwo\nthree\n").warning("one");
@@ -83,7 +83,7 @@ fn restore_prints_every_warning_of_the_body_once() {
 }
 
 #[test]
-fn progress_is_shown_on_a_terminal_and_erased_at_the_end() {
+fn progress_is_shown_on_terminal_and_then_cleared() {
     let scratch = Scratch::new("snapshot-progress");
     let server =
         Server::start(vec![serving_archive(), Answer::new("PUT", "/v1/snapshot", 200, "")]);

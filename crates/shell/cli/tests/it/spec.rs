@@ -1,4 +1,4 @@
-//! Every command has the flags of the official one.
+//! Checks that every command accepts the same flags as in Consul.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,8 @@ const CLIENT: &str =
 const SERVER: &str = "datacenter stale";
 const TENANCY: &str = "namespace partition";
 
-/// Command, groups of shared flags, own flags.
+/// Command path, shared flag groups (`C` client, `S` server, `M` namespace and partition, `P`
+/// partition only), and command-specific flags.
 const TABLE: &[(&str, &str, &str)] = &[
     (
         "acl auth-method create",
@@ -88,7 +89,7 @@ const TABLE: &[(&str, &str, &str)] = &[
         "CSM",
         "listen log-json log-level pprof-addr proxy-id register register-id service service-addr sidecar-for upstream",
     ),
-    // Without `-since`, for which the official command runs another program.
+    // Omits `-since`, for which Consul runs an external program.
     ("debug", "C", "archive capture duration interval output"),
     ("event", "C", "name node service tag"),
     ("exec", "CS", "node service tag prefix shell wait wait-repl verbose"),
@@ -120,7 +121,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("maint", "C", "enable disable reason service"),
     ("members", "CP", "detailed wan status segment filter"),
     ("monitor", "C", "log-level log-json"),
-    // The official documentation of 1.22, without the flags about ACLs.
+    // From the Consul 1.22 documentation, without the ACL flags.
     ("namespace create", "CSP", "name description meta format show-meta"),
     ("namespace delete", "CSP", ""),
     ("namespace list", "CSP", "format meta"),
@@ -145,21 +146,21 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("partition update", "CS", "name description format show-meta"),
     ("partition write", "CS", "format show-meta"),
     ("peering delete", "CP", "name"),
-    // Ours only.
+    // Proconsul only.
     ("peering doctor", "CP", "name format"),
     ("peering establish", "CP", "name peering-token meta"),
     ("peering exported-services", "CP", "name format"),
     ("peering generate-token", "CP", "name meta server-external-addresses format"),
     ("peering list", "CP", "format"),
     ("peering read", "CP", "name format wait timeout"),
-    // Ours only.
+    // Proconsul only.
     ("peering retry", "CP", "name"),
     ("reload", "C", ""),
     ("rtt", "C", "wan"),
     ("services deregister", "CSM", "id"),
     ("services export", "CM", "name consumer-peers consumer-partitions"),
     ("services exported-services", "CSP", "filter format"),
-    // Newer than the official release 1.22.
+    // Added to Consul after 1.22.
     ("services imported-services", "CSP", "format"),
     ("services register", "CSM", "id name address port socket meta tag tagged-address kind"),
     ("snapshot decode", "", ""),
@@ -181,7 +182,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("watch", "CS", "type key prefix service tag passingonly shell state name filter"),
 ];
 
-/// Groups of commands, which have no flags, and `agent`, whose flags belong to the configuration.
+/// Command groups, which have no flags, and `agent`, whose flags are defined by the configuration.
 const WITHOUT_FLAGS: &[&str] = &[
     "acl",
     "acl auth-method",
@@ -212,7 +213,7 @@ const WITHOUT_FLAGS: &[&str] = &[
 ];
 
 #[test]
-fn every_command_has_the_official_flags() {
+fn every_command_has_consul_flags() {
     for (path, groups, own) in TABLE {
         let mut expected: BTreeSet<&str> = own.split(' ').filter(|name| !name.is_empty()).collect();
         for group in groups.chars() {
@@ -237,7 +238,7 @@ fn every_command_has_the_official_flags() {
 }
 
 #[test]
-fn the_table_is_complete() {
+fn flag_table_covers_every_command() {
     let known: BTreeSet<&str> =
         TABLE.iter().map(|(path, ..)| *path).chain(WITHOUT_FLAGS.iter().copied()).collect();
     assert_eq!(cli::commands().into_iter().collect::<BTreeSet<_>>(), known);

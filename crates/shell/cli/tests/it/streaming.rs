@@ -1,4 +1,4 @@
-//! `consul monitor` and `consul watch`: answers that go on.
+//! The long-running commands `consul monitor` and `consul watch`.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -9,14 +9,14 @@ use crate::run::{Run, Scratch, failure, success};
 use crate::server::{Answer, Server};
 
 #[test]
-fn the_log_is_shown_until_the_agent_stops() {
+fn monitor_streams_until_agent_closes() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let agent = std::thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
         let mut request = [0; 4096];
         let length = stream.read(&mut request).unwrap();
-        // Lines need not end where chunks do.
+        // Line boundaries need not match chunk boundaries.
         let answer = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n\
                       9\r\n[INFO] a\n\r\n7\r\n[INFO] \r\n6\r\nb\nlast\r\n0\r\n\r\n";
         stream.write_all(answer.as_bytes()).unwrap();
@@ -32,7 +32,7 @@ fn the_log_is_shown_until_the_agent_stops() {
 }
 
 #[test]
-fn a_log_that_may_not_be_seen_is_an_error() {
+fn monitor_fails_on_permission_denied() {
     let server = Server::start(vec![Answer::new("GET", "/v1/agent/monitor", 403, "no")]);
     let text = "Error starting monitor: Unexpected response code: 403 (no)\n";
     assert_eq!(Run::against(&server).consul(&["monitor"]), failure(1, text));
@@ -43,7 +43,7 @@ fn leader() -> Answer {
 }
 
 #[test]
-fn a_watch_without_a_program_prints_the_first_answer() {
+fn watch_without_handler_prints_first_result() {
     let row = json!({ "Key": "k", "Value": "aGk=" });
     let server = Server::start(vec![
         leader(),
@@ -61,7 +61,7 @@ fn a_watch_without_a_program_prints_the_first_answer() {
 }
 
 #[test]
-fn a_program_runs_for_every_change_until_it_fails() {
+fn watch_runs_handler_on_each_change_until_it_fails() {
     let answer = |services, index| Answer::get("/v1/catalog/services", services).index(index);
     let server = Server::start(vec![
         leader(),
@@ -71,7 +71,7 @@ fn a_program_runs_for_every_change_until_it_fails() {
     ]);
     let scratch = Scratch::new("watch");
     let log = scratch.path().join("log");
-    // It keeps a record and gives up when it sees b.
+    // The handler logs its input and fails once it sees service `b`.
     let script = format!(
         "read line; echo \"$CONSUL_INDEX $line\" >> {}; case $line in *b*) exit 3;; esac",
         log.display()
@@ -91,7 +91,7 @@ fn a_program_runs_for_every_change_until_it_fails() {
 }
 
 #[test]
-fn a_watch_for_nothing_is_explained() {
+fn watch_reports_bad_flags_and_agent_errors() {
     let outcome = Run::default().consul(&["watch"]);
     assert_eq!(outcome.exit, 1);
     assert!(outcome.stderr.starts_with("Watch type must be specified\n\nUsage: consul watch "));

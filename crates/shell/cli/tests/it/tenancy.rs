@@ -6,7 +6,7 @@ use crate::run::{Run, failure, success};
 use crate::server::{Answer, Server};
 
 #[test]
-fn one_is_created_and_shown() {
+fn creates_and_reads_namespace() {
     let row = json!({ "Name": "team-1", "Description": "Example", "Meta": { "k": "v" }, "CreateIndex": 3, "ModifyIndex": 4 });
     let server = Server::start(vec![
         Answer::put("/v1/namespace", row.clone()),
@@ -28,7 +28,7 @@ fn one_is_created_and_shown() {
 }
 
 #[test]
-fn all_are_listed() {
+fn lists_partitions() {
     let rows = json!([{ "Name": "default", "Description": "Builtin" }, { "Name": "team-1" }]);
     let server = Server::start(vec![Answer::get("/v1/partitions", rows)]);
     let run = Run::against(&server);
@@ -41,7 +41,7 @@ fn all_are_listed() {
 }
 
 #[test]
-fn one_is_changed_and_deleted() {
+fn updates_writes_and_deletes() {
     let row = json!({ "Name": "a", "Meta": { "old": "1" } });
     let server = Server::start(vec![
         Answer::get("/v1/namespace/a", row.clone()),

@@ -1,4 +1,4 @@
-//! `consul keygen`, `consul tls`: what needs no agent.
+//! `consul keygen` and `consul tls`, which need no agent.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -7,7 +7,7 @@ use base64::Engine as _;
 use crate::run::{Run, failure, success};
 
 #[test]
-fn a_key_has_32_bytes_and_is_another_one_each_time() {
+fn keygen_returns_unique_32_byte_keys() {
     let key = || Run::default().consul(&["keygen"]).stdout.trim().to_owned();
     let bytes = base64::engine::general_purpose::STANDARD.decode(key()).unwrap();
     assert_eq!(bytes.len(), 32);
@@ -15,11 +15,11 @@ fn a_key_has_32_bytes_and_is_another_one_each_time() {
 }
 
 #[test]
-fn certificates_get_the_official_names_and_replace_nothing() {
+fn tls_uses_consul_file_names_and_never_overwrites() {
     let folder = tempfile::tempdir().unwrap();
     let run = Run::default().directory(folder.path().to_owned());
     let absent = run.consul(&["tls", "cert", "create", "-server"]);
-    assert!(absent.stderr.ends_with("make one with `consul tls ca create`\n"), "{absent:?}");
+    assert!(absent.stderr.ends_with("create one with `consul tls ca create`\n"), "{absent:?}");
 
     let saved = "==> Saved consul-agent-ca.pem\n==> Saved consul-agent-ca-key.pem\n";
     assert_eq!(run.consul(&["tls", "ca", "create"]), success(saved));
@@ -46,7 +46,7 @@ fn certificates_get_the_official_names_and_replace_nothing() {
 }
 
 #[test]
-fn what_makes_no_certificate_is_refused_before_anything_is_written() {
+fn tls_rejects_invalid_flags_before_writing() {
     let folder = tempfile::tempdir().unwrap();
     let run = Run::default().directory(folder.path().to_owned());
     let either = "Please provide either -server, -client, or -cli";
@@ -57,7 +57,7 @@ fn what_makes_no_certificate_is_refused_before_anything_is_written() {
         (&["cert", "create", "-cli", "-days=0"], "-days is 0: it must be at least 1"),
         (
             &["cert", "create", "-client", "-additional-ipaddress=a"],
-            "-additional-ipaddress \"a\" is no IP address",
+            "-additional-ipaddress \"a\" is not an IP address",
         ),
         (
             &["ca", "create", "-domain=../x"],

@@ -8,7 +8,7 @@ use config::Support;
 
 const ENDPOINTS: &str = include_str!("../data/endpoints.txt");
 const COMMANDS: &str = include_str!("../data/commands.txt");
-/// What is not here, and why: `NAME: REASON`.
+/// Unsupported endpoints and commands, one `NAME: REASON` per line.
 const ABSENT: &str = include_str!("../data/absent.txt");
 
 const INTRODUCTION: &str = "\
@@ -45,14 +45,17 @@ patch release. Service `Ports`, token `Name`, `TokenNameFormat`, `OIDCClientUseP
 ";
 
 #[test]
-fn only_what_is_absent_has_a_reason_to_be() {
+fn absent_list_names_only_missing_consul_features() {
     let here: BTreeSet<&str> =
         http_api::endpoints().map(|(path, _)| path).chain(cli::commands()).collect();
     let official: BTreeSet<&str> =
         lines(ENDPOINTS).filter_map(|line| line.split(' ').next()).chain(lines(COMMANDS)).collect();
     for name in absent().keys() {
-        assert!(official.contains(name), "`{name}` of absent.txt is nothing official");
-        assert!(!here.contains(name), "`{name}` is here: take it out of absent.txt");
+        assert!(
+            official.contains(name),
+            "`{name}` in absent.txt is not a Consul endpoint or command"
+        );
+        assert!(!here.contains(name), "`{name}` is implemented: remove it from absent.txt");
     }
 }
 
@@ -68,7 +71,7 @@ pub(crate) fn page(differences: &str) -> String {
         let verdict = here.get(path).map(|ours| {
             let lacking: Vec<_> = official.iter().filter(|one| !ours.contains(one)).collect();
             let more: Vec<_> = ours.iter().filter(|one| !official.contains(one)).collect();
-            assert!(lacking.is_empty(), "{path} does not take {lacking:?}");
+            assert!(lacking.is_empty(), "{path} does not accept {lacking:?}");
             (differs(path), more.iter().map(|method| (**method).to_owned()).collect())
         });
         let methods = official.join(", ");
@@ -95,7 +98,7 @@ pub(crate) fn page(differences: &str) -> String {
     page
 }
 
-/// The settings that have no effect, or not the official one; the others are alike.
+/// Appends the table of settings that have no effect, or not the same effect as in Consul.
 fn settings(page: &mut String) {
     let keys: Vec<_> = config::all().collect();
     let alike = keys.iter().filter(|key| matches!(key.support, Support::Now)).count();
@@ -118,13 +121,15 @@ fn settings(page: &mut String) {
     }
 }
 
-/// What the table says: absent and why, or alike, different, more.
+/// Returns a table cell: absent with the reason, or the same or different, with any extra methods.
 fn verdict_on(name: &str, here: Option<(bool, Vec<String>)>) -> String {
     let Some((differs, more)) = here else {
         let reason = absent().get(name).copied();
         return format!(
             "**absent**: {}",
-            reason.unwrap_or_else(|| panic!("why is `{name}` absent? Say it in absent.txt"))
+            reason.unwrap_or_else(|| panic!(
+                "`{name}` is not implemented: give the reason in absent.txt"
+            ))
         );
     };
     let mut verdict = String::from(if differs { "differs" } else { "same" });
@@ -143,7 +148,7 @@ fn subjects(differences: &str) -> impl Iterator<Item = &str> {
     differences.lines().filter_map(|line| line.strip_prefix("| ")?.split(" | ").next())
 }
 
-/// Whether the text names exactly this endpoint or command, in backquotes.
+/// Returns `true` if the text mentions exactly this endpoint or command in backticks.
 fn mentions(text: &str, name: &str) -> bool {
     text.split('`').skip(1).step_by(2).any(|code| {
         let code = code.trim_start_matches(|c: char| c.is_ascii_uppercase()).trim_start();

@@ -151,7 +151,7 @@ async fn a_page_has_the_rights_of_the_token_in_its_header_and_of_none_in_its_add
     }
     let unknown = guarded.call_as("unknown", "GET", "/ui/dc1/services", &Value::Null).await;
     assert_eq!(unknown.status, 200);
-    assert!(unknown.body.contains("Your token is not valid any more."), "{}", unknown.body);
+    assert!(unknown.body.contains("Your token is no longer valid."), "{}", unknown.body);
     guarded.cluster.agent.shutdown().await;
 }
 

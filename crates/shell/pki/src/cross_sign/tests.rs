@@ -1,4 +1,4 @@
-//! What someone accepts who knows only the old root.
+//! Tests of cross-signed root certificates.
 
 use model::connect::{CaKeyKind, CaSettings};
 
@@ -13,7 +13,7 @@ fn root(key_kind: CaKeyKind) -> NewRoot {
 }
 
 #[test]
-fn the_copy_differs_in_signer_serial_and_span_only() {
+fn copy_differs_only_in_issuer_serial_and_validity() {
     let (old, new) = (root(CaKeyKind::P256), root(CaKeyKind::P384));
     let copy = cross_sign(&new.root, &old.root, &old.private_key, NOW).unwrap();
     let ders: Vec<Vec<u8>> = [&copy, &new.root.root_cert, &old.root.root_cert]
@@ -42,7 +42,7 @@ fn the_copy_differs_in_signer_serial_and_span_only() {
 }
 
 #[test]
-fn only_the_old_root_s_own_key_can_vouch() {
+fn rejects_key_that_does_not_match_old_root() {
     let (old, new) = (root(CaKeyKind::P256), root(CaKeyKind::P256));
     let refused = cross_sign(&new.root, &old.root, &new.private_key, NOW);
     assert!(matches!(refused, Err(SignError::KeyMismatch)), "{refused:?}");

@@ -1,4 +1,4 @@
-//! The leaf's contents, and the pairs of root and key that are refused.
+//! Tests of server leaf contents and of root and key validation.
 
 use model::connect::CaSettings;
 use x509_parser::{extensions::GeneralName, parse_x509_certificate};
@@ -20,7 +20,7 @@ fn issue(from: &NewRoot, datacenter: &str) -> Result<ServerLeaf, SignError> {
 }
 
 #[test]
-fn contents_are_those_of_the_official_leaf() {
+fn contents_match_consul_leaf() {
     let root = root();
     let leaf = issue(&root, "dc1").unwrap();
     let (_, certificate) = parse_x509_certificate(&leaf.chain[0]).unwrap();
@@ -45,7 +45,7 @@ fn contents_are_those_of_the_official_leaf() {
 }
 
 #[test]
-fn key_identifiers_lead_to_the_root() {
+fn authority_key_id_matches_root() {
     let root = root();
     let leaf = issue(&root, "dc1").unwrap();
     let (_, certificate) = parse_x509_certificate(&leaf.chain[0]).unwrap();
@@ -64,7 +64,7 @@ fn key_identifiers_lead_to_the_root() {
 }
 
 #[test]
-fn holds_from_a_minute_ago_for_its_ttl() {
+fn validity_is_backdated_and_lasts_for_ttl() {
     let leaf = issue(&root(), "dc1").unwrap();
     assert_eq!(leaf.not_before.0, (NOW as i64 - 60) * 1_000_000_000);
     assert_eq!(leaf.not_after.0 - leaf.not_before.0, 72 * 3600 * 1_000_000_000);
@@ -79,14 +79,14 @@ fn two_leaves_differ_in_serial_and_key() {
 }
 
 #[test]
-fn another_root_s_key_is_refused() {
+fn rejects_key_of_another_root() {
     let (mine, other) = (root(), root());
     let mixed = NewRoot { root: mine.root, private_key: other.private_key };
     assert!(matches!(issue(&mixed, "dc1"), Err(SignError::KeyMismatch)));
 }
 
 #[test]
-fn unreadable_root_or_key_is_refused_without_showing_it() {
+fn rejects_unreadable_root_or_key_without_leaking_it() {
     let mut broken = root();
     broken.private_key = Secret::new("-----BEGIN hunter2-----".to_owned());
     let error = issue(&broken, "dc1").unwrap_err();
@@ -99,7 +99,7 @@ fn unreadable_root_or_key_is_refused_without_showing_it() {
 }
 
 #[test]
-fn a_datacenter_that_makes_no_dns_name_is_refused() {
+fn rejects_datacenter_that_is_invalid_in_dns() {
     for bad in ["", "a b", "dc/1", "ü"] {
         assert!(matches!(issue(&root(), bad), Err(SignError::Name(_))), "{bad:?}");
     }

@@ -1,4 +1,4 @@
-//! Roots with name constraints: when they are set, and in handshakes.
+//! Tests of name-constrained roots, on import and in handshakes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,7 +25,7 @@ fn list(tag: u8, names: &[(u8, &str)]) -> Vec<u8> {
     encode(tag, &names.iter().flat_map(subtree).collect::<Vec<u8>>())
 }
 
-/// An operator's root with these constraints, set for `cluster`.
+/// Imports an operator-provided root with the given constraints for `cluster`.
 fn constrained(cluster: &str, content: &[u8]) -> Result<NewRoot, RootError> {
     let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -63,8 +63,8 @@ fn shakes_hands(client: Arc<ClientConfig>, server: Arc<ServerConfig>, name: &str
     ends.iter().all(|end| !end.is_handshaking())
 }
 
-/// Whether a service of `cluster` that `signer` certified is accepted by those who know `known`:
-/// as a caller, and as the service that was called.
+/// Tests whether a service of `cluster` certified by `signer` is accepted by a peer that trusts
+/// `known`. Returns `[as client, as server]`.
 fn is_accepted(signer: &NewRoot, known: &NewRoot, cluster: &str) -> [bool; 2] {
     let service = |root: &NewRoot, cluster: &str| {
         let uri = format!("spiffe://{cluster}.consul/ns/default/dc/dc1/svc/web");
@@ -90,7 +90,7 @@ fn is_accepted(signer: &NewRoot, known: &NewRoot, cluster: &str) -> [bool; 2] {
     })
 }
 
-/// Whether a dialer that knows `known` accepts a server of the cluster `home`.
+/// Returns `true` if a dialer that trusts `known` accepts a server of the cluster `home`.
 fn is_dialed(signer: &NewRoot, known: &NewRoot) -> bool {
     let leaf = issue_server(&signer.root, &signer.private_key, "dc1", "home.consul", now(), TTL);
     let (leaf, certificate) = (leaf.unwrap(), Arc::new(PeeringCertificate::new()));
@@ -105,7 +105,7 @@ fn is_dialed(signer: &NewRoot, known: &NewRoot) -> bool {
 }
 
 #[test]
-fn a_root_confined_to_its_trust_domain_works_there_and_nowhere_else() {
+fn uri_constrained_root_works_only_in_its_trust_domain() {
     let root = constrained("home", &list(PERMITTED, &[(URI, "home.consul")])).unwrap();
     assert_eq!(is_accepted(&root, &root, "home"), [true, true]);
     assert_eq!(is_accepted(&root, &root, "east"), [false, false]);
@@ -126,7 +126,7 @@ fn constraints_of_other_kinds_are_still_enforced() {
 }
 
 #[test]
-fn the_old_root_is_enough_after_a_rotation_to_a_constrained_one() {
+fn old_root_verifies_after_rotation_to_constrained_root() {
     let old = new_root("home", &CaSettings::default(), now()).unwrap();
     let mut new = constrained("home", &list(PERMITTED, &[(URI, ".consul")])).unwrap();
     vouch(&old.root, &old.private_key, &mut new.root, now()).unwrap();
@@ -135,7 +135,7 @@ fn the_old_root_is_enough_after_a_rotation_to_a_constrained_one() {
 }
 
 #[test]
-fn a_root_that_could_certify_no_service_is_refused_with_the_reason() {
+fn rejects_root_that_cannot_certify_services() {
     for (content, reason) in [
         (list(PERMITTED, &[(URI, "example.com")]), "issue it with permitted;URI:home.consul"),
         (list(EXCLUDED, &[(URI, ".consul")]), "do not permit the trust domain"),

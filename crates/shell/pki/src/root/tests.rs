@@ -1,4 +1,4 @@
-//! A new root beside an official one.
+//! Compares generated roots with one from Consul.
 
 use x509_parser::{certificate::X509Certificate, parse_x509_certificate, pem::parse_x509_pem};
 
@@ -14,7 +14,7 @@ fn with_certificate<T>(pem: &str, read: impl FnOnce(&X509Certificate<'_>) -> T) 
     read(&certificate)
 }
 
-/// Extensions by OID with their criticality and, where it does not depend on the key, their value.
+/// Returns each extension's OID, criticality and value, with key-dependent values zeroed.
 fn extensions(certificate: &X509Certificate<'_>) -> Vec<(String, bool, Vec<u8>)> {
     let mut all: Vec<_> = certificate
         .iter_extensions()
@@ -34,7 +34,7 @@ fn extensions(certificate: &X509Certificate<'_>) -> Vec<(String, bool, Vec<u8>)>
 }
 
 #[test]
-fn extensions_are_those_of_an_official_root() {
+fn extensions_match_consul_root() {
     let ours = new_root(CLUSTER_ID, &CaSettings::default(), NOW).unwrap();
     let ours = with_certificate(&ours.root.root_cert, extensions);
     assert_eq!(ours, with_certificate(OFFICIAL_ROOT, extensions));
@@ -42,7 +42,7 @@ fn extensions_are_those_of_an_official_root() {
 }
 
 #[test]
-fn key_identifiers_are_computed_as_in_an_official_root() {
+fn key_identifier_matches_consul_method() {
     let official = with_certificate(OFFICIAL_ROOT, |certificate| {
         fingerprint::colon_hex(&fingerprint::key_identifier(certificate.public_key().raw))
     });
@@ -56,7 +56,7 @@ fn key_identifiers_are_computed_as_in_an_official_root() {
 }
 
 #[test]
-fn subject_has_the_official_pattern_and_issued_itself() {
+fn subject_follows_consul_pattern_and_is_self_signed() {
     let ours = new_root(CLUSTER_ID, &CaSettings::default(), NOW).unwrap();
     with_certificate(&ours.root.root_cert, |certificate| {
         let subject = certificate.subject().to_string();
@@ -72,7 +72,7 @@ fn subject_has_the_official_pattern_and_issued_itself() {
 }
 
 #[test]
-fn fields_are_what_the_roots_endpoint_prints() {
+fn fields_match_roots_endpoint() {
     let NewRoot { root, .. } =
         new_root(&CLUSTER_ID.to_ascii_uppercase(), &CaSettings::default(), NOW).unwrap();
     let facts = describe(&root.root_cert).unwrap();
@@ -87,7 +87,7 @@ fn fields_are_what_the_roots_endpoint_prints() {
 }
 
 #[test]
-fn two_roots_have_nothing_in_common() {
+fn two_roots_differ_in_serial_and_key() {
     let (first, second) = (
         new_root(CLUSTER_ID, &CaSettings::default(), NOW).unwrap(),
         new_root(CLUSTER_ID, &CaSettings::default(), NOW).unwrap(),
@@ -105,7 +105,7 @@ fn debug_does_not_print_the_key() {
 }
 
 #[test]
-fn a_bad_cluster_id_or_clock_is_an_error() {
+fn rejects_invalid_cluster_id_or_time() {
     assert!(matches!(new_root("ünf", &CaSettings::default(), NOW), Err(RootError::ClusterId(_))));
     assert!(matches!(new_root("a@b", &CaSettings::default(), NOW), Err(RootError::ClusterId(_))));
     assert!(matches!(

@@ -1,4 +1,4 @@
-//! What a service's certificate says, and the requests that are refused.
+//! Tests of service leaf contents and CSR validation.
 
 use model::connect::CaSettings;
 use x509_parser::parse_x509_certificate;
@@ -19,7 +19,7 @@ fn issue(root: &NewRoot, uri: &str, now: u64) -> Result<ServiceLeaf, IssueError>
     issue_service(&root.root, &root.private_key, &request, "dc1", now, TTL)
 }
 
-/// A request with any names.
+/// Creates and parses a CSR with the given SANs.
 fn request(names: Vec<SanType>) -> Result<ServiceRequest, RequestError> {
     let mut params = CertificateParams::default();
     params.subject_alt_names = names;
@@ -32,7 +32,7 @@ fn uri(uri: &str) -> SanType {
 }
 
 #[test]
-fn contents_are_those_of_the_official_leaf() {
+fn contents_match_consul_leaf() {
     let leaf = issue(&root(), URI, NOW).unwrap();
     let der = cert_info::first_certificate(&leaf.chain_pem).unwrap();
     let (_, certificate) = parse_x509_certificate(&der).unwrap();
@@ -51,14 +51,14 @@ fn contents_are_those_of_the_official_leaf() {
 }
 
 #[test]
-fn the_key_is_a_secret_of_the_official_form() {
+fn key_is_sec1_pem_and_hidden_from_debug() {
     let new = request_service(URI).unwrap();
     assert!(new.private_key.expose().starts_with("-----BEGIN EC PRIVATE KEY-----\n"));
     assert!(!format!("{new:?}").contains("PRIVATE"));
 }
 
 #[test]
-fn only_services_of_this_cluster_are_signed_for() {
+fn rejects_foreign_services_and_expired_root() {
     let of = |uri: &str, now| issue(&root(), uri, now);
     let other = URI.replace("5090", "6090");
     assert!(matches!(of(&other, NOW), Err(IssueError::TrustDomain { .. })));
@@ -67,7 +67,7 @@ fn only_services_of_this_cluster_are_signed_for() {
 }
 
 #[test]
-fn a_service_gets_no_name_but_its_own() {
+fn leaf_contains_only_the_service_uri() {
     assert!(request(vec![uri(URI)]).is_ok());
     assert_eq!(request(vec![]).unwrap_err(), RequestError::Names);
     assert_eq!(request(vec![uri(URI), uri(URI)]).unwrap_err(), RequestError::Names);
@@ -87,7 +87,7 @@ fn a_service_gets_no_name_but_its_own() {
 }
 
 #[test]
-fn a_request_that_was_changed_is_refused() {
+fn rejects_tampered_csr() {
     let good = request_service(URI).unwrap().csr_pem;
     let mut der = pem::blocks(&good).next().unwrap().contents;
     let at = der.windows(3).position(|three| three == b"web").unwrap();
@@ -99,7 +99,7 @@ fn a_request_that_was_changed_is_refused() {
 
 proptest::proptest! {
     #[test]
-    fn a_damaged_request_never_panics(place: proptest::sample::Index, with: u8) {
+    fn corrupted_csr_never_panics(place: proptest::sample::Index, with: u8) {
         static GOOD: std::sync::OnceLock<Vec<u8>> = std::sync::OnceLock::new();
         let good = GOOD.get_or_init(|| {
             pem::blocks(&request_service(URI).unwrap().csr_pem).next().unwrap().contents

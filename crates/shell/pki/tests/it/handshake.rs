@@ -1,4 +1,4 @@
-//! Whole TLS handshakes in memory between our acceptor and our dialer.
+//! In-memory TLS handshakes between the peering acceptor and dialer.
 
 use std::{error::Error, sync::Arc};
 
@@ -14,7 +14,7 @@ use rustls::{
 
 use crate::{CLUSTER_ID, leaf, now, root};
 
-/// Carries what `from` has to send to `to`; whether there was anything.
+/// Transfers pending TLS records from `from` to `to`. Returns `true` if there were any.
 fn carry<F: SideData, T: SideData>(
     from: &mut ConnectionCommon<F>,
     to: &mut ConnectionCommon<T>,
@@ -31,7 +31,7 @@ fn carry<F: SideData, T: SideData>(
     Ok(!bytes.is_empty())
 }
 
-/// Both ends after a complete handshake, or the first error of either.
+/// Completes a handshake and returns both ends, or the first error.
 pub(crate) fn shake_hands(
     client: &Arc<ClientConfig>,
     server: &Arc<ServerConfig>,
@@ -49,7 +49,7 @@ pub(crate) fn shake_hands(
     }
 }
 
-/// What the gRPC listener does when the operator says nothing.
+/// Returns the gRPC listener's configuration without operator settings.
 fn presenting(certificate: &Arc<PeeringCertificate>) -> Arc<ServerConfig> {
     let rules = ListenerRules::default();
     let configs = ListenerConfigs::new(&rules, &rules, certificate).unwrap();
@@ -70,7 +70,7 @@ fn dialer(root: &NewRoot) -> Arc<ClientConfig> {
 
 /// peering/T-2
 #[test]
-fn dialer_and_acceptor_agree_on_h2_and_the_name_arrives() {
+fn negotiates_h2_and_sends_sni() {
     let root = root();
     let (_, server, name) = acceptor(&root);
     let (client, server) = shake_hands(&dialer(&root), &server, &name).unwrap();
@@ -81,7 +81,7 @@ fn dialer_and_acceptor_agree_on_h2_and_the_name_arrives() {
 }
 
 #[test]
-fn a_client_that_offers_no_protocol_is_accepted() {
+fn accepts_client_without_alpn() {
     let root = root();
     let (_, server, name) = acceptor(&root);
     let mut client = Arc::unwrap_or_clone(dialer(&root));
@@ -92,7 +92,7 @@ fn a_client_that_offers_no_protocol_is_accepted() {
 
 /// peering/T-1
 #[test]
-fn a_server_that_selects_no_protocol_is_accepted() {
+fn accepts_server_without_alpn() {
     let root = root();
     let (_, server, name) = acceptor(&root);
     let mut server = Arc::unwrap_or_clone(server);
@@ -102,7 +102,7 @@ fn a_server_that_selects_no_protocol_is_accepted() {
 }
 
 #[test]
-fn both_versions_of_tls_work() {
+fn supports_tls_1_2_and_1_3() {
     let root = root();
     let (_, server, name) = acceptor(&root);
     for version in [&rustls::version::TLS12, &rustls::version::TLS13] {
@@ -122,7 +122,7 @@ fn both_versions_of_tls_work() {
 }
 
 #[test]
-fn who_knows_an_old_root_accepts_leaves_of_new_ones_of_any_kind() {
+fn old_root_verifies_cross_signed_leaves_of_any_key_type() {
     let kinds =
         [CaKeyKind::P256, CaKeyKind::P384, CaKeyKind::P521, CaKeyKind::Rsa2048, CaKeyKind::Rsa4096];
     let first = root();
@@ -142,7 +142,7 @@ fn who_knows_an_old_root_accepts_leaves_of_new_ones_of_any_kind() {
 }
 
 #[test]
-fn another_ca_is_refused() {
+fn rejects_untrusted_ca() {
     let (_, server, name) = acceptor(&root());
     let error = shake_hands(&dialer(&root()), &server, &name).unwrap_err();
     assert!(
@@ -168,7 +168,7 @@ fn one_of_several_cas_suffices() {
 
 /// peering/T-44
 #[test]
-fn another_name_gets_the_same_leaf_and_the_dialer_refuses_it() {
+fn other_sni_gets_same_leaf_which_dialer_rejects() {
     let root = root();
     let (_, server, name) = acceptor(&root);
     for other in [name.replace("dc1", "dc2").as_str(), "localhost", "127.0.0.1"] {
@@ -185,7 +185,7 @@ fn another_name_gets_the_same_leaf_and_the_dialer_refuses_it() {
 }
 
 #[test]
-fn a_new_leaf_is_presented_from_the_next_handshake_on() {
+fn replaced_leaf_applies_to_next_handshake() {
     let root = root();
     let (certificate, server, name) = acceptor(&root);
     let client = dialer(&root);
@@ -210,7 +210,7 @@ fn without_a_certificate_handshakes_fail() {
 }
 
 #[test]
-fn a_leaf_with_another_key_is_refused_and_the_old_one_stays() {
+fn mismatched_leaf_is_rejected_and_old_one_kept() {
     let root = root();
     let (certificate, server, name) = acceptor(&root);
     let mut mixed = leaf(&root, "dc1");
@@ -220,7 +220,7 @@ fn a_leaf_with_another_key_is_refused_and_the_old_one_stays() {
 }
 
 #[test]
-fn a_dialer_without_usable_cas_is_not_made() {
+fn client_config_requires_usable_ca() {
     assert!(matches!(peering_client_config(&[]), Err(TlsError::NoRoots)));
     let error = peering_client_config(&["nothing".to_owned()]).unwrap_err();
     assert_eq!(error.to_string(), "peering token invalid CA: no PEM-encoded data found");

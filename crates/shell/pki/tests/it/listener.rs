@@ -1,4 +1,4 @@
-//! Handshakes with listeners whose certificates the operator has chosen.
+//! Handshakes with listeners that use operator-provided certificates.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::{handshake::shake_hands, leaf, root};
 
 const NAME: &str = "consul.example";
 
-/// An authority of the operator's.
+/// An operator's CA.
 struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
@@ -38,7 +38,7 @@ impl Authority {
         Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
     }
 
-    /// A certificate and its key, PEM.
+    /// Issues a PEM certificate and key.
     fn issue(&self) -> (String, String) {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(vec![NAME.to_owned()]).unwrap();
@@ -70,7 +70,7 @@ fn roots(pem: &str) -> RootCertStore {
     roots
 }
 
-/// A client that trusts `roots` and may show a certificate.
+/// Builds a client that trusts `roots` and optionally presents a certificate.
 fn client(
     roots: RootCertStore,
     version: &'static SupportedProtocolVersion,
@@ -86,7 +86,8 @@ fn client(
         Some((certificate, key)) => {
             let chain = vec![PemObject::from_pem_slice(certificate.as_bytes()).unwrap()];
             let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
-            // Not checked here: a stranger's key need not be that of the certificate.
+            // The key is deliberately not checked against the certificate, so that tests can
+            // present a mismatched pair.
             let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).unwrap();
             let shown = SingleCertAndKey::from(CertifiedKey::new(chain, key));
             builder.with_client_cert_resolver(Arc::new(shown))
@@ -94,7 +95,7 @@ fn client(
     })
 }
 
-/// The listeners of a cluster that has its certificate, and that certificate's name and root.
+/// Returns a cluster's listeners, its peering server name and its root certificate.
 fn cluster(https: &ListenerRules, grpc: &ListenerRules) -> (ListenerTls, String, String) {
     let root = root();
     let leaf = leaf(&root, "dc1");
@@ -115,7 +116,7 @@ fn call(tls: &ListenerTls, client: &Arc<ClientConfig>) -> Result<Connections, Er
 }
 
 #[test]
-fn the_operator_s_certificate_is_shown_and_another_authority_is_refused() {
+fn presents_operator_certificate() {
     let (operator, other) = (Authority::new(), Authority::new());
     let tls = https_of(&ListenerRules { identity: operator.identity(), ..Default::default() });
     for version in [&TLS12, &TLS13] {
@@ -126,7 +127,7 @@ fn the_operator_s_certificate_is_shown_and_another_authority_is_refused() {
 }
 
 #[test]
-fn with_authorities_only_their_clients_are_let_in() {
+fn client_ca_admits_only_its_clients() {
     let (operator, other) = (Authority::new(), Authority::new());
     let (identity, clients) = (operator.identity(), operator.clients());
     let tls = https_of(&ListenerRules { identity, clients, ..Default::default() });
@@ -141,7 +142,7 @@ fn with_authorities_only_their_clients_are_let_in() {
 }
 
 #[test]
-fn a_client_may_show_the_authority_itself_but_only_with_its_key() {
+fn client_may_present_ca_certificate_with_its_key() {
     let (operator, other) = (Authority::new(), Authority::new());
     let (identity, clients) = (operator.identity(), operator.clients());
     let tls = https_of(&ListenerRules { identity, clients, ..Default::default() });
@@ -157,7 +158,7 @@ fn a_client_may_show_the_authority_itself_but_only_with_its_key() {
 }
 
 #[test]
-fn an_authority_that_has_expired_or_is_for_servers_only_is_no_client() {
+fn rejects_expired_or_server_only_ca_as_client() {
     let operator = Authority::new();
     let expired = Authority::with(|params| params.not_after = rcgen::date_time_ymd(2001, 1, 1));
     let of_servers = Authority::with(|params| {
@@ -172,7 +173,7 @@ fn an_authority_that_has_expired_or_is_for_servers_only_is_no_client() {
 }
 
 #[test]
-fn a_client_with_a_certificate_of_the_first_version_is_refused() {
+fn rejects_v1_client_certificate() {
     let (operator, pair) = (Authority::new(), include_str!("../data/version-1.pem"));
     let (identity, clients) = (operator.identity(), operator.clients());
     let tls = https_of(&ListenerRules { identity, clients, ..Default::default() });
@@ -182,7 +183,7 @@ fn a_client_with_a_certificate_of_the_first_version_is_refused() {
 }
 
 #[test]
-fn without_verification_a_server_may_show_a_certificate_of_the_first_version() {
+fn unverified_client_accepts_v1_server_certificate() {
     let pair = include_bytes!("../data/version-1.pem");
     let identity = Some(OperatorChain::from_pem(pair).unwrap().with_key(pair).unwrap());
     let tls = https_of(&ListenerRules { identity, ..Default::default() });
@@ -194,7 +195,7 @@ fn without_verification_a_server_may_show_a_certificate_of_the_first_version() {
 }
 
 #[test]
-fn the_cluster_s_certificate_is_due_when_half_is_over_or_the_clock_was_set_back() {
+fn renews_at_half_life_or_after_clock_rollback() {
     const DAY: u64 = 24 * 3_600;
     let (root, certificate, now) = (root(), PeeringCertificate::new(), crate::now());
     certificate.replace(&leaf(&root, "dc1")).unwrap();
@@ -217,7 +218,7 @@ fn http_2_and_http_1_are_offered() {
 }
 
 #[test]
-fn without_the_operator_s_the_cluster_s_certificate_is_shown() {
+fn falls_back_to_cluster_certificate() {
     let rules = ListenerRules::default();
     let (tls, name, root) = cluster(&rules, &rules);
     let client = client(roots(&root), &TLS13, None);
@@ -226,7 +227,7 @@ fn without_the_operator_s_the_cluster_s_certificate_is_shown() {
 }
 
 #[test]
-fn versions_and_suites_are_kept_to() {
+fn enforces_min_version_and_cipher_suites() {
     let operator = Authority::new();
     let rules = ListenerRules { identity: operator.identity(), ..Default::default() };
     let old = client(operator.roots(), &TLS12, None);
@@ -243,7 +244,7 @@ fn versions_and_suites_are_kept_to() {
 
 /// peering/T-15
 #[test]
-fn peers_see_the_cluster_s_certificate_and_show_none_whatever_the_operator_has() {
+fn peers_get_cluster_certificate_without_client_auth() {
     let operator = Authority::new();
     let (identity, clients) = (operator.identity(), operator.clients());
     let grpc = ListenerRules { identity, clients, ..Default::default() };
@@ -269,7 +270,7 @@ fn peers_see_the_cluster_s_certificate_and_show_none_whatever_the_operator_has()
 }
 
 #[test]
-fn what_is_replaced_counts_from_the_next_handshake_on() {
+fn replaced_config_applies_to_next_handshake() {
     let (before, after) = (Authority::new(), Authority::new());
     let rules = |authority: &Authority| ListenerRules {
         identity: authority.identity(),

@@ -1,4 +1,4 @@
-//! Roots, leaves and TLS configurations together, as two clusters would use them.
+//! Integration tests of roots, leaves and TLS configurations, as two clusters use them.
 
 mod handshake;
 mod listener;
@@ -14,7 +14,7 @@ use pki::{NewRoot, ServerLeaf, issue_server, new_root, trust_domain};
 const CLUSTER_ID: &str = "5090d317-eb97-c17c-debe-b4d8243f97f6";
 const TTL: Duration = Duration::from_secs(72 * 3600);
 
-/// The current time: rustls' handshakes compare certificates with the real clock.
+/// Returns the real time, because rustls handshakes validate against the system clock.
 fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()
 }

@@ -1,4 +1,4 @@
-//! Our certificates in the eyes of another implementation, where it is installed.
+//! Interoperability tests with OpenSSL; skipped if it is not installed.
 
 use std::{env, fs, io::ErrorKind, path::PathBuf, process::Command, time::Duration};
 
@@ -7,7 +7,7 @@ use pki::{issue_server, new_root, trust_domain, vouch};
 
 use crate::{CLUSTER_ID, leaf, now, root};
 
-/// A directory of this test's own, removed at the end.
+/// A temporary directory, removed on drop.
 struct Scratch(PathBuf);
 
 impl Scratch {
@@ -30,7 +30,7 @@ impl Drop for Scratch {
     }
 }
 
-/// Runs openssl; `None`, with a notice, when there is none. Both its outputs on success.
+/// Runs openssl and returns its stdout and stderr, or `None` with a notice if it is not installed.
 #[allow(clippy::print_stderr, reason = "a skipped test must say so")]
 fn openssl(arguments: &[&str]) -> Option<String> {
     let output = match Command::new("openssl").args(arguments).output() {
@@ -71,7 +71,7 @@ fn openssl_verifies_root_and_leaf() {
     }
 }
 
-/// A key and a root as `openssl` makes them; `None` without it.
+/// Generates a key and root with `openssl`. Returns `None` if it is not installed.
 fn made_elsewhere(scratch: &Scratch, subject: &str, more: &[&str]) -> Option<CaSettings> {
     let key_file = scratch.write("key.pem", "");
     let root_file = scratch.write("root.pem", "");
@@ -88,11 +88,11 @@ fn made_elsewhere(scratch: &Scratch, subject: &str, more: &[&str]) -> Option<CaS
 }
 
 #[test]
-fn a_root_made_elsewhere_with_a_sec1_key_can_sign_and_be_vouched_for() {
+fn imported_root_with_sec1_key_signs_and_is_cross_signed() {
     let scratch = Scratch::new("sec1");
     let subject = "/C=CH/O=Example Org/CN=Root of ours";
     let Some(settings) = made_elsewhere(&scratch, subject, &[]) else { return };
-    // A minute ahead, so that the leaf does not begin before its root.
+    // One minute ahead, so that the backdated leaf does not predate its root.
     let at = now() + 60;
     let (old, mut own) = (root(), new_root(CLUSTER_ID, &settings, at).unwrap());
     vouch(&old.root, &old.private_key, &mut own.root, at).unwrap();
@@ -106,7 +106,7 @@ fn a_root_made_elsewhere_with_a_sec1_key_can_sign_and_be_vouched_for() {
 }
 
 #[test]
-fn a_root_that_could_not_serve_is_refused_with_the_reason() {
+fn rejects_unusable_roots_with_reason() {
     let scratch = Scratch::new("unfit");
     let no_ca = ["-addext", "basicConstraints=critical,CA:FALSE"];
     let Some(no_ca) = made_elsewhere(&scratch, "/CN=x", &no_ca) else { return };
@@ -114,22 +114,22 @@ fn a_root_that_could_not_serve_is_refused_with_the_reason() {
         new_root(CLUSTER_ID, settings, at).map(drop).unwrap_err().to_string()
     };
     let at = now() + 60;
-    assert!(refusal(&no_ca, at).starts_with("the root certificate is no CA"));
+    assert!(refusal(&no_ca, at).starts_with("the root certificate is not a CA"));
     let own = made_elsewhere(&scratch, "/CN=x", &[]).unwrap();
     let other = CaSettings { private_key: no_ca.private_key, ..own.clone() };
     assert!(refusal(&other, at).contains("does not belong to"));
-    assert!(refusal(&own, at + 365 * 86_400).contains("(Unix time), and it is"));
+    assert!(refusal(&own, at + 365 * 86_400).contains("(Unix time), but the current time is"));
     let twins = made_elsewhere(&scratch, "/DC=com/DC=example/CN=x", &[]).unwrap();
     let expected = "the root certificate cannot sign: its subject cannot be copied";
     assert!(refusal(&twins, at).starts_with(expected));
     let no_signer = ["-addext", "keyUsage=critical,digitalSignature"];
     let no_signer = made_elsewhere(&scratch, "/CN=x", &no_signer).unwrap();
-    assert!(refusal(&no_signer, at).starts_with("the root certificate is no CA"));
+    assert!(refusal(&no_signer, at).starts_with("the root certificate is not a CA"));
 }
 
-/// `cat root.pem key.pem`, and what `openssl ecparam` writes before a key.
+/// Covers `cat root.pem key.pem`, and the parameters that `openssl ecparam` writes before a key.
 #[test]
-fn what_stands_around_a_key_and_a_certificate_is_passed_over() {
+fn ignores_extra_pem_blocks() {
     let scratch = Scratch::new("around");
     let Some(own) = made_elsewhere(&scratch, "/CN=x", &[]) else { return };
     let (key, root) = (own.private_key.clone().unwrap(), own.root_cert.clone().unwrap());

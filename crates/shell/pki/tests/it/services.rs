@@ -1,4 +1,4 @@
-//! Services that verify each other, in memory.
+//! In-memory mutual TLS between services.
 
 use std::{sync::Arc, time::Duration};
 
@@ -41,7 +41,7 @@ fn meet(client: &Arc<ClientConfig>, server: &Arc<ServerConfig>) -> Result<String
 const DB: &str = "spiffe://home.consul/ns/default/dc/dc1/svc/db";
 
 #[test]
-fn callers_are_known_by_the_roots_of_their_own_cluster_and_partition() {
+fn clients_are_verified_by_cluster_and_partition() {
     let (home, east) = (root("home"), root("east"));
     let own = bundle(&home, "home.consul", "", "");
     let db = identity(&home, DB);
@@ -66,7 +66,7 @@ fn callers_are_known_by_the_roots_of_their_own_cluster_and_partition() {
 }
 
 #[test]
-fn only_who_was_called_may_answer() {
+fn server_must_present_expected_identity() {
     let (home, east) = (root("home"), root("east"));
     let own = bundle(&home, "home.consul", "", "");
     let server = identity(&home, DB).server_config(&[&own]).unwrap();
@@ -78,7 +78,7 @@ fn only_who_was_called_may_answer() {
         (&own, "spiffe://home.consul/ns/default/dc/dc1/svc/DB", false),
         (&own, "spiffe://home.consul/ns/default/dc/dc2/svc/db", false),
         (&bundle(&east, "home.consul", "", ""), DB, false),
-        // The right roots, for another trust domain.
+        // Correct roots, but a different trust domain.
         (&bundle(&home, "east.consul", "east", ""), DB, false),
     ] {
         let client = web.client_config(bundle, &[id.into()]).unwrap();

@@ -1,4 +1,4 @@
-//! Leaves under rustls' own WebPKI verifier, at chosen instants.
+//! Verifies leaves with rustls's WebPKI verifier at chosen times.
 
 use std::{sync::Arc, time::Duration};
 
@@ -34,7 +34,7 @@ fn refused_as(result: Result<(), Error>, expected: fn(&CertificateError) -> bool
 }
 
 #[test]
-fn a_leaf_is_good_for_its_server_name() {
+fn leaf_is_valid_for_its_server_name() {
     let root = root();
     for datacenter in ["dc1", "eu_west-1"] {
         let leaf = leaf(&root, datacenter);
@@ -43,7 +43,7 @@ fn a_leaf_is_good_for_its_server_name() {
 }
 
 #[test]
-fn another_name_is_refused() {
+fn rejects_other_server_name() {
     let root = root();
     let leaf = leaf(&root, "dc1");
     let other = leaf.server_name.replace("dc1", "dc2");
@@ -53,7 +53,7 @@ fn another_name_is_refused() {
 }
 
 #[test]
-fn another_cluster_s_root_is_refused() {
+fn rejects_root_of_another_cluster() {
     let leaf = leaf(&root(), "dc1");
     refused_as(verify(&root(), &leaf, &leaf.server_name, now()), |cause| {
         matches!(cause, CertificateError::UnknownIssuer | CertificateError::BadSignature)
@@ -62,7 +62,7 @@ fn another_cluster_s_root_is_refused() {
 
 /// peering/T-45
 #[test]
-fn a_clock_that_is_half_a_minute_behind_accepts_and_an_hour_behind_does_not() {
+fn tolerates_30s_clock_skew_but_not_an_hour() {
     let root = root();
     let leaf = leaf(&root, "dc1");
     verify(&root, &leaf, &leaf.server_name, now() - 30).unwrap();
@@ -72,7 +72,7 @@ fn a_clock_that_is_half_a_minute_behind_accepts_and_an_hour_behind_does_not() {
 }
 
 #[test]
-fn a_leaf_ends_with_its_ttl() {
+fn leaf_expires_after_ttl() {
     let root = root();
     let leaf = leaf(&root, "dc1");
     verify(&root, &leaf, &leaf.server_name, now() + 71 * 3600).unwrap();

@@ -1,4 +1,4 @@
-//! A busy child of the test is looked at.
+//! Tests that sample a busy child process.
 
 use std::{
     io::Read as _,
@@ -16,7 +16,7 @@ impl Busy {
         let mut child = Command::new("sh");
         child.args(["-c", "echo; while :; do :; done"]).stdout(Stdio::piped());
         let mut child = child.spawn().unwrap();
-        // From its first word on it does nothing but run.
+        // After its first output, the child only spins.
         child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
         Self(child)
     }
@@ -36,14 +36,14 @@ fn unpacked(profile: &[u8]) -> String {
 }
 
 #[test]
-fn a_busy_process_is_found_where_it_spends_its_time() {
+fn samples_and_symbolizes_busy_process() {
     let busy = Busy::start();
     let mut process = Process::open(busy.0.id()).unwrap();
     let thread = i32::try_from(busy.0.id()).unwrap();
     let stack = process.stack(thread).unwrap();
     let functions = process.functions(stack.iter().copied().collect());
     assert!(!functions[&stack[0]].name.starts_with("0x"), "{functions:?}");
-    // It goes on after the look.
+    // The process resumes after the sample.
     let ran = || cpu_time_of(busy.0.id(), thread).unwrap().ran;
     let before = ran();
     while ran() == before {
@@ -52,7 +52,7 @@ fn a_busy_process_is_found_where_it_spends_its_time() {
 }
 
 #[test]
-fn the_time_that_a_process_spends_has_functions() {
+fn cpu_profile_has_symbols_and_can_be_cancelled() {
     let busy = Busy::start();
     let ran = || cpu_time_of(busy.0.id(), busy.0.id().cast_signed()).unwrap().ran;
     let next = || {
@@ -66,13 +66,13 @@ fn the_time_that_a_process_spends_has_functions() {
     let text = unpacked(&profile);
     assert!(text.contains("nanoseconds") && text.contains("libc"), "{text}");
     let error = cpu_time(busy.0.id(), Duration::from_secs(100), || (), || false).unwrap_err();
-    assert_eq!(error, "nobody waits for the profile any more");
+    assert_eq!(error, "the profile request was cancelled");
 }
 
-/// Like Yama while another observer has the permission, a second tracer makes each look fail with
-/// EPERM.
+/// A second tracer makes every sample fail with EPERM, as Yama does while another observer holds
+/// the permission.
 #[test]
-fn a_profile_goes_on_while_another_observer_has_the_permission() {
+fn profile_continues_while_another_observer_traces() {
     let busy = Busy::start();
     let (id, span) = (busy.0.id(), Duration::from_millis(50));
     let other = || {
@@ -81,11 +81,11 @@ fn a_profile_goes_on_while_another_observer_has_the_permission() {
     };
     assert!(unpacked(&cpu_time(id, span, other, || true).unwrap()).contains("nanoseconds"));
     // Without the permission from the start, the cause is reported.
-    assert_eq!(cpu_time(id, span, || panic!("it has not attached"), || true), Err(refused()));
+    assert_eq!(cpu_time(id, span, || panic!("must not attach"), || true), Err(refused()));
 }
 
 #[test]
-fn threads_at_one_place_stand_together_and_tasks_below() {
+fn groups_identical_stacks_and_appends_tasks() {
     let stack = vec![Frame { address: 16, name: "park".into() }];
     let threads = vec![("w".to_owned(), stack.clone()), ("w".to_owned(), stack)];
     let text = text(threads.clone(), "tasks;others 3\n");

@@ -1,4 +1,4 @@
-//! Reaching one instance of a service: those that could not be reached lately are called last.
+//! Connects to an upstream instance, trying recently unreachable ones last.
 
 use std::{collections::HashMap, io, sync::Arc, time::Instant};
 
@@ -20,7 +20,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Dialer {
     pub(crate) connections: Connections,
-    /// Until when others are called first.
+    /// Recently unreachable endpoints, each with the time at which its ejection ends.
     avoided: Mutex<HashMap<Endpoint, Instant>>,
     failures: Remark,
     refusals: Remark,
@@ -36,7 +36,7 @@ impl Dialer {
         }
     }
 
-    /// A verified connection with one instance; `None` when none could be reached.
+    /// Opens an authenticated connection to an instance. Returns `None` if none is reachable.
     pub(crate) async fn dial(&self, route: &Route) -> Option<Encrypted> {
         let upstream = &route.upstream;
         let limit = upstream.wanted.connect_timeout;
@@ -51,7 +51,7 @@ impl Dialer {
                         return Some(stream);
                     }
                     Ok(Err(error)) => pki::why_refused(&error),
-                    Err(_) => format!("no connection within {limit:?}"),
+                    Err(_) => format!("timed out after {limit:?}"),
                 },
                 () = self.connections.end.cancelled() => return None,
             };
@@ -62,7 +62,10 @@ impl Dialer {
         }
         if tried.is_empty() {
             let why = upstream.obstacle.map(|obstacle| obstacle.to_string());
-            self.tell(route, &why.unwrap_or_else(|| "nobody there can be verified".to_owned()));
+            self.tell(
+                route,
+                &why.unwrap_or_else(|| "no trusted roots to verify its instances".to_owned()),
+            );
         }
         None
     }
@@ -91,11 +94,12 @@ impl Dialer {
         self.avoided.lock()
     }
 
-    /// Says what a caller cannot see: the other end looks at our certificate, and whether we may
-    /// call, only after the handshake has ended here.
+    /// Logs a connection that the upstream closed without responding. The upstream verifies and
+    /// authorizes us only after our side of the handshake completes, so the application cannot see
+    /// the cause.
     pub(crate) fn unanswered(&self, route: &Route, error: &io::Error) {
         self.refusals.say(format_args!(
-            "{} ended a call before it answered ({}): see `consul intention check`",
+            "{} closed the connection without responding ({}): see `consul intention check`",
             route.upstream.wanted,
             pki::why_refused(error)
         ));

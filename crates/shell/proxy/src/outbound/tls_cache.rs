@@ -1,4 +1,5 @@
-//! How each callee is verified: made once, and again only when our certificate or its roots change.
+//! Cache of upstream TLS client configurations, rebuilt only when our certificate or the upstream's
+//! roots change.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -9,7 +10,7 @@ use rustls::ClientConfig;
 
 use crate::settings::Settings;
 
-/// Peer, and the SPIFFE URIs that may answer.
+/// The peer name and the accepted SPIFFE URIs.
 type Whom = (Str, Vec<Str>);
 
 #[derive(Debug, Default)]
@@ -27,7 +28,7 @@ struct Kept {
 }
 
 impl Keyring {
-    /// From now on these settings hold.
+    /// Applies new settings and marks all entries as unused.
     pub(crate) fn change(&mut self, settings: &Settings) {
         if self.identity.as_ref() != Some(&settings.identity) {
             self.configs.clear();
@@ -37,8 +38,8 @@ impl Keyring {
         self.configs.values_mut().for_each(|kept| kept.is_used = false);
     }
 
-    /// For calling a service of `peer` that answers as one of `ids`; `None` when there are no roots
-    /// to verify it with.
+    /// Returns the configuration for a service of `peer` that must identify as one of `ids`, or
+    /// `None` if there are no roots to verify it.
     pub(crate) fn config(&mut self, peer: &Str, ids: &[Str]) -> Option<Arc<ClientConfig>> {
         let bundle = self.trust.of_called(peer)?;
         let whom = (peer.clone(), ids.to_vec());
@@ -60,7 +61,7 @@ impl Keyring {
         }
     }
 
-    /// Lets go of what nobody has asked for since the last change.
+    /// Evicts entries not requested since the last settings update.
     pub(crate) fn forget_unused(&mut self) {
         self.configs.retain(|_, kept| kept.is_used);
     }

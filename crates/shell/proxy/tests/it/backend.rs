@@ -1,4 +1,4 @@
-//! An application that says everything back, and knows how many have connected.
+//! An echo server that counts its connections.
 
 use std::sync::{
     Arc,
@@ -18,7 +18,7 @@ pub(crate) struct Backend {
 }
 
 impl Backend {
-    /// Sends `greeting` to everybody who has said all, and first what they said.
+    /// Starts a server that echoes all input and then sends `greeting` after EOF.
     pub(crate) async fn start(greeting: &'static str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -48,7 +48,7 @@ impl Backend {
     }
 }
 
-/// Says something, ends, and returns all that comes back.
+/// Sends `text`, half-closes, and returns the full response.
 pub(crate) async fn say(
     stream: &mut (impl AsyncReadExt + AsyncWriteExt + Unpin),
     text: &str,

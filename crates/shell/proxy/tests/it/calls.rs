@@ -1,4 +1,4 @@
-//! Calls from one application to another through both proxies.
+//! End-to-end connections through both proxies.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -18,7 +18,7 @@ async fn bytes_pass_unchanged_in_both_directions() {
     of_web.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
     let web = Sidecar::start(of_web, home.identity("web"));
 
-    // More than all buffers on the way hold, so that both directions must move at once.
+    // Larger than all buffers on the path, so both directions must flow concurrently.
     let sent: Vec<u8> =
         (0..20_000_000_u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
     let (mut reader, mut writer) = connect(local).await.into_split();
@@ -34,7 +34,7 @@ async fn bytes_pass_unchanged_in_both_directions() {
     assert!(received == sent);
     assert_eq!(backend.accepted(), 1);
 
-    until("both count the connection as ended", || async {
+    until("both proxies count the connection as closed", || async {
         (web.counters.read().open + db.counters.read().open == 0).then_some(())
     })
     .await;
@@ -45,7 +45,7 @@ async fn bytes_pass_unchanged_in_both_directions() {
 }
 
 #[tokio::test]
-async fn a_caller_that_has_said_all_still_hears_the_answer() {
+async fn half_closed_client_receives_response() {
     let (home, backend) = (Cluster::new("home"), Backend::start(", and good bye").await);
     let (public, local) = (free_port().await, free_port().await);
     let _db = Sidecar::start(open_plan("db", &home, public, backend.port), home.identity("db"));
@@ -56,7 +56,7 @@ async fn a_caller_that_has_said_all_still_hears_the_answer() {
 }
 
 #[tokio::test]
-async fn a_service_of_a_peer_is_called_and_each_end_trusts_the_other_s_roots_only() {
+async fn peer_upstream_is_verified_against_its_trust_domain() {
     let (home, east) = (Cluster::new("home"), Cluster::new("east"));
     let backend = Backend::start("").await;
     let (public, local, false_local) = (free_port().await, free_port().await, free_port().await);
@@ -68,7 +68,7 @@ async fn a_service_of_a_peer_is_called_and_each_end_trusts_the_other_s_roots_onl
     of_web.trust.peers.insert("east".into(), east.bundle("east"));
     of_web.upstreams = vec![
         upstream("db", "east", local, &east.uri("db"), &[public]),
-        // The peer says that its db answers as ours.
+        // The peer claims that its db has our db's identity.
         upstream("db", "east", false_local, &home.uri("db"), &[public]),
     ];
     let web = Sidecar::start(of_web, home.identity("web"));
@@ -78,7 +78,7 @@ async fn a_service_of_a_peer_is_called_and_each_end_trusts_the_other_s_roots_onl
 }
 
 #[tokio::test]
-async fn the_next_instance_is_called_when_one_is_away() {
+async fn fails_over_to_next_instance() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);
     let (public, gone, local) = (free_port().await, free_port().await, free_port().await);
     let _db = Sidecar::start(open_plan("db", &home, public, backend.port), home.identity("db"));
@@ -89,12 +89,15 @@ async fn the_next_instance_is_called_when_one_is_away() {
     for _ in 0..20 {
         assert_eq!(say(&mut connect(local).await, "hello").await.unwrap(), "hello");
     }
-    assert!(web.counters.read().failed_dials <= 2, "what was away is called last for a while");
+    assert!(
+        web.counters.read().failed_dials <= 2,
+        "an unreachable instance is temporarily ejected"
+    );
     assert_eq!(web.counters.read().failed_calls, 0);
 }
 
 #[tokio::test]
-async fn somebody_else_at_the_address_gets_nothing() {
+async fn rejects_upstream_with_wrong_identity() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);
     let (public, local) = (free_port().await, free_port().await);
     let _spy = Sidecar::start(open_plan("spy", &home, public, backend.port), home.identity("spy"));

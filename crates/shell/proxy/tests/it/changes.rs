@@ -1,4 +1,4 @@
-//! Settings that change while calls are under way.
+//! Settings updates while connections are open.
 
 use std::sync::{
     Arc,
@@ -16,7 +16,7 @@ use crate::{
     sidecar::{Sidecar, call, connect, free_port, knock, let_peer_call, open_plan, plan, upstream},
 };
 
-/// A control plane that answers, or hangs.
+/// A fake control plane that can allow, deny or hang.
 #[derive(Clone, Default)]
 struct Control {
     asked: Arc<AtomicUsize>,
@@ -35,7 +35,7 @@ impl Authority for Control {
 }
 
 #[tokio::test]
-async fn the_authority_decides_and_the_plan_when_it_is_away() {
+async fn falls_back_to_plan_when_authority_times_out() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
     let (control, web) = (Control::default(), home.identity("web"));
     let limits = Limits { authority: std::time::Duration::from_millis(100), ..Limits::default() };
@@ -48,14 +48,14 @@ async fn the_authority_decides_and_the_plan_when_it_is_away() {
     control.hangs.store(true, SeqCst);
     control.allows.store(false, SeqCst);
     assert_eq!(call(port, &web, &home).await.unwrap(), "hello");
-    // Nobody sends settings any more either.
+    // The settings sender is dropped as well.
     let Sidecar { settings, stop: _stop, .. } = db;
     drop(settings);
     assert_eq!(call(port, &web, &home).await.unwrap(), "hello");
 }
 
 #[tokio::test]
-async fn a_denial_holds_at_once_and_ends_open_connections() {
+async fn denial_applies_immediately_and_closes_connections() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
     let db = Sidecar::start(open_plan("db", &home, port, backend.port), home.identity("db"));
     let web = home.identity("web");
@@ -64,12 +64,12 @@ async fn a_denial_holds_at_once_and_ends_open_connections() {
     assert_eq!(open.read_u8().await.unwrap(), b'x');
 
     db.change(|plan| plan.inbound.as_mut().unwrap().default = DefaultPolicy::Set(false));
-    assert!(soon("the cut", open.read_u8()).await.is_err());
+    assert!(soon("the connection is reset", open.read_u8()).await.is_err());
     assert!(call(port, &web, &home).await.is_err());
     assert_eq!(backend.accepted(), 1);
     db.change(|plan| plan.inbound.as_mut().unwrap().default = DefaultPolicy::Set(true));
     assert_eq!(
-        until("it may call again", || async { call(port, &web, &home).await.ok() }).await,
+        until("the client is allowed again", || async { call(port, &web, &home).await.ok() }).await,
         "hello"
     );
     let counted = db.counters.read();
@@ -78,7 +78,7 @@ async fn a_denial_holds_at_once_and_ends_open_connections() {
 }
 
 #[tokio::test]
-async fn a_service_that_is_exported_no_more_lets_its_peer_in_no_more() {
+async fn unexporting_service_disconnects_peer() {
     let (home, east) = (Cluster::new("home"), Cluster::new("east"));
     let (backend, port) = (Backend::start("").await, free_port().await);
     let mut of_db = open_plan("db", &home, port, backend.port);
@@ -90,13 +90,13 @@ async fn a_service_that_is_exported_no_more_lets_its_peer_in_no_more() {
     open.write_all(b"x").await.unwrap();
     assert_eq!(open.read_u8().await.unwrap(), b'x');
     db.change(|plan| plan.trust.callers.clear());
-    assert!(soon("the cut", open.read_u8()).await.is_err());
+    assert!(soon("the connection is reset", open.read_u8()).await.is_err());
     assert!(call(port, &web, &home).await.is_err());
     assert_eq!(backend.accepted(), 1);
 }
 
 #[tokio::test]
-async fn new_certificates_and_places_cut_no_connection() {
+async fn new_certificates_and_listen_address_keep_connections() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);
     let (public, local, next) = (free_port().await, free_port().await, free_port().await);
     let db = Sidecar::start(open_plan("db", &home, public, backend.port), home.identity("db"));
@@ -118,7 +118,7 @@ async fn new_certificates_and_places_cut_no_connection() {
 }
 
 #[tokio::test]
-async fn roots_change_on_both_sides_and_no_call_fails() {
+async fn root_rotation_on_both_sides_causes_no_failures() {
     let (mut home, mut east) = (Cluster::new("home"), Cluster::new("east"));
     let (backend, public, local) = (Backend::start("").await, free_port().await, free_port().await);
     let mut of_db = open_plan("db", &east, public, backend.port);
@@ -144,7 +144,7 @@ async fn roots_change_on_both_sides_and_no_call_fails() {
     });
     let some_calls = || async {
         let target = calls.load(SeqCst) + 5;
-        until("calls go on", || async {
+        until("more calls succeed", || async {
             (calls.load(SeqCst) >= target || traffic.is_finished()).then_some(())
         })
         .await;
@@ -158,7 +158,7 @@ async fn roots_change_on_both_sides_and_no_call_fails() {
         });
     };
     some_calls().await;
-    // Each side has new certificates before the other has heard of the new root.
+    // Each side gets new certificates before the other learns of the new root.
     east.rotate();
     renew(&db, &east, "db");
     some_calls().await;

@@ -1,4 +1,4 @@
-//! A cluster as proxies see it: its roots, and certificates for its services.
+//! A test cluster's CA roots and service certificates.
 
 use std::{
     sync::Arc,
@@ -10,19 +10,19 @@ use pki::{NewRoot, ServiceIdentity, ServiceRequest, issue_service, new_root, req
 
 const LIFETIME: Duration = Duration::from_secs(3_600);
 
-/// Its id is its name, so that its trust domain is `NAME.consul`.
+/// A test cluster. Its name is its ID, so its trust domain is `NAME.consul`.
 pub(crate) struct Cluster {
     pub(crate) name: &'static str,
     pub(crate) roots: Vec<NewRoot>,
 }
 
-/// A certificate and its key as they are sent.
+/// A PEM certificate chain and its key.
 pub(crate) struct Leaf {
     pub(crate) chain_pem: String,
     pub(crate) private_key: Secret<String>,
 }
 
-/// The current time: handshakes compare certificates with the real clock.
+/// Returns the real time, because handshakes validate against the system clock.
 pub(crate) fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()
 }
@@ -33,7 +33,7 @@ impl Cluster {
         Self { name, roots: vec![root] }
     }
 
-    /// Another root signs from now on, for which the last one vouches.
+    /// Rotates to a new root, cross-signed by the previous one.
     pub(crate) fn rotate(&mut self) {
         let mut next = new_root(self.name, &CaSettings::default(), now()).unwrap();
         let last = self.roots.last().unwrap();
@@ -41,7 +41,7 @@ impl Cluster {
         self.roots.push(next);
     }
 
-    /// As peers know it; with an empty name as it knows itself.
+    /// Returns the trust bundle under the peer name `peer`; an empty name gives the local bundle.
     pub(crate) fn bundle(&self, peer: &str) -> Arc<TrustBundle> {
         Arc::new(TrustBundle {
             trust_domain: format!("{}.consul", self.name).into(),
@@ -59,8 +59,7 @@ impl Cluster {
         self.leaf(&self.uri(service), now()).identity()
     }
 
-    /// A certificate that was issued at `at`, in seconds since the Unix epoch, and holds for an
-    /// hour.
+    /// Issues a one-hour certificate at the given time, in Unix seconds.
     pub(crate) fn leaf(&self, uri: &str, at: u64) -> Leaf {
         let new = request_service(uri).unwrap();
         let request = ServiceRequest::read(&new.csr_pem).unwrap();

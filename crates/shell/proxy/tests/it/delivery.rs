@@ -1,4 +1,4 @@
-//! Every byte that a sender got out reaches a slow reader, however the sender ends.
+//! All sent data reaches a slow reader, however the sender closes.
 
 use std::io::{self, ErrorKind};
 
@@ -17,21 +17,21 @@ use crate::{
 /// More than the reader's receive buffer, so that most of it waits in the proxy's send buffer.
 const SIZE: usize = 40_000;
 
-/// A socket whose reader takes only a few kilobytes without reading.
+/// Creates a socket with a receive buffer of a few kilobytes.
 fn narrow() -> TcpSocket {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(2_048).unwrap();
     socket
 }
 
-/// How many bytes arrive, and how they end.
+/// Reads to the end, and returns the byte count and how the stream ended.
 async fn read_all(stream: &mut TcpStream) -> (usize, Result<(), ErrorKind>) {
     let mut bytes = Vec::new();
     let end: io::Result<usize> = soon("the end", stream.read_to_end(&mut bytes)).await;
     (bytes.len(), end.map(drop).map_err(|error| error.kind()))
 }
 
-/// A caller that has sent [`SIZE`] bytes, and an application that has read none of them.
+/// Sets up a client that has sent [`SIZE`] bytes to an application that has read none.
 async fn upload() -> (Sidecar, TlsStream<TcpStream>, TcpStream) {
     let (home, port, application) = (Cluster::new("home"), free_port().await, narrow());
     application.bind(([127, 0, 0, 1], 0).into()).unwrap();
@@ -51,14 +51,14 @@ async fn upload() -> (Sidecar, TlsStream<TcpStream>, TcpStream) {
 }
 
 #[tokio::test]
-async fn an_end_without_close_notify_delivers_everything_and_is_an_end() {
+async fn eof_without_close_notify_delivers_all_and_closes_cleanly() {
     let (_db, caller, mut application) = upload().await;
     drop(caller.into_inner());
     assert_eq!(read_all(&mut application).await, (SIZE, Ok(())));
 }
 
 #[tokio::test]
-async fn an_end_inside_a_record_delivers_the_whole_records_and_is_a_reset() {
+async fn eof_inside_record_delivers_complete_records_then_resets() {
     let (_db, caller, mut application) = upload().await;
     let (mut tcp, _) = caller.into_inner();
     tcp.write_all(&[23, 3, 3, 1, 0, 7]).await.unwrap();
@@ -67,7 +67,7 @@ async fn an_end_inside_a_record_delivers_the_whole_records_and_is_a_reset() {
 }
 
 #[tokio::test]
-async fn a_response_that_precedes_a_reset_passes_both_proxies() {
+async fn response_before_reset_passes_both_proxies() {
     let (home, public, local) = (Cluster::new("home"), free_port().await, free_port().await);
     let application = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let own = application.local_addr().unwrap().port();

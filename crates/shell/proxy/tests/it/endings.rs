@@ -1,4 +1,4 @@
-//! How connections and the proxy itself end.
+//! Connection teardown and proxy shutdown.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn connections_may_end_before_the_proxy_does() {
+async fn shutdown_drains_open_connections() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
     let db = Sidecar::start(open_plan("db", &home, port, backend.port), home.identity("db"));
     let mut open = knock(port, &home.identity("web"), &home, "db").await.unwrap();
@@ -24,13 +24,13 @@ async fn connections_may_end_before_the_proxy_does() {
     assert_eq!(open.read_u8().await.unwrap(), b'x');
     drop(db.stop);
     let refused = || async { TcpStream::connect(("127.0.0.1", port)).await.err() };
-    crate::patience::until("nobody new is let in", refused).await;
+    crate::patience::until("the listener is closed", refused).await;
     assert_eq!(say(&mut open, "last words").await.unwrap(), "last words");
-    soon("the end", db.task).await.unwrap();
+    soon("proxy shutdown", db.task).await.unwrap();
 }
 
 #[tokio::test]
-async fn connections_that_do_not_end_are_cut() {
+async fn shutdown_resets_connections_after_drain_timeout() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
     let plan = open_plan("db", &home, port, backend.port);
     let limits = Limits { drain: Duration::from_millis(50), ..Limits::default() };
@@ -39,12 +39,12 @@ async fn connections_that_do_not_end_are_cut() {
     open.write_all(b"x").await.unwrap();
     assert_eq!(open.read_u8().await.unwrap(), b'x');
     drop(db.stop);
-    assert!(soon("the cut", open.read_u8()).await.is_err());
-    soon("the end", db.task).await.unwrap();
+    assert!(soon("the connection is reset", open.read_u8()).await.is_err());
+    soon("proxy shutdown", db.task).await.unwrap();
 }
 
 #[tokio::test]
-async fn an_answer_that_breaks_off_is_no_whole_answer() {
+async fn truncated_response_resets_client() {
     let home = Cluster::new("home");
     let application = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (public, local) = (free_port().await, free_port().await);
@@ -61,14 +61,14 @@ async fn an_answer_that_breaks_off_is_no_whole_answer() {
     stream.set_zero_linger().unwrap();
     drop(stream);
     assert!(
-        soon("the break", caller.read_u8())
+        soon("the connection is reset", caller.read_u8())
             .await
             .is_err_and(|error| { error.kind() == std::io::ErrorKind::ConnectionReset })
     );
 }
 
 #[tokio::test]
-async fn an_application_that_is_away_is_a_reset_and_no_silence() {
+async fn unreachable_application_resets_client() {
     let (home, port, nobody) = (Cluster::new("home"), free_port().await, free_port().await);
     let db = Sidecar::start(open_plan("db", &home, port, nobody), home.identity("db"));
     let mut open = knock(port, &home.identity("web"), &home, "db").await.unwrap();
@@ -77,7 +77,7 @@ async fn an_application_that_is_away_is_a_reset_and_no_silence() {
 }
 
 #[tokio::test]
-async fn an_address_that_is_taken_is_listened_at_when_it_is_free() {
+async fn retries_bind_until_address_is_free() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);
     let occupant = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = occupant.local_addr().unwrap().port();
@@ -86,7 +86,7 @@ async fn an_address_that_is_taken_is_listened_at_when_it_is_free() {
     let _db = Sidecar::start(plan, home.identity("db"));
     drop(occupant);
     let web = home.identity("web");
-    let answer = crate::patience::until("an answer", || async {
+    let answer = crate::patience::until("a response", || async {
         crate::sidecar::call(port, &web, &home).await.ok()
     });
     assert_eq!(answer.await, "hello");

@@ -1,4 +1,4 @@
-//! The proxy with real sockets on loopback and real certificates.
+//! Integration tests with loopback sockets and real certificates.
 
 mod backend;
 mod calls;

@@ -1,13 +1,13 @@
-//! Waiting for a fact with a deadline.
+//! Helpers for waiting with a deadline.
 
 use std::{future::Future, time::Duration};
 
 use tokio::time::{interval, timeout};
 
-/// Far above what a busy machine needs: nobody waits so long unless something is wrong.
+/// Generous enough for a loaded machine; reached only when a test fails.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Tries until there is a value.
+/// Polls `attempt` until it returns a value. Panics on timeout.
 pub(crate) async fn until<T, F: Future<Output = Option<T>>>(
     what: &str,
     mut attempt: impl FnMut() -> F,
@@ -24,7 +24,7 @@ pub(crate) async fn until<T, F: Future<Output = Option<T>>>(
     timeout(PATIENCE, tries).await.unwrap_or_else(|_| panic!("{what}: not within {PATIENCE:?}"))
 }
 
-/// What must happen by itself.
+/// Awaits `future`. Panics on timeout.
 pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("{what}: not within {PATIENCE:?}"))
 }

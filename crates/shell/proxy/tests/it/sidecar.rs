@@ -1,4 +1,4 @@
-//! A proxy that runs in the test, its plan, and callers of it.
+//! An in-process proxy, with helpers to build its plan and connect to it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -48,13 +48,13 @@ impl Sidecar {
         Self { settings, suspended, counters, stop: stop.drop_guard(), task }
     }
 
-    /// Changes the plan while it runs.
+    /// Modifies the plan of the running proxy.
     pub(crate) fn change(&self, change: impl FnOnce(&mut Plan)) {
         self.settings.send_modify(|settings| change(Arc::make_mut(&mut settings.plan)));
     }
 }
 
-/// A port that was free a moment ago.
+/// Returns a port that was free a moment ago.
 pub(crate) async fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port()
 }
@@ -63,7 +63,7 @@ pub(crate) fn at(port: u16) -> Listen {
     Listen { address: "127.0.0.1".into(), port }
 }
 
-/// The plan of a proxy that does nothing yet.
+/// Returns a plan with no listeners.
 pub(crate) fn plan(service: &str, cluster: &Cluster) -> Plan {
     Plan {
         service: service.into(),
@@ -75,7 +75,7 @@ pub(crate) fn plan(service: &str, cluster: &Cluster) -> Plan {
     }
 }
 
-/// The plan of a proxy that lets everybody of its own cluster in.
+/// Returns a plan that allows all services of the local cluster.
 pub(crate) fn open_plan(service: &str, cluster: &Cluster, port: u16, application: u16) -> Plan {
     let inbound = Inbound {
         listen: at(port),
@@ -88,7 +88,7 @@ pub(crate) fn open_plan(service: &str, cluster: &Cluster, port: u16, application
     Plan { inbound: Some(inbound), ..plan(service, cluster) }
 }
 
-/// A service that answers as `id` at some ports.
+/// Returns an upstream with identity `id` and an instance at each of `ports`.
 pub(crate) fn upstream(name: &str, peer: &str, local: u16, id: &str, ports: &[u16]) -> Upstream {
     let endpoint = |port: &u16| Endpoint { address: "127.0.0.1".into(), port: *port, weight: 1 };
     let callee = Callee {
@@ -101,18 +101,18 @@ pub(crate) fn upstream(name: &str, peer: &str, local: u16, id: &str, ports: &[u1
     Upstream { wanted, callees: vec![callee], obstacle: None }
 }
 
-/// Lets a peer's services knock at the door.
+/// Trusts a peer's services as inbound clients.
 pub(crate) fn let_peer_call(plan: &mut Plan, bundle: Arc<TrustBundle>) {
     plan.trust.callers.insert(bundle.peer_name.clone());
     plan.trust.peers.insert(bundle.peer_name.clone(), bundle);
 }
 
-/// A connection with a port that is, or will be, listened at.
+/// Connects to a port, retrying until it is listening.
 pub(crate) async fn connect(port: u16) -> TcpStream {
     until("connecting", || async { TcpStream::connect(("127.0.0.1", port)).await.ok() }).await
 }
 
-/// A caller with a certificate of its own, that expects `id` to answer.
+/// Opens a mutual TLS connection as `identity`, expecting `service` of the cluster `callee`.
 pub(crate) async fn knock(
     port: u16,
     identity: &ServiceIdentity,
@@ -123,7 +123,7 @@ pub(crate) async fn knock(
     TlsConnector::from(config).connect(pki::sni("db"), connect(port).await).await
 }
 
-/// What a caller hears from an application that says everything back.
+/// Sends "hello" to `db` over mutual TLS and returns the response.
 pub(crate) async fn call(
     port: u16,
     identity: &ServiceIdentity,

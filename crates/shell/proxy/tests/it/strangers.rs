@@ -1,4 +1,4 @@
-//! Callers that are not who they say, or say nothing: none reaches the application.
+//! Clients with invalid or missing credentials never reach the application.
 
 use std::{sync::Arc, time::Duration};
 
@@ -38,7 +38,7 @@ impl Scene {
     }
 
     async fn is_refused(&self, identity: &ServiceIdentity) {
-        let answer = soon("a refusal", call(self.port, identity, &self.home)).await;
+        let answer = soon("a rejection", call(self.port, identity, &self.home)).await;
         assert!(answer.is_err(), "{answer:?}");
         self.nobody_came().await;
     }
@@ -47,19 +47,19 @@ impl Scene {
         let connector = TlsConnector::from(Arc::new(config));
         let stream = connector.connect(pki::sni("db"), connect(self.port).await).await;
         if let Ok(mut stream) = stream {
-            assert!(soon("a refusal", say(&mut stream, "hello")).await.is_err());
+            assert!(soon("a rejection", say(&mut stream, "hello")).await.is_err());
         }
         self.nobody_came().await;
     }
 
     async fn nobody_came(&self) {
-        until("the refusal is counted", || async {
+        until("the rejection is counted", || async {
             (self.db.counters.read().failed_handshakes == 1).then_some(())
         })
         .await;
         assert_eq!(self.backend.accepted(), 0);
         let welcome = call(self.port, &self.home.identity("web"), &self.home).await;
-        assert_eq!(welcome.unwrap(), "hello", "others still may");
+        assert_eq!(welcome.unwrap(), "hello", "valid clients are still accepted");
     }
 
     fn good_config(&self) -> ClientConfig {
@@ -83,14 +83,14 @@ impl ResolvesClientCert for NoCertificate {
 }
 
 #[tokio::test]
-async fn a_certificate_of_another_ca_is_refused() {
+async fn rejects_certificate_from_other_ca() {
     Scene::new().await.is_refused(&Cluster::new("home").identity("web")).await;
 }
 
 #[tokio::test]
-async fn a_peer_s_ca_cannot_speak_for_us() {
+async fn peer_ca_cannot_certify_local_identities() {
     let scene = Scene::new().await;
-    // The peer is trusted for east, and signs for home.
+    // The peer is trusted for east, but signs a certificate for home.
     let liar = Cluster::new("home");
     let mut bundle = Arc::unwrap_or_clone(liar.bundle("east"));
     bundle.trust_domain = "east.consul".into();
@@ -99,14 +99,14 @@ async fn a_peer_s_ca_cannot_speak_for_us() {
 }
 
 #[tokio::test]
-async fn an_expired_certificate_is_refused() {
+async fn rejects_expired_certificate() {
     let scene = Scene::new().await;
     let expired = scene.home.leaf(&scene.home.uri("web"), now() - 7_200).identity();
     scene.is_refused(&expired).await;
 }
 
 #[tokio::test]
-async fn a_caller_without_certificate_is_refused() {
+async fn rejects_client_without_certificate() {
     let scene = Scene::new().await;
     let mut config = scene.good_config();
     config.client_auth_cert_resolver = Arc::new(NoCertificate);
@@ -114,7 +114,7 @@ async fn a_caller_without_certificate_is_refused() {
 }
 
 #[tokio::test]
-async fn a_copied_certificate_without_its_key_is_refused() {
+async fn rejects_certificate_without_matching_key() {
     let scene = Scene::new().await;
     let leaf = scene.home.leaf(&scene.home.uri("web"), now());
     let other = scene.home.leaf(&scene.home.uri("spy"), now());
@@ -128,15 +128,15 @@ async fn a_copied_certificate_without_its_key_is_refused() {
 }
 
 #[tokio::test]
-async fn a_client_that_stalls_in_the_handshake_is_let_go() {
+async fn stalled_handshake_times_out() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
     let mut plan = open_plan("db", &home, port, backend.port);
     plan.inbound.as_mut().unwrap().handshake_timeout = Duration::from_millis(200);
     let db = Sidecar::start(plan, home.identity("db"));
     let mut silent = connect(port).await;
-    let ended = soon("the end of a silent client", silent.read(&mut [0; 16])).await;
+    let ended = soon("the idle client is disconnected", silent.read(&mut [0; 16])).await;
     assert!(matches!(ended, Ok(0) | Err(_)));
-    until("the refusal is counted", || async {
+    until("the rejection is counted", || async {
         (db.counters.read().failed_handshakes == 1).then_some(())
     })
     .await;
@@ -144,7 +144,7 @@ async fn a_client_that_stalls_in_the_handshake_is_let_go() {
 }
 
 #[tokio::test]
-async fn many_that_never_shake_hands_keep_nobody_out() {
+async fn stalled_handshakes_do_not_block_new_clients() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
     let plan = open_plan("db", &home, port, backend.port);
     let limits = Limits { half_open: 50, ..Limits::default() };
@@ -154,9 +154,11 @@ async fn many_that_never_shake_hands_keep_nobody_out() {
     for _ in 0..400 {
         silent.push(TcpStream::connect(("127.0.0.1", port)).await.unwrap());
     }
-    let answer = soon("an answer in the crowd", call(port, &home.identity("web"), &home)).await;
+    let answer =
+        soon("a response despite stalled handshakes", call(port, &home.identity("web"), &home))
+            .await;
     assert_eq!(answer.unwrap(), "hello");
-    until("the oldest made room", || async {
+    until("the oldest handshakes are evicted", || async {
         (db.counters.read().failed_handshakes >= 350).then_some(())
     })
     .await;

@@ -1,4 +1,4 @@
-//! A suspended proxy listens nowhere, and ends its open connections after the drain timeout.
+//! A suspended proxy closes its listeners, and resets open connections after the drain timeout.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The table of calls that `mesh` keeps, with real callers.
+//! Runs the authorization test table of `mesh` against real connections.
 
 use mesh::DefaultPolicy;
 use model::{ConfigEntry, Tenancy, intention::Service};
@@ -21,7 +21,7 @@ fn entry(typed: &Value) -> ConfigEntry {
 }
 
 #[tokio::test]
-async fn every_caller_of_the_table_is_let_in_or_not_as_it_says() {
+async fn authorization_matches_mesh_test_table() {
     let clusters = ["home", "east", "west", "nowhere"].map(Cluster::new);
     let [home, east, ..] = &clusters;
     let table: Value = serde_json::from_str(TABLE).unwrap();
@@ -45,7 +45,7 @@ async fn every_caller_of_the_table_is_let_in_or_not_as_it_says() {
             let uri = caller.replace(&format!("{{{}}}", cluster.name), &domain);
             let before = backend.accepted();
             let identity = cluster.leaf(&uri, now()).identity();
-            let answer = soon("an answer", call(public, &identity, home)).await;
+            let answer = soon("a response", call(public, &identity, home)).await;
             let about = format!("{}: {case}: {answer:?}", group["name"]);
             let allowed = case["allowed"].as_bool().unwrap();
             assert_eq!(answer.is_ok_and(|answer| answer == "hello"), allowed, "{about}");

@@ -1,4 +1,4 @@
-//! An upstream that listens at a Unix socket.
+//! Upstream listeners on Unix sockets.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -13,7 +13,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn a_stale_socket_is_replaced_and_any_other_file_is_kept() {
+async fn replaces_stale_socket_but_keeps_other_files() {
     let (home, backend, public) =
         (Cluster::new("home"), Backend::start("").await, free_port().await);
     let _db = Sidecar::start(open_plan("db", &home, public, backend.port), home.identity("db"));
@@ -36,7 +36,7 @@ async fn a_stale_socket_is_replaced_and_any_other_file_is_kept() {
     assert_eq!(socket.metadata().unwrap().permissions().mode() & 0o777, 0o640);
     assert!(!invalid.exists());
     drop(web.stop);
-    soon("the end", web.task).await.unwrap();
+    soon("proxy shutdown", web.task).await.unwrap();
     assert!(!socket.exists());
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "data");
 }

@@ -19,7 +19,6 @@ pub struct SetAclObject(pub AclObject);
 
 /// An object of access control.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "each is named by its type")]
 pub enum AclObject {
     Policy(Arc<Policy>),
     Role(Arc<Role>),

@@ -1,4 +1,4 @@
-//! Client and server over an in-memory connection.
+//! Tests the client against the server over an in-memory connection.
 
 use std::io;
 use std::pin::Pin;
@@ -15,7 +15,7 @@ use wire_grpc::{
     MAX_MESSAGE_BYTES, PeerStreamService, PeerStreamServiceClient, PeerStreamServiceServer,
 };
 
-/// Answers an Open with a heartbeat, and one known secret with another.
+/// Stub acceptor that replies to an Open with a heartbeat and exchanges one known secret.
 struct Acceptor;
 
 #[tonic::async_trait]
@@ -28,7 +28,7 @@ impl PeerStreamService for Acceptor {
         request: Request<Streaming<ReplicationMessage>>,
     ) -> Result<Response<Self::StreamResourcesStream>, Status> {
         let mut frames = request.into_inner();
-        // Like an official acceptor: no response headers before the Open (peering/T-4).
+        // Like Consul, send no response headers before the Open (peering/T-4).
         let first = frames.message().await?.and_then(|frame| frame.payload);
         let Some(Payload::Open(_)) = first else {
             return Err(Status::invalid_argument("first message must be Open"));
@@ -77,7 +77,7 @@ async fn stream_carries_frames_both_ways() {
     let mut client = connect().await;
     let (send, receive) = mpsc::channel(4);
     let open = ReplicationMessage { payload: Some(Payload::Open(Open::default())) };
-    // Queued before the call is awaited, else both sides would wait for each other.
+    // Queue the Open before awaiting the call, or both sides would deadlock.
     send.send(open).await.expect("room");
     let response = client.stream_resources(ReceiverStream::new(receive)).await.expect("a stream");
     let frame = response.into_inner().next().await.expect("a frame").expect("no error");
@@ -85,7 +85,7 @@ async fn stream_carries_frames_both_ways() {
 }
 
 #[tokio::test]
-async fn refusals_keep_code_and_text() {
+async fn errors_preserve_status_code_and_message() {
     let mut client = connect().await;
     let known =
         ExchangeSecretRequest { establishment_secret: "first".into(), ..Default::default() };
@@ -99,7 +99,7 @@ async fn refusals_keep_code_and_text() {
 }
 
 #[test]
-fn the_service_has_the_name_that_official_peers_call() {
+fn service_name_matches_consul() {
     use wire_grpc::peer_stream::peer_stream_service_server::SERVICE_NAME;
     assert_eq!(SERVICE_NAME, "hashicorp.consul.internal.peerstream.PeerStreamService");
 }

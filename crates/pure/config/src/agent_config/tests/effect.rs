@@ -1,4 +1,4 @@
-//! Each key that is said to work changes the configuration.
+//! Checks that every key marked as supported affects the configuration.
 
 use super::*;
 use crate::key::{Kind, Support};
@@ -8,7 +8,7 @@ use crate::source::Source;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-/// A value other than the default.
+/// Returns a valid value that differs from the current one.
 fn another(path: &str, kind: Kind, now: Option<&Value>) -> Value {
     match path {
         "log_level" => json!("trace"),
@@ -57,7 +57,7 @@ fn another(path: &str, kind: Kind, now: Option<&Value>) -> Value {
 }
 
 fn base() -> Settings {
-    // Every listener is on, so that each of them shows a changed address.
+    // Enable every listener so that a changed address is visible in each.
     settings(
         &[],
         Format::Hcl,
@@ -75,7 +75,7 @@ fn meaning(settings: Settings) -> AgentConfig {
 }
 
 #[test]
-fn each_key_that_works_has_an_effect() {
+fn every_supported_key_has_an_effect() {
     let before = meaning(base());
     for key in keys::all().filter(|key| key.support == Support::Now && key.into.is_empty()) {
         let mut changed = base();
@@ -84,13 +84,18 @@ fn each_key_that_works_has_an_effect() {
         let setting =
             Setting { key, path: key.path.to_owned(), value, origin: Origin::Flag("test") };
         changed.overlay(Source { settings: vec![setting], warnings: vec![] });
-        assert_ne!(meaning(changed), before, "{} is said to work", key.path);
+        assert_ne!(
+            meaning(changed),
+            before,
+            "{} is marked as supported but has no effect",
+            key.path
+        );
     }
 }
 
 proptest! {
     #[test]
-    fn no_values_make_it_panic(
+    fn build_never_panics(
         index in any::<prop::sample::Index>(),
         text in ".{0,20}",
         number: i64,

@@ -1,8 +1,8 @@
-//! Every reason not to start, with its text.
+//! Tests of startup errors and their messages.
 
 use super::*;
 
-/// Settings of an agent that could start, a text that stops it, and the beginning of what it says.
+/// Flags of a valid client agent. Each case is `(flags, invalid HCL, expected error prefix)`.
 const CLIENT: &[&str] = &["-data-dir", "/d", "-bind", "10.0.0.1"];
 const DEV: &[&str] = &["-dev"];
 
@@ -14,7 +14,7 @@ fn refused(flags: &[&str], hcl: &str) -> String {
 }
 
 #[test]
-fn the_official_texts() {
+fn node_and_bootstrap_errors_match_consul() {
     let long = "a".repeat(600);
     let many: String = (0..65).map(|n| format!("k{n} = \"v\" ")).collect();
     let cases: &[(&[&str], &str, &str)] = &[
@@ -101,7 +101,7 @@ fn the_official_texts() {
 }
 
 #[test]
-fn the_official_texts_of_clients_and_features() {
+fn feature_errors_match_consul() {
     let cases: &[(&[&str], &str, &str)] = &[
         (
             CLIENT,
@@ -180,7 +180,7 @@ fn the_official_texts_of_clients_and_features() {
 }
 
 #[test]
-fn the_official_texts_about_addresses() {
+fn address_errors_match_consul() {
     let cases: &[(&[&str], &str, &str)] = &[
         (DEV, "bind_addr = \"\"", "bind_addr cannot be empty"),
         (
@@ -259,7 +259,7 @@ fn the_official_texts_about_addresses() {
 fn check(cases: &[(&[&str], &str, &str)]) {
     for (flags, hcl, text) in cases {
         let said = refused(flags, hcl);
-        assert!(said.starts_with(text), "{hcl}\n  says {said}\n  not  {text}");
+        assert!(said.starts_with(text), "{hcl}\n  actual:   {said}\n  expected: {text}");
     }
 }
 
@@ -273,7 +273,7 @@ fn on(machine_has: &str, hcl: &str) -> Result<(String, Vec<String>), String> {
 }
 
 #[test]
-fn an_agent_without_an_address_finds_one_and_names_the_others() {
+fn detects_advertise_addr_and_lists_alternatives() {
     let advertised = |machine: &str| on(machine, "");
     assert_eq!(advertised(""), Err("No private IPv4 address found".into()));
     assert_eq!(advertised("lo 127.0.0.1/8"), Ok(("127.0.0.1".into(), vec![])));
@@ -282,8 +282,8 @@ fn an_agent_without_an_address_finds_one_and_names_the_others() {
         Ok((
             "10.0.0.2".into(),
             vec![
-                "others are told to reach this agent at 10.0.0.2 (eth0); it could also be 172.17.0.1 (docker0): \
-                 choose with bind_addr or advertise_addr"
+                "advertising 10.0.0.2 (eth0); other candidates are 172.17.0.1 (docker0): set \
+                 bind_addr or advertise_addr to choose"
                     .into()
             ]
         ))
@@ -294,7 +294,7 @@ fn an_agent_without_an_address_finds_one_and_names_the_others() {
 }
 
 #[test]
-fn templates_find_addresses_for_every_setting_that_holds_one() {
+fn resolves_templates_in_all_address_settings() {
     const MACHINE: &str = "lo 127.0.0.1/8\neth0 10.0.0.9/24 default\neth1 203.0.114.5/24";
     let template = |found: &str| format!("{{{{ GetInterfaceIP \\\"{found}\\\" }}}}");
     let settings = settings(
@@ -318,7 +318,7 @@ fn templates_find_addresses_for_every_setting_that_holds_one() {
 }
 
 #[test]
-fn a_template_must_give_as_many_addresses_as_are_needed() {
+fn template_must_yield_required_number_of_addresses() {
     const MACHINE: &str = "eth0 10.0.0.9/24 default\neth1 10.1.0.9/24";
     let several = "bind_addr = \"{{ GetPrivateIPs }}\"";
     assert!(on(MACHINE, several).unwrap_err().starts_with("bind_addr cannot contain multiple"));
@@ -326,33 +326,33 @@ fn a_template_must_give_as_many_addresses_as_are_needed() {
     let text = "advertise_addr: multiple addresses found: 10.0.0.9 10.1.0.9";
     assert_eq!(on(MACHINE, several), Err(text.into()));
     let none = "bind_addr = \"{{ GetPublicIP }}\"";
-    let text = "bind_addr: \"{{ GetPublicIP }}\" finds no address on this machine";
+    let text = "bind_addr: \"{{ GetPublicIP }}\" matches no address on this host";
     assert_eq!(on(MACHINE, none), Err(text.into()));
     let unknown = "bind_addr = \"{{ GetPrivatIP }}\"";
     let text = "bind_addr: error parsing \"{{ GetPrivatIP }}\": there is no function GetPrivatIP; did you mean GetPrivateIP?";
     assert_eq!(on(MACHINE, unknown), Err(text.into()));
-    // Whoever checks a file for another machine wants to know of mistakes only.
+    // Validating a file for another host does not require templates to match an address.
     let settings = settings(&["-data-dir", "/d"], Format::Hcl, none);
     assert!(AgentConfig::build(settings, &Environment { is_example: true, ..machine() }).is_ok());
-    // Others are then as if not set.
+    // For other keys, a template that matches nothing is treated as unset.
     let none = "bind_addr = \"10.1.0.9\" advertise_addr = \"{{ GetPublicIP }}\"";
     let (address, warnings) = on(MACHINE, none).unwrap();
     assert_eq!((address.as_str(), warnings.len()), ("10.1.0.9", 1));
 }
 
 #[test]
-fn promises_of_protection_are_refused_together_and_without_their_values() {
+fn lists_all_unsupported_security_settings_without_values() {
     assert_eq!(
         refused(CLIENT, "serf_lan_allowed_cidrs = [\"c2VjcmV0\"]\nauto_encrypt { tls = true }\n"),
-        "this version cannot give the protection that these settings ask for; remove them to start without: \
-         2 errors occurred:\n\
-         \t* auto_encrypt.tls (a.hcl line 2): traffic between agents would not be encrypted\n\
-         \t* serf_lan_allowed_cidrs (a.hcl line 1): gossip would be accepted from every network\n\n"
+        "these security settings are not supported by this version; remove them to start \
+         without that protection: 2 errors occurred:\n\t* auto_encrypt.tls (a.hcl line 2): \
+         traffic between agents would not be encrypted\n\t* serf_lan_allowed_cidrs (a.hcl line \
+         1): gossip would be accepted from every network\n\n"
     );
 }
 
 #[test]
-fn each_promise_of_protection_is_refused() {
+fn rejects_each_unsupported_security_setting() {
     for hcl in [
         "acl_datacenter = \"dc1\"",
         "auto_config { enabled = true }",
@@ -364,14 +364,14 @@ fn each_promise_of_protection_is_refused() {
         "unix_sockets { mode = \"0600\" }",
     ] {
         assert!(
-            refused(CLIENT, hcl).starts_with("this version cannot give the protection"),
+            refused(CLIENT, hcl).starts_with("these security settings are not supported"),
             "{hcl}"
         );
     }
 }
 
 #[test]
-fn a_key_that_is_none_is_refused_without_being_repeated() {
+fn invalid_gossip_key_is_not_echoed() {
     let wrong = refused(&["-dev", "-encrypt", "hunter2!"], "");
     assert_eq!(wrong, "encrypt has invalid key: illegal base64 data at input byte 7");
     let short = refused(CLIENT, "encrypt = \"c2VjcmV0\"");
@@ -379,7 +379,7 @@ fn a_key_that_is_none_is_refused_without_being_repeated() {
 }
 
 #[test]
-fn what_the_caller_finds_out_is_worded_here_too() {
+fn formats_data_dir_error() {
     assert_eq!(
         ConfigError::DataDirNotADirectory { path: "a".into() }.to_string(),
         "data_dir \"a\" is not a directory"

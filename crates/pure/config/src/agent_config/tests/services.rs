@@ -1,4 +1,4 @@
-//! Service definitions in files, and the ports of their sidecars.
+//! Tests of service definitions in files and of the sidecar port range.
 
 use super::*;
 use crate::FileDefinitions;
@@ -8,7 +8,7 @@ fn config_of(format: Format, text: &str) -> AgentConfig {
 }
 
 #[test]
-fn repeated_keys_in_json_all_count() {
+fn merges_repeated_json_keys() {
     let text = r#"{"service": {"name": "s1"}, "service": {"name": "s2"},
         "services": [{"name": "s3"}], "services": [{"name": "s4"}],
         "check": {"id": "c1", "ttl": "9s"}, "check": {"id": "c2", "ttl": "9s"},
@@ -25,7 +25,7 @@ fn repeated_keys_in_json_all_count() {
 }
 
 #[test]
-fn a_repeated_check_inside_a_service_is_rejected_as_in_hcl() {
+fn rejects_repeated_check_key_in_json_service() {
     let text = r#"{"service": {"name": "s", "check": {"ttl": "1s"}, "check": {"ttl": "2s"}}}"#;
     let error = FileDefinitions::read(&config_of(Format::Json, text)).unwrap_err().to_string();
     assert!(error.contains("\"check\" expected an object"), "{error}");
@@ -49,7 +49,7 @@ fn named_ports_are_read_in_every_syntax() {
 }
 
 #[test]
-fn the_range_of_sidecar_ports_can_be_moved_or_disabled_but_not_reversed() {
+fn validates_sidecar_port_range() {
     let hcl = |min, max| format!("ports {{ sidecar_min_port = {min} sidecar_max_port = {max} }}");
     assert_eq!(client("").ports.sidecar, Some(21_000..=21_255));
     assert_eq!(client(&hcl(30_000, 30_000)).ports.sidecar, Some(30_000..=30_000));
@@ -59,7 +59,7 @@ fn the_range_of_sidecar_ports_can_be_moved_or_disabled_but_not_reversed() {
 }
 
 #[test]
-fn json_in_an_hcl_file_may_give_one_object_for_a_list() {
+fn json_in_hcl_file_accepts_object_for_list() {
     let text = r#"{"service": {"name": "s", "checks": {"ttl": "1s"}, "connect": {"sidecar_service":
         {"proxy": {"upstreams": {"destination_name": "db", "local_bind_port": 9}}}}}}"#;
     let read = FileDefinitions::read(&config_of(Format::Hcl, text)).unwrap();

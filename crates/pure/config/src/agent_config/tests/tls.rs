@@ -1,4 +1,4 @@
-//! The `tls` sections: what falls back on what, what is refused, what is said.
+//! Tests of the `tls` sections: fallback to defaults, errors and warnings.
 
 use super::*;
 
@@ -18,7 +18,7 @@ fn file(key: &'static str, path: &str) -> TlsFile {
 }
 
 #[test]
-fn a_section_says_what_differs_from_the_defaults() {
+fn sections_override_defaults() {
     let (tls, warnings) = built(
         "tls {
            defaults { ca_path = \"/ca\" cert_file = \"/c\" key_file = \"/k\" verify_incoming = true tls_min_version = \"TLSv1_3\" }
@@ -52,7 +52,7 @@ fn a_section_says_what_differs_from_the_defaults() {
 }
 
 #[test]
-fn old_names_lead_to_the_sections() {
+fn deprecated_keys_map_to_sections() {
     let (tls, warnings) = built(
         "ca_file = \"/ca\" cert_file = \"/c\" key_file = \"/k\" verify_incoming_https = true tls_min_version = \"tls13\"",
     );
@@ -62,9 +62,9 @@ fn old_names_lead_to_the_sections() {
     assert_eq!(warnings, [text]);
 }
 
-/// Proxies that have no client certificate would be locked out.
+/// Applying it to gRPC would lock out proxies that have no client certificate.
 #[test]
-fn the_old_verify_incoming_spares_grpc() {
+fn deprecated_verify_incoming_does_not_apply_to_grpc() {
     let files = "cert_file = \"/c\" key_file = \"/k\" ca_file = \"/ca\"";
     let verified = |more: &str| {
         let (tls, _) = built(&format!("{files}\n{more}"));
@@ -77,7 +77,7 @@ fn the_old_verify_incoming_spares_grpc() {
 }
 
 #[test]
-fn cipher_suites_are_known_by_their_names() {
+fn parses_cipher_suite_names() {
     let (ecdsa, rsa) =
         ("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384");
     let cbc = "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA";
@@ -93,9 +93,7 @@ fn cipher_suites_are_known_by_their_names() {
     assert_eq!(tls.https.cipher_suites, [rsa]);
     assert_eq!(
         warnings,
-        [format!(
-            "tls.defaults.tls_cipher_suites: not offered by this version, which has no CBC suites: {cbc}"
-        )]
+        [format!("tls.defaults.tls_cipher_suites: ignoring unsupported CBC cipher suites: {cbc}")]
     );
     assert!(built(&suites("defaults", "")).0.https.cipher_suites.is_empty());
     assert_eq!(
@@ -106,7 +104,7 @@ fn cipher_suites_are_known_by_their_names() {
 }
 
 #[test]
-fn suites_are_of_tls_1_2_only() {
+fn cipher_suites_apply_only_to_tls_1_2() {
     let suite = "tls_cipher_suites = \"TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384\"";
     for section in ["https", "defaults"] {
         let own = format!("tls {{ {section} {{ tls_min_version = \"TLSv1_3\" {suite} }} }}");
@@ -122,7 +120,7 @@ fn suites_are_of_tls_1_2_only() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused() {
+fn rejects_invalid_tls_settings() {
     for (tls, words) in [
         ("grpc { verify_outgoing = false }", "verify_outgoing is not valid in the tls.grpc stanza"),
         ("https { verify_server_hostname = true }", "verify_server_hostname is only valid in"),
@@ -161,7 +159,7 @@ fn what_makes_no_sense_is_refused() {
 }
 
 #[test]
-fn what_protects_nothing_is_said() {
+fn warns_about_ineffective_tls_settings() {
     let off =
         "server = true data_dir = \"/d\" ca_file = \"/ca\" cert_file = \"/c\" key_file = \"/k\"
         tls { internal_rpc { verify_incoming = true verify_server_hostname = true } }";
@@ -172,10 +170,11 @@ fn what_protects_nothing_is_said() {
         [
             format!("\"tls.internal_rpc.verify_incoming\" (a.hcl line 2) {none}"),
             format!("\"tls.internal_rpc.verify_server_hostname\" (a.hcl line 2) {none}"),
-            "tls.defaults protects no HTTP request: the HTTPS API is off, ports.https turns it on"
+            "tls.defaults does not apply to the HTTP API: HTTPS is disabled; set ports.https to \
+             enable it"
                 .to_owned(),
         ]
     );
     let (_, warnings) = built("");
-    assert!(warnings[0].starts_with("the HTTPS API shows the cluster's own certificate"));
+    assert!(warnings[0].starts_with("the HTTPS API is using the cluster's internal certificate"));
 }

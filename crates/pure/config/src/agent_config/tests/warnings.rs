@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn the_warning_of_an_open_api_names_the_settings_that_open_it() {
+fn open_api_warning_names_responsible_settings() {
     let https = "ports { https = 8501 } addresses { https = \"0.0.0.0\" }";
     for (hcl, keys) in [
         (https.to_owned(), "addresses.https"),
@@ -18,7 +18,7 @@ fn the_warning_of_an_open_api_names_the_settings_that_open_it() {
 }
 
 #[test]
-fn an_audit_log_without_a_sink_is_a_warning() {
+fn warns_about_audit_log_without_sink() {
     let (config, warnings) = build(&["-data-dir", "/d"], "audit { enabled = true }").unwrap();
     assert!(config.audit.is_empty());
     assert!(warnings.iter().any(|warning| warning.contains("nothing is written")), "{warnings:?}");

@@ -1,4 +1,4 @@
-//! Deciding about rights by the rules of a token.
+//! Decides permissions from a token's merged rules.
 
 use super::{
     Access, Level, Names, Resource, Right,
@@ -7,34 +7,34 @@ use super::{
 };
 use crate::{Scope, Str, Tenancy};
 
-/// What holds where no rule speaks: `acl.default_policy`.
+/// `acl.default_policy`: the decision when no rule matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum DefaultPolicy {
-    /// Everything but access control itself and whole snapshots.
+    /// Allows everything except ACL management and snapshots.
     Allow,
-    /// Nothing.
+    /// Denies everything.
     Deny,
 }
 
-/// The rules of a token, ready to be asked.
+/// The compiled rules of a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authorizer {
-    /// The narrowest first: each speaks only where those before it are silent.
+    /// Most specific first. The first block with a matching rule decides.
     blocks: Vec<(Place, Block)>,
-    /// `blocks` merged with the rules that only restrict, if there are any. Only denials count.
+    /// `blocks` merged with the restrict-only rules, if there are any. Only their denials apply.
     limits: Vec<(Place, Block)>,
     default: DefaultPolicy,
 }
 
 impl Authorizer {
-    /// Decides by these rules, and where they are silent by the default policy.
+    /// Creates an authorizer that falls back to `default` where no rule matches.
     pub fn new(rules: Rules, default: DefaultPolicy) -> Self {
         let [blocks, limits] = rules.into_blocks();
         Self { blocks, limits, default }
     }
 
-    /// The rights of an agent's recovery token: enough to bring the agent of `node` back to its
-    /// servers, whatever the default policy is.
+    /// Returns the authorizer for an agent recovery token: enough to reconnect the agent of `node`
+    /// to its servers, regardless of the default policy.
     pub fn recovery(node: &str) -> Self {
         let mut own = Block::default();
         own.rule(Resource::Agent, false, node, Level::Write);
@@ -46,28 +46,28 @@ impl Authorizer {
         }
     }
 
-    /// Whether the right is given.
+    /// Returns `true` if the permission is granted by a rule or the default policy.
     pub fn allows(&self, right: &Right) -> bool {
         self.decide(right).unwrap_or_else(|| {
-            // An open cluster does not open its keys to everybody.
+            // Default-allow never grants access to ACLs, which would expose secrets.
             self.default == DefaultPolicy::Allow && right.resource != Resource::Acl
         })
     }
 
-    /// What the rules say about a right; `None` if they are silent.
+    /// Returns the decision of the rules alone, or `None` if none matches.
     pub fn decide(&self, right: &Right) -> Option<bool> {
         let denial = decide(&self.limits, right).filter(|is_allowed| !is_allowed);
         denial.or_else(|| decide(&self.blocks, right))
     }
 
-    /// Whether there is any rule for just this namespace, or for one of just this partition:
-    /// whoever has rights in a place may know that it is there.
+    /// Returns `true` if a rule block names exactly this partition and, if given, namespace. Such a
+    /// token may learn that they exist.
     pub fn speaks_about(&self, partition: &str, namespace: Option<&str>) -> bool {
         self.blocks.iter().any(|(place, _)| place.names(partition, namespace))
     }
 
-    /// Whether a node may be seen. One that was imported from a peer is not looked up by its name:
-    /// it is seen by those who see all nodes, and by those who have a service that may call it.
+    /// Returns `true` if the node is readable. Imported nodes are not checked by name: they require
+    /// `node:read` on all nodes or `service:write` on any service.
     pub fn sees_node(&self, scope: &Scope, name: &Str) -> bool {
         let tenancy = Tenancy::of_partition(&scope.partition);
         match scope.is_local() {
@@ -76,15 +76,15 @@ impl Authorizer {
         }
     }
 
-    /// Whether a node may be seen together with what it has in a namespace. The rules about that
-    /// namespace have the first word: a token that lives there can speak of no other.
+    /// Returns `true` if the node is readable in the context of `namespace`. That namespace's rules
+    /// take precedence, because its tokens cannot have rules for any other.
     pub fn sees_node_of(&self, scope: &Scope, namespace: &Str, name: &Str) -> bool {
         let said = || self.decide_node(scope, namespace, Names::One(name.clone()));
         let said = if scope.is_local() { said() } else { None };
         said.unwrap_or_else(|| self.sees_node(scope, name))
     }
 
-    /// Whether all nodes may be seen together with what they have in a namespace of this cluster.
+    /// Returns `true` if all local nodes are readable in the context of `namespace`.
     pub fn sees_nodes_of(&self, scope: &Scope, namespace: &Str) -> bool {
         let tenancy = Tenancy::of_partition(&scope.partition);
         let (resource, access, names) = (Resource::Node, Access::Read, Names::Every);
@@ -97,7 +97,7 @@ impl Authorizer {
         self.decide(&Right { resource: Resource::Node, access: Access::Read, names, tenancy })
     }
 
-    /// Whether a service may be seen; for imported ones see [`Self::sees_node`].
+    /// Returns `true` if the service is readable. For imported services, see [`Self::sees_node`].
     pub fn sees_service(&self, scope: &Scope, namespace: &Str, name: &Str) -> bool {
         let (partition, namespace) = (scope.partition.clone(), namespace.clone());
         match scope.is_local() {
@@ -116,8 +116,8 @@ impl Authorizer {
             names,
             tenancy: Tenancy::everywhere(partition),
         };
-        // Only a rule counts as write access here. With the default policy, a token that is denied
-        // some nodes or services would see all imported ones.
+        // Only an explicit rule counts as write access. Otherwise default-allow would show all
+        // imported rows to a token that is denied some nodes or services.
         self.decide(&all(Resource::Service, Access::Write, Names::Any)) == Some(true)
             || self.allows(&all(resource, Access::Read, Names::Every))
     }
@@ -131,8 +131,8 @@ fn decide(blocks: &[(Place, Block)], right: &Right) -> Option<bool> {
     about.map(|(_, block)| block).find_map(|block| block.decide(right))
 }
 
-/// About all namespaces of a partition: for something in any of them one yes is enough, for
-/// all else one no.
+/// Decides across all namespaces of a partition. For [`Names::Any`] one grant suffices; otherwise
+/// one denial does.
 fn decide_everywhere(blocks: &[(Place, Block)], right: &Right) -> Option<bool> {
     let enough = right.names == Names::Any;
     let partition = &right.tenancy.partition;

@@ -1,11 +1,11 @@
-//! Rules about the names of one resource, and which of them decides.
+//! The exact and prefix rules of one resource type, and their matching.
 
 use std::{collections::BTreeMap, ops::Bound};
 
 use super::{Access, Level};
 use crate::Str;
 
-/// Rules for single names, and for all names that begin with a text.
+/// Exact-match and prefix rules for one resource type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Labels {
     exact: BTreeMap<Str, Level>,
@@ -13,43 +13,42 @@ pub(super) struct Labels {
 }
 
 impl Labels {
-    /// Adds a rule. Of two with the same label, the stronger one stays.
+    /// Adds a rule. On a duplicate label, the level with higher precedence wins.
     pub(super) fn add(&mut self, is_prefix: bool, label: &Str, level: Level) {
         let rules = if is_prefix { &mut self.prefix } else { &mut self.exact };
         rules.entry(label.clone()).and_modify(|old| *old = level.max(*old)).or_insert(level);
     }
 
-    /// Adds a rule. Of two with the same label, the one that grants less stays.
+    /// Adds a rule. On a duplicate label, the more restrictive level wins.
     pub(super) fn narrow(&mut self, is_prefix: bool, label: &Str, level: Level) {
         let rules = if is_prefix { &mut self.prefix } else { &mut self.exact };
         rules.entry(label.clone()).and_modify(|old| *old = level.narrower(*old)).or_insert(level);
     }
 
-    /// Adds a rule unless there is one with this label.
+    /// Adds a rule unless the label already has one.
     pub(super) fn fill(&mut self, is_prefix: bool, label: &Str, level: Level) {
         let rules = if is_prefix { &mut self.prefix } else { &mut self.exact };
         rules.entry(label.clone()).or_insert(level);
     }
 
-    /// Adds all rules of another set.
+    /// Adds all rules of `others`.
     pub(super) fn add_all(&mut self, others: &Self) {
         others.rules().for_each(|(is_prefix, label, level)| self.add(is_prefix, label, level));
     }
 
-    /// The rule with exactly this label.
+    /// Returns the level of the rule with exactly this label.
     pub(super) fn get(&self, is_prefix: bool, label: &str) -> Option<Level> {
         let rules = if is_prefix { &self.prefix } else { &self.exact };
         rules.get(label).copied()
     }
 
-    /// Each rule: whether it is for a prefix, its label and its level.
+    /// Iterates over the rules as `(is_prefix, label, level)`.
     pub(super) fn rules(&self) -> impl Iterator<Item = (bool, &Str, Level)> {
         let exact = self.exact.iter().map(|(label, level)| (false, label, *level));
         exact.chain(self.prefix.iter().map(|(label, level)| (true, label, *level)))
     }
 
-    /// The same rules with their labels in lower case. Of those that become one, the one stays that
-    /// gives least.
+    /// Returns the rules with lowercased labels. On collisions, the more restrictive level wins.
     pub(super) fn folded(&self) -> Self {
         let mut folded = Self::default();
         for (is_prefix, label, level) in self.rules() {
@@ -61,13 +60,13 @@ impl Labels {
         folded
     }
 
-    /// The one rule that decides about a name: that for exactly this name, else the longest
-    /// beginning of it. It decides alone, even if another would give more.
+    /// Returns the level that decides for `name`: the exact match, or else the longest prefix
+    /// match, even if another rule would grant more.
     pub(super) fn about(&self, name: &str) -> Option<Level> {
         self.exact.get(name).copied().or_else(|| self.covering(name))
     }
 
-    /// The rule with the longest label that `name` begins with.
+    /// Returns the level of the longest prefix match.
     fn covering(&self, name: &str) -> Option<Level> {
         let mut upper = name;
         loop {
@@ -76,7 +75,7 @@ impl Labels {
             if name.starts_with(&**label) {
                 return Some(*level);
             }
-            // No label between the common beginning and this one can be a beginning of the name.
+            // No label between the common prefix and this one can be a prefix of `name`.
             let common = name.bytes().zip(label.bytes()).take_while(|(a, b)| a == b).count();
             let common = (0..=common).rev().find(|end| name.is_char_boundary(*end))?;
             upper = name.get(..common)?;
@@ -87,7 +86,7 @@ impl Labels {
         self.exact.values().chain(self.prefix.values()).copied()
     }
 
-    /// Whether any name whatsoever is given.
+    /// Decides whether `access` is granted on at least one name.
     pub(super) fn any(&self, access: Access) -> Option<bool> {
         match self.all().any(|level| level.gives(access)) {
             true => Some(true),
@@ -95,7 +94,7 @@ impl Labels {
         }
     }
 
-    /// Whether all names are given that there are or could be.
+    /// Decides whether `access` is granted on every possible name.
     pub(super) fn every(&self, access: Access) -> Option<bool> {
         match self.all().all(|level| level.gives(access)) {
             true => self.prefix.get("").map(|_| true),
@@ -103,8 +102,8 @@ impl Labels {
         }
     }
 
-    /// Whether everything is given whose name begins with `prefix`: a single rule below it that
-    /// refuses is enough to refuse the whole.
+    /// Decides whether `access` is granted on all names under `prefix`. A single denying rule under
+    /// it denies the whole.
     pub(super) fn below(&self, prefix: &str, access: Access) -> Option<bool> {
         let covering = self.covering(prefix).map(|level| level.gives(access));
         let refuses = |rules: &BTreeMap<Str, Level>| {

@@ -1,23 +1,21 @@
-//! How far one rule reaches.
+//! Access levels of ACL rules.
 
 use super::Access;
 
-/// What a rule says. The stronger of two rules with one label survives: the one that is greater
-/// here.
+/// The access level of a rule, ordered by merge precedence: of two rules with the same label, the
+/// greater wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Level {
-    /// Looking at it.
     Read,
-    /// Also listing what is below it; only keys know it.
+    /// Read, and list by prefix. Applies only to keys.
     List,
-    /// Also changing it.
+    /// Read, list and write.
     Write,
-    /// Nothing.
     Deny,
 }
 
 impl Level {
-    /// The level of this name, in any case.
+    /// Parses a level name, ignoring case.
     pub fn parse(name: &str) -> Option<Self> {
         let levels = [
             ("read", Self::Read),
@@ -28,7 +26,7 @@ impl Level {
         levels.into_iter().find(|(known, _)| name.eq_ignore_ascii_case(known)).map(|(_, one)| one)
     }
 
-    /// The one of two levels that gives less.
+    /// Returns the more restrictive of two levels.
     pub(super) fn narrower(self, other: Self) -> Self {
         if self == Self::Deny {
             self
@@ -39,7 +37,7 @@ impl Level {
         }
     }
 
-    /// Whether the rule gives this access. If not, it refuses it.
+    /// Returns `true` if this level grants `access`. Otherwise it denies it.
     pub const fn gives(self, access: Access) -> bool {
         match self {
             Self::Read => matches!(access, Access::Read),

@@ -1,15 +1,15 @@
-//! Which partitions and namespaces a block of rules speaks about.
+//! Patterns for the partitions and namespaces that a rule block applies to.
 
 use crate::{Str, Tenancy};
 
-/// One name, or all that begin with a text.
+/// An exact name or a name prefix.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Pattern {
     Prefix(Str),
     Exact(Str),
 }
 
-/// The partitions and namespaces of a block.
+/// The partitions and namespaces that a rule block applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Place {
     pub(super) partition: Pattern,
@@ -24,7 +24,7 @@ impl Pattern {
         }
     }
 
-    /// How narrow it is: an exact name before every beginning, a longer one before a shorter.
+    /// Ranks patterns: an exact name above any prefix, and a longer prefix above a shorter one.
     fn narrowness(&self) -> usize {
         match self {
             Self::Exact(_) => usize::MAX,
@@ -34,7 +34,7 @@ impl Pattern {
 }
 
 impl Place {
-    /// All partitions and namespaces.
+    /// Matches all partitions and namespaces.
     pub(super) fn everywhere() -> Self {
         let all = || Pattern::Prefix("".into());
         Self { partition: all(), namespace: all() }
@@ -53,7 +53,7 @@ impl Place {
         self.partition.fits(name)
     }
 
-    /// Whether these names were written down.
+    /// Returns `true` if the pattern names this partition and, if given, namespace exactly.
     pub(super) fn names(&self, partition: &str, namespace: Option<&str>) -> bool {
         let is = |pattern: &Pattern, name: &str| matches!(pattern, Pattern::Exact(own) if **own == *name);
         is(&self.partition, partition) && namespace.is_none_or(|name| is(&self.namespace, name))

@@ -1,23 +1,23 @@
-//! What a caller is told who lacks a right. Clients look for these words.
+//! "Permission denied" messages. Clients match on their wording.
 
 use std::fmt;
 
 use super::{Access, Names, Resource, Right};
 
-/// The accessor of the token that callers without one have.
+/// Accessor ID of the anonymous token.
 pub const ANONYMOUS: &str = "00000000-0000-0000-0000-000000000002";
 
-/// What a caller lacks.
+/// The reason that a permission check failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Lack {
-    /// This right.
+    /// This permission is missing.
     Right(Right),
-    /// Something that is not named.
+    /// Denied without naming a permission.
     Unnamed,
 }
 
 impl Lack {
-    /// The refusal for the holder of the token with this accessor.
+    /// Formats the error message for the token with this accessor ID.
     pub fn refusal(&self, accessor: &str) -> String {
         let Self::Right(right) = self else { return "Permission denied".to_owned() };
         match accessor {
@@ -31,7 +31,7 @@ impl Lack {
     }
 }
 
-/// `'service:read' on "web"`.
+/// Formats as in `'service:read' on "web"`.
 impl fmt::Display for Right {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (resource, access) = (self.resource.as_str(), self.access.as_str());
@@ -47,7 +47,7 @@ impl fmt::Display for Right {
 }
 
 impl Resource {
-    /// The word that rules and refusals have for it.
+    /// Returns the name used in rules and error messages.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Acl => "acl",
@@ -68,7 +68,7 @@ impl Resource {
 }
 
 impl Access {
-    /// The word that rules and refusals have for it.
+    /// Returns the name used in rules and error messages.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Read => "read",

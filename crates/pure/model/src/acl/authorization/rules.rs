@@ -1,4 +1,4 @@
-//! The rules of policies, and how those of several policies become one set.
+//! Parsed ACL rules, and the merging of several policies into one rule set.
 
 mod entries;
 mod error;
@@ -19,8 +19,8 @@ use self::{
 use super::{Access, Level, Names, Resource, Right, labels::Labels, place::Place};
 use crate::{Tenancy, tenancy::ALL_NAMESPACES};
 
-/// What policies say. Rules are merged *before* any name is looked up: which policy a rule comes
-/// from makes no difference.
+/// The rules of one or more policies. Rules are merged *before* any name is looked up, so it does
+/// not matter which policy a rule came from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
     blocks: BTreeMap<Place, Block>,
@@ -28,23 +28,23 @@ pub struct Rules {
     limits: BTreeMap<Place, Block>,
 }
 
-/// The rules for some partitions and namespaces.
+/// The rules for one tenancy pattern.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Block {
-    /// Rules about what has no names.
+    /// Rules for unnamed resources.
     plain: BTreeMap<Resource, Level>,
-    /// Rules about names. Those about intentions are here only if they were written down.
+    /// Rules for named resources. Until the block is finalized, intention rules appear only if
+    /// explicit.
     named: BTreeMap<Resource, Labels>,
-    /// Rules about names that count only if `named` has none with their label; see
-    /// [`Setting::is_weak`]. For intentions, a denial here stands for a rule that does not set
-    /// them.
+    /// Rules that apply only if `named` has none with the same label; see [`Setting::is_weak`]. For
+    /// intentions, a denial here marks a service rule that does not set them.
     weak: BTreeMap<Resource, Labels>,
-    /// The rules of `named` in lower case, for names that the catalog compares without regard to
-    /// case. They are here only when all policies are merged.
+    /// Lowercased copy of `named`, for resources whose names the catalog compares
+    /// case-insensitively. Built only after all policies are merged.
     folded: BTreeMap<Resource, Labels>,
 }
 
-/// Whether the catalog takes two spellings of such a name for one.
+/// Returns `true` if the catalog compares names of this resource case-insensitively.
 const fn ignores_case(resource: Resource) -> bool {
     matches!(
         resource,
@@ -57,19 +57,18 @@ const fn ignores_case(resource: Resource) -> bool {
 }
 
 impl Rules {
-    /// Reads the text of a policy: HCL, or JSON if it begins with a brace.
+    /// Parses policy text as HCL, or as JSON if it starts with a brace. Unknown keys are ignored.
     ///
     /// # Errors
-    /// What the text is refused for, in the official words. What is unknown in it is ignored.
+    /// Fails with Consul's message if the text is invalid.
     pub fn parse(text: &str) -> Result<Self, RulesError> {
         Self::parse_in(text, &Tenancy::default())
     }
 
-    /// Reads the text of a policy that lives in this partition and namespace. What the text says
-    /// outside of any block is about them.
+    /// Parses the text of a policy in `tenancy`, to which its top-level rules apply.
     ///
     /// # Errors
-    /// As [`Self::parse`]; also rules that only have a meaning elsewhere.
+    /// As [`Self::parse`]. Also rejects rules that are not valid in this tenancy.
     pub fn parse_in(text: &str, tenancy: &Tenancy) -> Result<Self, RulesError> {
         let parsed = text::read(text, tenancy, Dialect::Own)?;
         match parsed.defects.into_iter().next() {
@@ -78,11 +77,11 @@ impl Rules {
         }
     }
 
-    /// Reads the text of a stored policy. It may have defects that [`Self::parse_in`] rejects,
-    /// because Consul or an earlier release accepted them; [`Self::warnings`] names those.
+    /// Parses the text of a stored policy. Tolerates defects that [`Self::parse_in`] rejects,
+    /// because Consul or an earlier release accepted them; [`Self::warnings`] reports those.
     ///
     /// # Errors
-    /// When the meaning of the text is unclear.
+    /// Fails if the text has no clear meaning.
     pub fn load(text: &str, tenancy: &Tenancy) -> Result<Self, RulesError> {
         text::read(text, tenancy, Dialect::Own).map(|parsed| Self::of(&parsed.statements))
     }
@@ -97,7 +96,7 @@ impl Rules {
         rules
     }
 
-    /// The same rules, able to deny access but not to grant it.
+    /// Returns a restrict-only copy, which can deny access but not grant it.
     #[must_use]
     pub fn without_grants(&self) -> Self {
         let mut rules = Self { blocks: BTreeMap::new(), limits: self.limits.clone() };
@@ -121,15 +120,14 @@ impl Rules {
         }
     }
 
-    /// The rules of several policies as one set.
+    /// Merges the rules of several policies.
     pub fn merged<'r>(all: impl IntoIterator<Item = &'r Self>) -> Self {
         let mut merged = Self::default();
         all.into_iter().for_each(|rules| merged.merge(rules));
         merged
     }
 
-    /// The same rules, for all other partitions and namespaces too: those that are built in speak
-    /// about the whole cluster.
+    /// Extends the rules to all partitions and namespaces, as needed for built-in policies.
     pub fn everywhere(mut self) -> Self {
         let all: Vec<Block> = self.blocks.values().cloned().collect();
         let everywhere = self.block(&Place::everywhere());
@@ -141,9 +139,9 @@ impl Rules {
         self.blocks.entry(place.clone()).or_default()
     }
 
-    /// The completed blocks and limits, each with the narrowest first.
+    /// Returns the finalized blocks and limits, each sorted most specific first.
     pub(super) fn into_blocks(mut self) -> [Vec<(Place, Block)>; 2] {
-        // Whether a limit applies depends on the other rules: `mesh = "READ"` overrides
+        // A limit may or may not apply, depending on the other rules: `mesh = "READ"` overrides
         // `operator = "write"`, but yields to `mesh = "write"`.
         if !self.limits.is_empty() {
             for (place, block) in &self.blocks {
@@ -191,7 +189,7 @@ impl Block {
         }
     }
 
-    /// Only the rules that deny.
+    /// Returns only the deny rules.
     fn denials(&self) -> Self {
         let mut denials = Self::default();
         for (resource, _) in self.plain.iter().filter(|(_, level)| **level == Level::Deny) {
@@ -206,7 +204,7 @@ impl Block {
         denials
     }
 
-    /// Adds a rule about a name.
+    /// Adds a rule for a named resource.
     pub(super) fn rule(&mut self, resource: Resource, is_prefix: bool, label: &str, level: Level) {
         self.labels(resource).add(is_prefix, &label.into(), level);
     }
@@ -228,8 +226,8 @@ impl Block {
         }
     }
 
-    /// Adds what follows from the rules. Only after merging, or the silence of one policy would
-    /// outdo the word of another.
+    /// Adds implied rules. Must run after merging, or one policy's implied rule could override
+    /// another's explicit one.
     fn completed(mut self) -> Self {
         self.imply_intentions();
         for (resource, weak) in std::mem::take(&mut self.weak) {
@@ -242,8 +240,8 @@ impl Block {
         self
     }
 
-    /// Adds what rules about services say of intentions without a word: who may see a service sees
-    /// who may call it.
+    /// Derives intention rules from service rules: read access to a service implies read access to
+    /// its intentions.
     fn imply_intentions(&mut self) {
         let Some(services) = self.named.get(&Resource::Service).cloned() else { return };
         let weak = self.weak.get(&Resource::Intention);
@@ -256,21 +254,21 @@ impl Block {
         }
     }
 
-    /// What these rules say about a right; `None` if they are silent.
+    /// Returns the decision of this block, or `None` if no rule matches.
     pub(super) fn decide(&self, right: &Right) -> Option<bool> {
         let access = right.access;
         let labels = || self.named.get(&right.resource);
         match &right.names {
             Names::Unnamed => self.plain_rule(right.resource).map(|level| level.gives(access)),
-            // No service has this name: it stands for all of them.
+            // `*` is not a service name: it stands for all services.
             Names::One(name) if right.resource == Resource::Intention && &**name == "*" => {
                 match access {
                     Access::Write => labels()?.every(access),
                     _ => labels()?.any(access),
                 }
             }
-            // A rule for another spelling of the name is about the same thing. It may refuse, or a
-            // capital letter would evade it, but it gives nothing.
+            // A rule for a different letter case refers to the same object. It may deny, or
+            // changing case would bypass it, but it never grants.
             Names::One(name) if self.refuses_folded(right.resource, name, access) => Some(false),
             Names::One(name) => labels()?.about(name).map(|level| level.gives(access)),
             Names::Below(prefix) => labels()?.below(prefix, access),
@@ -284,7 +282,7 @@ impl Block {
         level.is_some_and(|level| !level.gives(access))
     }
 
-    /// Where nothing is said of the mesh and of peerings, operators care for them.
+    /// Returns the rule for an unnamed resource. `mesh` and `peering` fall back to `operator`.
     fn plain_rule(&self, resource: Resource) -> Option<Level> {
         let own = self.plain.get(&resource);
         let by_operator = || match resource {
@@ -295,7 +293,7 @@ impl Block {
     }
 }
 
-/// Whether a right is asked for in all namespaces of a partition.
+/// Returns `true` if `tenancy` has the wildcard namespace.
 pub(super) fn is_everywhere(tenancy: &Tenancy) -> bool {
     &*tenancy.namespace == ALL_NAMESPACES
 }

@@ -1,4 +1,4 @@
-//! Rules and what they give, as the official build was seen to decide.
+//! Tests of rule evaluation against Consul's observed decisions.
 
 use proptest::prelude::*;
 
@@ -49,7 +49,7 @@ fn decided(texts: &[&str], asked: &str) -> Option<bool> {
 }
 
 #[test]
-fn alternatives_need_one_right_and_lists_need_all() {
+fn any_needs_one_permission_and_all_needs_each() {
     let node = || Right::to(Resource::Node, Access::Write, &Tenancy::default(), &"n".into());
     let service =
         || Right::to(Resource::Service, Access::Write, &Tenancy::default(), &"web".into());
@@ -62,7 +62,7 @@ fn alternatives_need_one_right_and_lists_need_all() {
 }
 
 #[test]
-fn duties_are_for_servers_whatever_the_rights() {
+fn server_only_and_agent_only_ignore_acl_permissions() {
     let is_met = |caller| Required::Duty.is_met(&caller, &|_| true);
     assert!(is_met(Caller::Server));
     assert!(!is_met(Caller::Agent) && !is_met(Caller::ANONYMOUS));
@@ -72,7 +72,7 @@ fn duties_are_for_servers_whatever_the_rights() {
 
 /// acl/A-1, acl/A-2
 #[test]
-fn the_exact_rule_or_the_longest_beginning_decides_alone() {
+fn exact_or_longest_prefix_match_decides() {
     let rules = r#"service "foo" { policy = "write" } service_prefix "fo" { policy = "read" }
         service_prefix "foot" { policy = "read" } service "football" { policy = "deny" }"#;
     for (name, read, write) in [
@@ -88,14 +88,14 @@ fn the_exact_rule_or_the_longest_beginning_decides_alone() {
         let ask = |access: &str| decided(&[rules], &format!("service:{access} {name}"));
         assert_eq!((ask("read"), ask("write")), (read, write), "{name}");
     }
-    // No falling back to a rule that would give more.
+    // No fallback to a more permissive rule.
     let weaker = r#"key "a" { policy = "read" } key_prefix "" { policy = "write" }"#;
     assert_eq!(decided(&[weaker], "key:write a"), Some(false));
 }
 
 /// acl/A-13
 #[test]
-fn another_spelling_evades_no_refusal_and_gains_nothing() {
+fn letter_case_neither_bypasses_denials_nor_grants_access() {
     let rules = r#"service_prefix "" { policy = "write" intentions = "write" }
         service "payments" { policy = "deny" } service "Shop" { policy = "read" }
         node_prefix "" { policy = "write" } node "db1" { policy = "read" }
@@ -146,9 +146,9 @@ fn policies_are_merged_before_names_are_looked_up() {
     }
 }
 
-/// The policy with all rights is one among others. acl/A-4
+/// The management policy merges like any other. acl/A-4
 #[test]
-fn a_narrower_rule_counts_beside_the_policy_with_all_rights() {
+fn specific_rule_overrides_management_policy() {
     let [management, _] = crate::acl::builtin_policies();
     let management = Rules::parse(&management.rules).unwrap().everywhere();
     let limited = Rules::parse(r#"service "web" { policy = "read" }"#).unwrap();
@@ -159,7 +159,7 @@ fn a_narrower_rule_counts_beside_the_policy_with_all_rights() {
 
 /// acl/A-8
 #[test]
-fn intentions_follow_the_service_unless_some_policy_says_otherwise() {
+fn intention_access_is_implied_by_service_rule_unless_explicit() {
     let (silent, said) = (
         r#"service "w" { policy = "write" }"#,
         r#"service "w" { policy = "read" intentions = "write" }"#,
@@ -174,7 +174,7 @@ fn intentions_follow_the_service_unless_some_policy_says_otherwise() {
 
 /// acl/A-12
 #[test]
-fn any_and_every_look_at_all_rules() {
+fn any_and_every_consider_all_rules() {
     let one = r#"service "foo" { policy = "write" }"#;
     assert_eq!(decided(&[one], "service:write-any"), Some(true));
     assert_eq!(decided(&[one], "service:read-every"), None);
@@ -193,20 +193,20 @@ fn any_and_every_look_at_all_rules() {
 
 /// acl/A-5, acl/A-6
 #[test]
-fn a_tree_of_keys_is_deleted_only_if_every_rule_in_it_allows_that() {
+fn prefix_write_requires_every_rule_under_it_to_allow() {
     let rules = r#"key_prefix "a/" { policy = "write" } key "a/b/c" { policy = "read" }"#;
     for (prefix, expected) in
         [("a/", Some(false)), ("a/x", Some(true)), ("a/b", Some(false)), ("b", None)]
     {
         assert_eq!(decided(&[rules], &format!("key:write-prefix {prefix}")), expected, "{prefix}");
     }
-    // The rule for one key that looks like a folder is no rule for what is in the folder.
+    // An exact rule for a key ending in `/` does not cover the keys under it.
     assert_eq!(decided(&[r#"key "app/" { policy = "write" }"#], "key:write-prefix app/"), None);
 }
 
 /// acl/A-15, acl/A-17, acl/A-18
 #[test]
-fn imported_rows_are_seen_by_those_who_may_call_them_or_see_everything() {
+fn imported_rows_require_service_write_or_read_on_all() {
     let sees = |rules: &str| {
         let authorizer = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
         let far = crate::Scope::peer("default", "east");
@@ -228,7 +228,7 @@ fn imported_rows_are_seen_by_those_who_may_call_them_or_see_everything() {
 
 /// acl/A-10, acl/A-11
 #[test]
-fn an_open_cluster_keeps_its_access_control_closed() {
+fn default_allow_does_not_grant_acl_access() {
     let open = Authorizer::new(Rules::default(), DefaultPolicy::Allow);
     let allows = |asked: &str| open.allows(&right(asked));
     assert!(allows("operator:write") && allows("key:write a") && allows("service:write-any"));
@@ -238,7 +238,7 @@ fn an_open_cluster_keeps_its_access_control_closed() {
 
 /// acl/A-49
 #[test]
-fn the_recovery_token_is_for_its_own_agent() {
+fn recovery_token_is_limited_to_its_agent() {
     let recovery = Authorizer::recovery("n1");
     let allows = |asked: &str| recovery.allows(&right(asked));
     assert!(allows("agent:write n1") && allows("node:read n2"));
@@ -249,7 +249,7 @@ fn the_recovery_token_is_for_its_own_agent() {
 
 /// acl/A-60
 #[test]
-fn blocks_speak_about_their_places_and_the_narrowest_first() {
+fn most_specific_tenancy_block_decides() {
     let text = r#"
         service_prefix "" { policy = "read" }
         namespace_prefix "" { service_prefix "" { policy = "read" } key "k" { policy = "write" } }
@@ -262,7 +262,7 @@ fn blocks_speak_about_their_places_and_the_narrowest_first() {
     };
     assert!(!allows("default", "default", "service:write web"));
     assert!(allows("default", "team", "service:write web"));
-    // The exact block has no rule for keys, so the other one speaks.
+    // The exact block has no key rule, so the prefix block decides.
     assert!(allows("default", "team", "key:write k") && !allows("default", "team", "key:write l"));
     assert!(allows("p", "default", "mesh:write") && !allows("default", "default", "mesh:write"));
     assert!(allows("p", "n", "key:read k") && !allows("p", "default", "key:read k"));
@@ -270,7 +270,7 @@ fn blocks_speak_about_their_places_and_the_narrowest_first() {
 
 /// acl/A-59
 #[test]
-fn a_policy_outside_of_the_default_namespace_speaks_about_its_own() {
+fn namespaced_policy_applies_only_to_its_namespace() {
     let team = Tenancy { namespace: "team".into(), ..Tenancy::default() };
     let rules = Rules::parse_in(r#"key_prefix "" { policy = "write" }"#, &team).unwrap();
     let authorizer = Authorizer::new(rules, DefaultPolicy::Deny);
@@ -283,7 +283,7 @@ fn a_policy_outside_of_the_default_namespace_speaks_about_its_own() {
 
 /// acl/A-28
 #[test]
-fn refusals_name_the_right_in_the_official_words() {
+fn denial_messages_match_consul() {
     let refusal = |asked: &str, accessor: &str| Lack::Right(right(asked)).refusal(accessor);
     assert_eq!(
         refusal("service:read web", "1"),
@@ -331,7 +331,7 @@ proptest! {
     }
 
     #[test]
-    fn the_longest_beginning_is_found(labels in prop::collection::vec("[aäb]{0,4}", 0..12), name in "[aäb]{0,5}") {
+    fn finds_longest_prefix_match(labels in prop::collection::vec("[aäb]{0,4}", 0..12), name in "[aäb]{0,5}") {
         let mut rules = labels::Labels::default();
         for label in &labels {
             rules.add(true, &label.as_str().into(), if label.len() % 2 == 0 { Level::Read } else { Level::Write });

@@ -1,4 +1,4 @@
-//! Bodies and blocks of services, as they are understood and refused.
+//! Tests for decoding service definitions.
 
 use proptest::prelude::*;
 use serde_json::json;
@@ -7,7 +7,7 @@ use syntax::decoder::decode;
 use super::*;
 
 #[test]
-fn api_and_file_spellings_are_the_same() {
+fn api_and_config_file_spellings_are_equivalent() {
     let api = json!({
         "Name": "web", "EnableTagOverride": true, "Port": 80, "SocketPath": "/s",
         "TaggedAddresses": {"lan": {"Address": "10.0.0.1", "Port": 80}}, "Meta": {"a": "b"},
@@ -30,7 +30,7 @@ fn api_and_file_spellings_are_the_same() {
 }
 
 #[test]
-fn nulls_and_the_empty_check_say_nothing() {
+fn ignores_nulls_and_empty_check() {
     let json = json!({
         "Name": "db", "Check": null, "Checks": null, "Tags": null, "Meta": null, "Weights": null, "Proxy": null,
         "Connect": null, "TaggedAddresses": null,
@@ -41,7 +41,7 @@ fn nulls_and_the_empty_check_say_nothing() {
 }
 
 #[test]
-fn settings_of_proxies_and_localities_are_kept_and_a_sidecar_stands_beside_its_instance() {
+fn sidecar_keeps_proxy_settings_and_inherits_locality() {
     let definition = ServiceDefinition::decode(&json!({
         "Name": "a", "Locality": {"Region": "r", "Zone": "z"},
         "Connect": {"SidecarService": {"proxy": {
@@ -63,7 +63,7 @@ fn settings_of_proxies_and_localities_are_kept_and_a_sidecar_stands_beside_its_i
 }
 
 #[test]
-fn what_is_wrong_is_said_with_its_place() {
+fn errors_include_the_key_path() {
     let refused = |json| ServiceDefinition::decode(&json).unwrap_err().to_string();
     assert_eq!(refused(json!({"Name": 7})), r#""Name" expected a string, got a number"#);
     let unknown =
@@ -113,7 +113,7 @@ fn any_json() -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
-    fn no_json_makes_it_panic(json in any_json()) {
+    fn decode_and_validate_never_panic(json in any_json()) {
         if let Ok(definition) = ServiceDefinition::decode(&json) {
             let _ = definition.validate();
         }
@@ -124,7 +124,7 @@ proptest! {
 }
 
 #[test]
-fn newer_fields_of_a_service_are_named_as_not_supported() {
+fn reports_newer_service_fields_as_unsupported() {
     let upstreams = json!({"Upstreams": [{"DestinationPort": "admin"}]});
     for (service, path) in [
         (json!({"AI": {"Role": "agent"}}), "AI"),

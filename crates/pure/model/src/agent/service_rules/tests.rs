@@ -1,4 +1,4 @@
-//! One case for each text that a client may see.
+//! One test case for each client-visible validation message.
 
 use serde_json::{Value, json};
 
@@ -20,7 +20,7 @@ fn upstreams(upstreams: Value) -> Value {
 }
 
 #[test]
-fn plain_services() {
+fn validates_typical_services() {
     let cases = [
         (json!({"Name": "web"}), "fine"),
         (json!({}), "Missing service name"),
@@ -63,7 +63,7 @@ fn plain_services() {
 }
 
 #[test]
-fn checks() {
+fn validates_embedded_checks() {
     let invalid = "TTL must be > 0 for TTL checks";
     assert_eq!(
         text(json!({"Name": "a", "Checks": [{"Name": "c"}]})),
@@ -76,7 +76,7 @@ fn checks() {
 }
 
 #[test]
-fn proxies() {
+fn validates_proxies_and_upstreams() {
     assert_eq!(
         text(json!({"Name": "p", "Kind": "connect-proxy", "Connect": {"Native": true}})),
         "Validation failed: 4 errors occurred:\n\
@@ -135,7 +135,7 @@ fn proxies() {
 }
 
 #[test]
-fn exposed_paths() {
+fn validates_exposed_paths() {
     let json = proxy(json!({"DestinationServiceName": "web", "Expose": {"Paths": [
         {"Path": "/a", "ListenerPort": 1}, {"Path": "", "ListenerPort": 1, "Protocol": "tcp"}]}}));
     assert_eq!(
@@ -147,7 +147,7 @@ fn exposed_paths() {
 }
 
 #[test]
-fn gateways() {
+fn validates_gateways() {
     let json = json!({"Name": "gw", "Kind": "mesh-gateway", "Meta": {"consul-wan-federation": "1"},
                       "Proxy": {"LocalServicePort": 3}, "Connect": {"SidecarService": {}}});
     assert_eq!(
@@ -160,7 +160,7 @@ fn gateways() {
 }
 
 #[test]
-fn sidecars() {
+fn validates_sidecars() {
     assert_eq!(text(json!({"Name": "a", "Connect": {"SidecarService": {}}})), "fine");
     let json = json!({"Name": "a", "Connect": {"SidecarService": {
         "ID": "mine", "Connect": {"SidecarService": {}}}}});

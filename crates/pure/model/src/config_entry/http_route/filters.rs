@@ -1,4 +1,4 @@
-//! What an API gateway does with a request and its response besides passing them on.
+//! Request and response filters of an HTTP route.
 
 use std::collections::BTreeMap;
 
@@ -11,60 +11,55 @@ use crate::{
 };
 
 settings! {
-    /// What happens to a request.
+    /// Filters applied to a request.
     pub struct HttpFilters {
-        /// Changes of its headers.
         headers: Nullable<Vec<HttpHeaderFilter>> as "Headers",
-        /// Another path.
         url_rewrite: Option<UrlRewrite> as "URLRewrite",
-        /// When it is tried again.
         retry_filter: Option<RetryFilter> as "RetryFilter",
-        /// How long it may take.
         timeout_filter: Option<TimeoutFilter> as "TimeoutFilter",
-        /// The tokens that it must carry.
+        /// JWT authentication requirements.
         jwt: Option<GatewayJwt> as "JWT",
     }
 
-    /// What happens to a response.
+    /// Filters applied to a response.
     pub struct HttpResponseFilters {
-        /// Changes of its headers.
         headers: Nullable<Vec<HttpHeaderFilter>> as "Headers",
     }
 
-    /// Changes of headers.
+    /// Headers to add, set or remove.
     pub struct HttpHeaderFilter {
-        /// Headers that are added, beside those of the same name.
+        /// Headers to append, keeping existing values.
         add: Nullable<BTreeMap<Str, Str>> as "Add",
-        /// Names of headers that are taken away.
+        /// Names of headers to remove.
         remove: Nullable<Vec<Str>> as "Remove",
-        /// Headers that replace those of the same name.
+        /// Headers to set, replacing existing values.
         set: Nullable<BTreeMap<Str, Str>> as "Set",
     }
 
-    /// Another path.
+    /// A path rewrite.
     pub struct UrlRewrite {
-        /// It stands in place of the part that matched.
+        /// Replacement for the matched part of the path.
         path: Str as "Path",
     }
 
-    /// When a request is tried again.
+    /// Retry policy for requests.
     pub struct RetryFilter {
-        /// How often.
+        /// Maximum number of retries.
         num_retries: u32 as "NumRetries",
-        /// After which failures, in Envoy's words.
+        /// Envoy retry conditions.
         retry_on: Nullable<Vec<Str>> as "RetryOn",
-        /// After which statuses.
+        /// HTTP status codes that trigger a retry.
         retry_on_status_codes: Nullable<Vec<u32>> as "RetryOnStatusCodes",
-        /// Whether it is when no connection was made.
+        /// Retries if the connection could not be established.
         retry_on_connect_failure: bool as "RetryOnConnectFailure",
     }
 
-    /// How long a request may take; zero for the default.
+    /// Request timeouts. Zero selects the default.
     pub struct TimeoutFilter {
-        /// With all its retries.
+        /// Total time allowed, including retries.
         #[serde(with = "nanoseconds")]
         request_timeout: GoDuration as "RequestTimeout",
-        /// While nothing is sent.
+        /// Maximum time without activity.
         #[serde(with = "nanoseconds")]
         idle_timeout: GoDuration as "IdleTimeout",
     }

@@ -1,4 +1,4 @@
-//! Which HTTP requests a rule is about.
+//! Match conditions of HTTP route rules.
 
 use crate::{
     Nullable, Str,
@@ -6,43 +6,37 @@ use crate::{
 };
 
 settings! {
-    /// Requests that match all that is given.
+    /// Conditions that a request must all satisfy.
     pub struct HttpMatch {
-        /// Headers, all of which must match.
+        /// Header conditions, all of which must match.
         headers: Nullable<Vec<HttpHeaderMatch>> as "Headers",
-        /// The method, in upper case; empty for any.
+        /// Uppercase HTTP method. Empty matches any method.
         method: Str as "Method",
-        /// The path.
         path: HttpPathMatch as "Path",
-        /// Parameters, all of which must match.
+        /// Query parameter conditions, all of which must match.
         query: Nullable<Vec<HttpQueryMatch>> as "Query",
     }
 
-    /// What is asked of a header.
+    /// A condition on a request header.
     pub struct HttpHeaderMatch {
         /// `exact`, `prefix`, `present`, `regex` or `suffix`.
         kind: Str as "Match",
-        /// The header's name.
         name: Str as "Name",
-        /// The text that it is compared with.
         value: Str as "Value",
     }
 
-    /// What is asked of the path.
+    /// A condition on the request path.
     pub struct HttpPathMatch {
         /// `exact`, `prefix` or `regex`.
         kind: Str as "Match",
-        /// The text that it is compared with.
         value: Str as "Value",
     }
 
-    /// What is asked of a parameter.
+    /// A condition on a query parameter.
     pub struct HttpQueryMatch {
         /// `exact`, `present` or `regex`.
         kind: Str as "Match",
-        /// The parameter's name.
         name: Str as "Name",
-        /// The text that it is compared with.
         value: Str as "Value",
     }
 }

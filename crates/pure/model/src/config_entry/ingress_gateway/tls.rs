@@ -1,5 +1,5 @@
-//! TLS of an ingress gateway, and where its certificates come from. What a listener or a service
-//! does not say, the gateway says.
+//! TLS settings of an ingress gateway. Listeners and services inherit unset values from the
+//! gateway.
 
 use super::{IngressListener, IngressService};
 use crate::{
@@ -9,31 +9,30 @@ use crate::{
 };
 
 settings! {
-    /// TLS of a gateway or of one of its listeners.
+    /// TLS settings of a gateway or listener.
     pub struct GatewayTls {
-        /// Whether callers speak TLS.
         enabled: bool as "Enabled",
-        /// A certificate from elsewhere than the mesh's CA.
+        /// Fetches the certificate through SDS instead of from the mesh CA.
         sds: Option<GatewayTlsSds> as "SDS" unless "is_zero",
-        /// The oldest version; empty, `TLS_AUTO`, or `TLSv1_0` to `TLSv1_3`.
+        /// Minimum TLS version: empty, `TLS_AUTO`, or `TLSv1_0` to `TLSv1_3`.
         min_version: Str as "TLSMinVersion" unless "is_zero",
-        /// The newest version, likewise.
+        /// Maximum TLS version, with the same values as `min_version`.
         max_version: Str as "TLSMaxVersion" unless "is_zero",
-        /// IANA names; of TLS 1.2 and older only.
+        /// IANA cipher suite names. Applies only to TLS 1.2 and older.
         cipher_suites: Vec<Str> as "CipherSuites" unless "is_zero",
     }
 
-    /// TLS of one service behind a listener.
+    /// TLS settings of one service on a listener.
     pub struct IngressServiceTls {
-        /// The certificate for its hosts.
+        /// Certificate for the service's hosts.
         sds: Option<GatewayTlsSds> as "SDS" unless "is_zero",
     }
 
-    /// A certificate of a secret discovery service (SDS).
+    /// A reference to a certificate served by a secret discovery service (SDS).
     pub struct GatewayTlsSds {
-        /// The cluster, as Envoy is told at its start, where the service answers.
+        /// Name of the SDS cluster in Envoy's bootstrap configuration.
         cluster_name: Str as "ClusterName" unless "is_zero",
-        /// The certificate's name there.
+        /// SDS resource name of the certificate.
         cert_resource: Str as "CertResource" unless "is_zero",
     }
 }
@@ -44,12 +43,12 @@ impl GatewayTls {
     }
 }
 
-/// Whether a cluster and a certificate are named.
+/// Returns whether `ClusterName` and `CertResource` are set, in that order.
 fn given(sds: Option<&GatewayTlsSds>) -> (bool, bool) {
     sds.map_or((false, false), |sds| (!sds.cluster_name.is_empty(), !sds.cert_resource.is_empty()))
 }
 
-/// Why there is no certificate for a service, or only half of one.
+/// Returns an error message if a service's effective SDS settings are incomplete.
 pub(super) fn certificate_problem(
     gateway: &GatewayTls,
     listener: &IngressListener,

@@ -1,4 +1,4 @@
-//! The keys that an issuer signs tokens with: written down, in a file, or at an address.
+//! Sources of a JWT provider's verification keys: inline, a file, or a remote endpoint.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use syntax::duration::GoDuration;
@@ -6,95 +6,87 @@ use syntax::duration::GoDuration;
 use crate::{Str, config_entry::settings::settings, shape::is_zero, stored_times::nanoseconds};
 
 settings! {
-    /// A set of keys (JWKS): one of the two.
+    /// A JSON Web Key Set (JWKS) source. Exactly one field must be set.
     pub struct JsonWebKeySet {
-        /// Here.
         local: Option<LocalKeySet> as "Local" unless "is_zero",
-        /// At an address.
         remote: Option<RemoteKeySet> as "Remote" unless "is_zero",
     }
 
-    /// Keys that need not be fetched: one of the two.
+    /// A JWKS available without fetching. Exactly one field must be set.
     pub struct LocalKeySet {
-        /// The set itself, in base64.
+        /// The base64-encoded JWKS.
         jwks: Str as "JWKS" unless "is_zero",
-        /// The path of a file on the machine of every proxy.
+        /// Path of a JWKS file on each proxy's host.
         filename: Str as "Filename" unless "is_zero",
     }
 
-    /// Keys that proxies fetch.
+    /// A JWKS that proxies fetch over HTTP.
     pub struct RemoteKeySet {
-        /// Where they are.
         uri: Str as "URI" unless "is_zero",
-        /// How long a request for them may take, in milliseconds.
+        /// Timeout of a fetch, in milliseconds.
         request_timeout_ms: i64 as "RequestTimeoutMs" unless "is_zero",
-        /// How long they are kept.
+        /// Time for which a fetched JWKS is cached.
         #[serde(with = "nanoseconds")]
         cache_duration: GoDuration as "CacheDuration" unless "is_zero",
-        /// Whether a proxy listens before it has them.
+        /// Lets the proxy start its listener before the first fetch completes.
         fetch_asynchronously: bool as "FetchAsynchronously" unless "is_zero",
-        /// Whether the host is named in the TLS handshake.
+        /// Sends the hostname as SNI in the TLS handshake.
         use_sni: bool as "UseSNI" unless "is_zero",
-        /// When a request is tried again.
         retry_policy: Option<RetryPolicy> as "RetryPolicy" unless "is_zero",
-        /// How the host is reached.
         cluster: Option<KeySetCluster> as "JWKSCluster" unless "is_zero",
     }
 
-    /// When a request for keys is tried again.
+    /// Retry policy for JWKS fetches.
     pub struct RetryPolicy {
-        /// How often.
+        /// Maximum number of retries.
         num_retries: i64 as "NumRetries" unless "is_zero",
-        /// How long it waits in between.
         back_off: Option<Backoff> as "RetryPolicyBackOff" unless "is_zero",
     }
 
-    /// Waiting longer each time.
+    /// Exponential backoff between retries.
     pub struct Backoff {
-        /// The first time; zero for the default.
+        /// Initial interval. Zero selects the default.
         #[serde(with = "nanoseconds")]
         base_interval: GoDuration as "BaseInterval" unless "is_zero",
-        /// At most; zero for the default.
+        /// Maximum interval. Zero selects the default.
         #[serde(with = "nanoseconds")]
         max_interval: GoDuration as "MaxInterval" unless "is_zero",
     }
 
-    /// How the host of the keys is reached.
+    /// Settings of the Envoy cluster for the JWKS host.
     pub struct KeySetCluster {
-        /// How it is looked up, in Envoy's words.
+        /// Envoy service discovery type.
         discovery_type: Str as "DiscoveryType" unless "is_zero",
-        /// Who must have signed its certificate.
+        /// CA that verifies the host's certificate.
         tls_certificates: Option<TlsCertificates> as "TLSCertificates" unless "is_zero",
-        /// How long a connection may take; zero for the default.
+        /// Connect timeout. Zero selects the default.
         #[serde(with = "nanoseconds")]
         connect_timeout: GoDuration as "ConnectTimeout" unless "is_zero",
     }
 
-    /// A CA: one of the two.
+    /// Source of the trusted CA. Exactly one field must be set.
     pub struct TlsCertificates {
-        /// Certificates from a provider that Envoy knows.
+        /// Obtains the CA from an Envoy certificate provider.
         provider: Option<CertificateProvider> as "CaCertificateProviderInstance" unless "is_zero",
-        /// Given.
         trusted_ca: Option<TrustedCa> as "TrustedCA" unless "is_zero",
     }
 
-    /// A CA of a provider that Envoy knows.
+    /// A reference to a CA in an Envoy certificate provider.
     pub struct CertificateProvider {
-        /// The provider's name; empty for `default`.
+        /// Provider instance name. Empty means `default`.
         instance_name: Str as "InstanceName" unless "is_zero",
-        /// The certificate's name there.
+        /// Name of the certificate within the provider.
         certificate_name: Str as "CertificateName" unless "is_zero",
     }
 
-    /// A CA's certificates: one of the four.
+    /// Trusted CA certificates. Exactly one field must be set.
     pub struct TrustedCa {
-        /// In a file on the machine of every proxy.
+        /// Path of a file on each proxy's host.
         filename: Str as "Filename" unless "is_zero",
-        /// In a variable of Envoy's environment.
+        /// Name of an environment variable of the Envoy process.
         environment_variable: Str as "EnvironmentVariable" unless "is_zero",
-        /// As text.
         inline_string: Str as "InlineString" unless "is_zero",
-        /// As base64.
+        /// Base64-encoded certificates.
         inline_bytes: Str as "InlineBytes" unless "is_zero",
     }
 }

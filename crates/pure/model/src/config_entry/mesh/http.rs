@@ -1,4 +1,5 @@
-//! How proxies treat HTTP requests before intentions look at their paths and headers.
+//! Mesh-wide HTTP settings, including the request normalization applied before intentions are
+//! evaluated.
 
 use serde::{Deserialize, Serialize};
 use syntax::decoder::Fields;
@@ -24,33 +25,32 @@ const UNDERSCORES: [&str; 3] = ["ALLOW", "REJECT_REQUEST", "DROP_HEADER"];
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MeshHttp {
-    /// Whether callers' `X-Forwarded-Client-Cert` is dropped.
+    /// Drops the `X-Forwarded-Client-Cert` header from incoming requests.
     pub sanitize_x_forwarded_client_cert: bool,
-    /// Requests from callers.
+    /// Settings for inbound requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub incoming: Option<MeshDirectionalHttp>,
 }
 
-/// HTTP settings in one direction.
+/// HTTP settings for one traffic direction.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MeshDirectionalHttp {
-    /// How paths and headers are made comparable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request_normalization: Option<RequestNormalization>,
 }
 
-/// How paths and headers are made comparable, so that no spelling gets around an intention.
+/// Normalization of paths and headers, so that alternative encodings cannot bypass L7 intentions.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RequestNormalization {
-    /// Whether paths are left as they came (not as RFC 3986 normalises them).
+    /// Disables RFC 3986 path normalization.
     pub insecure_disable_path_normalization: bool,
-    /// Whether several slashes in a row become one.
+    /// Collapses consecutive slashes in the path.
     pub merge_slashes: bool,
-    /// What is done about escaped slashes: empty or Envoy's name for it.
+    /// Envoy action for paths with escaped slashes, or empty for the default.
     pub path_with_escaped_slashes_action: Str,
-    /// What is done about underscores in the names of headers: empty or Envoy's name for it.
+    /// Envoy action for header names with underscores, or empty for the default.
     pub headers_with_underscores_action: Str,
 }
 

@@ -1,4 +1,4 @@
-//! Which versions and cipher suites of TLS proxies speak.
+//! TLS versions and cipher suites of mesh proxies.
 
 use serde::{Deserialize, Serialize};
 use syntax::decoder::Fields;
@@ -8,14 +8,14 @@ use crate::{
     config_entry::refusal::{InvalidEntry, refuse},
 };
 
-/// The versions of TLS in the order in which messages list them; after the first, from old to new.
+/// Accepted TLS versions in the order used in error messages: `TLS_AUTO`, then oldest to newest.
 const VERSIONS: [&str; 5] = ["TLS_AUTO", "TLSv1_0", "TLSv1_1", "TLSv1_2", "TLSv1_3"];
-/// The version that leaves the choice to the proxy.
+/// Lets the proxy choose the version.
 const AUTO: &str = VERSIONS[0];
-/// The version whose cipher suites cannot be chosen.
+/// Cipher suites are not configurable for this version.
 const TLS_1_3: &str = VERSIONS[4];
 
-/// The cipher suites that Envoy knows, by IANA name.
+/// IANA names of the cipher suites that Envoy supports.
 const CIPHER_SUITES: [&str; 14] = [
     "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
     "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
@@ -33,29 +33,29 @@ const CIPHER_SUITES: [&str; 14] = [
     "TLS_RSA_WITH_AES_256_GCM_SHA384",
 ];
 
-/// TLS towards callers and towards upstreams.
+/// TLS settings for inbound and outbound connections.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MeshTls {
-    /// Where a proxy listens.
+    /// Applies to a proxy's public listener.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub incoming: Option<MeshDirectionalTls>,
-    /// Where a proxy calls.
+    /// Applies to connections to upstreams.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outgoing: Option<MeshDirectionalTls>,
 }
 
-/// TLS in one direction.
+/// TLS settings for one traffic direction.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MeshDirectionalTls {
-    /// The oldest version; empty, `TLS_AUTO`, or `TLSv1_0` to `TLSv1_3`.
+    /// Empty, `TLS_AUTO`, or `TLSv1_0` to `TLSv1_3`.
     #[serde(rename = "TLSMinVersion", skip_serializing_if = "str::is_empty")]
     pub tls_min_version: Str,
-    /// The newest version, likewise.
+    /// Accepts the same values as `tls_min_version`.
     #[serde(rename = "TLSMaxVersion", skip_serializing_if = "str::is_empty")]
     pub tls_max_version: Str,
-    /// IANA names; of TLS 1.2 and older only.
+    /// IANA cipher suite names. Applies only to TLS 1.2 and older.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cipher_suites: Vec<Str>,
 }
@@ -92,7 +92,7 @@ impl MeshDirectionalTls {
     }
 }
 
-/// Why proxies cannot speak these versions of TLS with these cipher suites.
+/// Returns an error message if the TLS versions or cipher suites are unknown or incompatible.
 pub(in crate::config_entry) fn tls_problem(min: &str, max: &str, suites: &[Str]) -> Option<String> {
     let unknown = |version: &&&str| !version.is_empty() && !VERSIONS.contains(version);
     if let Some(version) = [min, max].iter().find(unknown) {
@@ -102,7 +102,7 @@ pub(in crate::config_entry) fn tls_problem(min: &str, max: &str, suites: &[Str])
         ));
     }
     let is_concrete = |version: &str| !matches!(version, "" | AUTO);
-    // The names sort as the versions do.
+    // The names sort lexicographically in version order.
     if is_concrete(min) && is_concrete(max) && max < min {
         return Some(format!(
             "configuring max version {max} less than the configured min version {min} is invalid"

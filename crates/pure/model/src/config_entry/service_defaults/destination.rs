@@ -1,4 +1,4 @@
-//! A service outside the mesh that terminating gateways call.
+//! External destinations reached through terminating gateways.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -11,14 +11,14 @@ const PORTS: std::ops::RangeInclusive<i64> = 1..=65_535;
 const MAX_LABEL: usize = 63;
 const MAX_HOST: usize = 254;
 
-/// Where the service is.
+/// Addresses and port of an external service.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Destination {
     /// IP addresses or host names; at least one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<Str>,
-    /// Its TCP port, from 1 to 65535.
+    /// TCP port, from 1 to 65535.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub port: i64,
 }
@@ -51,8 +51,8 @@ impl Destination {
     }
 }
 
-/// Whether this is a domain name (RFC 1035) without wildcards; which characters it has is up to
-/// resolvers.
+/// Returns `true` for a domain name (RFC 1035) without wildcards. Other characters are not
+/// restricted.
 fn is_host(address: &str) -> bool {
     let name = address.strip_suffix('.').unwrap_or(address);
     let is_label = |label: &str| (1..=MAX_LABEL).contains(&label.len());

@@ -1,44 +1,39 @@
-//! Limits on requests to each instance. The official community build reads them and refuses the
-//! entry; so does this one.
+//! Per-instance rate limits. As in Consul Community Edition, they are decoded but fail validation.
 
 use serde::{Deserialize, Serialize};
 use syntax::decoder::Fields;
 
 use crate::Str;
 
-/// Limits of a service.
+/// Rate limits of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RateLimits {
-    /// Limits of each of its instances.
     pub instance_level: InstanceRateLimits,
 }
 
-/// Limits of an instance.
+/// Rate limits applied to each instance.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct InstanceRateLimits {
-    /// Requests a second, on average.
+    /// Sustained request rate.
     pub requests_per_second: i64,
-    /// Requests at once.
+    /// Maximum number of requests in a burst.
     pub requests_max_burst: i64,
-    /// Limits of single routes, first match wins.
+    /// Per-route limits. The first match wins.
     pub routes: Vec<RouteRateLimits>,
 }
 
-/// Limits of a route, which is named by one of the three paths.
+/// Rate limits for the requests selected by one of the three path matchers.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RouteRateLimits {
-    /// This path.
     pub path_exact: Str,
-    /// Paths that begin so.
     pub path_prefix: Str,
-    /// Paths that match.
     pub path_regex: Str,
-    /// Requests a second, on average.
+    /// Sustained request rate.
     pub requests_per_second: i64,
-    /// Requests at once.
+    /// Maximum number of requests in a burst.
     pub requests_max_burst: i64,
 }
 

@@ -1,4 +1,4 @@
-//! How a service calls others: defaults, and settings for single upstreams.
+//! Upstream defaults and overrides in `service-defaults`.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -15,14 +15,14 @@ use crate::{
 
 const PERCENT: u32 = 100;
 
-/// Settings for upstreams.
+/// The `UpstreamConfig` block.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpstreamConfiguration {
-    /// For single upstreams, by name and peer.
+    /// Settings for individual upstreams, identified by name and peer.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub overrides: Vec<UpstreamSettings>,
-    /// For all others; without a name.
+    /// Settings for all upstreams. Must not have a name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub defaults: Option<UpstreamSettings>,
 }
@@ -31,68 +31,62 @@ pub struct UpstreamConfiguration {
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpstreamSettings {
-    /// The upstream service; of overrides only.
+    /// Name of the upstream service. Set only in overrides.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub name: Str,
     /// The peer that it is imported from.
     pub peer: Str,
-    /// A whole listener for Envoy, as JSON.
+    /// Replaces the generated Envoy listener, as JSON.
     #[serde(rename = "EnvoyListenerJSON", skip_serializing_if = "str::is_empty")]
     pub envoy_listener_json: Str,
-    /// A whole cluster for Envoy, as JSON.
+    /// Replaces the generated Envoy cluster, as JSON.
     #[serde(rename = "EnvoyClusterJSON", skip_serializing_if = "str::is_empty")]
     pub envoy_cluster_json: Str,
-    /// What the upstream speaks.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub protocol: Str,
-    /// Milliseconds for a new connection; zero for the default.
+    /// Connect timeout, in milliseconds. Zero selects the default.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub connect_timeout_ms: i64,
-    /// How much may be under way.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limits: Option<UpstreamLimits>,
-    /// When an instance is left out because it failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub passive_health_check: Option<PassiveHealthCheck>,
-    /// Through which mesh gateways calls to other clusters go.
     pub mesh_gateway: MeshGatewayMode,
-    /// `""` or `exact_balance`: how connections are spread over a proxy's threads.
+    /// Balancing of connections across proxy threads: `""` or `exact_balance`.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub balance_outbound_connections: Str,
 }
 
-/// How much may be under way from one proxy to one upstream.
+/// Limits on traffic from one proxy to one upstream.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpstreamLimits {
-    /// Connections.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_connections: Option<i64>,
-    /// Requests that wait for a connection.
+    /// Maximum number of requests waiting for a connection.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_pending_requests: Option<i64>,
-    /// Requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_concurrent_requests: Option<i64>,
 }
 
-/// When an instance is left out because it failed.
+/// Outlier detection, which ejects failing instances from load balancing.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PassiveHealthCheck {
-    /// How often failures are looked at; zero for the default.
+    /// Time between ejection sweeps. Zero selects the default.
     #[serde(with = "nanoseconds", skip_serializing_if = "shape::is_zero")]
     pub interval: GoDuration,
-    /// Failures in a row; zero for the default.
+    /// Consecutive failures that trigger ejection. Zero selects the default.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub max_failures: u32,
-    /// The chance in percent that it is then left out.
+    /// Probability that a detected outlier is ejected, in percent.
     #[serde(rename = "EnforcingConsecutive5xx", skip_serializing_if = "Option::is_none")]
     pub enforcing_consecutive_5xx: Option<u32>,
-    /// How many instances, in percent, may be left out at a time.
+    /// Maximum percentage of instances ejected at once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_ejection_percent: Option<u32>,
-    /// For how long. The time is multiplied by how often the instance was left out before.
+    /// Base ejection duration, multiplied by the number of times the instance has been ejected.
     #[serde(with = "optional_nanoseconds", skip_serializing_if = "Option::is_none")]
     pub base_ejection_time: Option<GoDuration>,
 }
@@ -130,9 +124,9 @@ impl UpstreamConfiguration {
 }
 
 impl UpstreamSettings {
-    /// Writes what it says among the opaque settings of an upstream.
+    /// Writes the non-empty settings into an upstream's opaque config.
     pub(crate) fn write_to(&self, config: &mut Map<String, Value>) {
-        // What has no value is left out: written down, it would win over what others say.
+        // Skip unset values, which would otherwise override lower-precedence settings.
         let mut set = |key: &str, value: Option<Value>| {
             config.extend(value.map(|value| (key.to_owned(), value)));
         };

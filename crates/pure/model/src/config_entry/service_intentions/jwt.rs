@@ -1,4 +1,4 @@
-//! The tokens that requests must carry.
+//! JWT requirements in intentions.
 
 use serde::{Deserialize, Serialize};
 use syntax::decoder::Fields;
@@ -8,35 +8,34 @@ use crate::{
     config_entry::refusal::{InvalidEntry, refuse_all},
 };
 
-/// A token of one of these providers.
+/// Requires a valid JWT from one of the listed providers.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwtRequirement {
-    /// Who may have issued it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub providers: Vec<JwtProvider>,
 }
 
-/// An issuer of tokens, and what its tokens must claim.
+/// A JWT provider reference with the claims to verify.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwtProvider {
     /// The name of a `jwt-provider` entry.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub name: Str,
-    /// What the token must claim, all of it.
+    /// Claims that must all match.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub verify_claims: Vec<JwtClaim>,
 }
 
-/// A claim of a token.
+/// A required claim value.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwtClaim {
-    /// Where it stands in the token's JSON.
+    /// Path of the claim in the token's payload.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub path: Vec<Str>,
-    /// The text that stands there, alone or in a list.
+    /// Expected value. A list claim must contain it.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub value: Str,
 }

@@ -1,5 +1,4 @@
-//! What happens to some of a caller's HTTP requests, told by their path, headers, method and
-//! tokens.
+//! L7 intention permissions, which match HTTP requests by path, headers, method and JWT.
 
 use std::collections::BTreeSet;
 
@@ -16,73 +15,65 @@ use crate::{
     shape,
 };
 
-/// The methods that a request can have.
+/// Valid HTTP methods.
 pub(in crate::config_entry) const METHODS: [&str; 9] =
     ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "CONNECT", "OPTIONS", "TRACE"];
 
-/// What happens to the requests that match.
+/// Allows or denies the HTTP requests that match.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Permission {
-    /// What happens to them; always there in a valid entry.
+    /// Always set in a valid entry.
     pub action: Option<Action>,
-    /// Which requests; always there in a valid entry, and never empty.
+    /// Match conditions. Always set and non-empty in a valid entry.
     #[serde(rename = "HTTP", skip_serializing_if = "Option::is_none")]
     pub http: Option<HttpPermission>,
-    /// The tokens that a request must carry besides.
+    /// Additional JWT requirement for matching requests.
     #[serde(rename = "JWT", skip_serializing_if = "Option::is_none")]
     pub jwt: Option<JwtRequirement>,
 }
 
-/// Which HTTP requests: those that match all that is given.
+/// Conditions that an HTTP request must all satisfy.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HttpPermission {
-    /// This path; at most one of the three paths is given.
+    /// At most one of the three path matchers may be set.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub path_exact: Str,
-    /// Paths that begin so.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub path_prefix: Str,
-    /// Paths that match.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub path_regex: Str,
-    /// Headers, all of which must match.
+    /// Header conditions, all of which must match.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub header: Vec<HeaderPermission>,
-    /// Methods, one of which must be the request's; upper case.
+    /// Uppercase HTTP methods, one of which must match.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub methods: Vec<Str>,
 }
 
-/// A header and the one thing that is asked of it.
+/// A condition on a request header. Exactly one matcher must be set.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HeaderPermission {
-    /// Its name.
     pub name: Str,
-    /// It is there.
+    /// Matches if the header is present, with any value.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub present: bool,
-    /// It is this text.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub exact: Str,
-    /// It begins so.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub prefix: Str,
-    /// It ends so.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub suffix: Str,
-    /// It has this in it.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub contains: Str,
-    /// It matches.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub regex: Str,
-    /// The contrary is asked.
+    /// Negates the match.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub invert: bool,
-    /// Upper and lower case are the same; of texts only.
+    /// Matches case-insensitively. Not valid with `present` or `regex`.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub ignore_case: bool,
 }

@@ -1,4 +1,4 @@
-//! One caller of a destination, and what happens to its calls.
+//! Sources of a `service-intentions` entry.
 
 use std::collections::BTreeMap;
 
@@ -17,70 +17,67 @@ use crate::{
     tenancy::DEFAULT,
 };
 
-/// The only `Type` of callers: services of the catalog.
+/// The only valid source `Type`, denoting catalog services.
 const KIND: &str = "consul";
 
-/// What an intention says.
+/// The action of an intention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Action {
-    /// The call is let through.
     Allow,
-    /// The call is refused.
     Deny,
 }
 
-/// One caller. It has either an action or permissions.
+/// A source service, with either an L4 action or L7 permissions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Source {
-    /// The calling service; `*` for all.
+    /// Name of the source service, or `*` for all.
     pub name: Str,
-    /// What happens to its calls.
+    /// Action for all connections. Mutually exclusive with `permissions`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub action: Option<Action>,
-    /// What happens to its HTTP requests; the first match decides.
+    /// L7 permissions. The first match wins.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub permissions: Vec<Permission>,
-    /// 9 exact to exact, 8 `*` to exact, 6 exact to `*`, 5 `*` to `*`; one less when it is about
-    /// every namespace.
+    /// 9 for exact to exact, 8 for `*` to exact, 6 for exact to `*`, 5 for `*` to `*`; one less for
+    /// a wildcard namespace.
     #[serde(default)]
     pub precedence: u8,
-    /// The UUID of an intention of the old intention API; config entries cannot set it.
+    /// UUID assigned by the legacy intentions API. Config entries cannot set it.
     #[serde(rename = "LegacyID", default, skip_serializing_if = "str::is_empty")]
     pub legacy_id: Str,
     /// Always `consul`.
     #[serde(rename = "Type", default)]
     pub kind: Str,
-    /// For people.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub description: Str,
-    /// Free pairs of an intention of the old API.
+    /// Metadata set through the legacy intentions API.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub legacy_meta: BTreeMap<Str, Str>,
-    /// When an intention of the old API was created.
+    /// Creation time, for intentions written through the legacy API.
     #[serde(default, with = "optional_time_text", skip_serializing_if = "Option::is_none")]
     pub legacy_create_time: Option<Timestamp>,
-    /// When an intention of the old API was last changed.
+    /// Last update time, for intentions written through the legacy API.
     #[serde(default, with = "optional_time_text", skip_serializing_if = "Option::is_none")]
     pub legacy_update_time: Option<Timestamp>,
-    /// The caller's namespace; `*` for all; empty for the destination's, or for `default` at the
-    /// peer.
+    /// Source namespace, or `*` for all. Empty means the destination's namespace, or `default` for
+    /// a peer.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub namespace: Str,
-    /// The caller's partition; empty for the destination's.
+    /// Source partition. Empty means the destination's partition.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub partition: Str,
-    /// The peer that the caller lives in; empty for this cluster.
+    /// Source peer. Empty means the local cluster.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub peer: Str,
-    /// Empty: there are no sameness groups.
+    /// Must be empty: sameness groups are not supported.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub sameness_group: Str,
 }
 
 impl Action {
-    /// `allow` or `deny`; any other text is none.
+    /// Parses `allow` or `deny`, returning `None` for anything else.
     pub(super) fn read(text: &str) -> Option<Self> {
         match text {
             "allow" => Some(Self::Allow),
@@ -95,8 +92,8 @@ impl Source {
         fields.ignore(&["Precedence"]);
         let permissions = fields.objects("Permissions", Permission::read);
         let text = fields.text("Action");
-        // Beside permissions any text is refused, so one that is no action must not pass for an
-        // absent one.
+        // Any action is invalid alongside permissions, so an unparsable one must not be treated as
+        // absent.
         let beside = (!text.is_empty() && !permissions.is_empty()).then_some(Action::Deny);
         Self {
             name: fields.text("Name"),
@@ -116,8 +113,8 @@ impl Source {
         }
     }
 
-    /// Fills what may be left out. What only the old API may set is dropped without a word, as in
-    /// the official build, but for its free pairs: whoever gave them would miss them.
+    /// Applies defaults. As in Consul, legacy-only fields are silently cleared, except
+    /// `LegacyMeta`, which fails validation so that it is not lost.
     pub(super) fn normalise(&mut self, destination: &str, tenancy: &EntryTenancy) {
         if self.kind.is_empty() {
             self.kind = KIND.into();

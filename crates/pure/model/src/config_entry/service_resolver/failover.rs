@@ -1,4 +1,4 @@
-//! Where calls go while a service, or a subset of it, has no healthy instance.
+//! Failover for a service or subset that has no healthy instances.
 
 use serde::{Deserialize, Serialize};
 use syntax::decoder::Fields;
@@ -9,17 +9,16 @@ use crate::{
     config_entry::refusal::{InvalidEntry, refuse},
 };
 
-/// Where to go instead: one service in some datacenters, or a list of targets.
+/// Failover destinations: either one service in a list of datacenters, or a list of targets.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Failover {
-    /// The service; empty for the same.
+    /// Defaults to the resolver's service.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service: Str,
-    /// One of its subsets.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service_subset: Str,
-    /// The namespace; empty for the same.
+    /// Defaults to the resolver's namespace.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub namespace: Str,
     /// Datacenters, in the order in which they are tried.
@@ -28,34 +27,32 @@ pub struct Failover {
     /// Targets, in the order in which they are tried.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub targets: Vec<FailoverTarget>,
-    /// How the order is made.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<FailoverPolicy>,
-    /// Empty: there are no sameness groups.
+    /// Must be empty: sameness groups are not supported.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub sameness_group: Str,
 }
 
-/// One place to go to.
+/// A single failover destination.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FailoverTarget {
-    /// The service; empty for the same.
+    /// Defaults to the resolver's service.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service: Str,
-    /// One of its subsets.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service_subset: Str,
-    /// The partition; empty for the same.
+    /// Defaults to the resolver's partition.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub partition: Str,
-    /// The namespace; empty for the same.
+    /// Defaults to the resolver's namespace.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub namespace: Str,
-    /// The datacenter; empty for this one.
+    /// Defaults to the local datacenter.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub datacenter: Str,
-    /// The peer whose exported service it is.
+    /// Peer that exports the service.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub peer: Str,
 }

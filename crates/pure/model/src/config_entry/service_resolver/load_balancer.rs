@@ -1,4 +1,4 @@
-//! How callers choose among the instances of a service.
+//! Load balancing across the instances of a service.
 
 use serde::{Deserialize, Serialize};
 use syntax::{decoder::Fields, duration::GoDuration};
@@ -18,46 +18,44 @@ const RING_HASH: &str = "ring_hash";
 const MAGLEV: &str = "maglev";
 const COOKIE: &str = "cookie";
 
-/// A policy and its settings.
+/// A load balancing policy and its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LoadBalancer {
     /// `""`, `random`, `round_robin`, `least_request`, `ring_hash` or `maglev`.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub policy: Str,
-    /// Settings of `ring_hash`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ring_hash_config: Option<RingHashConfig>,
-    /// Settings of `least_request`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub least_request_config: Option<LeastRequestConfig>,
-    /// What `ring_hash` and `maglev` hash.
+    /// Hash inputs for `ring_hash` and `maglev`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub hash_policies: Vec<HashPolicy>,
 }
 
-/// The ring of `ring_hash`.
+/// Settings of the `ring_hash` policy.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RingHashConfig {
-    /// Its least number of entries; zero for the default.
+    /// Minimum number of ring entries. Zero selects the default.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub minimum_ring_size: u64,
-    /// Its greatest number of entries; zero for the default.
+    /// Maximum number of ring entries. Zero selects the default.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub maximum_ring_size: u64,
 }
 
-/// The choice of `least_request`.
+/// Settings of the `least_request` policy.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LeastRequestConfig {
-    /// Among how many instances the least busy is sought; zero for the default.
+    /// Number of random instances from which the least loaded is picked. Zero selects the default.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub choice_count: u32,
 }
 
-/// One thing that is hashed: a part of the request, or the caller's address.
+/// A hash input: part of the request, or the source IP address.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HashPolicy {
@@ -67,34 +65,33 @@ pub struct HashPolicy {
     /// The name of the header, cookie or parameter.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub field_value: Str,
-    /// Settings of `cookie`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cookie_config: Option<CookieConfig>,
-    /// Whether the caller's address is hashed.
+    /// Hashes the source IP address.
     #[serde(rename = "SourceIP", skip_serializing_if = "shape::is_zero")]
     pub source_ip: bool,
-    /// Whether later policies are left out once this one found something.
+    /// Skips the remaining policies if this one produces a hash.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub terminal: bool,
 }
 
-/// The cookie that a caller without one is given.
+/// Settings of the cookie generated for requests that lack one.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CookieConfig {
-    /// Whether it ends with the session.
+    /// Generates a session cookie, which has no TTL.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub session: bool,
-    /// When it ends otherwise.
+    /// Lifetime of a non-session cookie.
     #[serde(rename = "TTL", with = "nanoseconds", skip_serializing_if = "shape::is_zero")]
     pub ttl: GoDuration,
-    /// For which paths it is sent.
+    /// The cookie's `Path` attribute.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub path: Str,
 }
 
 impl LoadBalancer {
-    /// Whether calls that are alike go to the same instance.
+    /// Returns `true` for the consistent-hashing policies.
     pub(crate) fn is_hash_based(&self) -> bool {
         matches!(&*self.policy, RING_HASH | MAGLEV)
     }

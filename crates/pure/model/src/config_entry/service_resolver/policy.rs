@@ -1,4 +1,4 @@
-//! In which order other instances are tried, and whether near ones are preferred.
+//! Failover ordering and locality-aware routing policies.
 
 use serde::{Deserialize, Serialize};
 use syntax::decoder::Fields;
@@ -8,23 +8,23 @@ use crate::{
     config_entry::refusal::{InvalidEntry, refuse},
 };
 
-/// In which order failover targets are tried.
+/// The order in which failover targets are tried.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FailoverPolicy {
     /// `""`, `sequential` or `order-by-locality`.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub mode: Str,
-    /// The regions, nearest first.
+    /// Regions, nearest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub regions: Vec<Str>,
 }
 
-/// Whether near instances are preferred.
+/// Preference for instances in the same locality.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PrioritizeByLocality {
-    /// Empty; the official community build has no other.
+    /// Must be empty, as in Consul Community Edition.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub mode: Str,
 }

@@ -1,5 +1,4 @@
-//! What is resolved instead of a service: another service, a subset of it, another datacenter or a
-//! peer's service.
+//! Redirects to another service, subset, datacenter or peer.
 
 use serde::{Deserialize, Serialize};
 use syntax::decoder::Fields;
@@ -10,29 +9,28 @@ use crate::{
     config_entry::refusal::{InvalidEntry, refuse},
 };
 
-/// What is resolved instead. At least one field is set.
+/// The target resolved in place of a service. At least one field must be set.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Redirect {
-    /// The service; empty for the same.
+    /// Defaults to the resolver's service.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service: Str,
-    /// One of its subsets.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service_subset: Str,
-    /// The namespace; empty for the same.
+    /// Defaults to the resolver's namespace.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub namespace: Str,
-    /// The partition; empty for the same.
+    /// Defaults to the resolver's partition.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub partition: Str,
-    /// The datacenter; empty for this one.
+    /// Defaults to the local datacenter.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub datacenter: Str,
-    /// The peer whose exported service it is.
+    /// Peer that exports the service.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub peer: Str,
-    /// Empty: there are no sameness groups.
+    /// Must be empty: sameness groups are not supported.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub sameness_group: Str,
 }

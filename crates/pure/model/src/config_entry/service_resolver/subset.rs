@@ -1,4 +1,4 @@
-//! A named group of a service's instances.
+//! Named subsets of a service's instances.
 
 use serde::{Deserialize, Serialize};
 use syntax::{
@@ -18,14 +18,14 @@ use crate::{
 
 const MAX_NAME: usize = 63;
 
-/// Which instances belong to a subset.
+/// Selects the instances of a subset.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Subset {
-    /// A filter expression about instances; empty for all.
+    /// Filter expression over instances. Empty selects all.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub filter: Str,
-    /// Whether a warning check is enough to leave an instance out.
+    /// Also excludes instances with a check in the `warning` state.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub only_passing: bool,
 }
@@ -42,8 +42,8 @@ impl Subset {
         if let Some(problem) = name_problem(name) {
             return refuse(format!("Subset {name:?} is invalid: {problem}"));
         }
-        // As in the official build the language is checked here, the names of fields when the
-        // filter is used.
+        // As in Consul, only the syntax is checked here. Field names are checked when the filter is
+        // evaluated.
         match Filter::new(&self.filter, &[]) {
             Err(FilterError(
                 problem @ (Problem::Syntax { .. } | Problem::TooLong | Problem::TooDeep),
@@ -55,7 +55,7 @@ impl Subset {
     }
 }
 
-/// Subsets are DNS labels in server names for TLS.
+/// Subset names must be DNS labels, because they appear in SNI names.
 fn name_problem(name: &str) -> Option<&'static str> {
     if name.len() > MAX_NAME {
         return Some("must be non-empty and 63 characters or fewer");

@@ -1,4 +1,4 @@
-//! A share in percent, with two digits behind the point.
+//! Split weights: percentages with two decimal places.
 
 use std::{num::ParseFloatError, str::FromStr};
 
@@ -7,24 +7,24 @@ use syntax::decoder::Fields;
 
 use crate::config_entry::settings::Setting;
 
-/// Hundredths of a percent. In JSON a number of percents, such as `33.33`.
+/// A weight in hundredths of a percent, serialized as a percentage such as `33.33`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Weight(i32);
 
 impl Weight {
-    /// Rounded to what can be told apart.
+    /// Converts a percentage, rounding to two decimal places.
     fn of_percents(percents: f64) -> Self {
         Self((percents * 100.0).round() as i32)
     }
 
-    /// This share of another one, rounded.
+    /// Returns this percentage of `whole`, rounded.
     pub(crate) fn of(self, whole: Self) -> Self {
         let product = i64::from(self.0) * i64::from(whole.0);
         let rounded = (product + 5_000).div_euclid(10_000);
         Self(i32::try_from(rounded).unwrap_or(i32::MAX))
     }
 
-    /// What several weigh together, in percents.
+    /// Returns the total weight, in percent.
     pub fn sum(weights: impl Iterator<Item = Self>) -> f64 {
         weights.map(|Self(hundredths)| i64::from(hundredths)).sum::<i64>() as f64 / 100.0
     }

@@ -1,4 +1,4 @@
-//! Entries are strangers' bytes: nothing that is typed may stop the server.
+//! Property tests: entries are untrusted input and must never cause a panic.
 
 use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::{Map, Value};
@@ -8,7 +8,7 @@ use super::{ConfigEntry, KINDS, samples};
 const TEXTS: [&str; 11] =
     ["", "*", "allow", "web", "5s", "-1s", "-1", "maglev", "file", "1.2.3.4", "TLSv1_3"];
 
-/// Every key of the samples, and one that nobody knows.
+/// Returns every key in the samples, plus an unknown one.
 fn keys() -> Vec<String> {
     fn collect(value: &Value, keys: &mut Vec<String>) {
         match value {
@@ -46,7 +46,7 @@ fn any_value() -> impl Strategy<Value = Value> {
     })
 }
 
-/// A sample with one of its values replaced.
+/// Generates a sample with one value replaced.
 fn mutated() -> impl Strategy<Value = Value> {
     let samples: Vec<Value> =
         samples::all().iter().map(|entry| serde_json::to_value(entry).unwrap()).collect();
@@ -76,7 +76,8 @@ fn pointers(path: &str, value: &Value, paths: &mut Vec<String>) {
     paths.push(path.to_owned());
 }
 
-/// Nothing panics; what is accepted is the same after storing it, printing it and writing it back.
+/// Checks that decoding does not panic, and that a valid entry round-trips through MessagePack and
+/// JSON.
 fn check(json: &Value) {
     let Ok(mut entry) = ConfigEntry::decode(json) else { return };
     if entry.normalise().is_err() {
@@ -89,12 +90,12 @@ fn check(json: &Value) {
     assert_eq!(again.kind(), entry.kind());
     let mut twice = entry.clone();
     twice.normalise().unwrap();
-    assert_eq!(twice, entry, "normalising again changes nothing");
+    assert_eq!(twice, entry, "normalise is idempotent");
 }
 
 proptest! {
     #[test]
-    fn any_object_is_read_without_panic(kind in select(&KINDS[..]), value in any_value()) {
+    fn arbitrary_objects_never_panic(kind in select(&KINDS[..]), value in any_value()) {
         let mut json = value;
         if let Some(map) = json.as_object_mut() {
             map.insert("Kind".to_owned(), kind.into());
@@ -103,7 +104,7 @@ proptest! {
     }
 
     #[test]
-    fn any_change_to_a_good_entry_is_accepted_or_refused(json in mutated()) {
+    fn mutated_entries_fail_cleanly_or_round_trip(json in mutated()) {
         check(&json);
     }
 }

@@ -1,4 +1,4 @@
-//! Gateways, their routes and certificates: files as guides show them, and what is refused.
+//! Tests for gateway, route and certificate entries.
 
 use serde_json::{Value, json};
 
@@ -99,7 +99,7 @@ pub(super) const ALL: [&str; 7] =
     [INGRESS, TERMINATING, API, HTTP_ROUTE, TCP_ROUTE, INLINE_CERTIFICATE, FILE_CERTIFICATE];
 
 #[test]
-fn gateways_are_given_back_with_official_names_and_defaults() {
+fn gateways_serialize_with_consul_keys_and_defaults() {
     let ingress = printed(INGRESS);
     assert_eq!(ingress["TLS"], json!({"Enabled": true, "TLSMinVersion": "TLSv1_2"}));
     assert_eq!(ingress["Defaults"]["MaxPendingRequests"], 0);
@@ -129,7 +129,7 @@ fn gateways_are_given_back_with_official_names_and_defaults() {
 }
 
 #[test]
-fn routes_are_given_back_with_official_names_and_defaults() {
+fn routes_serialize_with_consul_keys_and_defaults() {
     let route = printed(HTTP_ROUTE);
     let rule = &route["Rules"][0];
     assert_eq!(rule["Matches"][0]["Method"], "GET");
@@ -156,7 +156,7 @@ fn routes_are_given_back_with_official_names_and_defaults() {
 }
 
 #[test]
-fn a_private_key_is_given_back_and_never_logged() {
+fn private_key_is_serialized_but_redacted_in_debug() {
     let entry = hcl(INLINE_CERTIFICATE).unwrap();
     let key = "bm90IGEgcmVhbCBrZXk=";
     assert!(printed(INLINE_CERTIFICATE)["PrivateKey"].as_str().unwrap().contains(key));
@@ -169,7 +169,7 @@ fn a_private_key_is_given_back_and_never_logged() {
 }
 
 #[test]
-fn ingress_gateways_are_refused_in_the_official_words() {
+fn ingress_gateway_errors_match_consul() {
     let refused = |tls: Value, listeners: Value| {
         refusal(json!({"Kind": "ingress-gateway", "Name": "x", "TLS": tls, "Listeners": listeners}))
     };
@@ -213,7 +213,7 @@ fn ingress_gateways_are_refused_in_the_official_words() {
 }
 
 #[test]
-fn other_gateways_and_routes_are_refused_in_the_official_words() {
+fn other_gateway_and_route_errors_match_consul() {
     let listener = |listener: Value| {
         refusal(json!({"Kind": "api-gateway", "Name": "x", "Listeners": [listener]}))
     };

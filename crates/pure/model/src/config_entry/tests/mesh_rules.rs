@@ -1,11 +1,11 @@
-//! What a `mesh` entry may not say.
+//! Validation tests for the `mesh` entry.
 
 use serde_json::json;
 
 use super::*;
 
 #[test]
-fn the_entry_has_no_name_of_its_own() {
+fn name_is_implicit() {
     assert_eq!(&**entry(json!({"Kind": "mesh"})).name(), "mesh");
     let error = ConfigEntry::decode(&json!({"Kind": "mesh", "Name": "mesh"})).unwrap_err();
     assert_eq!(error.to_string(), "1 error occurred:\n\t* invalid config key \"Name\"\n\n");
@@ -15,7 +15,7 @@ fn the_entry_has_no_name_of_its_own() {
 }
 
 #[test]
-fn peering_goes_through_gateways_only_when_told() {
+fn peering_through_gateways_is_opt_in() {
     let through = |json: Value| match entry(json) {
         ConfigEntry::Mesh(mesh) => mesh.peer_through_mesh_gateways(),
         other => panic!("{other:?}"),
@@ -26,7 +26,7 @@ fn peering_goes_through_gateways_only_when_told() {
 }
 
 #[test]
-fn tls_versions_and_suites_are_known_and_fit() {
+fn rejects_invalid_tls_versions_and_cipher_suites() {
     let tls =
         |direction: &str, tls: Value| refusal(json!({"Kind": "mesh", "TLS": {direction: tls}}));
     assert_eq!(
@@ -54,7 +54,7 @@ fn tls_versions_and_suites_are_known_and_fit() {
 }
 
 #[test]
-fn actions_are_those_of_envoy() {
+fn rejects_unknown_normalization_actions() {
     let normalised = |key: &str| {
         let rules = json!({key: "NOPE"});
         refusal(json!({"Kind": "mesh", "HTTP": {"Incoming": {"RequestNormalization": rules}}}))

@@ -1,4 +1,4 @@
-//! What a source of `service-intentions` may not say.
+//! Validation tests for `service-intentions` entries.
 
 use serde_json::json;
 
@@ -15,7 +15,7 @@ fn http(http: Value) -> String {
 }
 
 #[test]
-fn sources() {
+fn rejects_invalid_sources() {
     let web = |key: &str, value: Value| {
         let mut web = json!({"Name": "web", "Action": "allow"});
         web[key] = value;
@@ -45,7 +45,7 @@ fn sources() {
 }
 
 #[test]
-fn destinations() {
+fn rejects_invalid_destinations() {
     let top = |name: &str, more: Value| {
         let mut json = json!({"Kind": "service-intentions", "Name": name});
         json.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
@@ -80,7 +80,7 @@ fn destinations() {
 }
 
 #[test]
-fn places_are_those_of_the_sorted_list() {
+fn error_indexes_refer_to_sorted_sources() {
     let sources = json!([{"Name": "*", "Action": "deny"}, {"Name": "web"}]);
     assert_eq!(
         refusal(json!({"Kind": "service-intentions", "Name": "api", "Sources": sources})),
@@ -89,7 +89,7 @@ fn places_are_those_of_the_sorted_list() {
 }
 
 #[test]
-fn permissions_name_requests() {
+fn rejects_invalid_http_permissions() {
     let permission = |permission: Value| {
         source(
             json!({"Name": "web", "Permissions": [{"Action": "deny", "HTTP": {"PathExact": "/"}}, permission]}),
@@ -127,7 +127,7 @@ fn permissions_name_requests() {
 }
 
 #[test]
-fn headers_are_asked_one_thing() {
+fn header_requires_exactly_one_matcher() {
     let header = |header: Value| http(json!({"Header": [{"Name": "x", "Exact": "y"}, header]}));
     assert_eq!(header(json!({"Exact": "y"})), ".Header[1] missing required Name field");
     let one =
@@ -141,7 +141,7 @@ fn headers_are_asked_one_thing() {
 }
 
 #[test]
-fn what_the_old_api_sets_is_dropped_and_its_times_are_times() {
+fn clears_legacy_fields_and_validates_their_timestamps() {
     let source = |time: &str| {
         json!({"Kind": "service-intentions", "Name": "api", "Sources": [
             {"Name": "web", "Action": "allow", "legacy_id": "x", "LegacyUpdateTime": time}]})
@@ -158,7 +158,7 @@ fn what_the_old_api_sets_is_dropped_and_its_times_are_times() {
 }
 
 #[test]
-fn providers_of_tokens_are_collected() {
+fn collects_referenced_jwt_providers() {
     let ConfigEntry::ServiceIntentions(intentions) = samples::sample(samples::SERVICE_INTENTIONS)
     else {
         panic!("wrong kind")

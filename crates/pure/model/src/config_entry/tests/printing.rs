@@ -1,4 +1,4 @@
-//! The hash of an entry's content, where it is printed, and what the log holds.
+//! Tests for the content hash, serialization and warnings of config entries.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ fn from_msgpack<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> T {
 }
 
 #[test]
-fn every_kind_survives_named_msgpack() {
+fn every_kind_round_trips_through_msgpack() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     enum Outer {
         Put { entry: ConfigEntry, cas: Option<u64> },
@@ -33,7 +33,7 @@ fn every_kind_survives_named_msgpack() {
     for entry in entries {
         let bytes = rmp_serde::to_vec_named(&entry).unwrap();
         assert_eq!(from_msgpack::<ConfigEntry>(&bytes), entry);
-        // A key of four bytes, unlike `HashPolicies`.
+        // Matches a four-byte MessagePack string, so `HashPolicies` does not count.
         assert!(!bytes.windows(5).any(|window| window == b"\xa4Hash"), "the hash is not stored");
         let outer = Outer::Put { entry: entry.clone(), cas: Some(7) };
         assert_eq!(from_msgpack::<Outer>(&rmp_serde::to_vec_named(&outer).unwrap()), outer);
@@ -43,7 +43,7 @@ fn every_kind_survives_named_msgpack() {
 }
 
 #[test]
-fn intentions_of_the_old_api_survive_msgpack() {
+fn legacy_intention_fields_round_trip_through_msgpack() {
     let ConfigEntry::ServiceIntentions(mut intentions) = sample(samples::SERVICE_INTENTIONS) else {
         panic!("wrong kind")
     };
@@ -58,7 +58,7 @@ fn intentions_of_the_old_api_survive_msgpack() {
 }
 
 #[test]
-fn what_is_printed_can_be_written_back() {
+fn json_output_decodes_to_the_same_entry() {
     for entry in all() {
         let printed = serde_json::to_string(&entry).unwrap();
         assert_eq!(serde_json::from_str::<ConfigEntry>(&printed).unwrap(), entry);
@@ -70,7 +70,7 @@ fn what_is_printed_can_be_written_back() {
 }
 
 #[test]
-fn the_hash_is_of_the_content_only() {
+fn hash_depends_only_on_content() {
     let web = |timeout: &str| {
         entry(json!({"Kind": "service-resolver", "Name": "web", "ConnectTimeout": timeout}))
     };
@@ -83,7 +83,7 @@ fn the_hash_is_of_the_content_only() {
         config(json!({"a": 1, "b": {"c": 1, "d": 2}})),
         config(json!({"b": {"d": 2, "c": 1}, "a": 1})),
     );
-    assert_eq!(ab.content_hash(), ba.content_hash(), "the order of keys says nothing");
+    assert_eq!(ab.content_hash(), ba.content_hash(), "key order does not affect the hash");
     assert_eq!(
         entry(json!({"Kind": "mesh"})).content_hash(),
         fnv1a(br#"{"Kind":"mesh","TransparentProxy":{"MeshDestinationsOnly":false}}"#)
@@ -99,7 +99,7 @@ fn fnv1a(bytes: &[u8]) -> u64 {
 }
 
 #[test]
-fn warnings_are_about_weakened_mutual_tls() {
+fn warns_about_permissive_mtls() {
     let warned = |json: Value| entry(json).warnings().len();
     assert_eq!(warned(json!({"Kind": "mesh", "AllowEnablingPermissiveMutualTLS": true})), 1);
     for (kind, name) in [("service-defaults", "web"), ("proxy-defaults", "global")] {

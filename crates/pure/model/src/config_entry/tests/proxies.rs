@@ -1,4 +1,4 @@
-//! What `proxy-defaults` and `service-defaults` may not say.
+//! Validation tests for `proxy-defaults` and `service-defaults` entries.
 
 use serde_json::json;
 
@@ -17,7 +17,7 @@ fn service(key: &str, value: Value) -> String {
 }
 
 #[test]
-fn proxy_defaults_are_global() {
+fn rejects_invalid_proxy_defaults() {
     assert_eq!(proxy("Name", json!("web")), r#"invalid name ("web"), only "global" is supported"#);
     let dir = json!({"envoy_hcp_metrics_bind_socket_dir": "d".repeat(71)});
     assert_eq!(
@@ -38,7 +38,7 @@ fn proxy_defaults_are_global() {
 }
 
 #[test]
-fn access_logs_go_somewhere() {
+fn rejects_invalid_access_logs() {
     let logs = |logs: Value| proxy("AccessLogs", logs);
     assert_eq!(logs(json!({"Type": "stdin"})), "invalid access log type: stdin");
     assert_eq!(
@@ -55,7 +55,7 @@ fn access_logs_go_somewhere() {
 }
 
 #[test]
-fn opaque_settings_are_kept_without_hcl_lists_of_one() {
+fn opaque_config_unwraps_single_element_lists() {
     let config = |text: &str| match hcl(text).unwrap() {
         ConfigEntry::ProxyDefaults(entry) => Value::from(entry.config.unwrap()),
         other => panic!("{other:?}"),
@@ -72,7 +72,7 @@ fn opaque_settings_are_kept_without_hcl_lists_of_one() {
 }
 
 #[test]
-fn the_protocol_of_proxies_is_found_in_any_case() {
+fn protocol_key_is_case_insensitive() {
     let protocol = |config: Value| match entry(json!({"Kind": "proxy-defaults", "Config": config}))
     {
         ConfigEntry::ProxyDefaults(entry) => entry.protocol().to_owned(),
@@ -83,7 +83,7 @@ fn the_protocol_of_proxies_is_found_in_any_case() {
 }
 
 #[test]
-fn extensions_are_built_in_ones() {
+fn rejects_invalid_envoy_extensions() {
     let extensions = json!([
         {}, {"Name": "x"}, {"Name": "builtin/lua", "EnvoyVersion": "a"},
         {"Name": "builtin/lua", "ConsulVersion": ">> 1"}, {"Name": "builtin/lua"},
@@ -105,7 +105,7 @@ fn extensions_are_built_in_ones() {
 }
 
 #[test]
-fn service_defaults_are_of_one_service() {
+fn rejects_invalid_service_defaults() {
     assert_eq!(service("Name", json!("")), "Name is required");
     assert_eq!(
         service("Name", json!("*")),
@@ -137,7 +137,7 @@ fn service_defaults_are_of_one_service() {
 }
 
 #[test]
-fn destinations_have_addresses_and_a_port() {
+fn destination_requires_valid_addresses_and_port() {
     let destination = |destination: Value| service("Destination", destination);
     assert_eq!(
         destination(json!({})),
@@ -161,7 +161,7 @@ fn destinations_have_addresses_and_a_port() {
 }
 
 #[test]
-fn upstreams_have_names_and_limits() {
+fn rejects_invalid_upstream_config() {
     let upstreams = |overrides: Value, defaults: Value| {
         service("UpstreamConfig", json!({"Overrides": overrides, "Defaults": defaults}))
     };

@@ -1,4 +1,4 @@
-//! What a `service-resolver` may not say.
+//! Validation tests for `service-resolver` entries.
 
 use serde_json::json;
 
@@ -11,7 +11,7 @@ fn resolver(more: Value) -> String {
 }
 
 #[test]
-fn subsets_are_labels_and_exist() {
+fn rejects_invalid_subsets() {
     assert_eq!(resolver(json!({"Name": ""})), "Name is required");
     assert_eq!(resolver(json!({"Subsets": {"": {}}})), "Subset defined with empty name");
     assert_eq!(
@@ -35,7 +35,7 @@ fn subsets_are_labels_and_exist() {
 }
 
 #[test]
-fn redirects_go_to_one_place() {
+fn rejects_invalid_redirects() {
     let redirect = |redirect: Value| resolver(json!({"Redirect": redirect}));
     assert_eq!(redirect(json!({})), "Redirect is empty");
     assert_eq!(
@@ -76,7 +76,7 @@ fn redirects_go_to_one_place() {
 }
 
 #[test]
-fn failover_goes_somewhere_else() {
+fn rejects_invalid_failover() {
     let failover = |failover: Value| {
         let text = resolver(json!({"Failover": {"*": failover}}));
         text.strip_prefix("Bad Failover[\"*\"]").unwrap_or(&text).to_owned()
@@ -117,7 +117,7 @@ fn failover_goes_somewhere_else() {
 }
 
 #[test]
-fn failover_targets_are_one_thing() {
+fn rejects_conflicting_failover_target_fields() {
     let target = |target: Value| {
         let text = resolver(json!({"Failover": {"v1": {"Targets": [{"Peer": "west"}, target]}}}));
         text.strip_prefix("Bad Failover[\"v1\"].Targets[1]: ").unwrap_or(&text).to_owned()
@@ -141,7 +141,7 @@ fn failover_targets_are_one_thing() {
 }
 
 #[test]
-fn timeouts_are_durations_of_at_least_nothing() {
+fn rejects_invalid_timeouts_and_locality_mode() {
     assert_eq!(
         resolver(json!({"ConnectTimeout": "-1.5s"})),
         "Bad ConnectTimeout '-1.5s', must be >= 0"
@@ -156,7 +156,7 @@ fn timeouts_are_durations_of_at_least_nothing() {
 }
 
 #[test]
-fn load_balancers_are_consistent() {
+fn rejects_inconsistent_load_balancers() {
     let balancer = |balancer: Value| resolver(json!({"LoadBalancer": balancer}));
     assert_eq!(balancer(json!({"Policy": "x"})), "Bad LoadBalancer policy: \"x\" is not supported");
     assert_eq!(
@@ -202,7 +202,7 @@ fn load_balancers_are_consistent() {
 }
 
 #[test]
-fn unknown_keys_in_maps_are_named_with_their_path() {
+fn unknown_keys_in_maps_are_reported_with_path() {
     let json = json!({"Kind": "service-resolver", "Name": "web",
         "subsets": [{"v1": [{"nope": 1}]}, {"v2": {"Bad": 1}}],
         "Failover": {"*": {"Targets": [{"Sameness": "x"}]}}, "Redirect": {"Peers": 1}});

@@ -1,4 +1,4 @@
-//! Routers, splitters and issuers of tokens: files as guides show them, and what is refused.
+//! Tests for `service-router`, `service-splitter` and `jwt-provider` entries.
 
 use serde_json::{Value, json};
 
@@ -77,7 +77,7 @@ clock_skew_seconds = 15
 
 pub(super) const ALL: [&str; 4] = [ROUTER, SPLITTER, ISSUER, LOCAL_ISSUER];
 
-/// What clients are given, without what every entry ends with.
+/// Returns an entry's JSON without the hash and indexes.
 pub(super) fn printed(text: &str) -> Value {
     let mut entry = hcl(text).unwrap();
     entry.normalise().unwrap();
@@ -90,7 +90,7 @@ pub(super) fn printed(text: &str) -> Value {
 }
 
 #[test]
-fn a_router_is_given_back_with_its_official_names() {
+fn router_serializes_with_consul_keys() {
     assert_eq!(
         printed(ROUTER),
         json!({"Kind": "service-router", "Name": "web", "Routes": [
@@ -111,7 +111,7 @@ fn a_router_is_given_back_with_its_official_names() {
 }
 
 #[test]
-fn routes_are_refused_in_the_official_words() {
+fn route_errors_match_consul() {
     let route = |http: Value, to: Value| {
         refusal(json!({"Kind": "service-router", "Name": "web",
             "Routes": [{"Match": {"HTTP": http}, "Destination": to}]}))
@@ -149,7 +149,7 @@ fn routes_are_refused_in_the_official_words() {
 }
 
 #[test]
-fn the_weights_of_a_splitter_are_percents() {
+fn splitter_weights_are_percentages() {
     assert_eq!(
         printed(SPLITTER),
         json!({"Kind": "service-splitter", "Name": "web", "Splits": [
@@ -170,13 +170,13 @@ fn the_weights_of_a_splitter_are_percents() {
         split(json!([{"Weight": 50}, {"Weight": 50, "Service": "web"}])),
         "split destination occurs more than once: service=\"web\", subset=\"\", namespace=\"\", partition=\"\""
     );
-    // One share with another header, to see what it does, is something else.
+    // A split that modifies headers is not a duplicate.
     let marked = json!({"Weight": 50, "RequestHeaders": {"Set": {"x-new": "1"}}});
     entry(json!({"Kind": "service-splitter", "Name": "web", "Splits": [{"Weight": 50}, marked]}));
 }
 
 #[test]
-fn an_issuer_of_tokens_has_official_names_and_defaults() {
+fn jwt_provider_serializes_with_consul_keys_and_defaults() {
     let json = printed(ISSUER);
     assert_eq!(json["ClockSkewSeconds"], 30);
     assert_eq!(json["JSONWebKeySet"]["Remote"]["CacheDuration"], 1_800_000_000_000_i64);
@@ -193,7 +193,7 @@ fn an_issuer_of_tokens_has_official_names_and_defaults() {
 }
 
 #[test]
-fn issuers_are_refused_in_the_official_words() {
+fn jwt_provider_errors_match_consul() {
     let issuer = |keys: Value, locations: Value| {
         refusal(json!({"Kind": "jwt-provider", "Name": "x", "JSONWebKeySet": keys,
             "Locations": locations}))
@@ -222,11 +222,11 @@ fn issuers_are_refused_in_the_official_words() {
 }
 
 #[test]
-fn a_writer_is_told_what_has_no_effect() {
+fn warns_about_entries_without_effect() {
     let told = |text: &str| hcl(text).unwrap().without_effect();
     assert_eq!(
         told(SPLITTER).unwrap(),
-        "service-splitter \"web\" is stored and has no effect: calls are not shared out by weight"
+        "service-splitter \"web\" is stored and has no effect: traffic is not split by weight"
     );
     assert!(ALL.into_iter().chain(super::gateways::ALL).all(|text| told(text).is_some()));
     let others = ["mesh", "proxy-defaults", "exported-services"];

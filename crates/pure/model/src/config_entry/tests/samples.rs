@@ -1,4 +1,4 @@
-//! One entry of every kind with every setting that is accepted, as users write them in HCL.
+//! HCL samples that cover every entry kind and every accepted setting.
 
 use super::{ConfigEntry, gateways, hcl, routing};
 use crate::Indexed;
@@ -177,7 +177,7 @@ peering { peer_through_mesh_gateways = true }
 meta { team = "shop" }
 "#;
 
-/// The samples, normalised, with indexes.
+/// Returns all samples, normalised and with indexes set.
 pub(super) fn all() -> Vec<ConfigEntry> {
     let texts = [
         EXPORTED_SERVICES,
@@ -192,7 +192,7 @@ pub(super) fn all() -> Vec<ConfigEntry> {
     texts.into_iter().chain(gateways::ALL).chain(routing::ALL).map(sample).collect()
 }
 
-/// One sample, normalised, with indexes.
+/// Parses and normalises a sample, and sets its indexes.
 pub(super) fn sample(text: &str) -> ConfigEntry {
     let mut entry = hcl(text).unwrap();
     entry.normalise().unwrap();

@@ -1,4 +1,4 @@
-//! The JSON of every kind: which keys, in which order, and which are left out.
+//! Tests for the JSON of each kind: keys, key order and omitted fields.
 
 use serde_json::Value;
 
@@ -7,7 +7,7 @@ use super::{
     samples::{self, sample},
 };
 
-/// The JSON of a sample up to its hash, which the tests of the hash look at.
+/// Returns the JSON of a sample up to its hash, which is tested separately.
 fn shape(text: &str) -> String {
     let json = serde_json::to_string(&sample(text)).unwrap();
     let (content, tail) = json.rsplit_once(r#","Hash":"#).unwrap();
@@ -18,7 +18,7 @@ fn shape(text: &str) -> String {
 }
 
 #[test]
-fn exported_services() {
+fn exported_services_json() {
     assert_eq!(
         shape(samples::EXPORTED_SERVICES),
         r#"{"Kind":"exported-services","Name":"default","Services":[{"Name":"web","Consumers":[{"Peer":"east"},{"Partition":"default"}]},{"Name":"*","Consumers":[{"Peer":"west"}]}],"Meta":{"team":"shop"}"#
@@ -26,7 +26,7 @@ fn exported_services() {
 }
 
 #[test]
-fn service_intentions() {
+fn service_intentions_json() {
     assert_eq!(
         shape(samples::SERVICE_INTENTIONS),
         concat!(
@@ -47,7 +47,7 @@ fn service_intentions() {
 }
 
 #[test]
-fn proxy_defaults() {
+fn proxy_defaults_json() {
     assert_eq!(
         shape(samples::PROXY_DEFAULTS),
         concat!(
@@ -67,7 +67,7 @@ fn proxy_defaults() {
 }
 
 #[test]
-fn service_defaults() {
+fn service_defaults_json() {
     assert_eq!(
         shape(samples::SERVICE_DEFAULTS),
         concat!(
@@ -91,7 +91,7 @@ fn service_defaults() {
 }
 
 #[test]
-fn service_resolver() {
+fn service_resolver_json() {
     assert_eq!(
         shape(samples::SERVICE_RESOLVER),
         concat!(
@@ -113,7 +113,7 @@ fn service_resolver() {
 }
 
 #[test]
-fn mesh() {
+fn mesh_json() {
     assert_eq!(
         shape(samples::MESH),
         concat!(
@@ -131,7 +131,7 @@ fn mesh() {
 }
 
 #[test]
-fn empty_entries_keep_what_is_always_printed() {
+fn empty_entries_serialize_mandatory_keys() {
     let printed = |kind: &str, name: Option<&str>| {
         let mut json = serde_json::Map::from_iter([("Kind".to_owned(), Value::from(kind))]);
         json.extend(name.map(|name| ("Name".to_owned(), name.into())));

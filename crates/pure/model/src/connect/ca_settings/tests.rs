@@ -1,4 +1,4 @@
-//! Settings in the spellings and with the limits of official builds.
+//! Tests for decoding and validating CA settings.
 
 use serde_json::json;
 
@@ -9,7 +9,7 @@ fn read(config: Value) -> Result<CaSettings, String> {
 }
 
 #[test]
-fn what_is_not_given_has_the_official_default() {
+fn unset_values_use_consul_defaults() {
     let settings = CaSettings::default();
     assert_eq!(read(json!(default_config())).unwrap(), settings);
     assert_eq!(
@@ -23,7 +23,7 @@ fn what_is_not_given_has_the_official_default() {
 }
 
 #[test]
-fn spellings_of_files_and_numbers_as_go_clients_send_them_are_read() {
+fn accepts_snake_case_keys_and_go_client_numbers() {
     let settings = read(json!({
         "leaf_cert_ttl": "1h", "IntermediateCertTTL": 25_920_000_000_000_000_i64, "private_key_bits": "384",
         "PrivateKey": "", "RootCert": null, "csr_max_per_second": 50,
@@ -36,7 +36,7 @@ fn spellings_of_files_and_numbers_as_go_clients_send_them_are_read() {
 }
 
 #[test]
-fn what_is_in_force_has_the_defaults_and_can_be_set_again() {
+fn effective_config_includes_defaults_and_round_trips() {
     let settings = read(json!({ "LeafCertTTL": "5h" })).unwrap();
     let shown = settings.in_force(("ec", 384));
     let expected = json!({
@@ -51,13 +51,13 @@ fn what_is_in_force_has_the_defaults_and_can_be_set_again() {
 }
 
 #[test]
-fn what_has_no_effect_is_given_back() {
+fn returns_ignored_settings_unchanged() {
     let given = json!({ "RotationPeriod": "2160h", "CSRMaxPerSecond": 50 });
     assert_eq!(json!(read(given.clone()).unwrap().config), given);
 }
 
 #[test]
-fn signing_is_limited_by_rate_or_else_by_number() {
+fn rate_limit_takes_precedence_over_concurrency() {
     for (given, limit) in [
         (json!({}), SigningLimit::PerSecond(50.0)),
         (json!({ "CSRMaxPerSecond": "0.5", "CSRMaxConcurrent": 3 }), SigningLimit::PerSecond(0.5)),
@@ -70,7 +70,7 @@ fn signing_is_limited_by_rate_or_else_by_number() {
 }
 
 #[test]
-fn each_wrong_setting_is_named_with_what_would_be_right() {
+fn errors_name_the_setting_and_valid_range() {
     let cases = [
         (
             json!({"LeafCertTLL": "1h"}),
@@ -91,7 +91,7 @@ fn each_wrong_setting_is_named_with_what_would_be_right() {
         ),
         (
             json!({"PrivateKeyType": "rsa", "PrivateKeyBits": 256}),
-            "PrivateKeyType \"rsa\" with PrivateKeyBits 256 is not possible: an \"rsa\" key has 2048 or 4096 bits",
+            "PrivateKeyType \"rsa\" with PrivateKeyBits 256 is not possible: an \"rsa\" key must have 2048 or 4096 bits",
         ),
         (
             json!({"RootCert": "x"}),
@@ -104,10 +104,10 @@ fn each_wrong_setting_is_named_with_what_would_be_right() {
 }
 
 #[test]
-fn an_own_key_is_never_shown() {
+fn private_key_is_never_exposed() {
     const ROOT: &str = "-----BEGIN CERTIFICATE-----\nr\n-----END CERTIFICATE-----";
     const KEY: &str = "-----BEGIN PRIVATE KEY-----\nhunter2\n-----END PRIVATE KEY-----";
-    // Both files may hold both.
+    // Either file may contain both the key and the certificate.
     let both = format!("{KEY}\n{ROOT}\n{KEY}\n");
     let given = json!({"private_key": both, "root_cert": both, "LeafCertTTL": "2h"});
     let settings = read(given).unwrap();
@@ -117,7 +117,7 @@ fn an_own_key_is_never_shown() {
     assert_eq!(
         json!(read(shown.clone()).unwrap().config),
         shown,
-        "what was shown can be given back"
+        "the returned config can be written back"
     );
     assert!(!format!("{settings:?}").contains("hunter2"));
     for no_text in [json!(1), json!([both]), json!({"a": both})] {

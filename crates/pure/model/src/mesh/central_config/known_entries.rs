@@ -1,18 +1,18 @@
-//! Entries outside of the store, for an agent that keeps what a server told it.
+//! A cache of config entries outside the state store, for agents that fetch them from a server.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{ConfigEntry, Str, Tenancy, config_entry::Entries};
 
-/// The entries about proxies and their services, as somebody knew them last.
+/// A snapshot of the `proxy-defaults` and `service-defaults` entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KnownEntries(BTreeMap<Id, Arc<ConfigEntry>>);
 
-/// Kind, partition, namespace and, as case makes no difference, the name in lower case.
+/// Kind, partition, namespace and lowercased name.
 type Id = (String, Str, Str, String);
 
 impl KnownEntries {
-    /// The kinds that matter.
+    /// The entry kinds that affect proxy configuration.
     pub const KINDS: [&str; 2] = ["proxy-defaults", "service-defaults"];
 }
 

@@ -1,4 +1,4 @@
-//! Registrations and entries, and what a proxy is to do.
+//! Tests for merging config entries into proxy registrations.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{KnownEntries, merged};
 use crate::{ConfigEntry, NodeService};
 
-/// The proxy of the sidecar of `web` with these settings, beside these entries.
+/// Returns the merged `Proxy` of a sidecar for `web` registered with `settings`.
 fn proxy(settings: Value, entries: &[Value]) -> Value {
     let mut service = json!({"Kind": "connect-proxy", "ID": "p", "Service": "web-sidecar-proxy"});
     service["Proxy"] = settings;
@@ -23,7 +23,7 @@ fn proxy(settings: Value, entries: &[Value]) -> Value {
 }
 
 #[test]
-fn only_proxies_are_filled_in() {
+fn merges_only_proxies_and_gateways() {
     let typical = NodeService::new("web".into(), "web".into());
     assert_eq!(merged(&KnownEntries::default(), &typical), None);
     let gateway = NodeService { kind: "mesh-gateway".into(), ..typical };
@@ -31,7 +31,7 @@ fn only_proxies_are_filled_in() {
 }
 
 #[test]
-fn the_registration_wins_over_the_service_and_that_over_all() {
+fn registration_overrides_service_and_proxy_defaults() {
     let entries = [
         json!({"Kind": "proxy-defaults", "Name": "global", "Mode": "direct",
             "Config": {"protocol": "http", "a": 1, "b": 1, "deep": {"x": 1, "y": 1}},
@@ -62,7 +62,7 @@ fn the_registration_wins_over_the_service_and_that_over_all() {
 }
 
 #[test]
-fn upstreams_are_called_as_the_entries_say() {
+fn merges_upstream_defaults_and_overrides() {
     let limits = json!({"MaxConnections": 512});
     let entries = [
         json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}),
@@ -84,11 +84,15 @@ fn upstreams_are_called_as_the_entries_say() {
         json!({"connect_timeout_ms": 8, "limits": limits, "protocol": "tcp"})
     );
     assert_eq!(all[0]["MeshGateway"], json!({"Mode": "local"}));
-    assert_eq!(all[1]["Config"], json!({"limits": limits}), "a peer says itself what it speaks");
+    assert_eq!(all[1]["Config"], json!({"limits": limits}), "the peer determines the protocol");
     assert_eq!(all[2].get("Config"), None);
-    assert_eq!(all[3]["Config"]["limits"], json!({"max_connections": 3}), "not a mixture of both");
+    assert_eq!(
+        all[3]["Config"]["limits"],
+        json!({"max_connections": 3}),
+        "limits are not merged field by field"
+    );
 
-    // Who captures all traffic is told of all that the entries name.
+    // A transparent proxy also gets the upstreams that only the entries name.
     let merged = proxy(json!({"Mode": "transparent", "Upstreams": upstreams}), &entries);
     let more = &merged["Upstreams"].as_array().unwrap()[4..];
     let names: Vec<&Value> = more.iter().map(|upstream| &upstream["DestinationName"]).collect();

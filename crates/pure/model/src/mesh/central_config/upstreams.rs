@@ -1,4 +1,4 @@
-//! What the entries say of the services that a proxy calls.
+//! Merges central configuration into a proxy's upstreams.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,19 +11,18 @@ use crate::{
     config_entry::{Entries, UpstreamSettings},
 };
 
-/// Stands for every upstream that nobody names.
+/// Name of the wildcard upstream, which applies to all upstreams without their own settings.
 const ANY: &str = "*";
 
-/// The settings by which a proxy finds its gateways; those of an upstream have a field of their
-/// own, but travel among the opaque ones.
+/// Opaque config key that carries the mesh gateway mode during merging, although upstreams have a
+/// typed field for it.
 const MESH_GATEWAY: &str = "mesh_gateway";
 
 const PROTOCOL: &str = "protocol";
 
-/// Settings that are taken as a whole, from the registration or from the entries.
+/// Keys whose value comes entirely from the registration or entirely from the entries.
 const WHOLE: [&str; 2] = ["limits", "passive_health_check"];
 
-/// Names an upstream.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Called {
     peer: Str,
@@ -31,8 +30,8 @@ struct Called {
     name: Str,
 }
 
-/// Fills in the upstreams of `proxy`. One that captures all traffic gets those that only the
-/// entries name, too.
+/// Merges central configuration into the upstreams of `proxy`. A transparent proxy also gets the
+/// upstreams that only the entries name.
 pub(super) fn fill_upstreams(
     entries: &impl Entries,
     defaults: &Defaults<'_>,
@@ -67,12 +66,12 @@ pub(super) fn fill_upstreams(
     }
 }
 
-/// The service that an upstream is; `None` for a prepared query.
+/// Returns the service that `upstream` targets, or `None` for a prepared query.
 fn named(upstream: &Upstream, own: &Tenancy) -> Option<Called> {
     let or = |given: &Str, own: &Str| if given.is_empty() { own } else { given }.clone();
     let partition = match &*upstream.destination_peer {
         "" => or(&upstream.destination_partition, &own.partition),
-        // Peerings are in the caller's partition.
+        // Peerings belong to the local service's partition.
         _ => own.partition.clone(),
     };
     let namespace = or(&upstream.destination_namespace, &own.namespace);
@@ -94,16 +93,18 @@ fn fill_one(upstream: &mut Upstream, config: &Map<String, Value>) {
         taken.map(|(name, value)| (name.clone(), value.clone())).collect();
     fill(&mut upstream.config, &taken);
     if !upstream.destination_peer.is_empty() {
-        // A peer's service says itself what it speaks.
+        // The peer determines the protocol of an imported service.
         upstream.config.remove(PROTOCOL);
         upstream.config.extend(protocol.map(|protocol| (PROTOCOL.to_owned(), protocol)));
     }
     upstream.config.remove(MESH_GATEWAY);
 }
 
-/// The settings of every upstream that is called or that the entries name. The later ones win: of
-/// all proxies, of the calling service, of the called one, for all upstreams, of the registration,
-/// for the single upstream.
+/// Resolves the config of every upstream that is registered or named by an override.
+///
+/// In increasing precedence: `proxy-defaults`, the upstream service's protocol, the local service's
+/// defaults, `UpstreamConfig.Defaults`, the registration's mesh gateway mode, and
+/// `UpstreamConfig.Overrides`.
 fn configs(
     entries: &impl Entries,
     defaults: &Defaults<'_>,

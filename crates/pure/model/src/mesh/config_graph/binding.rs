@@ -1,5 +1,4 @@
-//! What becomes of API gateways and of the routes that are to be bound to them. It follows from
-//! what all entries say together, and is written into their `Status`.
+//! Binds routes to API gateways and computes the resulting `Status` of both.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +14,10 @@ use crate::{
 const ACCEPTED: &str = "Accepted";
 const BOUND: &str = "Bound";
 
-/// The protocol of each chain that was compiled, so that routes to one service compile it once.
+/// Cache of compiled chain protocols, so that each service's chain is compiled once.
 type Protocols = BTreeMap<ServiceId, Result<Str, InvalidEntry>>;
 
-/// The entries whose `Status` does not hold any more, each with the one that does.
+/// Returns the gateways and routes whose `Status` is out of date, each with its new status.
 pub fn settle(entries: &impl Entries, now: Timestamp) -> Vec<ConfigEntry> {
     let gateways = entries.entries(ApiGateway::KIND).into_iter();
     let mut gateways: Vec<Gateway<'_>> =
@@ -36,13 +35,13 @@ pub fn settle(entries: &impl Entries, now: Timestamp) -> Vec<ConfigEntry> {
     settled
 }
 
-/// The services of an `http-route` or a `tcp-route`.
+/// Returns the backend services of an `http-route` or `tcp-route`.
 pub(super) fn services_of_route(entry: &ConfigEntry) -> Vec<ServiceId> {
     Route::of(entry).map(|route| route.services).unwrap_or_default()
 }
 
 impl ConfigEntry {
-    /// Whether what [`settle`] says can depend on entries of this kind.
+    /// Returns `true` if the result of [`settle`] can depend on entries of this kind.
     pub const fn concerns_gateways(&self) -> bool {
         match self {
             Self::ApiGateway(_)
@@ -65,7 +64,7 @@ impl ConfigEntry {
     }
 }
 
-/// One condition, about the whole entry unless `resource` names something.
+/// Builds a condition. An empty `resource` refers to the whole entry.
 fn condition(
     kind: &str,
     holds: bool,
@@ -91,9 +90,9 @@ struct Gateway<'e> {
 
 struct Listener<'e> {
     settings: &'e ApiGatewayListener,
-    /// The name of a certificate that is not there.
+    /// Name of a referenced certificate that does not exist.
     missing: Option<&'e Str>,
-    /// Number of routes that are bound to it.
+    /// Number of bound routes.
     routes: usize,
 }
 
@@ -127,7 +126,7 @@ impl<'e> Gateway<'e> {
         }];
         conditions.extend(self.listeners.iter().map(|listener| {
             let part = self.part(listener);
-            // Nothing in a connection says which of several routes it wants.
+            // A TCP connection carries nothing to select among several routes.
             match &*listener.settings.protocol == "tcp" && listener.routes > 1 {
                 true => condition(
                     "Conflicted",
@@ -167,10 +166,10 @@ impl<'e> Gateway<'e> {
 
 struct Route<'e> {
     id: ServiceId,
-    /// What its listeners and its services speak.
+    /// Protocol that its listeners and services must use.
     protocol: &'static str,
     parents: &'e [ResourceReference],
-    /// The hosts that callers name; without one, any.
+    /// Hostnames to match. Empty matches any host.
     hosts: &'e [Str],
     services: Vec<ServiceId>,
 }
@@ -196,7 +195,7 @@ impl<'e> Route<'e> {
         }
     }
 
-    /// What becomes of it. It is counted at the listeners to which it is bound.
+    /// Returns the route's conditions, and increments the route count of each listener it binds to.
     fn conditions(
         &self,
         problem: Option<(&str, String)>,
@@ -224,7 +223,7 @@ impl<'e> Route<'e> {
         conditions
     }
 
-    /// Why nothing can come through it, as a word and a sentence.
+    /// Returns the reason code and message if the route cannot be accepted.
     fn problem(
         &self,
         entries: &impl Entries,
@@ -248,7 +247,7 @@ impl<'e> Route<'e> {
         problem.map(|problem| ("InvalidDiscoveryChain", problem))
     }
 
-    /// Binds it to the listeners that `parent` means.
+    /// Binds the route to the listeners that `parent` selects.
     fn bind(
         &self,
         parent: &ResourceReference,
@@ -281,7 +280,7 @@ impl<'e> Route<'e> {
         if is_bound { Ok(()) } else { failed(&why) }
     }
 
-    /// Whether requests to a listener with this hostname can be meant for the route.
+    /// Returns `true` if a listener with `hostname` can serve this route.
     fn is_for(&self, hostname: &str) -> bool {
         let suffix = if hostname.is_empty() { Some("") } else { hostname.strip_prefix('*') };
         let is_met = |host: &Str| match suffix {

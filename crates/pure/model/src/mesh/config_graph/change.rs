@@ -1,4 +1,4 @@
-//! Whether an entry may be written, or deleted, beside the entries that are there.
+//! Validates the write or deletion of an entry against all other entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,11 +16,11 @@ use crate::{
     mesh::discovery_chain::{ServiceId, chain_of, is_http_like, protocol},
 };
 
-/// Checks the change of the entry `kind`/`name` from what it is in `before` (absent: it is new) to
-/// what it is in `after` (absent: it is deleted). All other entries are the same in both.
+/// Validates a change to the entry `kind`/`name`. `before` and `after` differ only in that entry,
+/// which is absent from `before` on creation and from `after` on deletion.
 ///
 /// # Errors
-/// The first rule that `after` breaks because of this change.
+/// Returns the first invariant that the change violates.
 pub fn check_change(
     before: &impl Entries,
     after: &impl Links,
@@ -58,14 +58,14 @@ pub fn check_change(
             after.service_intentions(partition)
         }
         ("service-defaults" | "service-resolver" | "service-router" | "service-splitter", _) => {
-            // Names of entries are equal without regard to case.
+            // Entry names are case-insensitive.
             let is_own = |other: &ServiceId| {
                 other.tenancy == own.tenancy && other.name.eq_ignore_ascii_case(&own.name)
             };
             let linked = CHAIN_KINDS.iter().flat_map(|kind| after.leading_to(kind, &own));
             let linked =
                 linked.filter(|entry| linked_services(entry).iter().any(is_own)).map(id_of);
-            // The entry's own chain first: its message is the nearest.
+            // Check the entry's own chain first, since its error is the most relevant.
             chains.extend([own.clone()].into_iter().chain(linked));
             about_callers_of(&own, after)
         }
@@ -77,8 +77,8 @@ pub fn check_change(
     intentions.into_iter().try_for_each(|entry| check_permissions(before, entry, &protocols))
 }
 
-/// Whether defaults change only in what decides neither whether a chain compiles nor its protocol
-/// and targets. Then no chain needs a check.
+/// Returns `true` if a change to a defaults entry cannot affect any chain's validity, protocol or
+/// targets, so that no chain needs checking.
 pub(super) fn keeps_chains_valid(
     before: &impl Entries,
     after: &impl Entries,
@@ -86,7 +86,7 @@ pub(super) fn keeps_chains_valid(
     kind: &str,
     name: &str,
 ) -> bool {
-    /// The protocol, and whether the service is external.
+    /// Returns the protocol, and whether the service is external.
     fn decisive(entries: &impl Entries, tenancy: &Tenancy, name: Option<&str>) -> (String, bool) {
         let own = name.and_then(|name| entries.service_defaults(tenancy, name));
         let is_external = own.is_some_and(|own| !own.external_sni.is_empty());
@@ -100,7 +100,8 @@ pub(super) fn keeps_chains_valid(
     decisive(before, tenancy, name) == decisive(after, tenancy, name)
 }
 
-/// The services with a resolver, splitter or router whose chain does not compile, with the reason.
+/// Returns each service with a resolver, splitter or router whose chain fails to compile, with the
+/// error.
 pub fn broken_chains(entries: &impl Entries) -> Vec<(ServiceId, InvalidEntry)> {
     let services: BTreeSet<ServiceId> =
         CHAIN_KINDS.iter().flat_map(|kind| entries.entries(kind)).map(id_of).collect();
@@ -108,8 +109,8 @@ pub fn broken_chains(entries: &impl Entries) -> Vec<(ServiceId, InvalidEntry)> {
     services.into_iter().filter_map(broken).collect()
 }
 
-/// The intentions about services of the partition whose chains can lead to `service`, with its own.
-/// For others nothing changes when an entry of `service` does.
+/// Returns the intentions for `service` and for the services in its partition whose chains can lead
+/// to it. A change to its entries cannot affect any others.
 fn about_callers_of<'e>(
     service: &ServiceId,
     entries: &'e impl Links,
@@ -119,10 +120,11 @@ fn about_callers_of<'e>(
     in_partition.filter_map(|ServiceId { tenancy, name }| entries.one(tenancy, name)).collect()
 }
 
-/// The protocol of each of these services whose chain is sound. A chain that was broken before the
-/// change is no reason to refuse it: a deleted namespace takes its entries along, even if entries
-/// of others lead to them. Only the chain of `own`, whose entry is written, must not be broken in
-/// another way.
+/// Validates the chains of `services` and returns the protocol of each valid one.
+///
+/// A chain that was already broken does not block the change: deleting a namespace removes its
+/// entries even if others refer to them. Only the chain of `changed`, whose entry is being written,
+/// must not fail in a new way.
 fn check_chains(
     before: &impl Entries,
     after: &impl Entries,
@@ -141,8 +143,7 @@ fn check_chains(
                 protocols.insert(service, protocol);
             }
             Err(problem) => {
-                // Between `before` and itself nothing changes: what is wrong then was wrong
-                // already.
+                // Checking `before` against itself yields the error that existed before the change.
                 let old = check_chain(before, before, &service, &mut exports_before);
                 let stays_broken =
                     || chain_of(before, &service).is_err() && chain_of(after, &service).is_err();
@@ -155,10 +156,11 @@ fn check_chains(
     Ok(protocols)
 }
 
-/// What is exported, by partition.
+/// Exports by partition.
 type ExportsOfAll<'e> = BTreeMap<Str, Exports<'e>>;
 
-/// The service's protocol. `exports` caches the exports of `after`, by partition.
+/// Validates one chain and returns its protocol. `exports` caches the exports of `after` by
+/// partition.
 fn check_chain<'e>(
     before: &impl Entries,
     after: &'e impl Entries,
@@ -176,8 +178,8 @@ fn check_chain<'e>(
     Ok(chain.protocol)
 }
 
-/// Refuses a `MutualTLSMode` that becomes permissive where the mesh does not allow it. One that was
-/// permissive before may stay.
+/// Rejects switching `MutualTLSMode` to permissive unless the mesh entry allows it. An entry that
+/// is already permissive may stay so.
 fn check_mutual_tls_mode(
     old: Option<&ConfigEntry>,
     new: Option<&ConfigEntry>,
@@ -226,7 +228,8 @@ fn check_issuer_is_unused(
     ))
 }
 
-/// Permissions are about HTTP requests. What was wrong before may stay so, as with chains.
+/// Checks that L7 permissions are used only with HTTP-like protocols. As with chains, an existing
+/// violation is tolerated.
 fn check_permissions(
     before: &impl Entries,
     entry: &ServiceIntentions,

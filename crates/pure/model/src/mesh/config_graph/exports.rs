@@ -1,5 +1,5 @@
-//! What is exported to peers must be here: a chain that leads to another datacenter, partition or
-//! peer cannot be.
+//! Validates that services exported to peers resolve locally: their chains must not lead to another
+//! datacenter, partition or peer.
 
 use std::{
     cell::{Cell, OnceCell},
@@ -15,19 +15,18 @@ use crate::{
     tenancy::covers,
 };
 
-/// Stands for every name.
 const ANY: &str = "*";
 
-/// The services of one partition that any peer may see.
+/// The services of one partition that are exported to any peer.
 #[derive(Debug, Default)]
 pub(super) struct Exports<'e> {
     partition: &'e str,
     services: &'e [ExportedService],
-    /// Namespaces that are exported with `*`, or the pattern for all of them. Of their services
-    /// only those with a resolver can break a rule.
+    /// Namespaces exported with `*`, possibly including the wildcard namespace. Only their services
+    /// with a resolver can violate a rule.
     whole: BTreeSet<&'e Str>,
-    /// The others as (namespace, name), from the second question on: most writes ask for one
-    /// service, beside thousands.
+    /// Explicitly exported services as (namespace, name). Built on the second lookup, because most
+    /// writes look up only one among thousands.
     names: OnceCell<BTreeSet<(&'e str, &'e str)>>,
     was_asked: Cell<bool>,
 }
@@ -51,7 +50,7 @@ impl<'e> Exports<'e> {
             || self.is_whole(service) && entries.service_resolver(tenancy, name).is_some()
     }
 
-    /// The services that are named, as (namespace, name).
+    /// Iterates over the explicitly exported services as (namespace, name).
     fn named(&self) -> impl Iterator<Item = (&'e str, &'e str)> {
         let named = self.services.iter().filter(|service| &*service.name != ANY);
         named
@@ -75,7 +74,7 @@ impl<'e> Exports<'e> {
             && self.whole.iter().any(|wanted| covers(wanted, &service.tenancy.namespace))
     }
 
-    /// Checks the chains of all of them.
+    /// Validates the chains of all exported services.
     pub(super) fn check_all(&self, entries: &impl Entries) -> Result<(), InvalidEntry> {
         let id = |(namespace, name): (&str, &str)| ServiceId {
             tenancy: Tenancy { partition: self.partition.into(), namespace: namespace.into() },
@@ -88,14 +87,13 @@ impl<'e> Exports<'e> {
     }
 }
 
-/// Whether any peer sees it; other consumers are partitions of this cluster.
+/// Returns `true` if any consumer is a peer rather than a local partition.
 fn is_seen(service: &ExportedService) -> bool {
     service.consumers.iter().any(|consumer| !consumer.peer.is_empty())
 }
 
-/// Checks the chain of an exported service, whose entries changed. Callers know a service that
-/// speaks TCP by its identity, which they learned when it was exported: it cannot become another
-/// one.
+/// Validates the chain of an exported service whose entries changed. Peers verify a TCP service
+/// against the identity it had when it was exported, so that identity must not change.
 pub(super) fn check_exported_chain(
     before: &impl Entries,
     after: &impl Entries,
@@ -106,7 +104,7 @@ pub(super) fn check_exported_chain(
     if is_http_like(&chain.protocol) {
         return Ok(());
     }
-    // A chain that was broken, as by the deletion of a namespace, led nowhere: it may be mended.
+    // A broken chain, such as after a namespace deletion, had no target and may be fixed.
     let Ok(old) = chain_of(before, service) else { return Ok(()) };
     let Some(new) = chain.own_target() else { return Ok(()) };
     if old.own_target().is_some_and(|old| old.is_same_identity(new)) {
@@ -126,7 +124,8 @@ fn check_local(entries: &impl Entries, service: &ServiceId) -> Result<(), Invali
     })
 }
 
-/// Failover to peers and partitions is allowed: gateways leave it out.
+/// Describes a redirect or failover that leaves the partition or datacenter. Failover to peers and
+/// partitions is allowed, because gateways skip it.
 fn leads_away(resolver: &ServiceResolver) -> Option<&'static str> {
     if let Some(redirect) = &resolver.redirect {
         if !redirect.datacenter.is_empty() {

@@ -1,4 +1,4 @@
-//! What the entry of a gateway says must go with its services and with other gateways.
+//! Validates gateway entries against their services and against other gateways.
 
 use super::{Links, change::keeps_chains_valid};
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
     mesh::discovery_chain::{ServiceId, chain_of},
 };
 
-/// A gateway's service is a gateway of one kind.
+/// Rejects a gateway entry if a gateway of kind `other` has the same name.
 pub(super) fn check_clash(
     entries: &impl Entries,
     gateway: &ServiceId,
@@ -26,7 +26,7 @@ pub(super) fn check_clash(
     ))
 }
 
-/// Services speak what their listener speaks.
+/// Checks that each service's protocol matches its listener's.
 pub(super) fn check_listeners(
     entries: &impl Entries,
     gateway: &IngressGateway,
@@ -40,11 +40,11 @@ pub(super) fn check_listeners(
     Ok(())
 }
 
-/// Checks the ingress gateways in front of services whose protocol may have changed with the entry
-/// `kind`/`name`. What was wrong in `before` may stay so.
+/// Checks the ingress gateways of services whose protocol may have changed with the entry
+/// `kind`/`name`. Mismatches that already exist in `before` are tolerated.
 ///
 /// # Errors
-/// The first service that does not speak any more what its listener speaks.
+/// Returns the first new mismatch between a service and its listener.
 pub fn check_ingress(
     before: &impl Entries,
     after: &impl Links,
@@ -75,7 +75,7 @@ pub fn check_ingress(
     problem.map_or(Ok(()), refuse)
 }
 
-/// The services that a gateway names, each with its listener.
+/// Iterates over a gateway's non-wildcard services, each with its listener.
 fn behind(gateway: &IngressGateway) -> impl Iterator<Item = (&IngressListener, ServiceId)> {
     let own = ServiceId::beside(&gateway.tenancy, &gateway.name);
     let named = gateway
@@ -87,8 +87,8 @@ fn behind(gateway: &IngressGateway) -> impl Iterator<Item = (&IngressListener, S
     })
 }
 
-/// Why a listener that is there already cannot lead to its service. One for `tcp` can lead to any
-/// whose calls are not told apart.
+/// Returns an error message if an existing listener cannot serve `service`. A `tcp` listener
+/// accepts any service without a router or splitter.
 fn odd(entries: &impl Entries, service: &ServiceId, listener: &IngressListener) -> Option<String> {
     let ServiceId { tenancy, name } = service;
     let spoken = chain_of(entries, service).ok()?.protocol;

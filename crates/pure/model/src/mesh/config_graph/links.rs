@@ -14,15 +14,15 @@ use crate::{
     },
 };
 
-/// The kinds by which one service's discovery chain leads to another service, in the order in
-/// which their chains are checked.
+/// Kinds through which one service's discovery chain can lead to another, in the order their chains
+/// are checked.
 pub(super) const CHAIN_KINDS: [&str; 3] =
     [ServiceResolver::KIND, ServiceRouter::KIND, ServiceSplitter::KIND];
 
-/// Entries that can be looked up by the services that they lead to.
+/// Reverse lookup of entries by the services they send traffic to.
 pub trait Links: Entries {
-    /// The entries of a kind that have `service` among their [`linked_services`], whatever the case
-    /// of its name, in the order of [`Entries::entries`]. The default scans the whole kind.
+    /// Returns the entries of `kind` whose [`linked_services`] include `service`, ignoring case, in
+    /// the order of [`Entries::entries`]. The default implementation scans the whole kind.
     fn leading_to(&self, kind: &str, service: &ServiceId) -> Vec<&ConfigEntry> {
         let wanted = folded(service.clone());
         let mut entries = self.entries(kind);
@@ -31,7 +31,7 @@ pub trait Links: Entries {
     }
 }
 
-/// The services that an entry sends traffic to directly.
+/// Returns the services that an entry sends traffic to directly.
 pub fn linked_services(entry: &ConfigEntry) -> Vec<ServiceId> {
     match entry {
         ConfigEntry::ServiceResolver(resolver) => related(resolver).into_iter().collect(),
@@ -42,7 +42,8 @@ pub fn linked_services(entry: &ConfigEntry) -> Vec<ServiceId> {
     }
 }
 
-/// Whether writing or deleting `changed` can change the status of an API gateway or of a route.
+/// Returns `true` if writing or deleting `changed` can affect the status of an API gateway or
+/// route.
 pub fn reaches_gateway_route(changed: &ConfigEntry, entries: &impl Links) -> bool {
     if changed.kind() != "service-defaults" && !CHAIN_KINDS.contains(&changed.kind()) {
         return changed.concerns_gateways();
@@ -54,8 +55,8 @@ pub fn reaches_gateway_route(changed: &ConfigEntry, entries: &impl Links) -> boo
     callers_of(&id_of(changed), &CHAIN_KINDS, entries).iter().any(has_route)
 }
 
-/// `service` and all services that lead to it through entries of these kinds, with their names in
-/// lower case.
+/// Returns `service` and all services that transitively lead to it through entries of `kinds`, with
+/// lowercased names.
 pub(super) fn callers_of(
     service: &ServiceId,
     kinds: &[&str],
@@ -72,7 +73,7 @@ pub(super) fn callers_of(
     found
 }
 
-/// The service that an entry is named after.
+/// Returns the service that an entry is named after.
 pub(super) fn id_of(entry: &ConfigEntry) -> ServiceId {
     ServiceId::beside(entry.tenancy(), entry.name())
 }

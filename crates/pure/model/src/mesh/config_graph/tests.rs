@@ -1,4 +1,4 @@
-//! Stories of writes and deletes, as the official build answers them.
+//! Sequences of writes and deletes, checked against Consul's responses.
 
 mod binding;
 
@@ -14,7 +14,7 @@ type Key = (Tenancy, String, String);
 #[derive(Clone, Default)]
 struct Shop {
     entries: BTreeMap<Key, ConfigEntry>,
-    /// How many entries were looked at.
+    /// Number of entries read.
     seen: Rc<Cell<usize>>,
 }
 
@@ -87,7 +87,7 @@ impl Shop {
     }
 }
 
-/// Deletes a namespace: its entries go without a check of those that lead to them.
+/// Simulates a namespace deletion, which removes its entries without checking references to them.
 fn forget(shop: &mut Shop, namespace: &str) {
     shop.entries.retain(|(tenancy, ..), _| *tenancy.namespace != *namespace);
 }
@@ -102,7 +102,7 @@ fn to(service: &str) -> Value {
 }
 
 #[test]
-fn permissive_mode_needs_leave_of_the_mesh_once() {
+fn switching_to_permissive_mtls_requires_mesh_opt_in() {
     let mut shop = Shop::default();
     let mode = json!({"MutualTLSMode": "permissive"});
     let refused = "cannot set MutualTLSMode=permissive because AllowEnablingPermissiveMutualTLS=false in the mesh config entry";
@@ -117,7 +117,7 @@ fn permissive_mode_needs_leave_of_the_mesh_once() {
 }
 
 #[test]
-fn intentions_may_not_name_providers_that_are_not_there() {
+fn intentions_reject_missing_jwt_providers() {
     let json = json!({"Kind": "service-intentions", "Name": "a",
         "JWT": {"Providers": [{"Name": "okta"}, {"Name": "auth0"}]},
         "Sources": [{"Name": "b", "Action": "allow"}]});
@@ -128,7 +128,7 @@ fn intentions_may_not_name_providers_that_are_not_there() {
 }
 
 #[test]
-fn redirects_do_not_go_in_circles() {
+fn rejects_circular_redirects() {
     let mut shop = Shop::default();
     let circle =
         |ids: &[&str]| format!("detected circular resolver redirect: [{}]", ids.join(" -> "));
@@ -146,7 +146,7 @@ fn redirects_do_not_go_in_circles() {
 }
 
 #[test]
-fn subsets_that_others_name_must_be_there() {
+fn referenced_subsets_must_exist() {
     let mut shop = Shop::default();
     let lacks = |subset: &str| format!("service \"b\" does not have a subset named {subset:?}");
     let subset = json!({"Redirect": {"Service": "b", "ServiceSubset": "v1"}});
@@ -164,7 +164,7 @@ fn subsets_that_others_name_must_be_there() {
 }
 
 #[test]
-fn a_chain_speaks_one_protocol() {
+fn chain_requires_a_consistent_protocol() {
     let mut shop = Shop::default();
     let differs = |of: &str, other: &str| {
         format!(
@@ -183,12 +183,12 @@ fn a_chain_speaks_one_protocol() {
     assert_eq!(shop.delete("service-defaults", "b"), "fine");
     assert_eq!(shop.global("grpc"), differs("grpc", "http"));
     assert_eq!(shop.delete("proxy-defaults", "global"), differs("tcp", "http"));
-    // Defaults that name no protocol hide those of all proxies.
+    // Service defaults without a protocol shadow the one in `proxy-defaults`.
     assert_eq!(shop.defaults("b", &json!({})), differs("tcp", "http"));
 }
 
 #[test]
-fn services_outside_the_mesh_are_where_they_are() {
+fn external_services_reject_resolver_features() {
     let mut shop = Shop::default();
     shop.defaults("a", &json!({"ExternalSNI": "x.example"}));
     let external = |what: &str| {
@@ -202,7 +202,7 @@ fn services_outside_the_mesh_are_where_they_are() {
 }
 
 #[test]
-fn permissions_need_a_service_that_speaks_http() {
+fn l7_permissions_require_http_protocol() {
     let mut shop = Shop::default();
     let permission = json!({"Action": "allow", "HTTP": {"PathPrefix": "/"}});
     let intentions = json!({"Kind": "service-intentions", "Name": "a",
@@ -219,7 +219,7 @@ fn permissions_need_a_service_that_speaks_http() {
 }
 
 #[test]
-fn what_is_exported_is_here() {
+fn exported_services_must_resolve_locally() {
     let mut shop = Shop::default();
     let contains = |what: &str| format!("peer exported service \"a\" contains {what}");
     shop.resolver("a", &json!({"Redirect": {"Datacenter": "dc2"}}));
@@ -238,7 +238,7 @@ fn what_is_exported_is_here() {
 }
 
 #[test]
-fn what_is_exported_with_tcp_stays_what_it_is() {
+fn exported_tcp_service_cannot_change_identity() {
     let mut shop = Shop::default();
     shop.export(&["a"]);
     let refused = |target: &str| {
@@ -262,7 +262,7 @@ fn what_is_exported_with_tcp_stays_what_it_is() {
 }
 
 #[test]
-fn services_of_other_namespaces_and_partitions_are_others() {
+fn chains_distinguish_namespaces_and_partitions() {
     let mut shop = Shop::default();
     let there = json!({"Redirect": {"Service": "a", "Namespace": "team", "Partition": "p2"}});
     assert_eq!(shop.resolver("a", &there), "fine");
@@ -283,8 +283,8 @@ fn services_of_other_namespaces_and_partitions_are_others() {
     );
 }
 
-/// `a` of the default namespace speaks HTTP and leads to a subset of `b` in `team`; then `team`
-/// goes.
+/// Builds a broken chain: the HTTP service `a` redirects to a subset of `team/b`, and then `team`
+/// is deleted.
 fn broken() -> Shop {
     let mut shop = Shop::default();
     let team = json!({"Namespace": "team", "Protocol": "http"});
@@ -298,7 +298,7 @@ fn broken() -> Shop {
 }
 
 #[test]
-fn what_a_deleted_namespace_broke_hinders_no_other_write() {
+fn chain_broken_by_namespace_deletion_does_not_block_writes() {
     let mut shop = broken();
     assert_eq!(shop.put(&json!({"Kind": "proxy-defaults", "Name": "global"})), "fine");
     assert_eq!(shop.delete("proxy-defaults", "global"), "fine");
@@ -308,9 +308,9 @@ fn what_a_deleted_namespace_broke_hinders_no_other_write() {
     assert_eq!(
         shop.resolver("d", &to("a")),
         "discovery chain \"d\" uses inconsistent protocols; service \"a\" has \"http\" which is not \"tcp\"",
-        "what is new must be sound"
+        "a new chain must be valid"
     );
-    // In either order, though the chain is still broken, in another way, after the first.
+    // The repair works in either order, although the chain is still broken after the first write.
     let subset = json!({"Namespace": "team", "Subsets": {"v1": {}}});
     let protocol = json!({"Namespace": "team", "Protocol": "http"});
     let mut other = shop.clone();
@@ -321,12 +321,12 @@ fn what_a_deleted_namespace_broke_hinders_no_other_write() {
     assert_eq!(
         other.resolver("b", &json!({"Namespace": "team"})),
         "service \"b\" does not have a subset named \"v1\"",
-        "it is whole again"
+        "the repaired chain is validated again"
     );
 }
 
 #[test]
-fn the_entry_itself_is_not_broken_in_another_way() {
+fn rejects_new_error_in_already_broken_chain() {
     let mut shop = broken();
     assert_eq!(
         shop.resolver("a", &to("z")),
@@ -336,7 +336,7 @@ fn the_entry_itself_is_not_broken_in_another_way() {
 }
 
 #[test]
-fn an_exported_chain_that_a_deletion_broke_can_be_mended_or_deleted() {
+fn broken_exported_chain_can_be_fixed_or_deleted() {
     let mut shop = Shop::default();
     let subset = json!({"Namespace": "team", "Subsets": {"v1": {}}});
     shop.resolver("b", &subset);
@@ -355,7 +355,7 @@ fn an_exported_chain_that_a_deletion_broke_can_be_mended_or_deleted() {
 }
 
 #[test]
-fn permissions_that_lost_their_protocol_hinder_no_other_write() {
+fn existing_l7_protocol_violation_does_not_block_writes() {
     let mut shop = Shop::default();
     let permission = json!({"Action": "allow", "HTTP": {"PathPrefix": "/"}});
     let intentions = |action: &str| {
@@ -364,16 +364,17 @@ fn permissions_that_lost_their_protocol_hinder_no_other_write() {
     };
     shop.defaults("b", &json!({"Namespace": "team", "Protocol": "http"}));
     assert_eq!(shop.put(&intentions("allow")), "fine");
-    // Half of the namespace is gone.
+    // Simulate a partially deleted namespace.
     shop.entries.retain(|(_, kind, _), _| kind == "service-intentions");
     assert_eq!(shop.defaults("c", &json!({"Protocol": "http"})), "fine");
     assert_eq!(shop.put(&intentions("deny")), "fine");
-    assert_eq!(shop.global("http2"), "fine", "a protocol with which all is well");
+    assert_eq!(shop.global("http2"), "fine", "http2 is compatible with L7 permissions");
     let refused = "service \"default/team/b\" has protocol \"tcp\", which is incompatible with L7 intentions permissions";
     assert_eq!(shop.delete("proxy-defaults", "global"), refused);
 }
 
-/// How many entries a write looks at, beside so many intentions and exported services.
+/// Returns the number of entries that `write` reads, given `count` unrelated intentions and
+/// exports.
 fn seen_beside(count: usize, write: impl FnOnce(&mut Shop) -> String) -> usize {
     let mut shop = Shop::default();
     let names: Vec<String> = (0..count).map(|number| format!("other-{number}")).collect();
@@ -389,7 +390,7 @@ fn seen_beside(count: usize, write: impl FnOnce(&mut Shop) -> String) -> usize {
 }
 
 #[test]
-fn an_entry_costs_the_same_however_many_others_there_are() {
+fn validation_cost_is_independent_of_unrelated_entries() {
     let intention = |shop: &mut Shop| {
         let sources = json!([{"Name": "web", "Action": "deny"}]);
         shop.put(&json!({"Kind": "service-intentions", "Name": "db", "Sources": sources}))
@@ -400,7 +401,7 @@ fn an_entry_costs_the_same_however_many_others_there_are() {
 }
 
 #[test]
-fn a_protocol_matters_to_intentions_about_all_that_lead_there() {
+fn protocol_change_is_validated_against_referring_chains() {
     let mut shop = Shop::default();
     for name in ["a", "b", "c"] {
         assert_eq!(shop.defaults(name, &json!({"Protocol": "http"})), "fine");
@@ -417,7 +418,7 @@ fn a_protocol_matters_to_intentions_about_all_that_lead_there() {
 }
 
 #[test]
-fn routers_and_splitters_need_http_of_all_that_they_lead_to() {
+fn routers_and_splitters_require_http_targets() {
     let mut shop = Shop::default();
     let split = |name: &str, to: &str| json!({"Kind": "service-splitter", "Name": name, "Splits": [{"Weight": 60}, {"Weight": 40, "Service": to}]});
     let route = json!({"Kind": "service-router", "Name": "web", "Routes": [{"Destination": {"Service": "admin", "ServiceSubset": "v1"}}]});
@@ -441,7 +442,7 @@ fn routers_and_splitters_need_http_of_all_that_they_lead_to() {
 }
 
 #[test]
-fn gateways_go_with_their_services_and_with_each_other() {
+fn ingress_gateway_checks_protocols_and_name_clashes() {
     let mut shop = Shop::default();
     let ingress = json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": [
         {"Port": 80, "Protocol": "http", "Services": [{"Name": "web"}, {"Name": "*"}]}]});
@@ -459,7 +460,7 @@ fn gateways_go_with_their_services_and_with_each_other() {
 }
 
 #[test]
-fn an_issuer_stays_as_long_as_an_intention_asks_for_its_tokens() {
+fn cannot_delete_referenced_jwt_provider() {
     let mut shop = Shop::default();
     let issuer = json!({"Kind": "jwt-provider", "Name": "okta", "JSONWebKeySet": {"Local": {"Filename": "/x"}}});
     let intention = json!({"Kind": "service-intentions", "Name": "api", "JWT": {"Providers": [{"Name": "okta"}]},

@@ -1,5 +1,5 @@
-//! From config entries to a chain. The order of the steps is the official one: it decides which
-//! message is given.
+//! Compiles config entries into a discovery chain. The steps run in Consul's order, which
+//! determines the error reported.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +18,11 @@ use crate::{
     },
 };
 
-/// Compiles the chain of a service. `trust_domain` is that of the cluster.
+/// Compiles the chain of a service. `trust_domain` is the cluster's.
 ///
 /// # Errors
-/// Redirects or splitters in a circle, a subset that is not there, services that speak differently
-/// or, where requests are told apart, no HTTP, resolvers of services outside the mesh.
+/// Fails on circular redirects or splits, a missing subset, inconsistent protocols, routing or
+/// splitting without an HTTP-like protocol, or resolver features on an external service.
 pub(super) fn compile(
     entries: &impl Entries,
     request: &ChainRequest,
@@ -60,28 +60,28 @@ pub(super) struct Compiler<'e, E> {
     pub(super) entries: &'e E,
     pub(super) request: &'e ChainRequest,
     pub(super) trust_domain: &'e Str,
-    /// The services of the chain; others are not looked at, though they may have a name of a peer's
-    /// service.
+    /// Resolvers of the chain's services. No others are consulted, even if one has the name of a
+    /// peer's service.
     pub(super) resolvers: Resolvers<'e>,
-    /// The resolver of a service that has none.
+    /// Used for services without a resolver.
     pub(super) none: &'e ServiceResolver,
-    /// Whether routers and splitters count.
+    /// `false` if a non-HTTP protocol override disables routers and splitters.
     is_routed: bool,
-    /// What the services speak that were met so far.
+    /// Protocol of the services visited so far.
     pub(super) protocol: Option<String>,
-    /// The overrides that make a difference.
+    /// The overrides that affected the result.
     pub(super) effective: Overrides,
-    /// Number of failover targets and redirects that were followed so far.
+    /// Number of failover targets and redirects followed so far.
     pub(super) detours: usize,
     splitters: Vec<&'e ServiceSplitter>,
-    /// The key of the node to which each step leads.
+    /// Key of the node that each step leads to.
     behind: BTreeMap<Step, Str>,
     pub(super) nodes: BTreeMap<Str, ChainNode>,
     pub(super) targets: BTreeMap<Str, ChainTarget>,
 }
 
 impl<E: Entries> Compiler<'_, E> {
-    /// Makes all nodes. The key of the first one.
+    /// Builds all nodes and returns the key of the start node.
     fn start(&mut self) -> Result<Str, InvalidEntry> {
         let own = &self.request.service;
         let whole = Step::to(own.clone());
@@ -105,7 +105,8 @@ impl<E: Entries> Compiler<'_, E> {
         Ok(key)
     }
 
-    /// A router or splitter, unless the caller speaks no HTTP.
+    /// Drops a router or splitter if the protocol override disables it, and records that the
+    /// override had an effect.
     fn counting<T>(&mut self, entry: Option<T>) -> Option<T> {
         if entry.is_some() && !self.is_routed {
             self.effective.protocol = self.request.overrides.protocol.clone();
@@ -113,7 +114,7 @@ impl<E: Entries> Compiler<'_, E> {
         entry.filter(|_| self.is_routed)
     }
 
-    /// Goes these steps and all that follow from them, and makes the nodes there.
+    /// Follows `pending` and all steps reachable from it, building their nodes.
     fn walk(&mut self, mut left: Vec<Step>) -> Result<(), InvalidEntry> {
         left.reverse();
         while let Some(step) = left.pop() {
@@ -154,7 +155,7 @@ impl<E: Entries> Compiler<'_, E> {
             definition: split.clone(),
         });
         let splits: Vec<ChainSplit> = splits.collect();
-        // Proxies can hash a request in one way only, before they choose a share.
+        // A proxy hashes a request only once, before choosing a split.
         let load_balancer =
             splits.iter().find_map(|split| match self.nodes.get(&split.next_node) {
                 Some(ChainNode::Resolver { load_balancer: Some(balancer), .. }) => {
@@ -166,7 +167,7 @@ impl<E: Entries> Compiler<'_, E> {
         ChainNode::Splitter { name, splits, load_balancer }
     }
 
-    /// `splits` is set to the number of nested splits that were made, also after an error.
+    /// Completes the chain. `splits` is set to the number of nested splits created, even on error.
     fn finish(mut self, start_node: Str, splits: &mut usize) -> Result<Chain, InvalidEntry> {
         let ServiceId { tenancy, name } = &self.request.service;
         let tells_apart = |node: &ChainNode| !matches!(node, ChainNode::Resolver { .. });
@@ -206,7 +207,8 @@ impl<E: Entries> Compiler<'_, E> {
             targets: self.targets,
             ..Chain::default()
         };
-        // A redirect to a service without a resolver is none of these.
+        // A redirect to another service is not a default chain, even if that service has no
+        // resolver.
         let is_own = |target: &ChainTarget| {
             (&target.service, &target.namespace, &target.partition)
                 == (name, &tenancy.namespace, &tenancy.partition)
@@ -218,7 +220,7 @@ impl<E: Entries> Compiler<'_, E> {
     }
 }
 
-/// How nodes and messages name a service.
+/// Formats a service as `name.namespace.partition`, for node keys and messages.
 fn dotted(ServiceId { tenancy, name }: &ServiceId) -> Str {
     format!("{name}.{}.{}", tenancy.namespace, tenancy.partition).into()
 }
@@ -228,7 +230,7 @@ fn splitter_key(splitter: &ServiceSplitter) -> Str {
     format!("splitter:{name}").into()
 }
 
-/// The route that takes every request to the service itself.
+/// Builds the catch-all route to the service itself.
 fn route_to(ServiceId { tenancy, name }: &ServiceId) -> ServiceRoute {
     let http = HttpRouteMatch { path_prefix: "/".into(), ..HttpRouteMatch::default() };
     ServiceRoute {

@@ -1,5 +1,5 @@
-//! A compiled chain in the official JSON. Whoever follows it begins at the start node and goes from
-//! node to node, until a resolver names targets.
+//! A compiled discovery chain, in Consul's JSON format. Consumers walk from the start node until
+//! they reach a resolver, which names the targets.
 
 use std::collections::BTreeMap;
 
@@ -17,185 +17,171 @@ use crate::{
     stored_times::{duration_text, nanoseconds},
 };
 
-/// Where calls to one service go.
+/// The compiled discovery chain of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Chain {
-    /// The called service.
     pub service_name: Str,
-    /// Its namespace.
     pub namespace: Str,
-    /// Its partition.
     pub partition: Str,
-    /// The datacenter from which it is called.
+    /// Datacenter in which the chain is evaluated.
     pub datacenter: Str,
-    /// Hash of the overrides that made a difference; empty without such.
+    /// Hash of the overrides that affected the chain. Empty if none did.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub customization_hash: String,
-    /// Whether nothing is configured about where calls go.
+    /// Set if no config entry affects routing.
     #[serde(rename = "Default", skip_serializing_if = "is_zero")]
     pub is_default: bool,
-    /// What every service of the chain speaks.
+    /// Protocol shared by all services in the chain.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub protocol: Str,
-    /// The pairs in the service's defaults.
+    /// `Meta` of the service's `service-defaults`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub service_meta: BTreeMap<Str, Str>,
-    /// Extensions of all proxies, then those of the service.
+    /// Extensions of `proxy-defaults`, followed by those of `service-defaults`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub envoy_extensions: Vec<EnvoyExtension>,
-    /// The node where calls begin.
+    /// Key of the first node.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub start_node: Str,
-    /// All nodes by their keys.
+    /// All nodes, by key.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub nodes: BTreeMap<Str, ChainNode>,
-    /// All targets by their ids.
+    /// All targets, by ID.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub targets: BTreeMap<Str, ChainTarget>,
-    /// The address that was drawn for the service; `None` for a service without one.
+    /// The automatically allocated virtual IP, if the service has one.
     #[serde(rename = "AutoVirtualIPs")]
     pub auto_virtual_ips: Option<Vec<Str>>,
-    /// Addresses that somebody gave to it.
+    /// Manually assigned virtual IPs.
     #[serde(rename = "ManualVirtualIPs")]
     pub manual_virtual_ips: Option<Vec<Str>>,
 }
 
-/// One step on the way.
+/// A node of the chain's graph.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "Type", rename_all = "lowercase", rename_all_fields = "PascalCase")]
 pub enum ChainNode {
-    /// Tells requests apart: the first route that matches counts.
+    /// Routes each request by the first matching route.
     Router {
         /// Service, namespace and partition, joined by dots.
         name: Str,
-        /// The last one matches every request.
+        /// The last route is a catch-all.
         routes: Vec<ChainRoute>,
     },
-    /// Shares requests out.
+    /// Splits traffic by weight.
     Splitter {
         /// As for a router.
         name: Str,
-        /// The shares. None leads to another splitter.
+        /// Flattened: no split leads to another splitter.
         splits: Vec<ChainSplit>,
-        /// How callers choose where that depends on the request.
+        /// The first hash-based load balancer among the splits' resolvers, if any.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         load_balancer: Option<LoadBalancer>,
     },
-    /// Names targets.
+    /// Resolves to a primary target and optional failover targets.
     Resolver {
-        /// The id of its target.
+        /// ID of the primary target.
         name: Str,
-        /// Which targets.
         resolver: ChainResolver,
-        /// How callers choose among instances.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         load_balancer: Option<LoadBalancer>,
     },
 }
 
-/// A route and the key of the node behind it.
+/// A route and the key of the node it leads to.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ChainRoute {
-    /// As it was written.
+    /// The route as configured.
     pub definition: ServiceRoute,
-    /// Where its requests go.
     pub next_node: Str,
 }
 
-/// A share and the key of the node behind it.
+/// A split and the key of the node it leads to.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ChainSplit {
-    /// As it was written, with what splitters in front of it do to headers.
+    /// The split as configured, merged with the header modifiers of enclosing splitters.
     pub definition: ServiceSplit,
-    /// Its part of all requests; that of the definition is one of its own splitter's.
+    /// Effective share of all traffic. The weight in `definition` is relative to its own splitter.
     #[serde(skip_serializing_if = "is_zero")]
     pub weight: Weight,
-    /// Where its requests go.
     pub next_node: Str,
 }
 
-/// The targets of a resolver.
+/// The targets and timeouts of a resolver node.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ChainResolver {
-    /// How long a new connection may take.
+    /// Timeout for new connections.
     #[serde(with = "duration_text")]
     pub connect_timeout: GoDuration,
-    /// Whether no resolver is configured.
+    /// Set if no resolver is configured.
     #[serde(rename = "Default", skip_serializing_if = "is_zero")]
     pub is_default: bool,
-    /// How long an HTTP request may take; zero for the default.
+    /// Timeout for HTTP requests. Zero selects the default.
     #[serde(with = "nanoseconds", skip_serializing_if = "is_zero")]
     pub request_timeout: GoDuration,
-    /// The id of the target that is called.
+    /// ID of the primary target.
     pub target: Str,
-    /// What is called while that has no healthy instance.
+    /// Used while the primary target has no healthy instances.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failover: Option<ChainFailover>,
 }
 
-/// Other targets.
+/// Failover targets of a resolver node.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ChainFailover {
-    /// Their ids, in the order in which they are tried.
+    /// Target IDs, in the order in which they are tried.
     pub targets: Vec<Str>,
-    /// How the order is made.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<FailoverPolicy>,
 }
 
-/// Instances that are called: those of a service or of a subset, in a datacenter or at a peer.
+/// A set of instances: a service or subset, in a datacenter or peer.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ChainTarget {
-    /// How long a new connection may take.
+    /// Timeout for new connections.
     #[serde(with = "duration_text")]
     pub connect_timeout: GoDuration,
-    /// Its key among the targets.
+    /// Key in [`Chain::targets`].
     #[serde(rename = "ID")]
     pub id: Str,
-    /// The service.
     pub service: Str,
-    /// One of its subsets; empty for all instances.
+    /// Empty selects all instances.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service_subset: Str,
-    /// The service's namespace.
     pub namespace: Str,
-    /// The service's partition; for a peer's service, that of the peering.
+    /// The service's partition. For an imported service, the partition of the peering.
     pub partition: Str,
-    /// The datacenter; empty at a peer.
+    /// Empty for an imported service.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub datacenter: Str,
-    /// The peer; empty for none.
+    /// Empty for a local service.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub peer: Str,
-    /// Through which mesh gateways it is called.
     pub mesh_gateway: MeshGatewayMode,
-    /// Which instances belong to the subset.
+    /// Definition of `service_subset`.
     pub subset: Subset,
-    /// Whether its instances may be called by their own addresses.
     pub transparent_proxy: TransparentProxy,
-    /// Whether it is outside the mesh.
+    /// Set if the service is outside the mesh.
     #[serde(skip_serializing_if = "is_zero")]
     pub external: bool,
-    /// The server name for TLS; empty at a peer, whose instances name theirs.
+    /// Empty for an imported service, whose instances carry their own SNI.
     #[serde(rename = "SNI", skip_serializing_if = "str::is_empty")]
     pub sni: Str,
-    /// A name for the settings of proxies: the server name inside the mesh.
+    /// Unique name for use in proxy configuration: the mesh-internal SNI.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub name: Str,
-    /// Whether near instances are preferred.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prioritize_by_locality: Option<PrioritizeByLocality>,
 }
 
 impl Chain {
-    /// The targets of the first resolver, when calls reach one without being told apart or shared
-    /// out.
+    /// Returns the start node's resolver, or `None` if the chain starts with a router or splitter.
     pub(super) fn resolver(&self) -> Option<&ChainResolver> {
         match self.nodes.get(&self.start_node)? {
             ChainNode::Resolver { resolver, .. } => Some(resolver),
@@ -203,7 +189,7 @@ impl Chain {
         }
     }
 
-    /// Where all calls go, unless that is also a place to fail over to.
+    /// Returns the primary target of a resolver-only chain, unless it is also a failover target.
     pub(crate) fn own_target(&self) -> Option<&ChainTarget> {
         let resolver = self.resolver()?;
         let others = resolver.failover.iter().flat_map(|failover| &failover.targets);
@@ -213,7 +199,7 @@ impl Chain {
 }
 
 impl ChainTarget {
-    /// Whether callers see the same service behind both: the subset does not matter.
+    /// Returns `true` if both targets have the same service identity, ignoring the subset.
     pub(crate) fn is_same_identity(&self, other: &Self) -> bool {
         let identity = |target: &Self| {
             let Self { service, namespace, partition, datacenter, peer, .. } = target.clone();

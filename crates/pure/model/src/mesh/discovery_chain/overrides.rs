@@ -1,4 +1,4 @@
-//! What a caller wants otherwise than the config entries say.
+//! Per-request overrides of a discovery chain's configuration.
 
 use serde::{Deserialize, Serialize};
 use syntax::{decoder::Fields, duration::GoDuration};
@@ -9,20 +9,20 @@ use crate::{
     struct_hash::{Struct, number, text},
 };
 
-/// Settings for all of a chain. What has no value is as configured.
+/// Overrides that apply to a whole chain. Empty or zero fields keep the configured values.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Overrides {
-    /// Through which mesh gateways targets are called.
+    /// Mesh gateway mode for all targets.
     pub mesh_gateway: Str,
-    /// What all services speak. Without HTTP, routers and splitters do not count.
+    /// Protocol of all services. A non-HTTP protocol disables routers and splitters.
     pub protocol: Str,
-    /// How long a new connection may take, in nanoseconds.
+    /// Connect timeout, in nanoseconds.
     pub connect_timeout: i64,
 }
 
 impl Overrides {
-    /// Reads them in any official spelling.
+    /// Reads the overrides in any spelling that Consul accepts.
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {
         let gateway = fields.nested("OverrideMeshGateway", |fields| fields.text("Mode"));
         Self {
@@ -32,10 +32,7 @@ impl Overrides {
         }
     }
 
-    /// Refuses ways to mesh gateways that nobody knows.
-    ///
-    /// # Errors
-    /// Why, in the official words.
+    /// Validates the mesh gateway mode, with Consul's error message.
     pub fn check(&self) -> Result<(), &'static str> {
         match &*self.mesh_gateway {
             "" | "none" | "local" | "remote" => Ok(()),
@@ -43,8 +40,8 @@ impl Overrides {
         }
     }
 
-    /// Tells a chain with these overrides from others: the first eight digits of the official hash.
-    /// Empty if there are none.
+    /// Returns the first eight hex digits of Consul's hash of the overrides, or an empty string if
+    /// there are none.
     pub(super) fn hash(&self) -> String {
         if is_zero(self) {
             return String::new();
@@ -59,7 +56,6 @@ impl Overrides {
         digits.get(..8).unwrap_or(&digits).to_owned()
     }
 
-    /// The connect timeout, if there is one.
     pub(super) fn connect_timeout(&self) -> Option<GoDuration> {
         (self.connect_timeout > 0).then_some(GoDuration(self.connect_timeout))
     }
@@ -70,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hash_is_the_official_one() {
+    fn hash_matches_consul() {
         let overrides = Overrides {
             mesh_gateway: "local".into(),
             protocol: "grpc".into(),

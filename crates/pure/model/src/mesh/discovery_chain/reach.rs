@@ -1,4 +1,4 @@
-//! Which services a chain can lead to.
+//! Finds the services reachable from a discovery chain.
 
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
@@ -8,8 +8,8 @@ use crate::config_entry::{Entries, ServiceResolver, ServiceRouter, ServiceSplitt
 /// The services of a chain, each with its resolver if it has one.
 pub(super) type Resolvers<'e> = BTreeMap<ServiceId, Option<&'e ServiceResolver>>;
 
-/// The other services that a resolver leads to, now or by failover. Failover to a peer's service is
-/// not among them.
+/// Returns the other services that a resolver redirects or fails over to, excluding failover to
+/// peers.
 pub(crate) fn related(resolver: &ServiceResolver) -> BTreeSet<ServiceId> {
     let own = ServiceId::from(resolver);
     let mut found = BTreeSet::new();
@@ -29,7 +29,7 @@ pub(crate) fn related(resolver: &ServiceResolver) -> BTreeSet<ServiceId> {
     found
 }
 
-/// The services to which the resolvers of `services` can lead, with themselves.
+/// Returns `services` and all services reachable through their resolvers.
 fn resolved<'e>(entries: &'e impl Entries, services: Vec<ServiceId>) -> Resolvers<'e> {
     let mut found = BTreeMap::new();
     let mut left = services;
@@ -44,13 +44,13 @@ fn resolved<'e>(entries: &'e impl Entries, services: Vec<ServiceId>) -> Resolver
     found
 }
 
-/// The services to which calls of `service` can be resolved, with itself.
+/// Returns `service` and all services reachable through its resolver.
 pub fn resolvers<'e>(entries: &'e impl Entries, service: &ServiceId) -> Resolvers<'e> {
     resolved(entries, vec![service.clone()])
 }
 
-/// The services that the whole chain of `service` can lead to, by way of its router and of
-/// splitters too.
+/// Returns all services reachable from the chain of `service`, including through routers and
+/// splitters.
 pub(super) fn reached<'e>(entries: &'e impl Entries, service: &ServiceId) -> Resolvers<'e> {
     let router = entries.one::<ServiceRouter>(&service.tenancy, &service.name);
     let mut left = vec![service.clone()];

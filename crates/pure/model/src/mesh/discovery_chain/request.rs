@@ -1,4 +1,4 @@
-//! Which chain is wanted.
+//! Requests to compile a discovery chain.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,48 +8,45 @@ use crate::{
     config_entry::{Entries, InvalidEntry},
 };
 
-/// The official build checks entries as if it were in this datacenter, and its messages name it.
+/// Datacenter that Consul assumes when validating entries. It appears in error messages.
 const ANY_DATACENTER: &str = "dc1";
 
-/// The chain of a service, for callers in one datacenter.
+/// A request for a service's chain, as evaluated in one datacenter.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ChainRequest {
-    /// The called service.
     pub service: ServiceId,
-    /// The datacenter of the callers.
     pub datacenter: Str,
-    /// What they want otherwise.
     #[serde(default)]
     pub overrides: Overrides,
 }
 
-/// Why a service has no chain.
+/// The reason that a chain is unavailable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum NoChain {
-    /// Server names end with the trust domain.
+    /// The CA is not initialized, so there is no trust domain for SNI names.
     #[error("no cluster ca config setup")]
     NoAuthority,
-    /// The entries contradict each other, as after the deletion of a namespace.
+    /// The entries are inconsistent, for example after a namespace deletion.
     #[error("failed to compile discovery chain: {0}")]
     Broken(String),
-    /// As part of a larger answer, for somebody who may not see the service.
+    /// The caller may not read the service. Used within larger responses.
     #[error("the service may not be seen")]
     Hidden,
 }
 
 impl ChainRequest {
-    /// Compiles it for the cluster of this trust domain.
+    /// Compiles the chain for the cluster with `trust_domain`.
     ///
     /// # Errors
-    /// [`NoChain::Broken`]
+    /// Returns [`NoChain::Broken`] if the entries are inconsistent.
     pub fn compile(&self, entries: &impl Entries, trust_domain: &Str) -> Result<Chain, NoChain> {
         compile(entries, self, trust_domain)
             .map_err(|InvalidEntry(problem)| NoChain::Broken(problem))
     }
 }
 
-/// The chain of a service, for laws among entries, which hold in every datacenter.
+/// Compiles a service's chain for validating entries, independently of the actual datacenter.
 pub(crate) fn chain_of(entries: &impl Entries, service: &ServiceId) -> Result<Chain, InvalidEntry> {
     let request = ChainRequest {
         service: service.clone(),

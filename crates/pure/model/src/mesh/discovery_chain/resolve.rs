@@ -1,4 +1,4 @@
-//! The end of a chain: which instances stand for a service, by redirects, subsets and failover.
+//! Resolves a service to its targets by following redirects, default subsets and failover.
 
 use std::collections::BTreeSet;
 
@@ -19,11 +19,11 @@ use crate::{
     connect::{self, service_sni},
 };
 
-/// How long a new connection may take where nobody says it.
+/// Default timeout for new connections.
 const CONNECT_TIMEOUT: GoDuration = GoDuration::from_secs(5);
 
 impl<'e, E: Entries> Compiler<'e, E> {
-    /// Makes the node for the end of the chain to which a step leads. Its key.
+    /// Builds the resolver node for `step` and returns its key.
     pub(super) fn resolver_node(&mut self, step: &Step) -> Result<Str, InvalidEntry> {
         let target = self.resolve(Target::new(step, self.request))?;
         let id = Str::from(target.id());
@@ -45,7 +45,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
         Ok(key)
     }
 
-    /// Follows redirects and default subsets, and notes the target at their end.
+    /// Follows redirects and default subsets, and records the final target.
     fn resolve(&mut self, mut target: Target) -> Result<Target, InvalidEntry> {
         let (mut path, mut visited) = (Vec::new(), BTreeSet::new());
         loop {
@@ -114,7 +114,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
         }
     }
 
-    /// Notes what a service speaks: all of a chain must speak the same.
+    /// Records a service's protocol, which must be the same throughout the chain.
     pub(super) fn record_protocol(&mut self, service: &ServiceId) -> Result<(), InvalidEntry> {
         let own = self.entries.service_defaults(&service.tenancy, &service.name);
         let spoken = protocol(own, self.entries.proxy_defaults(&service.tenancy.partition));
@@ -131,7 +131,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
         }
     }
 
-    /// What there is to know of a target.
+    /// Builds the full description of a target.
     fn found(
         &mut self,
         target: &Target,
@@ -176,7 +176,8 @@ impl<'e, E: Entries> Compiler<'e, E> {
         })
     }
 
-    /// The server name of a target of this cluster; empty at a peer, whose instances bring theirs.
+    /// Returns the mesh-internal SNI of a local target. Empty for a peer target, whose instances
+    /// carry their own.
     fn name_inside(&self, target: &Target) -> Str {
         let Target { service: ServiceId { tenancy, name }, subset, datacenter, peer } = target;
         if !peer.is_empty() {
@@ -192,7 +193,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
         if subset.is_empty() { whole.into() } else { format!("{subset}.{whole}").into() }
     }
 
-    /// Through which gateways a target is called, and whether by its own address.
+    /// Returns the mesh gateway mode and transparent proxy settings of a target.
     fn way(
         &mut self,
         defaults: Option<&ServiceDefaults>,
@@ -213,7 +214,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
         (MeshGatewayMode { mode }, transparent_proxy)
     }
 
-    /// Where calls go while `target` has no healthy instance.
+    /// Resolves the failover targets of `target`.
     fn failover(
         &mut self,
         target: &Target,
@@ -240,7 +241,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
     }
 }
 
-/// A service outside the mesh is where its server name says.
+/// Rejects redirects, subsets and failover on a service with an external SNI.
 fn check_external(name: &str, resolver: &ServiceResolver) -> Result<(), InvalidEntry> {
     let impossible = if resolver.redirect.is_some() {
         "redirects"

@@ -1,4 +1,4 @@
-//! A service by name, with where it is.
+//! Fully qualified service identifiers.
 
 use std::fmt;
 
@@ -10,24 +10,22 @@ use crate::{
     config_entry::{EntryTenancy, ServiceIntentions, ServiceResolver},
 };
 
-/// Names a service of this cluster.
+/// Identifies a local service by tenancy and name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceId {
-    /// Where it is.
     pub tenancy: Tenancy,
-    /// Its name.
     pub name: Str,
 }
 
 impl ServiceId {
-    /// The service of that name beside an entry.
+    /// Returns the ID of the service `name` in an entry's tenancy.
     pub(crate) fn beside(tenancy: &EntryTenancy, name: &Str) -> Self {
         let (partition, namespace) = (tenancy.partition().clone(), tenancy.namespace().clone());
         Self { tenancy: Tenancy { partition, namespace }, name: name.clone() }
     }
 
-    /// This one, or with texts that are not empty another one.
+    /// Returns a copy with each part replaced by the corresponding non-empty argument.
     pub(crate) fn or(&self, partition: &Str, namespace: &Str, name: &Str) -> Self {
         let given =
             |given: &Str, own: &Str| if given.is_empty() { own.clone() } else { given.clone() };
@@ -47,7 +45,7 @@ impl From<&ServiceResolver> for ServiceId {
     }
 }
 
-/// The called service.
+/// Returns the destination service.
 impl From<&ServiceIntentions> for ServiceId {
     fn from(entry: &ServiceIntentions) -> Self {
         Self::beside(&entry.tenancy, &entry.name)
@@ -66,7 +64,7 @@ impl From<ServiceName> for ServiceId {
     }
 }
 
-/// The name; with its partition and namespace unless both are the default ones.
+/// Formats the name, prefixed with the partition and namespace unless both are `default`.
 impl fmt::Display for ServiceId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.tenancy != Tenancy::default() {

@@ -1,4 +1,4 @@
-//! Splitters that lead to splitters become one for each way: proxies share requests out only once.
+//! Flattens nested splitters, because a proxy splits a request only once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,18 +8,18 @@ use crate::{
     config_entry::{HeaderModifiers, InvalidEntry, ServiceSplit, refuse},
 };
 
-/// How many shares the splitters of a chain may have together, with each change of a header as one
-/// more. Each splitter behind another one multiplies them.
+/// Maximum number of flattened splits per chain, counting each header modification as one more.
+/// Nesting multiplies them.
 const MAX_SPLITS: usize = 10_000;
 
-/// The nodes that tell requests apart or share them out, each after those to which it leads.
+/// Returns the router and splitter nodes in reverse topological order, failing on a cycle.
 pub(super) fn in_order(
     nodes: &BTreeMap<Str, ChainNode>,
     start: &Str,
 ) -> Result<Vec<Str>, InvalidEntry> {
     let (mut path, mut on_path) = (Vec::new(), BTreeSet::new());
     let (mut ordered, mut done) = (Vec::new(), BTreeSet::new());
-    // Nothing stands for the end of what is behind a node.
+    // `None` marks the end of a node's descendants.
     let mut left = vec![Some(start)];
     while let Some(next) = left.pop() {
         let Some(key) = next else {
@@ -46,8 +46,8 @@ pub(super) fn in_order(
     Ok(ordered)
 }
 
-/// Replaces each share that leads to a splitter by the shares of that one. `order`: see
-/// [`in_order`]. `count` grows by what counts against [`MAX_SPLITS`].
+/// Replaces each split that leads to a splitter with that splitter's splits. `order` comes from
+/// [`in_order`]. `count` accumulates the total checked against [`MAX_SPLITS`].
 pub(super) fn flatten(
     nodes: &mut BTreeMap<Str, ChainNode>,
     order: &[Str],
@@ -85,10 +85,10 @@ fn changed_headers(split: &ChainSplit) -> usize {
     [request_headers, response_headers].into_iter().flatten().map(HeaderModifiers::count).sum()
 }
 
-/// A share of a share.
+/// Combines a split with one nested inside it.
 fn behind(outer: &ChainSplit, inner: &ChainSplit) -> ChainSplit {
     let (before, after) = (&outer.definition, &inner.definition);
-    // Responses come back the other way.
+    // Response modifiers apply in reverse order.
     let request = (before.request_headers.as_ref(), after.request_headers.as_ref());
     let response = (after.response_headers.as_ref(), before.response_headers.as_ref());
     ChainSplit {
@@ -102,7 +102,7 @@ fn behind(outer: &ChainSplit, inner: &ChainSplit) -> ChainSplit {
     }
 }
 
-/// Forgets the nodes to which nothing leads any more.
+/// Removes nodes that are no longer reachable from `start`.
 pub(super) fn retain_used(nodes: &mut BTreeMap<Str, ChainNode>, start: &Str) {
     let (mut used, mut left) = (BTreeSet::new(), vec![start.clone()]);
     while let Some(key) = left.pop() {

@@ -1,4 +1,4 @@
-//! Where the router and the splitters of a service lead.
+//! Destinations of routes and splits.
 
 use super::ServiceId;
 use crate::{
@@ -6,18 +6,18 @@ use crate::{
     config_entry::{RouteDestination, ServiceRoute, ServiceRouter, ServiceSplit, ServiceSplitter},
 };
 
-/// Where a route or a share leads.
+/// The destination of a route or split.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Step {
     pub(super) service: ServiceId,
-    /// One of its subsets; empty for the default one.
+    /// Empty selects the default subset.
     pub(super) subset: Str,
-    /// Whether a splitter of that service shares the calls out.
+    /// Set if the destination service's splitter, if any, applies.
     pub(super) is_split: bool,
 }
 
 impl Step {
-    /// To all of a service.
+    /// Creates a step to a service as a whole.
     pub(super) fn to(service: ServiceId) -> Self {
         Self { service, subset: "".into(), is_split: true }
     }
@@ -37,20 +37,20 @@ impl Step {
         let own = ServiceId::beside(&splitter.tenancy, &splitter.name);
         let service = own.or(&split.partition, &split.namespace, &split.service);
         let subset = split.service_subset.clone();
-        // What stays with the service itself is not split again.
+        // A split to the splitter's own service is not split again.
         let is_split = subset.is_empty() && service != own;
         Self { service, subset, is_split }
     }
 }
 
-/// The services to which a router leads.
+/// Returns the services that a router sends traffic to, including its own.
 pub(crate) fn routed(router: &ServiceRouter) -> Vec<ServiceId> {
     let own = ServiceId::beside(&router.tenancy, &router.name);
     let others = router.routes.iter().map(|route| Step::of_route(router, route).service);
     others.chain([own]).collect()
 }
 
-/// The services to which a splitter leads.
+/// Returns the services that a splitter sends traffic to.
 pub(crate) fn split(splitter: &ServiceSplitter) -> Vec<ServiceId> {
     splitter.splits.iter().map(|split| Step::of_split(splitter, split).service).collect()
 }

@@ -1,4 +1,4 @@
-//! Where a call goes: a service, or a subset of it, in a datacenter or at a peer.
+//! Resolution targets: a service or subset, in a datacenter or peer.
 
 use super::{ChainRequest, ServiceId, step::Step};
 use crate::{
@@ -7,20 +7,20 @@ use crate::{
     tenancy::default_name,
 };
 
-/// Where a call goes.
+/// A target being resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Target {
     pub(super) service: ServiceId,
-    /// One of its subsets; empty for all instances.
+    /// Empty selects all instances.
     pub(super) subset: Str,
-    /// The datacenter; empty at a peer.
+    /// Empty for an imported service.
     pub(super) datacenter: Str,
-    /// The peer; empty for none.
+    /// Empty for a local service.
     pub(super) peer: Str,
 }
 
-/// Replacements for parts of a target. An empty text leaves its part as it is; only the peer is
-/// always replaced.
+/// Replacements for the fields of a target. An empty string keeps the current value, except for
+/// `peer`, which is always replaced.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rewrite {
     pub(super) service: Str,
@@ -37,7 +37,7 @@ impl Target {
         Self { service, subset, datacenter: chain.datacenter.clone(), peer: "".into() }
     }
 
-    /// Names it among the targets of a chain, and in messages.
+    /// Returns the ID used as the target's key and in error messages.
     pub(super) fn id(&self) -> String {
         let Self { service: ServiceId { tenancy, name }, subset, datacenter, peer } = self;
         let Tenancy { partition, namespace } = tenancy;
@@ -48,12 +48,12 @@ impl Target {
         format!("{subset}{dot}{name}.{namespace}.{partition}.{datacenter}")
     }
 
-    /// The target with some parts replaced.
+    /// Returns a copy with `rewrite` applied.
     pub(super) fn rewritten(&self, by: &Rewrite, chain: &ChainRequest) -> Self {
         let mut target = self.clone();
         if !by.service.is_empty() && by.service != target.service.name {
             target.service.name = by.service.clone();
-            // Subsets are those of a service.
+            // Subsets are specific to a service.
             target.subset = "".into();
         }
         let is_given = |text: &Str| !text.is_empty();
@@ -71,7 +71,7 @@ impl Target {
         target.peer = by.peer.clone();
         if is_given(&target.peer) {
             target.datacenter = "".into();
-            // Peerings are in the partition of the chain.
+            // Peerings belong to the chain's partition.
             tenancy.partition = chain.service.tenancy.partition.clone();
             if by.namespace.is_empty() {
                 tenancy.namespace = default_name();
@@ -84,7 +84,7 @@ impl Target {
 }
 
 impl Rewrite {
-    /// What a failover says, target by target.
+    /// Returns one rewrite per failover destination.
     pub(super) fn of_failover(failover: &Failover) -> Vec<Self> {
         let whole = Self {
             service: failover.service.clone(),
@@ -104,7 +104,7 @@ impl Rewrite {
     }
 }
 
-/// Redirects and targets of failovers say it in the same words.
+/// Implements `From` for redirects and failover targets, which have the same fields.
 macro_rules! rewrite_of {
     ($($kind:ty),+) => {
         $(impl From<&$kind> for Rewrite {

@@ -1,4 +1,4 @@
-//! Entries, and the chains that follow from them in the official JSON.
+//! Tests that compile config entries and compare the chain with Consul's JSON.
 
 use serde_json::{Value, json};
 
@@ -44,7 +44,11 @@ fn request(service: &str) -> ChainRequest {
 fn chain(entries: &[Value], request: &ChainRequest) -> Value {
     let chain = request.compile(&written(entries), &"1.consul".into()).unwrap();
     let json = serde_json::to_value(&chain).unwrap();
-    assert_eq!(serde_json::from_value::<Chain>(json.clone()).unwrap(), chain, "it can travel");
+    assert_eq!(
+        serde_json::from_value::<Chain>(json.clone()).unwrap(),
+        chain,
+        "the chain round-trips through JSON"
+    );
     json
 }
 
@@ -57,7 +61,7 @@ fn http() -> Value {
 }
 
 #[test]
-fn a_service_without_entries_is_called_itself() {
+fn service_without_entries_has_default_chain() {
     let id = "web.default.default.dc1";
     let sni = "web.default.dc1.internal.1.consul";
     assert_eq!(
@@ -77,7 +81,7 @@ fn a_service_without_entries_is_called_itself() {
 }
 
 #[test]
-fn what_the_caller_wants_otherwise_is_told_apart() {
+fn overrides_apply_and_set_customization_hash() {
     let resolver = json!({"Kind": "service-resolver", "Name": "web", "ConnectTimeout": "33s"});
     let overrides = Overrides {
         mesh_gateway: "local".into(),
@@ -92,7 +96,7 @@ fn what_the_caller_wants_otherwise_is_told_apart() {
     assert_eq!(target["MeshGateway"], json!({"Mode": "local"}));
     assert_eq!(target["ConnectTimeout"], "22s");
     assert_eq!(target["SNI"], "web.default.dc2.internal.1.consul");
-    // What is so anyway is no difference.
+    // An override equal to the configured value has no effect.
     let same = Overrides { protocol: "tcp".into(), ..Overrides::default() };
     let same = ChainRequest { overrides: same, ..request("web") };
     let plain = request("web");
@@ -100,7 +104,7 @@ fn what_the_caller_wants_otherwise_is_told_apart() {
 }
 
 #[test]
-fn routes_lead_to_shares_and_shares_to_targets() {
+fn compiles_router_with_nested_splitters() {
     let entries = [
         http(),
         json!({"Kind": "service-router", "Name": "web", "Routes": [
@@ -130,14 +134,17 @@ fn routes_lead_to_shares_and_shares_to_targets() {
     assert_eq!(share(1), (&json!(20), &json!("resolver:next.default.default.dc1")));
     assert_eq!(share(2), (&json!(20), &json!("resolver:later.default.default.dc1")));
     assert_eq!(splitter["LoadBalancer"]["Policy"], "maglev");
-    assert!(found["Nodes"].get("splitter:next.default.default").is_none(), "it is not needed");
+    assert!(
+        found["Nodes"].get("splitter:next.default.default").is_none(),
+        "the nested splitter is flattened"
+    );
     let resolver = &found["Nodes"]["resolver:v1.web.default.default.dc1"]["Resolver"];
     assert_eq!(resolver["RequestTimeout"], 1_000_000_000);
     let target = &found["Targets"]["v1.web.default.default.dc1"];
     assert_eq!(target["Subset"]["Filter"], "Service.Meta.version == v1");
     assert_eq!(target["SNI"], "v1.web.default.dc1.internal.1.consul");
 
-    // A caller that speaks no HTTP goes past all of that.
+    // A non-HTTP protocol override bypasses routers and splitters.
     let overrides = Overrides { protocol: "tcp".into(), ..Overrides::default() };
     let plain = chain(&entries, &ChainRequest { overrides, ..request("web") });
     assert_eq!(plain["StartNode"], "resolver:web.default.default.dc1");
@@ -145,7 +152,7 @@ fn routes_lead_to_shares_and_shares_to_targets() {
 }
 
 #[test]
-fn calls_fail_over_to_peers() {
+fn compiles_failover_to_peer_and_datacenter() {
     let targets = json!([{"Service": "web", "Peer": "east"}, {"Datacenter": "dc2"}]);
     let resolver = json!({"Kind": "service-resolver", "Name": "web",
         "Failover": {"*": {"Targets": targets}}});
@@ -162,7 +169,7 @@ fn calls_fail_over_to_peers() {
 }
 
 #[test]
-fn defaults_say_how_targets_are_called() {
+fn defaults_configure_targets() {
     let entries = [
         json!({"Kind": "proxy-defaults", "Name": "global", "MeshGateway": {"Mode": "remote"},
             "TransparentProxy": {"DialedDirectly": true}}),
@@ -183,7 +190,7 @@ fn defaults_say_how_targets_are_called() {
 }
 
 #[test]
-fn splitters_do_not_go_in_circles() {
+fn rejects_circular_splitters() {
     let split = |name: &str, to: &str| json!({"Kind": "service-splitter", "Name": name, "Splits": [{"Weight": 100, "Service": to}]});
     assert_eq!(
         problem(&[http(), split("a", "b"), split("b", "a")], "a"),
@@ -193,7 +200,7 @@ fn splitters_do_not_go_in_circles() {
 }
 
 #[test]
-fn splitters_behind_splitters_do_not_fill_the_memory() {
+fn limits_the_size_of_flattened_splitters() {
     let mut entries = vec![http()];
     for level in 0..40 {
         for side in ["a", "b"] {
@@ -202,7 +209,7 @@ fn splitters_behind_splitters_do_not_fill_the_memory() {
                 "Splits": [to("a"), to("b")]}));
         }
     }
-    // Each share behind this one repeats its headers.
+    // Each nested split repeats the outer split's header modifiers.
     let headers: Value = (0..200).map(|number| (format!("x-{number}"), "1")).collect();
     let split = json!({"Weight": 100, "Service": "many", "RequestHeaders": {"Set": headers}});
     let shares = (0..100).map(|number| json!({"Weight": 1, "Service": format!("s{number}")}));
@@ -221,7 +228,7 @@ fn splitters_behind_splitters_do_not_fill_the_memory() {
 }
 
 #[test]
-fn a_long_way_is_no_deep_call() {
+fn deep_splitter_nesting_does_not_overflow_the_stack() {
     let mut entries = vec![http()];
     for level in 0..3_000 {
         let to = format!("s{}", level + 1);

@@ -1,4 +1,4 @@
-//! Tokens of official builds, ours, and broken ones.
+//! Tests for encoding, decoding and validating peering tokens.
 
 use proptest::prelude::*;
 
@@ -17,7 +17,7 @@ fn token() -> PeeringToken {
 }
 
 #[test]
-fn what_is_encoded_is_decoded() {
+fn token_round_trips() {
     let text = token().encode();
     assert_eq!(PeeringToken::decode(&text).unwrap(), token());
     assert_eq!(PeeringToken::decode(&format!("\n {text}\n")).unwrap(), token());
@@ -26,7 +26,7 @@ fn what_is_encoded_is_decoded() {
 
 /// peering/T-28, peering/T-39, peering/I-36
 #[test]
-fn a_token_of_1_13_has_no_remote_and_any_spelling_is_read() {
+fn decodes_consul_1_13_token_in_any_key_case() {
     let json = r#"{"ca":null,"serveraddresses":["a:1"],"SERVERNAME":"n","PeerID":"p","New":1}"#;
     let token = PeeringToken::decode(&STANDARD.encode(json)).unwrap();
     assert_eq!(token.remote, None);
@@ -35,19 +35,22 @@ fn a_token_of_1_13_has_no_remote_and_any_spelling_is_read() {
 }
 
 #[test]
-fn each_refusal_says_why_and_never_what() {
+fn errors_explain_the_cause_without_leaking_content() {
     let decode = |text: &str| PeeringToken::decode(text).unwrap_err().to_string();
     let placeholder = decode("token-from-generate");
     assert!(placeholder.starts_with("failed to decode token: illegal base64 data at input byte 5"));
-    assert!(placeholder.contains("this is no peering token; generate one with"), "{placeholder}");
+    assert!(
+        placeholder.contains("this is not a peering token; generate one with"),
+        "{placeholder}"
+    );
     let whole = token().encode();
     for end in 40..44 {
-        // Also where the cut falls on a multiple of four and leaves good base64.
+        // Includes a cut at a multiple of four, which leaves valid base64.
         let cut = decode(&whole[..end]);
         assert!(cut.ends_with("it ends too early; copy the whole token again"), "{cut}");
     }
     let changed = decode(&whole.replace('I', "!"));
-    assert!(changed.ends_with("the token is cut or changed; copy the whole token again"));
+    assert!(changed.ends_with("the token is truncated or corrupted; copy the whole token again"));
     for quoted in ["“abc”", "'abc'", "\"abc"] {
         assert!(decode(quoted).ends_with("the token is in quotes; leave them out"), "{quoted}");
     }
@@ -76,7 +79,7 @@ fn each_refusal_says_why_and_never_what() {
 
 /// peering/T-17
 #[test]
-fn ipv6_needs_no_brackets() {
+fn accepts_ipv6_addresses_without_brackets() {
     for (address, valid) in [
         ("2001:db8::1:8503", true),
         ("[2001:db8::1]:8503", true),
@@ -94,7 +97,7 @@ fn ipv6_needs_no_brackets() {
 
 /// peering/T-29
 #[test]
-fn only_the_standard_alphabet_with_padding_is_read_and_written() {
+fn uses_standard_base64_with_padding() {
     let mut remarkable = token();
     remarkable.server_name = "\u{3ff}\u{7ff}??>>~~".repeat(9);
     while !remarkable.encode().ends_with('=') {
@@ -103,7 +106,7 @@ fn only_the_standard_alphabet_with_padding_is_read_and_written() {
     let text = remarkable.encode();
     assert!(text.contains(['+', '/']) && !text.contains(['\n', '-', '_']), "{text}");
     assert_eq!(PeeringToken::decode(&text).unwrap(), remarkable);
-    // Broken over lines by a mail program it is still the same.
+    // A token wrapped across lines, as by a mail client, still decodes.
     let (first, second) = text.split_at(text.len() / 2);
     assert_eq!(PeeringToken::decode(&format!("{first}\r\n{second}\n")).unwrap(), remarkable);
     for other in [text.replace(['+', '/'], "_"), text.trim_end_matches('=').to_owned()] {
@@ -114,7 +117,7 @@ fn only_the_standard_alphabet_with_padding_is_read_and_written() {
 
 proptest! {
     #[test]
-    fn any_text_is_read_without_panic(text in ".{0,200}", json in ".{0,200}") {
+    fn decode_never_panics(text in ".{0,200}", json in ".{0,200}") {
         let _ = PeeringToken::decode(&text);
         let _ = PeeringToken::decode(&STANDARD.encode(json));
     }

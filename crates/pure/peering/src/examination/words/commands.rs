@@ -1,5 +1,7 @@
-//! Commands to paste. They name their partition and namespace, because another one may have a
-//! peering or a service of the same name, and their words are quoted, because peers choose some.
+//! Builds shell commands for the operator to paste.
+//!
+//! Commands include their partition and namespace, because a peering or service of the same name
+//! may exist elsewhere. Arguments are shell-quoted, because some are chosen by the peer.
 
 use model::{QualifiedName, tenancy::DEFAULT};
 use state::{Store, query};
@@ -7,13 +9,13 @@ use syntax::shell::quoted;
 
 use super::Known;
 
-/// A `consul peering` command about one peering of this cluster.
+/// Returns a `consul peering` command for one of this cluster's peerings.
 pub fn peering_command(store: &Store, verb: &str, partition: &str, name: &str) -> String {
     format!("consul peering {verb}{} -name {}", partition_flag(store, partition), quoted(name))
 }
 
-/// ` -partition team`. Where there are several, the default one is named too: without the flag, the
-/// environment or the token decides.
+/// Returns a flag such as ` -partition team`. If several partitions exist, the default one is named
+/// too, because otherwise the environment or the token would select the partition.
 pub(super) fn partition_flag(store: &Store, partition: &str) -> String {
     match store.query(&query::PartitionList).len() == 1 && partition == DEFAULT {
         true => String::new(),
@@ -22,13 +24,14 @@ pub(super) fn partition_flag(store: &Store, partition: &str) -> String {
 }
 
 impl Known<'_> {
-    /// [`peering_command`] about this peering.
+    /// Returns the [`peering_command`] for this peering.
     pub(super) fn here(&self, verb: &str) -> String {
         peering_command(self.store, verb, self.partition, self.peer)
     }
 
-    /// A `consul peering` command for the other cluster, whose name for us is not known. It may be
-    /// a build without partitions, so the default one is not named.
+    /// Returns a `consul peering` command to run on the peer. It has no `-name`, because the peer's
+    /// name for this cluster is unknown. The default partition is omitted, because the peer may not
+    /// support partitions.
     pub(super) fn there(&self, verb: &str) -> String {
         match self.remote_partition {
             "" | DEFAULT => format!("consul peering {verb}"),
@@ -36,7 +39,7 @@ impl Known<'_> {
         }
     }
 
-    /// The command that exports a service to `peer`.
+    /// Returns the command that exports `service` to `peer`.
     pub(super) fn export(&self, service: &QualifiedName, peer: &str) -> String {
         let partition = partition_flag(self.store, self.partition);
         let namespaces = query::NamespaceList { partition: self.partition.into() };

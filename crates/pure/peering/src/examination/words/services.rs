@@ -1,4 +1,4 @@
-//! What is said of the services that cross, or should.
+//! Text for findings about imported and exported services.
 
 use model::QualifiedName;
 use model::peering::{Finding, Misnamed, ServiceHealth, SickInstance, SickService};
@@ -6,7 +6,8 @@ use state::Reader;
 
 use super::{Known, MAX_NAMES, Told, commands::partition_flag, count, fresh, listed};
 
-/// The answer that is read most: so it has the names by which the services are reached.
+/// Renders a healthy peering. This is the most common output, so it lists the DNS names of the
+/// imported services.
 pub(super) fn all_is_well(known: &Known<'_>) -> Told {
     let (imported, exported) = (known.imported.len(), known.exported.len());
     let crossing = match (imported, exported) {
@@ -35,9 +36,9 @@ pub(super) fn all_is_well(known: &Known<'_>) -> Told {
 pub(super) fn words(finding: &Finding, known: &Known<'_>) -> Told {
     let peer = known.peer;
     match finding {
-        Finding::Rejected { reason } => Told::new("something was refused".to_owned())
+        Finding::Rejected { reason } => Told::new("an update was rejected".to_owned())
             .detail(format!("{}.", reason.trim_end_matches('.')))
-            .detail("What was refused stays as it was at the other side."),
+            .detail("The importing cluster keeps its previous data for the rejected update."),
         Finding::NoPeering { exported, meant } => no_peering(known, exported, meant.as_deref()),
         Finding::ExportsNothing { of, services } => exports_nothing(known, *of, services),
         Finding::ExportsCritical { of, services } => {
@@ -57,11 +58,11 @@ pub(super) fn words(finding: &Finding, known: &Known<'_>) -> Told {
                 );
                 [service.name.to_string(), text]
             });
-            let purpose = format!("The reason is known to {peer} only:");
+            let purpose = format!("To see the cause, run this on {peer}:");
             named(table(&rows.collect::<Vec<_>>()), told).step(&purpose, known.there("doctor"), "")
         }
         Finding::NobodyMayCall { services } => Told::default().detail(format!(
-            "No intention lets a service of {peer} call this through the mesh: {}.",
+            "No intention allows a service of {peer} to call these through the mesh: {}.",
             listed(services.iter().map(|name| &**name))
         )),
         _ => Told::default(),
@@ -78,7 +79,7 @@ fn no_peering(known: &Known<'_>, exported: &[model::Str], meant: Option<&str>) -
     });
     match meant {
         Some(meant) => export_instead(told, exports(known).into_iter(), meant, known),
-        None => told.step("To connect with it:", known.here("generate-token"), ""),
+        None => told.step("To create the peering:", known.here("generate-token"), ""),
     }
 }
 
@@ -87,7 +88,7 @@ fn exports_nothing(known: &Known<'_>, of: usize, services: &[Misnamed]) -> Told 
     let rows = services.iter().map(|service| {
         let hint = service.meant.as_ref().map(|meant| format!(" Did you mean: {meant}?"));
         let hint = hint.unwrap_or_default();
-        let text = format!("is exported, but nobody has registered it.{hint}");
+        let text = format!("is exported, but not registered.{hint}");
         [service.name.to_string(), text]
     });
     let told = named(table(&rows.collect::<Vec<_>>()), told);
@@ -101,12 +102,14 @@ fn exports_nothing(known: &Known<'_>, of: usize, services: &[Misnamed]) -> Told 
     export_instead(told, new, known.peer, known)
 }
 
-/// What is exported to the peer. Findings hold only texts, and `team/web` may be a whole name.
+/// Returns the services exported to the peer. Findings hold only display names, which are
+/// ambiguous: `team/web` may itself be a service name.
 fn exports(known: &Known<'_>) -> Vec<QualifiedName> {
     Reader::new(known.store).exports_to(known.partition, known.peer)
 }
 
-/// Steps that export these services, and take the wrong export away: `services export` only adds.
+/// Appends steps that export `services` and remove the wrong export. Removal needs a config edit,
+/// because `services export` only adds.
 fn export_instead(
     told: Told,
     services: impl Iterator<Item = QualifiedName>,
@@ -119,20 +122,20 @@ fn export_instead(
     let read = format!(
         "consul config read{place} -kind exported-services -name {partition} > exports.json"
     );
-    told.step("If a name is wrong, take it out:", read, "then remove it from that file").step(
+    told.step("To remove a wrong name:", read, "then delete it from that file").step(
         "",
         format!("consul config write{place} exports.json"),
         "",
     )
 }
 
-/// `1 of 3 exports has no service`.
+/// Formats a summary such as `1 of 3 exports has no service`.
 fn share(sick: usize, of: usize, noun: &str, lacks: &str) -> String {
     let has = if sick == 1 { "has" } else { "have" };
     format!("{sick} of {of} {noun}s {has} no {lacks}")
 }
 
-/// Why each instance of a service is critical.
+/// Returns one line per critical instance, with its failing checks.
 fn reasons(service: &SickService) -> Vec<String> {
     let reason = |instance: &SickInstance| {
         let place = format!("{} on {}", service.name, instance.node);
@@ -149,7 +152,7 @@ fn reasons(service: &SickService) -> Vec<String> {
     service.instances.iter().map(reason).collect()
 }
 
-/// At most [`MAX_NAMES`] lines, and how many there are more.
+/// Appends up to [`MAX_NAMES`] lines as details, followed by a count of the rest.
 fn named(mut lines: Vec<String>, told: Told) -> Told {
     let more = lines.len().saturating_sub(MAX_NAMES);
     lines.truncate(MAX_NAMES);
@@ -157,7 +160,7 @@ fn named(mut lines: Vec<String>, told: Told) -> Told {
     if more == 0 { told } else { told.detail(format!("and {more} more")) }
 }
 
-/// Columns three spaces apart; the last one is not padded.
+/// Aligns rows in columns three spaces apart. The last column is not padded.
 fn table<const N: usize>(rows: &[[String; N]]) -> Vec<String> {
     let width = |column: usize| {
         rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max()

@@ -1,4 +1,5 @@
-//! Whole messages into one store, narrowed ones into another: the stores end up the same.
+//! Applies full updates to one store and narrowed ones to another, and checks that both end up
+//! equal.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use state::{APPLY_VERSION, Envelope, FORMAT, Reply, RequestId, query};
 
 use super::*;
 
-/// A peering, and the epoch of its stream.
+/// A store with one peering, and the import epoch of its stream.
 struct Cluster {
     store: Store,
     epoch: u64,
@@ -51,7 +52,7 @@ impl Cluster {
         Command::ReplaceImported { id: "id".into(), epoch: self.epoch, services: vec![service] }
     }
 
-    /// All rows of the peer with their indexes, and the index that a reader of each service sees.
+    /// Returns all imported rows, and the query indexes of each service and of the node list.
     fn rows(&self) -> (Option<Vec<CheckServiceNode>>, Vec<u64>) {
         let all = query::ImportedInstances {
             partition: "default".into(),
@@ -73,7 +74,7 @@ impl Cluster {
     }
 }
 
-/// One instance: its node, its number there, and what can change.
+/// A test instance, identified by node and number. The other fields vary between updates.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Instance {
     node: u8,
@@ -87,7 +88,7 @@ struct Instance {
 fn row(name: &str, instance: &Instance) -> CheckServiceNode {
     let Instance { node, number, address, tag, status, node_check } = instance;
     let node: Node = serde_json::from_value(json!({
-        // One name is a beginning of another.
+        // Some node names are prefixes of others.
         "Node": format!("N{:02}{}", node / 2, if node % 2 == 0 { "" } else { "x" }),
         "Address": format!("10.0.0.{address}"),
         "Datacenter": "dc1",
@@ -111,7 +112,7 @@ fn row(name: &str, instance: &Instance) -> CheckServiceNode {
     CheckServiceNode { node: Arc::new(node), service: Arc::new(service), checks }
 }
 
-/// As they come from a link: in order, one set of data for each node.
+/// Builds rows as the link delivers them: sorted, with one node row per node.
 fn rows(name: &str, instances: &[Instance]) -> Vec<CheckServiceNode> {
     let mut by_key = BTreeMap::new();
     let mut nodes = BTreeMap::new();
@@ -138,7 +139,8 @@ fn instance() -> impl Strategy<Value = Instance> {
     )
 }
 
-/// Changes to what was last sent of a service: who goes, and who comes or changes.
+/// Generates an update: the service it affects, the removed instances, and the added or changed
+/// ones.
 fn message() -> impl Strategy<Value = (bool, Vec<(u8, u8)>, Vec<Instance>)> {
     let gone = prop::collection::vec((0u8..12, 0u8..2), 0..3);
     (any::<bool>(), gone, prop::collection::vec(instance(), 0..3))
@@ -147,7 +149,7 @@ fn message() -> impl Strategy<Value = (bool, Vec<(u8, u8)>, Vec<Instance>)> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
     #[test]
-    fn a_narrowed_import_does_what_the_whole_does(
+    fn narrowed_import_is_equivalent_to_full_import(
         start in prop::collection::vec(instance(), 0..24),
         messages in prop::collection::vec(message(), 1..30),
     ) {
@@ -194,7 +196,7 @@ fn many(changed: u8) -> Vec<CheckServiceNode> {
 }
 
 #[test]
-fn one_changed_instance_is_written_alone() {
+fn writes_only_the_changed_instance() {
     let mut cluster = Cluster::new();
     let mut narrowing = Narrowing::new("default", "east");
     let first = cluster.message("web", many(0));
@@ -213,7 +215,7 @@ fn one_changed_instance_is_written_alone() {
 }
 
 #[test]
-fn a_sidecar_that_has_a_virtual_address_here_is_no_other_than_the_one_that_was_sent() {
+fn ignores_local_virtual_address_when_comparing() {
     let mut cluster = Cluster::new();
     cluster.apply(Command::RaiseApplyVersion { version: APPLY_VERSION });
     let sidecars = |changed| {
@@ -234,21 +236,21 @@ fn a_sidecar_that_has_a_virtual_address_here_is_no_other_than_the_one_that_was_s
 }
 
 #[test]
-fn what_is_counted_twice_stays_below_a_quarter() {
+fn writes_in_full_once_a_quarter_is_replaced() {
     let mut cluster = Cluster::new();
     let mut narrowing = Narrowing::new("default", "east");
     for changed in 0..=20 {
         let whole = cluster.message("web", many(changed));
         let narrowed = narrowing.narrowed(&whole, &cluster.store);
         let is_whole = narrowed.is_none();
-        // Five of 22 are less than a quarter, six are more: then all are written.
+        // Five of 22 is under a quarter and six is over, which triggers a full write.
         assert_eq!(is_whole, changed % 6 == 0, "{changed}");
         cluster.apply(narrowed.unwrap_or(whole));
     }
 }
 
 #[test]
-fn a_removed_instance_goes_alone() {
+fn removal_writes_only_the_affected_node() {
     let mut cluster = Cluster::new();
     let mut narrowing = Narrowing::new("default", "east");
     let first = cluster.message("web", many(0));
@@ -263,10 +265,10 @@ fn a_removed_instance_goes_alone() {
 }
 
 #[test]
-fn several_messages_in_one_command_are_written_as_they_are() {
+fn multi_service_command_is_not_narrowed() {
     let (mut whole, mut narrow) = (Cluster::new(), Cluster::new());
     let mut narrowing = Narrowing::new("default", "east");
-    // Forth and back: against what is stored, the second message changes nothing.
+    // A change and its reversal: compared with the store, the second update looks like a no-op.
     for messages in [vec![many(0)], vec![many(1), many(0)]] {
         let services = messages.into_iter().map(|instances| ImportedService {
             namespace: "default".into(),
@@ -285,7 +287,7 @@ fn several_messages_in_one_command_are_written_as_they_are() {
 }
 
 #[test]
-fn what_was_removed_is_not_remembered() {
+fn removed_services_are_no_longer_tracked() {
     let cluster = Cluster::new();
     let mut narrowing = Narrowing::new("default", "east");
     for name in ["web", "Web-sidecar-proxy", "api", "api-sidecar-proxy"] {

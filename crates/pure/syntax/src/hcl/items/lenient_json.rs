@@ -33,13 +33,13 @@ enum Token {
 
 struct Parser<'a> {
     cursor: Cursor<'a>,
-    /// Where the last token began.
+    /// Start position of the last token.
     position: Position,
     document: Document,
 }
 
 impl Parser<'_> {
-    /// Reads the members of an object whose opening brace is read.
+    /// Parses an object's members, after its opening brace.
     fn object(&mut self, depth: usize) -> Result<Vec<Item>, HclError> {
         if depth > MAX_DEPTH {
             return Err(too_deep(self.position));
@@ -57,7 +57,7 @@ impl Parser<'_> {
         Ok(items)
     }
 
-    /// Reads one member; `None` if the object ends first.
+    /// Parses one member. Returns `None` if the object ends first.
     fn member(&mut self, depth: usize) -> Result<Option<Item>, HclError> {
         const NO_VALUE: &str = "the object ends early, and an incomplete member is ignored";
         let mut keys = Vec::new();
@@ -96,7 +96,8 @@ impl Parser<'_> {
         Ok(value.map(|value| Item { keys, value, position }))
     }
 
-    /// Reads a list whose opening bracket is read; `None` if a brace ends the object around it.
+    /// Parses a list, after its opening bracket. Returns `None` if a brace closes the enclosing
+    /// object.
     fn list(&mut self, depth: usize) -> Result<Option<Node>, HclError> {
         let mut list = Vec::new();
         loop {
@@ -182,7 +183,8 @@ impl Parser<'_> {
             .map_err(|_| self.position.error("escapes in this string make no valid UTF-8"))
     }
 
-    /// Reads what follows a backslash. `\/` and surrogate pairs are JSON but not Go.
+    /// Decodes the escape after a backslash. `\/` and surrogate pairs are valid in JSON but not in
+    /// Go.
     fn unescape(&mut self, position: Position, bytes: &mut Vec<u8>) -> Result<(), HclError> {
         const NOT_GO: &str = "write the character instead of its escape";
         if self.cursor.eat('/') {

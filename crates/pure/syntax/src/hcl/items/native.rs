@@ -1,4 +1,4 @@
-//! Parses HCL's own syntax into items.
+//! Parses native HCL syntax into items.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    /// Reads items up to the end of the text or, inside a block, up to its closing brace.
+    /// Parses items until the end of input or, inside a block, its closing brace.
     fn items(&mut self, depth: usize) -> Result<Vec<Item>, HclError> {
         let mut items = Vec::new();
         let mut assigned = BTreeSet::new();
@@ -55,10 +55,10 @@ impl Parser<'_> {
                 self.document.note_defect(first.position, "value expected after '=', got: EOF");
                 return Ok(items);
             }
-            // Keys are compared as they are written: `a`, `A` and `"a"` are three.
+            // Keys are compared as written: `a`, `A` and `"a"` are distinct.
             if opening.kind == Kind::Assign && !assigned.insert(key) {
                 if matches!(first.kind, Kind::LeftBrace | Kind::LeftBracket) {
-                    // Objects add up, while a second single value would hide the first.
+                    // Repeated objects accumulate, whereas a second scalar would shadow the first.
                     self.document.note_extension(position, format!("assign {key:?} only once"));
                 } else {
                     let Position { line, column } = position;
@@ -79,7 +79,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Reads the value that begins with `token`.
+    /// Parses the value that starts with `token`.
     fn value(&mut self, token: Token<'_>, depth: usize) -> Result<Node, HclError> {
         let Token { kind, position, text } = token;
         match kind {
@@ -103,8 +103,8 @@ impl Parser<'_> {
         }
     }
 
-    /// Checks that HCL ends the heredoc where the lexer did. It reads on past an unindented end of
-    /// `<<-NAME`, so items after it would be text there.
+    /// Checks that HCL would end the heredoc where our lexer did. HCL reads past an unindented
+    /// terminator of `<<-NAME`, and would treat the following items as text.
     fn heredoc(&mut self, text: &str, position: Position) -> Result<(), HclError> {
         let name = text.strip_prefix("<<-").and_then(|rest| rest.split('\n').next());
         if name.is_some() && name == text.rsplit('\n').next() {

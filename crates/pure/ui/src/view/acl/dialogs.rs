@@ -1,4 +1,4 @@
-//! The questions before a token, a policy or a role goes, or before a token is copied.
+//! Dialogs for deleting a token, policy or role, and for cloning a token.
 
 use askama::{Template, filters::HtmlSafe};
 use syntax::shell::quoted;
@@ -13,21 +13,21 @@ use crate::{
     view::{answer::Answer, delete::Delete},
 };
 
-/// Another token with the rights of one.
+/// The dialog that clones a token.
 #[derive(Clone, Debug, Template)]
 #[template(path = "dialog_clone.html")]
 struct CloneToken<'a> {
     token: &'a TokenRow,
     back: String,
     call: String,
-    /// The page of the new one.
+    /// URL pattern of the new token's page.
     then: String,
     commands: Commands,
 }
 
 impl HtmlSafe for CloneToken<'_> {}
 
-/// The dialog over a list, if its address opens one.
+/// Renders the dialog over a list, if the URL opens one.
 pub(super) fn of_list(look: &Look<'_>, acls: &Acls) -> Option<String> {
     let (Dialog::Delete(id) | Dialog::Clone(id)) = look.dialog()? else { return None };
     match acls {
@@ -48,7 +48,7 @@ pub(super) fn of_list(look: &Look<'_>, acls: &Acls) -> Option<String> {
     }
 }
 
-/// The dialog about a token, over the page `back`.
+/// Renders the dialog for a token over the page at `back`.
 pub(super) fn of_token(look: &Look<'_>, token: &TokenRow, back: String) -> Option<String> {
     let id = &*token.accessor;
     match look.dialog()? {
@@ -78,23 +78,25 @@ pub(super) fn of_token(look: &Look<'_>, token: &TokenRow, back: String) -> Optio
     }
 }
 
-/// What is lost with a thing.
+/// Builds the confirmation dialog for deleting an ACL object.
 pub(super) fn delete(look: &Look<'_>, noun: Noun, id: &str, name: &str, back: String) -> Delete {
     let (kind, flag, warning) = match noun {
         Noun::Tokens | Noun::AuthMethods => {
-            ("token", "accessor-id", "Whoever uses it has no rights any more, from now on.")
+            ("token", "accessor-id", "Requests that use this token will be rejected immediately.")
         }
-        Noun::Policies => ("policy", "id", "Tokens and roles that have it lose what it gives."),
-        Noun::Roles => ("role", "id", "Tokens that have it lose what it gives."),
+        Noun::Policies => {
+            ("policy", "id", "Tokens and roles linked to this policy lose its permissions.")
+        }
+        Noun::Roles => ("role", "id", "Tokens linked to this role lose its permissions."),
     };
     let call = look.call(&format!("/v1/acl/{kind}/{}", url::segment(id)));
     Delete {
-        name: format!("the {kind} {name}"),
+        name: format!("{kind} {name}"),
         warning,
         losses: Vec::new(),
         back,
         then: to_list(look, noun),
-        said: format!("Deleted the {kind} {name}"),
+        said: format!("Deleted {kind} {name}"),
         commands: Commands::new(format!(
             "consul acl {kind} delete -{flag} {}{}",
             quoted(id),
@@ -105,7 +107,7 @@ pub(super) fn delete(look: &Look<'_>, noun: Noun, id: &str, name: &str, back: St
     }
 }
 
-/// The address of a dialog over the page of a thing.
+/// Returns the URL that opens a dialog over an object's page.
 pub(super) fn to_dialog(look: &Look<'_>, noun: Noun, id: &str, dialog: &Dialog) -> String {
     to_one(look, noun, id) + &dialog.query()
 }

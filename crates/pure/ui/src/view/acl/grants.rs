@@ -1,4 +1,4 @@
-//! What a token or a role gives rights by, in a line and in a form.
+//! The policies, roles and identities of a token or role, as a summary line and as form fields.
 
 use askama::{Template, filters::HtmlSafe};
 use model::{
@@ -10,10 +10,10 @@ use syntax::shell::quoted;
 
 use crate::{facts::Choices, look::Look, url::element_id, view::joined};
 
-/// Number of choices above which they can be searched.
+/// Number of choices above which a group gets a search box.
 const MANY: usize = 12;
 
-/// The fields of a form for a token or a role.
+/// The form fields shared by tokens and roles.
 #[derive(Clone, Debug, Template)]
 #[template(path = "grants.html")]
 pub(super) struct Fields {
@@ -22,13 +22,13 @@ pub(super) struct Fields {
 
 impl HtmlSafe for Fields {}
 
-/// Things of one kind, each of which can be chosen.
+/// A group of checkboxes for one kind of link or identity.
 #[derive(Clone, Debug)]
 struct Group {
     title: &'static str,
-    /// The field of the API that lists them.
+    /// The API field that holds the list.
     field: &'static str,
-    /// What one more word stands for, where any can be added.
+    /// A text input for additional names, if the group accepts any.
     word: Option<Word>,
     choices: Vec<Choice>,
 }
@@ -36,27 +36,27 @@ struct Group {
 #[derive(Clone, Debug)]
 struct Choice {
     id: String,
-    /// What people read.
+    /// Display label.
     name: String,
-    /// The flag of a command that names it.
+    /// The equivalent CLI flag with its value.
     flag: String,
-    /// What is sent.
+    /// The JSON element sent if the box is checked.
     piece: String,
     is_chosen: bool,
 }
 
-/// Patterns in which `$` is a word that somebody types.
+/// Patterns for a free-text input, in which `$` stands for each name that the user enters.
 #[derive(Clone, Debug)]
 struct Word {
     piece: String,
     flag: &'static str,
-    /// What follows the flag.
+    /// Pattern of the flag's value.
     value: String,
 }
 
 impl Fields {
-    /// `roles`: those that are linked to; `None` for a role, which has none. `template_flag`: the
-    /// flag that names a templated policy in the command of this form.
+    /// Builds the fields. `roles` holds the linked roles, or `None` in a role's form.
+    /// `template_flag` is the CLI flag for a templated policy in this form's command.
     pub(super) fn new(
         look: &Look<'_>,
         grants: &Grants,
@@ -87,7 +87,7 @@ impl Fields {
             chosen("-service-identity", service(one), &word, text(one))
         });
         groups.push(Group {
-            title: "Speaks for services",
+            title: "Service identities",
             field: "ServiceIdentities",
             word: Some(Word {
                 piece: json!({"ServiceName": "$"}).to_string(),
@@ -102,7 +102,7 @@ impl Fields {
         });
         let datacenter = &*look.shell.datacenter;
         groups.push(Group {
-            title: "Speaks for nodes",
+            title: "Node identities",
             field: "NodeIdentities",
             word: Some(Word {
                 piece: json!({"NodeName": "$", "Datacenter": datacenter}).to_string(),
@@ -121,7 +121,7 @@ impl Group {
     }
 }
 
-/// All that can be linked to; what is linked to comes first.
+/// Builds a group of all linkable objects, with the linked ones first.
 fn links(title: &'static str, flag: &str, all: &[Link], linked: &[Link]) -> Group {
     let choice = |link: &Link| Choice {
         id: element_id(title, &[&link.id]),
@@ -135,7 +135,7 @@ fn links(title: &'static str, flag: &str, all: &[Link], linked: &[Link]) -> Grou
     Group { title, field: title, word: None, choices }
 }
 
-/// The templates that are chosen, and those that need no name.
+/// Lists the selected templated policies, followed by the other templates that take no variables.
 fn templates(flag: &str, chosen: &[TemplatedPolicy]) -> Vec<Choice> {
     let choice = |policy: &TemplatedPolicy, is_chosen| {
         let variable = policy.template_variables.as_ref().filter(|one| !one.name.is_empty());
@@ -162,7 +162,7 @@ fn templates(flag: &str, chosen: &[TemplatedPolicy]) -> Vec<Choice> {
     choices
 }
 
-/// In one line: `operators, role deployers, service web`.
+/// Formats a one-line summary: `operators, role deployers, service web`.
 pub(super) fn summary(grants: &Grants, roles: &[Link]) -> String {
     let policies = grants.policies.iter().map(|link| link.name.to_string());
     let roles = roles.iter().map(|link| format!("role {}", link.name));

@@ -1,18 +1,18 @@
-//! Who has a policy or a role.
+//! The list of tokens and roles that link to a policy or role.
 
 use askama::{Template, filters::HtmlSafe};
 
 use super::to_one;
 use crate::{facts::Holders, look::Look, page::Noun};
 
-/// Tokens that are named; the others are counted.
+/// Maximum number of tokens listed by name; the rest are counted.
 const MOST: usize = 50;
 
-/// A list of links. Says nothing when nobody has it.
+/// A list of links that renders nothing if the object is unused.
 #[derive(Clone, Debug, Template)]
 #[template(path = "acl_holders.html")]
 pub(super) struct Had {
-    /// What they are called, with their pages.
+    /// Label and URL of each link.
     by: Vec<(String, String)>,
     others: usize,
 }
@@ -22,7 +22,7 @@ impl HtmlSafe for Had {}
 impl Had {
     pub(super) fn by(look: &Look<'_>, holders: &Holders) -> Self {
         let role = |role: &model::acl::Link| {
-            (format!("the role {}", role.name), to_one(look, Noun::Roles, &role.id))
+            (format!("role {}", role.name), to_one(look, Noun::Roles, &role.id))
         };
         let tokens = holders.tokens.iter().take(MOST);
         let tokens = tokens
@@ -33,12 +33,12 @@ impl Had {
         }
     }
 
-    /// What is said before it is deleted.
+    /// Returns the warnings for the delete dialog.
     pub(super) fn losses(&self) -> Vec<String> {
         match self.by.len() + self.others {
             0 => Vec::new(),
-            1 => vec!["One has it now.".to_owned()],
-            count => vec![format!("{count} have it now.")],
+            1 => vec!["It is used by 1 token or role.".to_owned()],
+            count => vec![format!("It is used by {count} tokens or roles.")],
         }
     }
 }

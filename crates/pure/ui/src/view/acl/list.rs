@@ -39,9 +39,9 @@ struct Row {
     id: String,
     name: String,
     to: String,
-    /// `None`: it is only read here.
+    /// `None` if the object is read-only in the UI.
     menu: Option<Menu>,
-    /// What the columns behind the name say.
+    /// The cells after the name column.
     cells: Vec<String>,
 }
 
@@ -53,7 +53,7 @@ impl<'a> View<'a> {
                 (Noun::Policies, columns, all.iter().map(|one| policy(look, one)).collect())
             }
             Acls::Roles(all) => {
-                let columns = &["Rights", "Description"];
+                let columns = &["Policies and identities", "Description"];
                 (Noun::Roles, columns, all.iter().map(|one| role(look, one)).collect())
             }
             Acls::AuthMethods(all) => {
@@ -61,7 +61,7 @@ impl<'a> View<'a> {
                 (Noun::AuthMethods, columns, all.iter().map(|one| method(look, one)).collect())
             }
             Acls::Tokens(all) => {
-                let columns = &["Accessor", "Ends", "Rights"];
+                let columns = &["Accessor ID", "Expires", "Roles and policies"];
                 (Noun::Tokens, columns, all.iter().map(|one| token(look, one)).collect())
             }
             _ => (Noun::Tokens, &[], Vec::new()),
@@ -119,7 +119,7 @@ fn lacking(look: &Look<'_>) -> Option<String> {
     look.lacking(Act::Administer)
 }
 
-/// A row with a menu that can delete its thing.
+/// Builds a row, and an empty action menu for it.
 fn row(look: &Look<'_>, noun: Noun, id: &str, name: &str, cells: Vec<String>) -> (Row, Menu) {
     let element = element_id("a", &[id]);
     let menu = Menu::new(format!("{element}.name")).needing(lacking(look));
@@ -137,9 +137,9 @@ fn token(look: &Look<'_>, token: &TokenRow) -> Row {
     let cells = vec![id.to_owned(), ends, summary(&token.grants, &token.roles)];
     let (row, menu) = row(look, Noun::Tokens, id, token.name(), cells);
     let to_clone = to_list(look, Noun::Tokens) + &Dialog::Clone(id.into()).query();
-    // A login cannot be copied.
+    // Tokens created by a login cannot be cloned.
     let menu = if token.auth_method.is_empty() { menu.dialog("Clone", to_clone) } else { menu };
-    // Nobody deletes the token that they use.
+    // Users cannot delete the token that they are logged in with.
     let menu = match is_own(look, token) {
         true => menu,
         false => menu.delete(to_delete(look, Noun::Tokens, id)),
@@ -147,7 +147,7 @@ fn token(look: &Look<'_>, token: &TokenRow) -> Row {
     Row { menu: Some(menu), ..row }
 }
 
-/// Whether it is the reader's token.
+/// Returns `true` if the user is logged in with `token`.
 pub(super) fn is_own(look: &Look<'_>, token: &TokenRow) -> bool {
     look.holder().is_some_and(|(_, accessor)| *accessor == token.accessor)
 }
@@ -170,7 +170,7 @@ fn method(look: &Look<'_>, method: &AuthMethod) -> Row {
     row(look, Noun::AuthMethods, &method.name, &method.name, cells).0
 }
 
-/// `2026-12-18 10:41 UTC` of a whole timestamp.
+/// Shortens an RFC 3339 timestamp to `2026-12-18 10:41 UTC`.
 pub(super) fn minutes(time: &str) -> String {
     let part = |range| time.get(range).unwrap_or_default();
     format!("{} {} UTC", part(0..10), part(11..16))

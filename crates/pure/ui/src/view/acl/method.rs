@@ -1,4 +1,4 @@
-//! An auth method, and what its logins are worth.
+//! The page of an auth method and its binding rules.
 
 use askama::Template;
 use model::acl::{AuthMethod, BindingRule};
@@ -14,7 +14,7 @@ pub(super) struct View<'a> {
     icons: &'static str,
     method: &'a AuthMethod,
     back: String,
-    /// For how long a login is good; empty for ever.
+    /// Maximum token TTL; empty if tokens do not expire.
     good_for: String,
     config: String,
     rules: Vec<(String, &'a BindingRule)>,

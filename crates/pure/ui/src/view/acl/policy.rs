@@ -1,4 +1,4 @@
-//! A policy: its rules as text.
+//! The page that creates or edits a policy.
 
 use askama::Template;
 use model::{acl::Policy, tenancy::DEFAULT};
@@ -18,7 +18,7 @@ use crate::{
     view::{ICONS, answer::Answer, button::Button, delete::Delete, joined},
 };
 
-/// What the form of a new policy begins with.
+/// Initial rules in the form for a new policy.
 const EXAMPLE: &str = "key_prefix \"app/\" {\n  policy = \"read\"\n}\n";
 
 #[derive(Template)]
@@ -26,12 +26,12 @@ const EXAMPLE: &str = "key_prefix \"app/\" {\n  policy = \"read\"\n}\n";
 pub(super) struct View<'a> {
     look: &'a Look<'a>,
     icons: &'static str,
-    /// `None`: a new one.
+    /// `None` when creating a policy.
     policy: Option<&'a Policy>,
     title: &'a str,
     back: String,
     delete: Option<Button>,
-    /// Rules that are built in stay as they are.
+    /// `true` for a built-in policy, whose rules are read-only.
     is_builtin: bool,
     rules: &'a str,
     datacenters: String,
@@ -88,14 +88,14 @@ impl<'a> View<'a> {
                 .and(look.curl("--request PUT --data "))
                 .follow("body", "'{}'")
                 .then(format!(" {}", quoted(&look.url(&call))))
-                .with_note("With the rules in the file rules.hcl:"),
+                .with_note("Save the rules as rules.hcl, then run:"),
             dialog,
             call,
             policy,
         }
     }
 
-    /// Policies of other namespaces hold in one place only.
+    /// Returns `true` in the default namespace. The form offers the datacenters field only there.
     fn is_of_default(&self) -> bool {
         &*self.look.facts.page.place.tenancy.namespace == DEFAULT
     }

@@ -1,4 +1,4 @@
-//! A role: what it gives rights by.
+//! The page that creates or edits a role.
 
 use askama::Template;
 use model::acl::{Grants, Role};
@@ -24,7 +24,7 @@ use crate::{
 pub(super) struct View<'a> {
     look: &'a Look<'a>,
     icons: &'static str,
-    /// `None`: a new one.
+    /// `None` when creating a role.
     role: Option<&'a Role>,
     title: &'a str,
     back: String,

@@ -1,4 +1,4 @@
-//! A token: its secret when that is asked for, and what it gives rights by.
+//! The page that creates or edits a token, and reveals its secret on request.
 
 use askama::Template;
 use syntax::shell::quoted;
@@ -23,16 +23,16 @@ use crate::{
 pub(super) struct View<'a> {
     look: &'a Look<'a>,
     icons: &'static str,
-    /// `None`: a new one.
+    /// `None` when creating a token.
     token: Option<&'a TokenRow>,
     title: &'a str,
     back: String,
     may_write: bool,
-    /// Where the script reads the secret.
+    /// API path from which the script fetches the secret.
     secret: String,
     clone: Option<Button>,
     delete: Option<Button>,
-    /// What of the token stays as it is.
+    /// JSON of the fields that the form must send unchanged.
     entry: String,
     call: String,
     then: String,

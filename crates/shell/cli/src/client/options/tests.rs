@@ -1,4 +1,4 @@
-//! Which of flag, variable and default counts.
+//! Tests for the precedence of flags, environment variables and defaults.
 
 use std::io::empty;
 use std::path::PathBuf;
@@ -26,13 +26,13 @@ fn base(flags: &ClientFlags, variables: &[(&str, &str)]) -> String {
     resolve(flags, variables).ok().unwrap().address.base()
 }
 
-/// The token that counts, of those that flags, variables and files offer.
+/// Returns the token that the flags and variables resolve to.
 fn token(flags: &ClientFlags, variables: &[(&str, &str)]) -> Option<String> {
     let token = resolve(flags, variables).ok().unwrap().token?;
     Some(token.to_str().unwrap().to_owned())
 }
 
-/// A file that is removed with the test.
+/// A temporary token file, removed on drop.
 struct TokenFile(PathBuf);
 
 impl TokenFile {
@@ -58,7 +58,7 @@ fn some(text: &str) -> Option<String> {
 }
 
 #[test]
-fn a_flag_beats_its_variable_and_an_empty_one_counts_for_nothing() {
+fn non_empty_flag_overrides_env_var() {
     let variable = [("CONSUL_HTTP_ADDR", "variable:1")];
     let flag = ClientFlags { address: some("flag:2"), ..Default::default() };
     assert_eq!(base(&ClientFlags::default(), &[]), "http://127.0.0.1:8500");
@@ -70,7 +70,7 @@ fn a_flag_beats_its_variable_and_an_empty_one_counts_for_nothing() {
 }
 
 #[test]
-fn tls_by_variable_holds_for_plain_addresses_too() {
+fn ssl_env_var_upgrades_plain_addresses() {
     let ssl = ("CONSUL_HTTP_SSL", "true");
     assert_eq!(base(&ClientFlags::default(), &[ssl]), "https://127.0.0.1:8500");
     assert_eq!(
@@ -85,7 +85,7 @@ fn tls_by_variable_holds_for_plain_addresses_too() {
 }
 
 #[test]
-fn tokens_have_four_sources_in_order() {
+fn token_sources_follow_precedence() {
     let (flag_file, variable_file) =
         (TokenFile::new("f", " of-flag-file\n"), TokenFile::new("v", "of-variable-file"));
     let variables =
@@ -105,7 +105,7 @@ fn tokens_have_four_sources_in_order() {
 }
 
 #[test]
-fn an_empty_token_file_counts_for_nothing_and_a_missing_one_is_an_error() {
+fn ignores_empty_token_file_and_fails_on_missing_one() {
     let empty = TokenFile::new("e", " \n");
     let flags = ClientFlags { token_file: some(empty.path()), ..Default::default() };
     assert_eq!(token(&flags, &[("CONSUL_HTTP_TOKEN", "t")]), some("t"));
@@ -117,14 +117,14 @@ fn an_empty_token_file_counts_for_nothing_and_a_missing_one_is_an_error() {
 }
 
 #[test]
-fn a_token_that_is_no_header_is_refused_and_not_shown() {
+fn rejects_invalid_token_without_leaking_it() {
     let flags = ClientFlags { token: some("s3cret\nx"), ..Default::default() };
     let error = resolve(&flags, &[]).err().unwrap().to_string();
     assert!(!error.contains("s3cret"), "{error}");
 }
 
 #[test]
-fn tenancy_and_datacenter_go_into_every_request() {
+fn tenancy_and_datacenter_become_default_params() {
     let flags = ClientFlags { datacenter: some("dc2"), partition: some("p"), ..Default::default() };
     let variables = [("CONSUL_NAMESPACE", "n"), ("CONSUL_PARTITION", "other")];
     let defaults = resolve(&flags, &variables).ok().unwrap().defaults;
@@ -133,7 +133,7 @@ fn tenancy_and_datacenter_go_into_every_request() {
 }
 
 #[test]
-fn tls_files_follow_the_same_rule() {
+fn tls_flags_override_env_vars() {
     let flags = ClientFlags { ca_file: some("flag.pem"), ..Default::default() };
     let variables = [
         ("CONSUL_CACERT", "variable.pem"),
@@ -152,7 +152,7 @@ fn tls_files_follow_the_same_rule() {
 }
 
 #[test]
-fn a_tls_server_name_may_have_a_port() {
+fn strips_port_from_tls_server_name() {
     for (typed, name) in [
         ("localhost:8501", "localhost"),
         ("server.dc1.consul", "server.dc1.consul"),

@@ -13,7 +13,7 @@ use crate::client::{
 
 /// A 200 response whose body is still arriving.
 pub(crate) struct Download {
-    /// Its status and headers.
+    /// Status and headers, with an empty body.
     pub(crate) head: Response,
     body: Incoming,
     describe: Box<dyn Fn(String) -> ClientError>,
@@ -22,13 +22,13 @@ pub(crate) struct Download {
 }
 
 impl Request<'_> {
-    /// Sends this file along.
+    /// Streams a file as the request body.
     pub(crate) fn upload(mut self, upload: Upload) -> Self {
         self.upload = Some(Box::new(upload));
         self
     }
 
-    /// Sends it; a response other than 200 is an error.
+    /// Sends the request and streams the response body. Fails unless the status is 200.
     pub(crate) async fn download(self) -> Result<Download, ClientError> {
         let describe = self.describe();
         let (response, sender) = self.exchange().await?;
@@ -42,7 +42,7 @@ impl Request<'_> {
 }
 
 impl Download {
-    /// The next bytes; `None` at the end.
+    /// Returns the next chunk, or `None` at the end of the body.
     pub(crate) async fn next_chunk(&mut self) -> Result<Option<Bytes>, ClientError> {
         let frame = self.body.frame().await.transpose();
         let frame = frame.map_err(|error| (self.describe)(broken(&error)))?;

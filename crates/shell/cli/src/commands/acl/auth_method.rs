@@ -1,4 +1,4 @@
-//! `consul acl auth-method create` and `update`, and how an auth method is printed.
+//! `consul acl auth-method create` and `update`, and the text format of auth methods.
 
 use serde_json::{Value, json};
 use syntax::duration::GoDuration;
@@ -17,7 +17,7 @@ use crate::output::go_json::{self, Layout};
 use crate::report::{Doing, Failure, Report};
 use crate::verb::{Call, Verb};
 
-/// An auth method as text.
+/// Formats an auth method as text.
 pub(super) fn method(method: &Value, meta: bool) -> String {
     let mut lines = Lines::new("", 15);
     lines.field("Name", text(method, "Name"));
@@ -39,7 +39,7 @@ pub(super) fn method(method: &Value, meta: bool) -> String {
     lines.finish() + &go_json::to_text(&method["Config"], Layout::Indented("  "))
 }
 
-/// An auth method in a list.
+/// Formats an auth method as a list entry.
 pub(super) fn entry(method: &Value, meta: bool) -> String {
     headed(text(method, "Name"), |lines| {
         lines.field("Type", text(method, "Type"));
@@ -52,13 +52,13 @@ pub(super) fn entry(method: &Value, meta: bool) -> String {
     })
 }
 
-/// The auth method of this name.
+/// Fetches an auth method by name.
 pub(super) async fn find(client: &Client, name: &str) -> Result<Option<Value>, ClientError> {
     let found = client.get(&format!("/v1/acl/auth-method/{name}")).find().await?;
     found.map(|found| found.value()).transpose()
 }
 
-/// What the flags of both commands say.
+/// Flags shared by `create` and `update`.
 #[derive(Default)]
 struct Details {
     name: String,
@@ -75,28 +75,31 @@ struct Details {
 
 impl Details {
     fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        set.string(&mut self.name, "name", "(Required) Its name.");
-        set.string(&mut self.display_name, "display-name", "Its name for people.");
-        set.string(&mut self.description, "description", "What it is for.");
-        let doc =
-            "For how long the tokens of its logins are good, such as 10m; for ever if not set.";
+        set.string(&mut self.name, "name", "(Required) Name of the auth method.");
+        set.string(&mut self.display_name, "display-name", "Human-readable name, shown in the UI.");
+        set.string(&mut self.description, "description", "Description of the auth method.");
+        let doc = "Lifetime of the tokens issued at login, such as 10m. By default they do not \
+             expire.";
         set.duration(&mut self.ttl, "max-token-ttl", doc);
-        let doc = "Where its tokens hold: local (default) or global.";
+        let doc = "Scope of the tokens issued at login: local (default) or global.";
         set.string(&mut self.locality, "token-locality", doc);
-        let doc =
-            "A template for the names of its tokens, such as ${auth_method_name}-${value.user}.";
+        let doc = "Template for the names of issued tokens, such as \
+             ${auth_method_name}-${value.user}.";
         set.string(&mut self.token_name_format, "token-name-format", doc);
-        let doc = "Its settings as JSON; @FILE reads them from a file, and - from standard input.";
+        let doc = "Configuration of the auth method, as JSON. Use @FILE to read a file, or - to read \
+             standard input.";
         set.string(&mut self.config, "config", doc);
-        let doc = "For kubernetes: the URL of the API server.";
+        let doc = "URL of the Kubernetes API server. For type kubernetes only.";
         set.string(&mut self.host, "kubernetes-host", doc);
-        let doc = "For kubernetes: the PEM certificate that it is trusted by, or @FILE.";
+        let doc = "PEM-encoded CA certificate that verifies the Kubernetes API server, or @FILE to \
+             read it from a file. For type kubernetes only.";
         set.string(&mut self.ca, "kubernetes-ca-cert", doc);
-        let doc = "For kubernetes: the JWT of the service account with which it is asked.";
+        let doc = "Service account JWT used to authenticate to the Kubernetes API server. For type \
+             kubernetes only.";
         set.string(&mut self.jwt, "kubernetes-service-account-jwt", doc);
     }
 
-    /// Puts what was typed into `body`.
+    /// Copies the flags that are set into `body`.
     fn fill(&self, body: &mut Value, environment: &mut Environment) -> Result<(), Failure> {
         for (field, value) in [
             ("DisplayName", &self.display_name),
@@ -146,11 +149,12 @@ pub(crate) struct AuthMethodCreate {
 impl Verb for AuthMethodCreate {
     const PAGE: Page = Page {
         path: "acl auth-method create",
-        synopsis: "Creates a way to log in",
+        synopsis: "Create an auth method",
         usage: &["-name <name> -type <type> [options]"],
         about: &[
-            "Creates an auth method of the type jwt, oidc, kubernetes or aws-iam. Its settings are \
-             checked at once, and its provider is asked if it has a URL:",
+            "Create an auth method of type jwt, oidc, kubernetes or aws-iam. The configuration \
+             is validated immediately, which includes contacting the identity provider if a URL \
+             is configured:",
             "$ consul acl auth-method create -name ci -type jwt -max-token-ttl 10m -config @ci.json",
         ],
     };
@@ -158,7 +162,11 @@ impl Verb for AuthMethodCreate {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
         self.style.bind(set);
-        set.string(&mut self.kind, "type", "(Required) jwt, oidc, kubernetes or aws-iam.");
+        set.string(
+            &mut self.kind,
+            "type",
+            "(Required) Type of the auth method: jwt, oidc, kubernetes or aws-iam.",
+        );
         self.details.bind(set);
     }
 
@@ -190,19 +198,22 @@ pub(crate) struct AuthMethodUpdate {
 impl Verb for AuthMethodUpdate {
     const PAGE: Page = Page {
         path: "acl auth-method update",
-        synopsis: "Changes a way to log in",
+        synopsis: "Update an auth method",
         usage: &["-name <name> [options]"],
-        about: &[
-            "Changes what the flags name, and leaves the rest as it is. With -no-merge, what is not \
-             named is emptied. New settings replace all old ones.",
-        ],
+        about: &["Update the fields given as flags and keep the others, or clear the others with \
+             -no-merge. A new -config replaces the entire existing configuration."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
         self.style.bind(set);
         self.details.bind(set);
-        set.switch(&mut self.no_merge, "no-merge", "Empty what no flag names.");
+        set.switch(
+            &mut self.no_merge,
+            "no-merge",
+            "Clear all fields that are not given as flags, instead of keeping their current \
+             values.",
+        );
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {

@@ -1,4 +1,4 @@
-//! `consul acl binding-rule create` and `update`, and how a binding rule is printed.
+//! `consul acl binding-rule create` and `update`, and the text format of binding rules.
 
 use std::collections::BTreeMap;
 
@@ -17,10 +17,10 @@ use crate::help::Page;
 use crate::report::{Doing, Failure, Report};
 use crate::verb::{Call, Verb};
 
-/// The only type with variables.
+/// The only bind type that accepts variables.
 const TEMPLATE: &str = "templated-policy";
 
-/// A binding rule as text.
+/// Formats a binding rule as text.
 pub(super) fn rule(rule: &Value, meta: bool) -> String {
     let mut lines = Lines::new("", 14);
     lines.field("ID", text(rule, "ID"));
@@ -28,7 +28,7 @@ pub(super) fn rule(rule: &Value, meta: bool) -> String {
     lines.finish()
 }
 
-/// A binding rule in a list.
+/// Formats a binding rule as a list entry.
 pub(super) fn entry(rule: &Value, meta: bool) -> String {
     headed(text(rule, "ID"), |lines| details(lines, rule, meta))
 }
@@ -49,7 +49,7 @@ fn details(lines: &mut Lines, rule: &Value, meta: bool) {
     }
 }
 
-/// The rule whose ID begins so.
+/// Fetches a binding rule by ID or unique ID prefix.
 pub(super) async fn find(client: &Client, begin: &str) -> Result<Value, Failure> {
     let id = RULE.id(client, begin).await.doing("Error determining binding rule ID")?;
     let found = client.get(&format!("{}/{id}", RULE.one)).find().await;
@@ -58,7 +58,7 @@ pub(super) async fn find(client: &Client, begin: &str) -> Result<Value, Failure>
     found.ok_or_else(|| Failure::new(format!("Binding rule not found with ID {id:?}")))
 }
 
-/// What the flags of both commands say.
+/// Flags shared by `create` and `update`.
 #[derive(Default)]
 struct Details {
     description: String,
@@ -70,18 +70,21 @@ struct Details {
 
 impl Details {
     fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        set.string(&mut self.description, "description", "What it is for.");
-        let doc = "A filter expression about the caller, such as 'value.team==shop'.";
+        set.string(&mut self.description, "description", "Description of the binding rule.");
+        let doc = "Filter expression that the authenticated identity must match, such as \
+             'value.team==shop'.";
         set.optional(&mut self.selector, "selector", "string", doc);
-        let doc = "What a login gives: service (default), node, role, policy or templated-policy.";
+        let doc = "Type of object bound to the token: service (default), node, role, policy or \
+             templated-policy.";
         set.optional(&mut self.kind, "bind-type", "string", doc);
-        let doc = "The name of what it gives; ${…} stands for what is known of the caller.";
+        let doc = "Name of the object bound to the token. Use ${…} to interpolate attributes of the \
+             authenticated identity.";
         set.string(&mut self.name, "bind-name", doc);
-        let doc = "A variable of the templated policy, as NAME=VALUE.";
+        let doc = "Variable for the templated policy, as NAME=VALUE.";
         set.pairs(&mut self.variables, "bind-vars", doc);
     }
 
-    /// Puts what was typed into `body`.
+    /// Copies the flags that are set into `body`.
     fn fill(&self, body: &mut Value) -> Result<(), Failure> {
         for (field, value) in [("Description", &self.description), ("BindName", &self.name)] {
             if !value.is_empty() {
@@ -121,10 +124,11 @@ pub(crate) struct BindingRuleCreate {
 impl Verb for BindingRuleCreate {
     const PAGE: Page = Page {
         path: "acl binding-rule create",
-        synopsis: "Says what a login gives",
+        synopsis: "Create a binding rule",
         usage: &["-method <auth method> -bind-name <name> [options]"],
         about: &[
-            "Says what those get who log in by an auth method and whom the selector describes:",
+            "Create a binding rule. When an identity that matches the selector logs in through \
+             the auth method, its token receives the given role, policy or identity:",
             "$ consul acl binding-rule create -method ci -bind-name '${value.app}' -selector \
              'value.team==shop'",
         ],
@@ -133,7 +137,11 @@ impl Verb for BindingRuleCreate {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
         self.style.bind(set);
-        set.string(&mut self.method, "method", "(Required) The auth method's name.");
+        set.string(
+            &mut self.method,
+            "method",
+            "(Required) Name of the auth method that the rule applies to.",
+        );
         self.details.bind(set);
     }
 
@@ -163,20 +171,27 @@ pub(crate) struct BindingRuleUpdate {
 impl Verb for BindingRuleUpdate {
     const PAGE: Page = Page {
         path: "acl binding-rule update",
-        synopsis: "Changes what a login gives",
+        synopsis: "Update a binding rule",
         usage: &["-id <id> [options]"],
-        about: &[
-            "Changes what the flags name, and leaves the rest as it is. With -no-merge, what is not \
-             named is emptied.",
-        ],
+        about: &["Update the fields given as flags and keep the others, or clear the others with \
+             -no-merge."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
         self.style.bind(set);
-        set.string(&mut self.id, "id", "(Required) Its ID, or the beginning of it.");
+        set.string(
+            &mut self.id,
+            "id",
+            "(Required) ID of the binding rule, or a unique prefix of it.",
+        );
         self.details.bind(set);
-        set.switch(&mut self.no_merge, "no-merge", "Empty what no flag names.");
+        set.switch(
+            &mut self.no_merge,
+            "no-merge",
+            "Clear all fields that are not given as flags, instead of keeping their current \
+             values.",
+        );
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {

@@ -21,13 +21,15 @@ pub(crate) struct Bootstrap {
 impl Verb for Bootstrap {
     const PAGE: Page = Page {
         path: "acl bootstrap",
-        synopsis: "Makes the first token, which has all rights",
-        usage: &["[options] [<file with a secret>]"],
+        synopsis: "Bootstrap ACLs and create the initial management token",
+        usage: &["[options] [<secret file>]"],
         about: &[
-            "Makes the first token of a cluster, which has all rights. This works once. The secret \
-             may be chosen: a UUID in a file, or - for standard input.",
-            "Who has lost all tokens writes the index that the refusal names into the file \
-             acl-bootstrap-reset in the data directory of the leader, and tries again.",
+            "Create the cluster's initial management token, which has unrestricted permissions. \
+             A cluster can be bootstrapped only once. To choose the secret ID yourself, pass a \
+             file that contains a UUID, or - to read it from standard input.",
+            "If you have lost all management tokens, write the reset index from the error \
+             message to the file acl-bootstrap-reset in the leader's data directory, then run \
+             this command again.",
         ],
     };
     const ARGUMENTS: Arguments = Arguments::Taken;

@@ -1,4 +1,4 @@
-//! Deleting policies, roles, tokens, auth methods and binding rules.
+//! The `delete` subcommands for policies, roles, tokens, auth methods and binding rules.
 
 use super::lookup::{POLICY, ROLE, RULE, TOKEN};
 use crate::client::flags::{ClientFlags, Groups};
@@ -9,7 +9,7 @@ use crate::verb::{Call, Verb};
 
 const NEEDS: &str = "Must specify either the -id or -name parameters";
 
-/// A command that deletes what `-id` or `-name` means.
+/// Defines a subcommand that deletes the object selected by `-id` or `-name`.
 macro_rules! delete_named {
     ($verb:ident, $noun:expr, $word:literal, $label:literal) => {
         #[derive(Default)]
@@ -22,19 +22,20 @@ macro_rules! delete_named {
         impl Verb for $verb {
             const PAGE: Page = Page {
                 path: concat!("acl ", $word, " delete"),
-                synopsis: concat!("Deletes a ", $word),
+                synopsis: concat!("Delete a ", $word),
                 usage: &["-name <name>", "-id <id>"],
                 about: &[concat!(
-                    "Deletes a ",
+                    "Delete a ",
                     $word,
-                    ". Tokens that link to it lose what it gave. The beginning of its ID is enough."
+                    " by name, ID or unique ID prefix. Tokens linked to it lose the permissions \
+                     it granted."
                 )],
             };
 
             fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
                 self.http.bind(set, Groups::CSM);
-                set.string(&mut self.id, "id", "Its ID, or the beginning of it.");
-                set.string(&mut self.name, "name", "Its name.");
+                set.string(&mut self.id, "id", "ID to delete, or a unique prefix of it.");
+                set.string(&mut self.name, "name", "Name to delete, as an alternative to -id.");
             }
 
             async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -65,15 +66,19 @@ pub(crate) struct TokenDelete {
 impl Verb for TokenDelete {
     const PAGE: Page = Page {
         path: "acl token delete",
-        synopsis: "Deletes a token",
+        synopsis: "Delete a token",
         usage: &["-accessor-id <accessor>"],
-        about: &["Deletes a token: from now on its secret is worth nothing."],
+        about: &["Delete a token. Requests that use its secret ID are rejected from then on."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
-        set.string(&mut self.accessor, "accessor-id", "Its accessor, or the beginning of it.");
-        set.string(&mut self.old_id, "id", "The old name of -accessor-id.");
+        set.string(
+            &mut self.accessor,
+            "accessor-id",
+            "Accessor ID of the token, or a unique prefix of it.",
+        );
+        set.string(&mut self.old_id, "id", "Deprecated alias for -accessor-id.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -98,14 +103,14 @@ pub(crate) struct AuthMethodDelete {
 impl Verb for AuthMethodDelete {
     const PAGE: Page = Page {
         path: "acl auth-method delete",
-        synopsis: "Deletes an auth method with the tokens that it made",
+        synopsis: "Delete an auth method and its tokens",
         usage: &["-name <name>"],
-        about: &["Deletes an auth method, its binding rules, and all tokens of its logins."],
+        about: &["Delete an auth method, its binding rules, and all tokens issued through it."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
-        set.string(&mut self.name, "name", "(Required) Its name.");
+        set.string(&mut self.name, "name", "(Required) Name of the auth method.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -129,14 +134,18 @@ pub(crate) struct BindingRuleDelete {
 impl Verb for BindingRuleDelete {
     const PAGE: Page = Page {
         path: "acl binding-rule delete",
-        synopsis: "Deletes a binding rule",
+        synopsis: "Delete a binding rule",
         usage: &["-id <id>"],
-        about: &["Deletes a binding rule. Tokens of earlier logins keep what it gave them."],
+        about: &["Delete a binding rule. Tokens that were already issued keep their permissions."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
-        set.string(&mut self.id, "id", "(Required) Its ID, or the beginning of it.");
+        set.string(
+            &mut self.id,
+            "id",
+            "(Required) ID of the binding rule, or a unique prefix of it.",
+        );
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {

@@ -1,4 +1,4 @@
-//! Objects as lines of text: a label, and the value in a column of its own.
+//! Formats ACL objects as aligned `Label: value` lines.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value;
@@ -6,11 +6,11 @@ use syntax::gotime::GoTime;
 
 use crate::output::terminal;
 
-/// The lines of one object.
+/// Builder for the text output of one object.
 pub(super) struct Lines {
     text: String,
     indent: &'static str,
-    /// Number of characters before the values.
+    /// Width of the label column, in characters.
     column: usize,
 }
 
@@ -19,33 +19,33 @@ impl Lines {
         Self { text: String::new(), indent, column }
     }
 
-    /// A line without a label.
+    /// Appends an unlabeled line.
     pub(super) fn line(&mut self, text: &str) {
         for part in [self.indent, &terminal::line(text), "\n"] {
             self.text.push_str(part);
         }
     }
 
-    /// `Label:  value`
+    /// Appends a `Label:  value` line.
     pub(super) fn field(&mut self, label: &str, value: &str) {
         let label = format!("{label}:");
         self.line(&format!("{label:<width$}{value}", width = self.column));
     }
 
-    /// The same, if there is a value.
+    /// Appends a field unless its value is empty.
     pub(super) fn field_if_any(&mut self, label: &str, value: &str) {
         if !value.is_empty() {
             self.field(label, value);
         }
     }
 
-    /// Where the object is, unless that is the default.
+    /// Appends the partition and namespace, if present.
     pub(super) fn place(&mut self, value: &Value) {
         self.field_if_any("Partition", text(value, "Partition"));
         self.field_if_any("Namespace", text(value, "Namespace"));
     }
 
-    /// The hash, if the object has one, and the indexes.
+    /// Appends the hash, if present, and the Raft indexes.
     pub(super) fn meta(&mut self, value: &Value) {
         if let Ok(hash) = STANDARD.decode(text(value, "Hash"))
             && !hash.is_empty()
@@ -56,7 +56,7 @@ impl Lines {
         self.field("Modify Index", &value["ModifyIndex"].to_string());
     }
 
-    /// Policies, roles, identities and templates.
+    /// Appends linked policies, roles, identities and templated policies.
     pub(super) fn grants(&mut self, value: &Value) {
         for (field, label) in [("Policies", "Policies:"), ("Roles", "Roles:")] {
             self.block(label, &value[field], |link| {
@@ -103,28 +103,28 @@ impl Lines {
     }
 }
 
-/// A text field; empty if it is absent.
+/// Returns a string field, or `""` if it is absent.
 pub(super) fn text<'v>(value: &'v Value, field: &str) -> &'v str {
     value[field].as_str().unwrap_or_default()
 }
 
-/// The name in the gap of a templated policy.
+/// Returns the `name` variable of a templated policy.
 pub(super) fn variable(policy: &Value) -> &str {
     text(&policy["TemplateVariables"], "name")
 }
 
-/// The datacenters of an object, joined.
+/// Returns an object's datacenters as a comma-separated list.
 pub(super) fn datacenters(value: &Value) -> String {
     let names = value["Datacenters"].as_array().into_iter().flatten();
     names.filter_map(Value::as_str).collect::<Vec<_>>().join(", ")
 }
 
-/// The same, with `all` for none.
+/// Like [`datacenters`], but returns `all` for an empty list.
 pub(super) fn everywhere(value: &Value) -> String {
     Some(datacenters(value)).filter(|names| !names.is_empty()).unwrap_or_else(|| "all".to_owned())
 }
 
-/// An instant as Go prints it.
+/// Formats a timestamp as Go does. Unparsable input is returned unchanged.
 pub(super) fn time(text: &str) -> String {
     text.parse::<GoTime>().map_or_else(|_| text.to_owned(), |time| time.to_string())
 }

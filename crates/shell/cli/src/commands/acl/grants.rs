@@ -1,4 +1,4 @@
-//! The flags that say what a role or a token gives rights by.
+//! Flags that attach policies, identities and templated policies to a role or token.
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ use crate::environment::Environment;
 use crate::goflag::FlagSet;
 use crate::report::{Doing, Failure};
 
-/// Links and identities as typed.
+/// Unparsed policy link and identity flags.
 #[derive(Default)]
 pub(super) struct GrantFlags {
     pub(super) policy_ids: Vec<String>,
@@ -19,22 +19,21 @@ pub(super) struct GrantFlags {
     pub(super) variables: Vec<String>,
 }
 
-/// One templated policy, or a file of them.
+/// The `-templated-policy` and `-templated-policy-file` flags.
 #[derive(Default)]
 pub(super) struct TemplateFlags {
     pub(super) name: String,
     pub(super) file: String,
 }
 
-const POLICY_ID: &str = "The ID of a policy, or its beginning. May be given several times.";
-const POLICY_NAME: &str = "The name of a policy. May be given several times.";
-const SERVICE: &str =
-    "The name of a service to speak for, as NAME or NAME:DATACENTER,… May be given several times.";
-const NODE: &str =
-    "The name of a node to speak for, as NAME:DATACENTER. May be given several times.";
-const VARIABLE: &str = "A variable of the templated policy, as NAME:VALUE.";
-pub(super) const TEMPLATE: &str = "The name of a templated policy; -var fills its gap.";
-pub(super) const TEMPLATE_FILE: &str = "A file with templated policies and their variables.";
+const POLICY_ID: &str = "ID of a policy to link, or a unique prefix of it. Can be repeated.";
+const POLICY_NAME: &str = "Name of a policy to link. Can be repeated.";
+const SERVICE: &str = "Service identity to attach, as NAME or NAME:DATACENTER,… Can be repeated.";
+const NODE: &str = "Node identity to attach, as NAME:DATACENTER. Can be repeated.";
+const VARIABLE: &str = "Variable for the templated policy, as NAME:VALUE.";
+pub(super) const TEMPLATE: &str =
+    "Name of a templated policy to attach. Set its variables with -var.";
+pub(super) const TEMPLATE_FILE: &str = "Path to a file of templated policies and their variables.";
 
 impl GrantFlags {
     pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
@@ -67,7 +66,7 @@ impl TemplateFlags {
         self.name.is_empty() && self.file.is_empty()
     }
 
-    /// Only one of the two flags may be given for something new.
+    /// Fails if both flags are set, which `create` does not allow.
     pub(super) fn require_one(&self) -> Result<(), Failure> {
         if self.name.is_empty() || self.file.is_empty() {
             return Ok(());
@@ -87,7 +86,7 @@ impl TemplateFlags {
     }
 }
 
-/// Links by name, and by ID or its beginning.
+/// Builds links from names and from IDs or ID prefixes.
 pub(super) async fn links(
     client: &Client,
     noun: Noun,
@@ -103,7 +102,7 @@ pub(super) async fn links(
     Ok(links)
 }
 
-/// `NAME` or `NAME:DATACENTER,…`
+/// Parses service identities of the form `NAME` or `NAME:DATACENTER,…`.
 pub(super) fn services(typed: &[String]) -> Result<Vec<Value>, Failure> {
     let identity = |text: &String| match text.split(':').collect::<Vec<_>>()[..] {
         [name] => Ok(json!({"ServiceName": name})),
@@ -116,7 +115,7 @@ pub(super) fn services(typed: &[String]) -> Result<Vec<Value>, Failure> {
     typed.iter().map(identity).collect()
 }
 
-/// `NAME:DATACENTER`
+/// Parses node identities of the form `NAME:DATACENTER`.
 pub(super) fn nodes(typed: &[String]) -> Result<Vec<Value>, Failure> {
     let identity = |text: &String| match text.split(':').collect::<Vec<_>>()[..] {
         [name, datacenter] => Ok(json!({"NodeName": name, "Datacenter": datacenter})),

@@ -1,18 +1,16 @@
-//! JSON as the official commands print it: with the fields of the official client's types, in their
+//! JSON output that matches Consul's CLI: the fields of the Go client's types, in their declared
 //! order.
 
 use serde_json::{Map, Value};
 
-/// What a field is printed as when it is absent.
+/// Serialization of a field that the response lacks.
 #[derive(Clone, Copy)]
 pub(super) enum Absent {
-    /// Not at all.
     Omitted,
-    /// `null`
     Null,
 }
 
-/// The fields of a type, in their order.
+/// The fields of a Go client type, in output order.
 pub(super) type Kind = [(&'static str, Absent)];
 
 use Absent::{Null, Omitted};
@@ -102,7 +100,8 @@ pub(super) const BINDING_RULE: &Kind = &[
     ("Partition", Omitted),
 ];
 
-/// An answer as the official client reads it and prints it again. An empty kind leaves it as it is.
+/// Reshapes a response as if Consul's Go client had decoded and re-encoded it. An empty schema
+/// leaves it unchanged.
 pub(super) fn as_api(value: &Value, kind: &Kind) -> Value {
     match value {
         Value::Array(items) => items.iter().map(|item| as_api(item, kind)).collect(),
@@ -151,7 +150,7 @@ mod tests {
     use super::{BINDING_RULE, TOKEN, as_api};
 
     #[test]
-    fn nested_objects_have_the_fields_of_the_go_client() {
+    fn nested_objects_include_go_client_fields() {
         let templated = json!([{"TemplateVariables": {"name": "web"}}]);
         let token = json!({
             "TemplatedPolicies": templated, "ExpandedRoles": [{"TemplatedPolicies": templated}],

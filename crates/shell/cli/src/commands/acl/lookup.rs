@@ -1,23 +1,23 @@
-//! Finds the object that is meant by its name, or by the beginning of its ID.
+//! Resolves ACL objects by name or ID prefix.
 
 use serde_json::Value;
 
 use super::fields::text;
 use crate::client::{Client, ClientError};
 
-/// Length of a whole UUID.
+/// Length of a formatted UUID.
 const WHOLE: usize = 36;
 
-/// A kind of object that has an ID.
+/// A kind of ACL object that is addressed by ID.
 #[derive(Clone, Copy)]
 pub(super) struct Noun {
-    /// The word for it in messages.
+    /// Name used in messages.
     pub(super) word: &'static str,
-    /// Path of one of them in the API.
+    /// API path for a single object.
     pub(super) one: &'static str,
-    /// Path of all of them in the API.
+    /// API path for listing.
     pub(super) all: &'static str,
-    /// The field with its ID.
+    /// JSON field that holds the ID.
     pub(super) id: &'static str,
 }
 
@@ -31,7 +31,7 @@ pub(super) const RULE: Noun =
     Noun { word: "rule", one: "/v1/acl/binding-rule", all: "/v1/acl/binding-rules", id: "ID" };
 
 impl Noun {
-    /// The whole ID that begins with `begin`.
+    /// Resolves an ID prefix, `anonymous` or the name of a built-in policy to a full ID.
     pub(super) async fn id(self, client: &Client, begin: &str) -> Result<String, String> {
         if self.word == "token" && begin == "anonymous" {
             return Ok(model::acl::ANONYMOUS_ACCESSOR.to_owned());
@@ -56,7 +56,7 @@ impl Noun {
         }
     }
 
-    /// The object of this name, for policies and roles.
+    /// Fetches a policy or role by name.
     pub(super) async fn named(
         self,
         client: &Client,
@@ -66,7 +66,7 @@ impl Noun {
         client.get(&path).find().await?.map(|found| found.value()).transpose()
     }
 
-    /// The whole ID of the object that the flags `-id` and `-name` mean.
+    /// Returns the full ID of the object selected by `-id` or `-name`.
     pub(super) async fn meant(
         self,
         client: &Client,

@@ -1,4 +1,4 @@
-//! `consul acl policy create` and `update`, and how a policy is printed.
+//! `consul acl policy create` and `update`, and the text format of policies.
 
 use serde_json::{Value, json};
 
@@ -14,12 +14,14 @@ use crate::input;
 use crate::report::{Doing, Failure, Report};
 use crate::verb::{Call, Verb};
 
-const NAME: &str = "Its name.";
-const DESCRIPTION: &str = "What it is for.";
-const DATACENTER: &str = "A datacenter in which it holds; without any, it holds everywhere.";
-const RULES: &str = "The rules; @FILE reads them from a file, and - from standard input.";
+const NAME: &str = "Name of the policy.";
+const DESCRIPTION: &str = "Description of the policy.";
+const DATACENTER: &str = "Datacenter in which the policy applies. Can be repeated. By default it applies in all \
+     datacenters.";
+const RULES: &str =
+    "ACL rules of the policy. Use @FILE to read a file, or - to read standard input.";
 
-/// A policy as text.
+/// Formats a policy as text.
 pub(super) fn policy(policy: &Value, meta: bool) -> String {
     let mut lines = Lines::new("", 14);
     lines.field("ID", text(policy, "ID"));
@@ -34,7 +36,7 @@ pub(super) fn policy(policy: &Value, meta: bool) -> String {
     lines.finish() + text(policy, "Rules")
 }
 
-/// A policy in a list.
+/// Formats a policy as a list entry.
 pub(super) fn entry(policy: &Value, meta: bool) -> String {
     headed(text(policy, "Name"), |lines| {
         lines.field("ID", text(policy, "ID"));
@@ -60,10 +62,10 @@ pub(crate) struct PolicyCreate {
 impl Verb for PolicyCreate {
     const PAGE: Page = Page {
         path: "acl policy create",
-        synopsis: "Creates a policy",
+        synopsis: "Create a policy",
         usage: &["-name <name> [options]"],
         about: &[
-            "Creates a policy from its rules:",
+            "Create a policy from a set of ACL rules:",
             "$ consul acl policy create -name readers -rules @readers.hcl",
         ],
     };
@@ -71,7 +73,7 @@ impl Verb for PolicyCreate {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
         self.style.bind(set);
-        set.string(&mut self.name, "name", "(Required) Its name.");
+        set.string(&mut self.name, "name", "(Required) Name of the policy.");
         set.string(&mut self.description, "description", DESCRIPTION);
         set.list(&mut self.datacenters, "valid-datacenter", DATACENTER);
         set.string(&mut self.rules, "rules", RULES);
@@ -111,23 +113,26 @@ pub(crate) struct PolicyUpdate {
 impl Verb for PolicyUpdate {
     const PAGE: Page = Page {
         path: "acl policy update",
-        synopsis: "Changes a policy",
+        synopsis: "Update a policy",
         usage: &["-name <name> [options]", "-id <id> [options]"],
-        about: &[
-            "Changes what the flags name, and leaves the rest as it is. With -no-merge, what is not \
-             named is emptied. With -id, -name is the new name.",
-        ],
+        about: &["Update the fields given as flags and keep the others, or clear the others with \
+             -no-merge. To rename a policy, select it with -id and pass the new name as -name."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
         self.style.bind(set);
-        set.string(&mut self.id, "id", "Its ID, or the beginning of it.");
+        set.string(&mut self.id, "id", "ID of the policy, or a unique prefix of it.");
         set.optional(&mut self.name, "name", "string", NAME);
         set.optional(&mut self.description, "description", "string", DESCRIPTION);
         set.list(&mut self.datacenters, "valid-datacenter", DATACENTER);
         set.optional(&mut self.rules, "rules", "string", RULES);
-        set.switch(&mut self.no_merge, "no-merge", "Empty what no flag names.");
+        set.switch(
+            &mut self.no_merge,
+            "no-merge",
+            "Clear all fields that are not given as flags, instead of keeping their current \
+             values.",
+        );
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {

@@ -1,4 +1,4 @@
-//! Listing and showing policies, roles, tokens, auth methods and binding rules.
+//! The `list` and `read` subcommands for policies, roles, tokens, auth methods and binding rules.
 
 use serde_json::Value;
 
@@ -13,7 +13,7 @@ use crate::output::terminal;
 use crate::report::{Doing, Failure, Report};
 use crate::verb::{Call, Verb};
 
-/// A command that lists all objects of a kind.
+/// Defines a subcommand that lists all objects of one kind.
 macro_rules! list {
     ($verb:ident, $word:literal, $words:literal, $path:literal, $kind:expr, $entry:path) => {
         #[derive(Default)]
@@ -25,9 +25,9 @@ macro_rules! list {
         impl Verb for $verb {
             const PAGE: Page = Page {
                 path: concat!("acl ", $word, " list"),
-                synopsis: concat!("Lists all ", $words),
+                synopsis: concat!("List all ", $words),
                 usage: &[""],
-                about: &[concat!("Lists all ", $words, ".")],
+                about: &[concat!("List all ", $words, ".")],
             };
 
             fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
@@ -60,7 +60,7 @@ list!(
 fn entries(rows: &Value, meta: bool, entry: fn(&Value, bool) -> String) -> String {
     let rows = rows.as_array().into_iter().flatten();
     let entries: Vec<String> = rows.map(|row| entry(row, meta)).collect();
-    // Tokens have no heading, so that an empty line stands between them.
+    // Token entries have no heading, so a blank line separates them.
     let is_headed = entries.iter().all(|entry| !entry.starts_with("AccessorID"));
     entries.join(if is_headed { "" } else { "\n" })
 }
@@ -75,15 +75,15 @@ pub(crate) struct BindingRuleList {
 impl Verb for BindingRuleList {
     const PAGE: Page = Page {
         path: "acl binding-rule list",
-        synopsis: "Lists binding rules",
+        synopsis: "List binding rules",
         usage: &["[-method <auth method>]"],
-        about: &["Lists all binding rules, or those of one auth method."],
+        about: &["List all binding rules, or only those of one auth method."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
         self.style.bind(set);
-        set.string(&mut self.method, "method", "Only the rules of this auth method.");
+        set.string(&mut self.method, "method", "List only the rules of this auth method.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -96,7 +96,7 @@ impl Verb for BindingRuleList {
     }
 }
 
-/// A command that shows what `-id` or `-name` means.
+/// Defines a subcommand that shows the object selected by `-id` or `-name`.
 macro_rules! read_named {
     ($verb:ident, $noun:expr, $word:literal, $kind:expr, $text:path) => {
         #[derive(Default)]
@@ -110,16 +110,16 @@ macro_rules! read_named {
         impl Verb for $verb {
             const PAGE: Page = Page {
                 path: concat!("acl ", $word, " read"),
-                synopsis: concat!("Shows a ", $word),
+                synopsis: concat!("Show a ", $word),
                 usage: &["-name <name>", "-id <id>"],
-                about: &[concat!("Shows a ", $word, ". The beginning of its ID is enough.")],
+                about: &[concat!("Show a ", $word, ", selected by name, ID or unique ID prefix.")],
             };
 
             fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
                 self.http.bind(set, Groups::CSM);
                 self.style.bind(set);
-                set.string(&mut self.id, "id", "Its ID, or the beginning of it.");
-                set.string(&mut self.name, "name", "Its name.");
+                set.string(&mut self.id, "id", "ID to look up, or a unique prefix of it.");
+                set.string(&mut self.name, "name", "Name to look up, as an alternative to -id.");
             }
 
             async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -162,15 +162,15 @@ pub(crate) struct AuthMethodRead {
 impl Verb for AuthMethodRead {
     const PAGE: Page = Page {
         path: "acl auth-method read",
-        synopsis: "Shows an auth method",
+        synopsis: "Show an auth method",
         usage: &["-name <name>"],
-        about: &["Shows an auth method with its settings."],
+        about: &["Show an auth method, including its configuration."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
         self.style.bind(set);
-        set.string(&mut self.name, "name", "(Required) Its name.");
+        set.string(&mut self.name, "name", "(Required) Name of the auth method.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -196,15 +196,19 @@ pub(crate) struct BindingRuleRead {
 impl Verb for BindingRuleRead {
     const PAGE: Page = Page {
         path: "acl binding-rule read",
-        synopsis: "Shows a binding rule",
+        synopsis: "Show a binding rule",
         usage: &["-id <id>"],
-        about: &["Shows a binding rule. The beginning of its ID is enough."],
+        about: &["Show a binding rule, selected by ID or unique ID prefix."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
         self.style.bind(set);
-        set.string(&mut self.id, "id", "(Required) Its ID, or the beginning of it.");
+        set.string(
+            &mut self.id,
+            "id",
+            "(Required) ID of the binding rule, or a unique prefix of it.",
+        );
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -217,7 +221,7 @@ impl Verb for BindingRuleRead {
     }
 }
 
-/// An entry of a list: its heading, and below it the fields.
+/// Formats a list entry: a heading followed by indented fields.
 pub(super) fn headed(heading: &str, fields: impl FnOnce(&mut Lines)) -> String {
     let mut lines = Lines::new("   ", 14);
     fields(&mut lines);

@@ -1,4 +1,4 @@
-//! `consul acl role create` and `update`, and how a role is printed.
+//! `consul acl role create` and `update`, and the text format of roles.
 
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ use crate::help::Page;
 use crate::report::{Doing, Failure, Report};
 use crate::verb::{Call, Verb};
 
-/// A role as text.
+/// Formats a role as text.
 pub(super) fn role(role: &Value, meta: bool) -> String {
     let mut lines = Lines::new("", 14);
     lines.field("ID", text(role, "ID"));
@@ -24,7 +24,7 @@ pub(super) fn role(role: &Value, meta: bool) -> String {
     lines.finish()
 }
 
-/// A role in a list.
+/// Formats a role as a list entry.
 pub(super) fn entry(role: &Value, meta: bool) -> String {
     headed(text(role, "Name"), |lines| {
         lines.field("ID", text(role, "ID"));
@@ -54,10 +54,10 @@ pub(crate) struct RoleCreate {
 impl Verb for RoleCreate {
     const PAGE: Page = Page {
         path: "acl role create",
-        synopsis: "Creates a role",
+        synopsis: "Create a role",
         usage: &["-name <name> [options]"],
         about: &[
-            "Creates a role from policies and identities:",
+            "Create a role that groups policies, service identities and node identities:",
             "$ consul acl role create -name shop -policy-name readers -service-identity web",
         ],
     };
@@ -65,8 +65,8 @@ impl Verb for RoleCreate {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
         self.style.bind(set);
-        set.string(&mut self.name, "name", "(Required) Its name.");
-        set.string(&mut self.description, "description", "What it is for.");
+        set.string(&mut self.name, "name", "(Required) Name of the role.");
+        set.string(&mut self.description, "description", "Description of the role.");
         self.grants.bind(set);
         self.templates.bind(set);
     }
@@ -110,23 +110,29 @@ pub(crate) struct RoleUpdate {
 impl Verb for RoleUpdate {
     const PAGE: Page = Page {
         path: "acl role update",
-        synopsis: "Changes a role",
+        synopsis: "Update a role",
         usage: &["-id <id> [options]"],
         about: &[
-            "Changes what the flags name, adds policies and identities, and leaves the rest as it \
-             is. With -no-merge, what is not named is emptied.",
+            "Update the fields given as flags and keep the others. Policies and identities are \
+             added to the existing ones. With -no-merge, anything not given as a flag is \
+             cleared.",
         ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
         self.style.bind(set);
-        set.string(&mut self.id, "id", "(Required) Its ID, or the beginning of it.");
-        set.string(&mut self.name, "name", "Its new name.");
-        set.string(&mut self.description, "description", "What it is for.");
+        set.string(&mut self.id, "id", "(Required) ID of the role, or a unique prefix of it.");
+        set.string(&mut self.name, "name", "New name for the role.");
+        set.string(&mut self.description, "description", "Description of the role.");
         self.grants.bind(set);
         self.templates.bind(set);
-        set.switch(&mut self.no_merge, "no-merge", "Empty what no flag names.");
+        set.switch(
+            &mut self.no_merge,
+            "no-merge",
+            "Clear all fields that are not given as flags, instead of keeping their current \
+             values.",
+        );
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {

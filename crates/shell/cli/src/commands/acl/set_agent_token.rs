@@ -9,7 +9,7 @@ use crate::input;
 use crate::report::{Doing, Failure, Report};
 use crate::verb::{Arguments, Call, Verb};
 
-/// What an agent uses tokens for, and how the API calls it.
+/// Agent token types, as pairs of CLI name and API path segment.
 const KINDS: [(&str, &str); 6] = [
     ("default", "default"),
     ("agent", "agent"),
@@ -27,17 +27,19 @@ pub(crate) struct SetAgentToken {
 impl Verb for SetAgentToken {
     const PAGE: Page = Page {
         path: "acl set-agent-token",
-        synopsis: "Gives the agent a token to use",
+        synopsis: "Set one of the agent's ACL tokens",
         usage: &["[options] <type> <token>"],
         about: &[
-            "Gives the agent a token to use. The types are:",
-            "default: for requests that bring none, and for all that has no token of its own",
-            "agent: for what the agent does of itself",
-            "recovery: gives rights on this agent while no server can be asked",
-            "replication: for copying from the primary datacenter",
-            "config_file_service_registration: for services and checks of its files",
-            "dns: for answering DNS",
-            "Without acl.enable_token_persistence it is forgotten when the agent stops.",
+            "Set one of the ACL tokens that the agent uses. The token types are:",
+            "default: used for requests without a token, and as the fallback for unset types",
+            "agent: used for the agent's internal operations",
+            "recovery: grants access to this agent while the servers are unreachable",
+            "replication: used to replicate from the primary datacenter",
+            "config_file_service_registration: registers services and checks from configuration \
+             files",
+            "dns: used to answer DNS queries",
+            "The token is lost when the agent restarts, unless acl.enable_token_persistence is \
+             set.",
         ],
     };
     const ARGUMENTS: Arguments = Arguments::Taken;

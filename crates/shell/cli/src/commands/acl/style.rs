@@ -1,4 +1,4 @@
-//! How the objects of access control are printed: as text or as JSON.
+//! Output format of ACL objects: text or JSON.
 
 use serde_json::Value;
 
@@ -7,10 +7,10 @@ use crate::goflag::FlagSet;
 use crate::output::go_json::Layout;
 use crate::report::{Failure, Report};
 
-const FORMAT: &str = "How to print it: pretty (default) or json.";
-const META: &str = "Print the indexes at which it was made and last changed too, and its hash.";
+const FORMAT: &str = "Output format: pretty (default) or json.";
+const META: &str = "Also show metadata: the hash and the create and modify indexes.";
 
-/// The flags `-format` and `-meta` as typed.
+/// The `-format` and `-meta` flags.
 #[derive(Default)]
 pub(super) struct Style {
     format: String,
@@ -23,12 +23,12 @@ impl Style {
         set.switch(&mut self.meta, "meta", META);
     }
 
-    /// For commands that print no indexes.
+    /// Registers only `-format`, for commands that print no metadata.
     pub(super) fn bind_format<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         set.string(&mut self.format, "format", FORMAT);
     }
 
-    /// Prints an object, or a list of them.
+    /// Renders an object or a list in the selected format.
     pub(super) fn print(
         &self,
         value: &Value,
@@ -38,7 +38,7 @@ impl Style {
         match self.format.as_str() {
             "" | "pretty" => {
                 let text = text(value, self.meta);
-                // The official commands print nothing at all for an empty list.
+                // Consul prints nothing for an empty list.
                 Ok(if text.is_empty() { Report::silent() } else { Report::text(text) })
             }
             "json" => Ok(Report::json(&json::as_api(value, kind), Layout::Indented("    "))),

@@ -13,7 +13,7 @@ use crate::help::Page;
 use crate::report::{Doing, Failure, Report};
 use crate::verb::{Call, Verb};
 
-/// Examples for the variable of a template.
+/// Template name, variable description and example value, for templates that take a variable.
 const EXAMPLES: [(&str, &str, &str); 3] = [
     ("builtin/service", "The name of the service", "api"),
     ("builtin/node", "The node name", "node-1"),
@@ -29,9 +29,9 @@ pub(crate) struct TemplatedPolicyList {
 impl Verb for TemplatedPolicyList {
     const PAGE: Page = Page {
         path: "acl templated-policy list",
-        synopsis: "Lists the built-in templates",
+        synopsis: "List the templated policies",
         usage: &[""],
-        about: &["Lists the built-in templates of policies."],
+        about: &["List the names of the built-in templated policies."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
@@ -60,15 +60,18 @@ pub(crate) struct TemplatedPolicyRead {
 impl Verb for TemplatedPolicyRead {
     const PAGE: Page = Page {
         path: "acl templated-policy read",
-        synopsis: "Shows a built-in template",
+        synopsis: "Show a templated policy",
         usage: &["-name <name>"],
-        about: &["Shows what a template is for and how to use it; with -meta also its rules."],
+        about: &[
+            "Show the description and variables of a templated policy, with a usage example. \
+             Add -meta to include its schema and rule template.",
+        ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
         self.style.bind(set);
-        set.string(&mut self.name, "name", "(Required) Its name.");
+        set.string(&mut self.name, "name", "(Required) Name of the templated policy.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -122,10 +125,10 @@ pub(crate) struct TemplatedPolicyPreview {
 impl Verb for TemplatedPolicyPreview {
     const PAGE: Page = Page {
         path: "acl templated-policy preview",
-        synopsis: "Shows the policy that a template becomes",
+        synopsis: "Preview the rules a templated policy generates",
         usage: &["-name <name> [-var <name:value>]", "-file <file>"],
         about: &[
-            "Shows the policy that a template becomes with its variables:",
+            "Render a templated policy with the given variables and show the resulting policy:",
             "$ consul acl templated-policy preview -name builtin/service -var name:api",
         ],
     };
@@ -133,9 +136,13 @@ impl Verb for TemplatedPolicyPreview {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
         self.style.bind_format(set);
-        set.string(&mut self.name, "name", "Its name.");
-        set.string(&mut self.file, "file", "A file with a template and its variables.");
-        set.list(&mut self.variables, "var", "A variable, as NAME:VALUE.");
+        set.string(&mut self.name, "name", "Name of the templated policy.");
+        set.string(
+            &mut self.file,
+            "file",
+            "Path to a file with one templated policy and its variables.",
+        );
+        set.list(&mut self.variables, "var", "Variable for the templated policy, as NAME:VALUE.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {

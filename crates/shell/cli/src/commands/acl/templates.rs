@@ -1,5 +1,5 @@
-//! Templated policies as they are typed, or written in a file:
-//! `TemplatedPolicy "builtin/service" { Name = "web" }`.
+//! Parses templated policies from flags, or from a file such as `TemplatedPolicy "builtin/service"
+//! { Name = "web" }`.
 
 use serde_json::{Map, Value, json};
 use syntax::decoder::is_spelling_of;
@@ -8,7 +8,7 @@ use crate::environment::Environment;
 use crate::input;
 use crate::report::{Doing, Failure};
 
-/// The templated policy `name` with its variables, and those of a file.
+/// Returns the templated policy `name` with `variables`, followed by those defined in `file`.
 pub(super) fn read(
     environment: &Environment,
     name: &str,
@@ -42,7 +42,7 @@ fn typed(variables: &[String]) -> Result<Map<String, Value>, Failure> {
     variables.iter().map(pair).collect()
 }
 
-/// The policies of a file, each name with one block of variables or several.
+/// Parses a file of templated policies. Each name may have several variable blocks.
 fn written(text: &str) -> Result<Vec<Value>, Failure> {
     let file = syntax::hcl::parse(text).doing("Error reading the templated policies")?;
     let blocks = file.as_object().into_iter().flatten();
@@ -59,7 +59,7 @@ fn written(text: &str) -> Result<Vec<Value>, Failure> {
     Ok(policies)
 }
 
-/// The items of a list, or the value itself: HCL writes one block like several.
+/// Iterates over a list, or over a single value: HCL yields either for repeatable blocks.
 fn items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice).iter()
 }

@@ -1,4 +1,4 @@
-//! `consul acl token read -expanded`: a token with the rules of all that it links to.
+//! `consul acl token read -expanded`: a token with the rules of everything linked to it.
 
 use std::fmt::Write;
 
@@ -9,7 +9,7 @@ use super::fields::{everywhere, text, variable};
 use super::token_text::head;
 use crate::output::terminal;
 
-/// Everything that a token gives rights by, as text.
+/// Formats a token with all sources of its permissions.
 pub(super) fn expanded(token: &Value, meta: bool) -> String {
     let mut page = Page { text: head(token, meta).finish(), token };
     page.grants(token, "", false);
@@ -35,7 +35,7 @@ impl Page<'_> {
         let _ = writeln!(self.text, "{indent}{}", terminal::line(text));
     }
 
-    /// Like [`Self::line`], for text whose line ends are part of the layout.
+    /// Like [`Self::line`], but preserves line breaks in `text`.
     fn lines(&mut self, indent: &str, text: &str) {
         let _ = writeln!(self.text, "{indent}{text}");
     }
@@ -108,8 +108,8 @@ impl Page<'_> {
         self.described(indent, &about, &policy.rules(), false);
     }
 
-    /// Description and rules. Written rules begin on a line of their own; generated ones begin with
-    /// an empty one.
+    /// Writes a description and rules. Handwritten rules need a leading line break; generated rules
+    /// already start with one.
     fn described(&mut self, indent: &str, description: &str, rules: &str, is_written: bool) {
         self.line(indent, &format!("\tDescription: {description}"));
         let rules = rules.replace('\n', &format!("\n{indent}\t\t"));
@@ -125,13 +125,15 @@ impl Page<'_> {
             "=== End of Authorizer Layer 0: Token ===".to_owned(),
             "=== Start of Authorizer Layer 2: Agent Configuration Defaults (Inherited) ==="
                 .to_owned(),
-            "Description: What the agent that was asked is set to; other agents may differ"
+            "Description: Settings of the agent that resolved the token; other agents may \
+             differ"
                 .to_owned(),
             format!("Resolved By Agent: {agent:?}\n"),
             format!("Default Policy: {default}"),
-            "\tDescription: What holds where no rule above speaks (default_policy)\n".to_owned(),
+            "\tDescription: Applies when none of the rules above match (default_policy)\n"
+                .to_owned(),
             format!("Down Policy: {down}"),
-            "\tDescription: What holds while no server can be asked (down_policy)\n".to_owned(),
+            "\tDescription: Applies while the servers are unreachable (down_policy)\n".to_owned(),
         ] {
             self.lines("", &line);
         }
@@ -142,7 +144,7 @@ fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// The object with this ID, or nothing.
+/// Returns the list item with this ID, or JSON `null`.
 fn found<'v>(list: &'v Value, id: &str) -> &'v Value {
     items(list).iter().find(|object| text(object, "ID") == id).unwrap_or(&Value::Null)
 }

@@ -1,17 +1,17 @@
-//! How a token is printed.
+//! Text format of ACL tokens.
 
 use serde_json::Value;
 
 use super::fields::{Lines, text, time};
 
-/// A token as text.
+/// Formats a token as text.
 pub(super) fn token(token: &Value, meta: bool) -> String {
     let mut lines = head(token, meta);
     lines.grants(token);
     lines.finish()
 }
 
-/// What is said of a token before its rights.
+/// Formats a token's own fields, without its linked policies, roles and identities.
 pub(super) fn head(token: &Value, meta: bool) -> Lines {
     let mut lines = Lines::new("", 18);
     lines.field("AccessorID", text(token, "AccessorID"));

@@ -1,4 +1,4 @@
-//! `consul acl token update`: what the flags add to a token, or put in place of what it has.
+//! `consul acl token update`: appends to or replaces a token's links and identities.
 
 use serde_json::{Value, json};
 
@@ -17,7 +17,7 @@ use crate::help::Page;
 use crate::report::{Doing, Failure, Report};
 use crate::verb::{Call, Verb};
 
-/// Templated policies to be added, or to be put in place of the old ones.
+/// Flags that append or replace templated policies.
 #[derive(Default)]
 pub(super) struct TemplateChange {
     added: String,
@@ -28,17 +28,17 @@ pub(super) struct TemplateChange {
 
 impl TemplateChange {
     pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        let doc = "The name of a templated policy to add; -var fills its gap.";
+        let doc = "Templated policy to add to the existing ones. Set its variables with -var.";
         set.string(&mut self.added, "append-templated-policy", doc);
-        let doc = "A file with templated policies to add.";
+        let doc = "Path to a file of templated policies to add to the existing ones.";
         set.string(&mut self.added_file, "append-templated-policy-file", doc);
-        let doc = "The name of a templated policy in place of all others.";
+        let doc = "Templated policy that replaces all existing ones. Set its variables with -var.";
         set.string(&mut self.new, "replace-templated-policy", doc);
-        let doc = "A file with templated policies in place of all others.";
+        let doc = "Path to a file of templated policies that replace all existing ones.";
         set.string(&mut self.new_file, "replace-templated-policy-file", doc);
     }
 
-    /// Whether the old ones go.
+    /// Returns `true` if the existing templated policies are to be replaced.
     pub(super) const fn replaces(&self) -> bool {
         !self.new.is_empty() || !self.new_file.is_empty()
     }
@@ -59,12 +59,12 @@ impl TemplateChange {
 
 fn both(added: &str, replaced: &str) -> Failure {
     Failure::new(format!(
-        "Cannot combine the use of -append-{added} with -{replaced}: the first adds to what is there, the other replaces it"
+        "Cannot combine the use of -append-{added} with -{replaced}: the first appends to the existing list, the second replaces it"
     ))
 }
 
-/// Puts `new` in place of a list, or adds it. What is the same by one of the fields `same_by`, or
-/// without any altogether, is there once.
+/// Replaces `list` with `new`, or appends `new` to it, skipping duplicates. Items are duplicates if
+/// they match on any field in `same_by`, or, if that is empty, are equal.
 pub(super) fn replace_or_add(list: &mut Value, new: Vec<Value>, replaces: bool, same_by: &[&str]) {
     if replaces || !list.is_array() {
         *list = json!([]);
@@ -78,7 +78,7 @@ pub(super) fn replace_or_add(list: &mut Value, new: Vec<Value>, replaces: bool, 
             }),
         };
         match items.iter_mut().find(|other| is_same(other)) {
-            // A link stays as it is; an identity may have other datacenters now.
+            // A service identity may have new datacenters; a duplicate link is left unchanged.
             Some(other) if same_by == ["ServiceName"] => *other = item,
             Some(_) => {}
             None => items.push(item),
@@ -86,14 +86,14 @@ pub(super) fn replace_or_add(list: &mut Value, new: Vec<Value>, replaces: bool, 
     }
 }
 
-/// Values to be added, or to be put in place of the old ones, by names and by IDs.
+/// Flags that append or replace policy or role links, by name or ID.
 #[derive(Default)]
 struct LinkChange {
     ids: Vec<String>,
     names: Vec<String>,
     added_ids: Vec<String>,
     added_names: Vec<String>,
-    /// The old way to say that `ids` and `names` are added.
+    /// Deprecated `-merge-…` flag: appends `ids` and `names` instead of replacing.
     merge: bool,
 }
 
@@ -114,7 +114,7 @@ impl LinkChange {
     }
 }
 
-/// The same for identities.
+/// Flags that append or replace service or node identities.
 #[derive(Default)]
 struct IdentityChange {
     names: Vec<String>,
@@ -158,24 +158,26 @@ pub(crate) struct TokenUpdate {
 impl Verb for TokenUpdate {
     const PAGE: Page = Page {
         path: "acl token update",
-        synopsis: "Changes what a token allows",
+        synopsis: "Update a token",
         usage: &["-accessor-id <accessor> [options]"],
         about: &[
-            "Changes a token. Each -append-… flag adds to what the token has; the same flag without \
-             append replaces it. What no flag names stays as it is:",
+            "Update a token. Flags of the form -append-… add to its existing policies, roles or \
+             identities, while the flags without that prefix replace them. Anything not given as \
+             a flag is kept:",
             "$ consul acl token update -accessor-id 4be56c77 -append-policy-name readers",
         ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        const NEW: &str = "In place of those it has. May be given several times.";
-        const ADDED: &str = "Beside those it has. May be given several times.";
-        const MERGE: &str = "The old way to add instead of replacing; use the -append-… flags.";
+        const NEW: &str = "Replace the token's existing entries of this kind. Can be repeated.";
+        const ADDED: &str = "Add to the token's existing entries of this kind. Can be repeated.";
+        const MERGE: &str = "Deprecated: add to the existing entries instead of replacing them. Use the \
+             -append-… flags.";
         self.http.bind(set, Groups::CSM);
         self.style.bind(set);
         set.string(&mut self.accessor, "accessor-id", ACCESSOR);
         set.string(&mut self.old_id, "id", OLD_ID);
-        set.string(&mut self.description, "description", "What it is for.");
+        set.string(&mut self.description, "description", "Description of the token.");
         set.list(&mut self.policies.ids, "policy-id", NEW);
         set.list(&mut self.policies.names, "policy-name", NEW);
         set.list(&mut self.policies.added_ids, "append-policy-id", ADDED);
@@ -193,7 +195,7 @@ impl Verb for TokenUpdate {
         set.list(&mut self.nodes.added, "append-node-identity", ADDED);
         set.switch(&mut self.nodes.merge, "merge-node-identities", MERGE);
         self.templates.bind(set);
-        set.list(&mut self.variables, "var", "A variable of the templated policy, as NAME:VALUE.");
+        set.list(&mut self.variables, "var", "Variable for the templated policy, as NAME:VALUE.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -204,7 +206,7 @@ impl Verb for TokenUpdate {
         let path = format!("{}/{id}", TOKEN.one);
         let stored = client.get(&path).fetch::<Value>().await;
         let mut body = stored.doing("Error when retrieving current token")?;
-        // Who may not see the secret may still change the rest.
+        // A caller who may not read the secret can still update the other fields.
         if body["SecretID"] == model::acl::REDACTED {
             body["SecretID"] = json!("");
         }

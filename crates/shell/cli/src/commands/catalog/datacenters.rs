@@ -14,9 +14,9 @@ pub(crate) struct Datacenters {
 impl Verb for Datacenters {
     const PAGE: Page = Page {
         path: "catalog datacenters",
-        synopsis: "Lists the known datacenters",
+        synopsis: "List known datacenters",
         usage: &["[options]"],
-        about: &["Lists the known datacenters, the nearest first.", "$ consul catalog datacenters"],
+        about: &["List all known datacenters, nearest first:", "$ consul catalog datacenters"],
     };
     const ARGUMENTS: Arguments = Arguments::Refused;
 

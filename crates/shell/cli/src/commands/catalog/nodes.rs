@@ -28,11 +28,11 @@ pub(crate) struct Nodes {
 impl Verb for Nodes {
     const PAGE: Page = Page {
         path: "catalog nodes",
-        synopsis: "Lists the nodes",
+        synopsis: "List nodes in the catalog",
         usage: &["[options]"],
         about: &[
-            "Lists the nodes, or with -service those that run an instance of it, one line per \
-             instance.",
+            "List the nodes in the catalog. With -service, list only the nodes that run that \
+             service, one line per instance:",
             "$ consul catalog nodes",
             "$ consul catalog nodes -service=web -node-meta=rack=7",
         ],
@@ -44,17 +44,22 @@ impl Verb for Nodes {
         set.switch(
             &mut self.detailed,
             "detailed",
-            "Show whole identifiers, tagged addresses and metadata.",
+            "Show full node IDs, tagged addresses and metadata.",
         );
         set.string(
             &mut self.filter,
             "filter",
-            "Only nodes that match this filter expression; - reads it from standard input, @FILE \
-             from a file.",
+            "Filter expression that nodes must match. Use @FILE to read a file, or - to read \
+             standard input.",
         );
-        set.string(&mut self.near, "near", "Sort by distance from this node; _agent is this one.");
+        set.string(
+            &mut self.near,
+            "near",
+            "Sort by estimated round-trip time from this node. Use _agent for the agent's own \
+             node.",
+        );
         set.pairs(&mut self.node_meta, "node-meta", super::NODE_META);
-        set.string(&mut self.service, "service", "Only nodes with this service.");
+        set.string(&mut self.service, "service", "List only nodes that run this service.");
     }
 
     async fn run(mut self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -76,7 +81,7 @@ impl Verb for Nodes {
     }
 }
 
-/// A row of `/v1/catalog/service/…`, of which only the node matters here.
+/// The node fields of an entry from `/v1/catalog/service/…`.
 #[derive(Deserialize)]
 struct Instance {
     #[serde(flatten)]
@@ -134,7 +139,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn details_are_whole_ids_and_two_more_columns() {
+    fn detailed_table_has_full_ids_and_extra_columns() {
         let node: Node = serde_json::from_value(json!({
             "ID": "11111111-2222", "Node": "n", "Address": "a", "Datacenter": "d",
             "TaggedAddresses": { "wan": "w", "lan": "l" }, "Meta": { "k": "v" },

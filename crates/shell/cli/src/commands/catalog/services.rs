@@ -27,10 +27,10 @@ type TagsByName = BTreeMap<String, Vec<String>>;
 impl Verb for Services {
     const PAGE: Page = Page {
         path: "catalog services",
-        synopsis: "Lists the services",
+        synopsis: "List services in the catalog",
         usage: &["[options]"],
         about: &[
-            "Lists the names of all services, or of those on one node.",
+            "List the names of all services in the catalog, or of the services on one node:",
             "$ consul catalog services",
             "$ consul catalog services -node=web-1 -tags",
         ],
@@ -39,9 +39,13 @@ impl Verb for Services {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
-        set.string(&mut self.node, "node", "Only services on this node, given by name or ID.");
+        set.string(
+            &mut self.node,
+            "node",
+            "List only the services on this node, given by name or ID.",
+        );
         set.pairs(&mut self.node_meta, "node-meta", super::NODE_META);
-        set.switch(&mut self.tags, "tags", "Show the tags beside each name.");
+        set.switch(&mut self.tags, "tags", "Show each service's tags next to its name.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -58,12 +62,12 @@ impl Verb for Services {
             tags.sort();
             (name, tags.join(","))
         });
-        // The official command trims the whole block, and with it the padding of the last line.
+        // Consul trims the whole block, which removes the last line's padding.
         Ok(Report::text(columns::tab_stops(rows).trim()))
     }
 }
 
-/// The answer of `/v1/catalog/node/…`.
+/// Response of `/v1/catalog/node/…`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct OnNode {

@@ -22,21 +22,25 @@ pub(crate) struct Delete {
 impl Verb for Delete {
     const PAGE: Page = Page {
         path: "config delete",
-        synopsis: "Deletes a config entry",
+        synopsis: "Delete a config entry",
         usage: &["[options] ([-kind <config kind> -name <config name>] | [-filename <file>])"],
         about: &[
-            "Deletes one config entry, named by kind and name or by the file that it was written \
-             from. One that does not exist is no error.",
+            "Delete a config entry, identified by kind and name or by the file that defines it. \
+             Deleting an entry that does not exist succeeds.",
             "$ consul config delete -kind exported-services -name default",
         ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
-        set.string(&mut self.filename, "filename", "The file that the entry was written from.");
-        set.string(&mut self.kind, "kind", "The kind of entry.");
-        set.string(&mut self.name, "name", "Its name.");
-        let doc = "Delete only if the entry's ModifyIndex is that of -modify-index.";
+        set.string(
+            &mut self.filename,
+            "filename",
+            "Path to a file that defines the entry, as an alternative to -kind and -name.",
+        );
+        set.string(&mut self.kind, "kind", "Kind of the config entry.");
+        set.string(&mut self.name, "name", "Name of the config entry.");
+        let doc = "Delete the entry only if its ModifyIndex equals -modify-index.";
         self.cas.bind(set, doc);
     }
 
@@ -48,7 +52,7 @@ impl Verb for Delete {
         let request = self.cas.apply(client.delete(&format!("/v1/config/{kind}/{name}")));
         let answer =
             request.send_ok().await.doing(&format!("Error deleting config entry {which}"))?;
-        // Only with -cas does the agent answer whether it did: `true` or `false`.
+        // The agent responds with `true` or `false` only for a check-and-set.
         if self.cas.wanted && !answer.json::<bool>().unwrap_or(false) {
             return Err(Failure::new(format!("Config entry not deleted: {which}")));
         }

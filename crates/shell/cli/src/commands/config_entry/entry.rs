@@ -1,4 +1,4 @@
-//! An entry as typed, in HCL or JSON, and as printed.
+//! Parses config entries from HCL or JSON, and formats them for output.
 
 use model::{ConfigEntry, config_entry::DecodeError};
 use serde_json::{Map, Value};
@@ -7,29 +7,29 @@ use syntax::{
     hcl::{self, HclError, HclErrorKind},
 };
 
-/// An entry that was typed: enough to name it in messages, and the body to send.
+/// A parsed config entry: its kind and name for messages, and the body to send.
 #[derive(Debug, PartialEq)]
 pub(super) struct TypedEntry {
     pub(super) kind: String,
-    /// Empty when the text leaves the name to the agent.
+    /// Empty if the input omits the name.
     pub(super) name: String,
-    /// As typed. The agent understands every official spelling.
+    /// The entry with its keys unchanged; the agent accepts every spelling that Consul does.
     pub(super) body: Value,
 }
 
-/// Why a text is no entry.
+/// An error parsing a config entry.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub(super) enum EntryError {
-    /// Neither HCL nor JSON.
+    /// The input is neither HCL nor JSON.
     #[error("Failed to decode config entry input: {0}")]
     Syntax(#[from] HclError),
-    /// HCL or JSON that is no entry.
+    /// The input is well-formed but not a valid config entry.
     #[error(transparent)]
     Meaning(#[from] DecodeError),
 }
 
-/// Settings that the official client knows and this cluster may not: only the
-/// agent can tell, so they are sent.
+/// Keys that Consul's client accepts but that the cluster may not support. They are sent for the
+/// agent to validate.
 const LEFT_TO_THE_AGENT: &[&str] = &[
     "JWT",
     "LegacyCreateTime",
@@ -42,10 +42,11 @@ const LEFT_TO_THE_AGENT: &[&str] = &[
     "SamenessGroup",
 ];
 
-/// Reads the entry in the text of the file at `path`, which is `-` for standard input.
+/// Parses an entry from `text`, read from `path` (`-` for standard input).
 ///
 /// # Errors
-/// In the official words, which name no file. Our own advice about a character names it.
+/// Uses Consul's wording, which omits the file name. Only our own illegal-character errors include
+/// it.
 pub(super) fn decode_file(path: &str, text: &str) -> Result<TypedEntry, String> {
     decode_entry(text).map_err(|error| match error {
         EntryError::Syntax(HclError { line, column, message, kind })
@@ -57,14 +58,14 @@ pub(super) fn decode_file(path: &str, text: &str) -> Result<TypedEntry, String> 
     })
 }
 
-/// Reads an entry and refuses keys that nobody knows.
+/// Parses an entry, rejecting unknown keys.
 ///
 /// # Errors
-/// [`EntryError`]; all unknown keys are listed at once.
+/// All unknown keys are reported together.
 pub(super) fn decode_entry(text: &str) -> Result<TypedEntry, EntryError> {
     let body = hcl::parse(text)?;
     match ConfigEntry::decode(&body) {
-        // Why nobody writes a kind is the agent's to say.
+        // Let the agent explain why a kind cannot be written.
         Ok(_) | Err(DecodeError::Unwritable(_)) => {}
         Err(DecodeError::Problems(Problems(problems))) => {
             let ours: Vec<_> = problems.into_iter().filter(|p| !left_to_the_agent(p)).collect();
@@ -86,13 +87,13 @@ fn left_to_the_agent(problem: &Problem) -> bool {
     LEFT_TO_THE_AGENT.iter().any(|known| is_spelling_of(key, known))
 }
 
-/// The value of a top-level key in any official spelling.
+/// Looks up a top-level key in any spelling that Consul accepts.
 fn find<'a>(body: &'a Value, name: &str) -> Option<&'a Value> {
     body.as_object()?.iter().find(|(key, _)| is_spelling_of(key, name)).map(|(_, value)| value)
 }
 
 impl TypedEntry {
-    /// A setting that weakens mutual TLS and deserves a word after it was written.
+    /// Returns a warning if the entry weakens mutual TLS.
     pub(super) fn warning(&self) -> Option<&'static str> {
         let is = |name, value: &dyn Fn(&Value) -> bool| find(&self.body, name).is_some_and(value);
         let permissive = is("MutualTLSMode", &|value| value == "permissive");
@@ -101,30 +102,29 @@ impl TypedEntry {
         });
         match self.kind.as_str() {
             "service-defaults" if permissive => Some(
-                "MutualTLSMode=permissive lets callers in without mutual TLS. Set it to `strict` \
-                 as soon as no caller needs that any more.",
+                "MutualTLSMode=permissive allows inbound connections without mutual TLS. Set it \
+                 to `strict` once all downstreams use mutual TLS.",
             ),
             "proxy-defaults" if permissive => Some(
-                "MutualTLSMode=permissive lets callers of every service in without mutual TLS. Set \
-                 it to `strict` here, and to `permissive` only in the service-defaults of services \
-                 that need it.",
+                "MutualTLSMode=permissive allows inbound connections without mutual TLS for \
+                 every service. Set it to `strict` here, and use `permissive` only in the \
+                 service-defaults of services that need it.",
             ),
             "mesh" if enabling => Some(
-                "AllowEnablingPermissiveMutualTLS=true lets proxy-defaults and service-defaults \
-                 turn off mutual TLS for callers. Set it to false again when no more of them need \
-                 it.",
+                "AllowEnablingPermissiveMutualTLS=true allows proxy-defaults and \
+                 service-defaults to make mutual TLS optional. Set it back to false once no more \
+                 services need permissive mode.",
             ),
             _ => None,
         }
     }
 }
 
-/// The order of keys that the official client prints, where it is not the agent's.
+/// Key order of an intention source in Consul's CLI output, which differs from the API's.
 const SOURCE_ORDER: &[&str] =
     &["Name", "Peer", "Partition", "Namespace", "SamenessGroup", "Action", "Permissions"];
 
-/// The entry as `config read` prints it: without its content hash, keys in
-/// the order of the official client.
+/// Prepares an entry for `config read`: removes the hash and orders keys as Consul's CLI does.
 pub(super) fn printed(mut entry: Value) -> Value {
     if let Some(object) = entry.as_object_mut() {
         object.shift_remove("Hash");
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn hcl_and_json_in_any_official_spelling() {
+    fn parses_hcl_and_json_in_any_key_spelling() {
         for text in [
             "Kind = \"exported-services\"\nName = \"default\"\nServices = []",
             "kind = \"exported-services\"\nname = \"default\"",
@@ -175,14 +175,14 @@ mod tests {
     }
 
     #[test]
-    fn the_consumer_of_older_versions_is_understood() {
+    fn accepts_legacy_peer_name_consumer() {
         let text = "Kind = \"exported-services\"\nName = \"default\"\nServices = [ { Name = \"x\", \
                     Consumers = [ { PeerName = \"p\" } ] } ]";
         assert!(decode_entry(text).is_ok());
     }
 
     #[test]
-    fn unknown_keys_are_listed_and_those_of_other_editions_are_not() {
+    fn reports_unknown_keys_but_not_enterprise_keys() {
         let text = "Kind = \"exported-services\"\nNope = 1\nPartition = \"p\"";
         assert_eq!(error(text), "1 error occurred:\n\t* invalid config key \"Nope\"\n\n");
         let text = "Kind = \"service-intentions\"\nName = \"x\"\nSources = [ { Name = \"a\", \
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds() {
+    fn validates_kind_and_defaults_mesh_name() {
         assert_eq!(error("Kind = \"nosuch\""), "invalid config entry kind: nosuch");
         assert_eq!(
             error("Name = \"x\""),
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_weaken_mutual_tls_are_pointed_out() {
+    fn warns_about_permissive_mutual_tls() {
         let warning = |text| decode_entry(text).unwrap().warning();
         let text = "Kind = \"service-defaults\"\nName = \"x\"\nmutual_tls_mode = \"permissive\"";
         assert!(warning(text).unwrap().contains("permissive"));
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn syntax_errors_say_where() {
+    fn syntax_errors_include_position() {
         let text = "Kind = \"exported-services\n";
         assert_eq!(
             error(text),
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn printed_entries_have_the_order_of_the_official_client_and_no_hash() {
+    fn display_uses_consul_key_order_and_omits_hash() {
         let entry = json!({
             "Kind": "service-intentions",
             "Sources": [{ "Name": "a", "Action": "allow", "Type": "consul", "Peer": "p" }],

@@ -19,18 +19,18 @@ pub(crate) struct List {
 impl Verb for List {
     const PAGE: Page = Page {
         path: "config list",
-        synopsis: "Lists the names of all config entries of a kind",
+        synopsis: "List config entries of one kind",
         usage: &["[options] -kind <config kind>"],
         about: &[
-            "Lists the names of all config entries of one kind.",
+            "List the names of all config entries of the given kind:",
             "$ consul config list -kind service-intentions",
         ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
-        set.string(&mut self.kind, "kind", "The kind of entry.");
-        set.string(&mut self.filter, "filter", "Only entries that match this filter expression.");
+        set.string(&mut self.kind, "kind", "(Required) Kind of config entry to list.");
+        set.string(&mut self.filter, "filter", "Filter expression that entries must match.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -42,7 +42,7 @@ impl Verb for List {
             .fetch()
             .await
             .doing(&format!("Error listing config entries for kind \"{kind}\""))?;
-        // A mesh entry carries no name; its name is its kind.
+        // A `mesh` entry has no `Name`; it is named after its kind.
         Ok(Report::lines(entries.iter().map(|entry| entry["Name"].as_str().unwrap_or(kind))))
     }
 }

@@ -19,18 +19,18 @@ pub(crate) struct Read {
 impl Verb for Read {
     const PAGE: Page = Page {
         path: "config read",
-        synopsis: "Prints a config entry",
+        synopsis: "Show a config entry",
         usage: &["[options] -kind <config kind> -name <config name>"],
         about: &[
-            "Prints one config entry as JSON. An unknown one is an error.",
+            "Print a config entry as JSON. Fails if the entry does not exist.",
             "$ consul config read -kind exported-services -name default",
         ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
-        set.string(&mut self.kind, "kind", "The kind of entry.");
-        set.string(&mut self.name, "name", "Its name.");
+        set.string(&mut self.kind, "kind", "(Required) Kind of the config entry.");
+        set.string(&mut self.name, "name", "(Required) Name of the config entry.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {

@@ -1,4 +1,4 @@
-//! An intention for callers of a peer that does not get to see the service.
+//! Warns about intentions whose source is a peer to which the service is not exported.
 
 use std::collections::BTreeSet;
 
@@ -11,9 +11,9 @@ use serde_json::Value;
 
 use crate::client::Client;
 
-/// One remark for each peer that is allowed or denied to call a service, though the service is not
-/// exported to it. What cannot be read is no reason to say anything: the entry is written.
-/// `place` is where the request puts an entry that does not say so itself.
+/// Returns one warning for each peer that is a source of the written intentions although the
+/// service is not exported to it. Read failures yield no warnings, since the write has already
+/// succeeded. `place` is the request's tenancy, used where the entry specifies none.
 pub(super) async fn remarks(client: &Client, written: &Value, place: Tenancy) -> Vec<String> {
     let Ok(mut entry) = ConfigEntry::decode(written) else { return Vec::new() };
     if let Some(ServiceIntentions { tenancy, .. }) = ServiceIntentions::of(&entry) {

@@ -22,11 +22,11 @@ pub(crate) struct Write {
 impl Verb for Write {
     const PAGE: Page = Page {
         path: "config write",
-        synopsis: "Creates or replaces a config entry",
+        synopsis: "Create or replace a config entry",
         usage: &["[options] <configuration>"],
         about: &[
-            "Creates or replaces a config entry. The word is the path of a file in HCL or JSON, or \
-             - for standard input.",
+            "Create a config entry, or replace the existing one of the same kind and name. The \
+             argument is the path to an HCL or JSON file, or - for standard input.",
             "$ consul config write exports.hcl",
         ],
     };
@@ -36,8 +36,8 @@ impl Verb for Write {
         self.http.bind(set, Groups::CSM);
         self.cas.bind(
             set,
-            "Write only if the entry's ModifyIndex is that of -modify-index (0: only if there is \
-             no such entry).",
+            "Write the entry only if its ModifyIndex equals -modify-index. An index of 0 writes \
+             it only if it does not exist.",
         );
     }
 

@@ -1,16 +1,16 @@
-//! The settings of the certificate authority that hold: what was set, and the defaults of the rest.
+//! The effective CA configuration: explicit settings merged with defaults.
 
 use model::connect::{CaRoots, CaSettings};
 use serde_json::Value;
 
 use crate::client::{Client, ClientError};
 
-/// The authority at one moment.
+/// A snapshot of the CA's configuration and active root.
 #[derive(PartialEq)]
 pub(super) struct InForce {
-    /// The answer of `/v1/connect/ca/configuration`, its `Config` complete.
+    /// Response of `/v1/connect/ca/configuration`, with defaults filled into `Config`.
     pub(super) configuration: Value,
-    /// The ID of the root that signs; empty when nobody says so.
+    /// ID of the active root; empty if unknown.
     pub(super) root: String,
 }
 
@@ -18,8 +18,8 @@ impl InForce {
     pub(super) async fn read(client: &Client) -> Result<Self, ClientError> {
         let mut configuration =
             client.get("/v1/connect/ca/configuration").send_ok().await?.value()?;
-        // Only the built-in authority has these settings. What is not of the known shape is shown
-        // as it came.
+        // Only the built-in provider has these settings. Any other configuration is shown
+        // unchanged.
         let settings = match &configuration["Provider"] {
             Value::String(provider) if provider == "consul" => {
                 CaSettings::read("Config", &configuration["Config"]).ok()
@@ -36,14 +36,14 @@ impl InForce {
         Ok(Self { configuration, root })
     }
 
-    /// The same apart from indexes, which rise with every write.
+    /// Compares two snapshots, ignoring the Raft indexes, which change on every write.
     pub(super) fn says_the_same_as(&self, other: &Self) -> bool {
         let fields = ["Provider", "Config"];
         self.root == other.root
             && fields.iter().all(|name| self.configuration[name] == other.configuration[name])
     }
 
-    /// How long a root that was replaced goes on being trusted, in hours.
+    /// Returns how long a replaced root remains trusted, in hours.
     pub(super) fn overlap_hours(&self) -> Option<i64> {
         let settings = CaSettings::read("Config", &self.configuration["Config"]).ok()?;
         Some(settings.overlap().0 / 3_600_000_000_000)

@@ -16,11 +16,11 @@ pub(crate) struct CaGetConfig {
 impl Verb for CaGetConfig {
     const PAGE: Page = Page {
         path: "connect ca get-config",
-        synopsis: "Shows the settings of the certificate authority",
+        synopsis: "Show the CA configuration",
         usage: &["[options]"],
         about: &[
-            "Shows the settings of the mesh's certificate authority, as JSON: those that were set \
-             and the defaults of the others. Change them there, and give the file to set-config.",
+            "Print the effective configuration of the service mesh CA as JSON, including \
+             defaults. You can edit the output and pass it to set-config.",
             "$ consul connect ca get-config > ca.json",
         ],
     };

@@ -21,24 +21,29 @@ pub(crate) struct CaSetConfig {
 impl Verb for CaSetConfig {
     const PAGE: Page = Page {
         path: "connect ca set-config",
-        synopsis: "Changes the settings of the certificate authority",
+        synopsis: "Update the CA configuration",
         usage: &["-config-file FILE [options]"],
         about: &[
-            "Changes the settings of the mesh's certificate authority. The file is JSON or HCL, in the form that \
-             get-config prints. When the settings ask for another root, the old one vouches for it for seven days, \
-             and peers learn of it by themselves.",
+            "Update the configuration of the service mesh CA from a JSON or HCL file in the \
+             format that get-config prints. If the change rotates the root certificate, the old \
+             root cross-signs the new one for seven days, and peers receive the new root \
+             automatically.",
             "$ consul connect ca set-config -config-file ca.json",
         ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CS);
-        set.string(&mut self.config_file, "config-file", "The file with the settings.");
+        set.string(
+            &mut self.config_file,
+            "config-file",
+            "(Required) Path to the CA configuration file.",
+        );
         set.switch(
             &mut self.force_without_cross_signing,
             "force-without-cross-signing",
-            "Change the root though the old one cannot vouch for the new one. Who does not know the new one yet \
-             refuses connections until it does.",
+            "Rotate the root even if the old root cannot cross-sign the new one. Proxies reject \
+             connections until they have received the new root.",
         );
     }
 
@@ -70,7 +75,7 @@ impl Verb for CaSetConfig {
         let (Some(before), Some(after)) = (before, after) else { return Ok(updated) };
         Ok(match after.overlap_hours() {
             _ if after.says_the_same_as(&before) => {
-                Report::text("Nothing changed: these settings are in force already.")
+                Report::text("Nothing changed: this configuration is already in effect.")
             }
             Some(hours) if after.root != before.root => updated.remark(format!(
                 "New root {}; the old one is trusted for another {hours} h, until all certificates are renewed.",
@@ -81,7 +86,7 @@ impl Verb for CaSetConfig {
     }
 }
 
-/// With objects where HCL has lists of blocks: official servers want them.
+/// Converts HCL block lists to objects, as Consul servers require.
 fn unwrapped(mut typed: Value) -> Value {
     for value in typed.as_object_mut().into_iter().flat_map(|typed| typed.values_mut()) {
         if let Some(object) = hcl::as_object(value) {

@@ -1,4 +1,9 @@
-//! `consul connect proxy`: the built-in sidecar, told by the agent what to do.
+//! `consul connect proxy`: the built-in sidecar proxy.
+//!
+//! The proxy holds no configuration of its own. It watches the agent for its plan (listeners,
+//! upstreams, intentions) and its leaf certificate, and asks the agent to authorize each inbound
+//! connection. If the agent is unreachable, the cached plan decides. If the agent rejects the
+//! proxy's token, the proxy is suspended until the token is accepted again.
 
 mod access;
 mod agent_client;
@@ -63,15 +68,15 @@ impl Default for Proxy {
 impl Verb for Proxy {
     const PAGE: Page = Page {
         path: "connect proxy",
-        synopsis: "Runs the built-in proxy beside a service",
+        synopsis: "Run the built-in sidecar proxy",
         usage: &["[options]"],
         about: &[
-            "Stands beside a service: lets in who may call it, over mutual TLS, and calls other \
-             services for it, also those of peers. Runs until it is told to stop, and then lets \
-             open connections end. The agent says what to do: for a sidecar that is registered \
-             along with its service,",
+            "Run the built-in sidecar proxy for a service. It accepts inbound mutual TLS \
+             connections that intentions allow, and forwards outbound connections to upstream \
+             services, including those imported from peers. When interrupted, it drains open \
+             connections before exiting. To run a sidecar that is registered with its service:",
             "$ consul connect proxy -sidecar-for web",
-            "and without a registration by flags:",
+            "To configure the proxy with flags instead of a registration:",
             "$ consul connect proxy -service web -upstream db:9191 -upstream peer:east/api:9192",
         ],
     };
@@ -81,50 +86,50 @@ impl Verb for Proxy {
         set.string(
             &mut self.sidecar_for,
             "sidecar-for",
-            "The ID of the service instance whose registered sidecar this is. Environment: \
+            "ID of the service instance whose registered sidecar to run. Environment: \
              CONNECT_SIDECAR_FOR.",
         );
         set.string(
             &mut self.proxy_id,
             "proxy-id",
-            "The ID under which this proxy is registered. Environment: CONNECT_PROXY_ID.",
+            "Service ID of the proxy's registration. Environment: CONNECT_PROXY_ID.",
         );
-        set.string(&mut self.service, "service", "The service for which it speaks.");
+        set.string(&mut self.service, "service", "Name of the service that the proxy represents.");
         set.string(
             &mut self.service_address,
             "service-addr",
-            "Where that service listens, as host:port. Needed with -listen.",
+            "Address of the local service, as host:port. Required with -listen.",
         );
         set.string(
             &mut self.listen,
             "listen",
-            "Where other proxies call, as host:port. Without it the proxy only calls.",
+            "Address for inbound mesh connections, as host:port. If unset, the proxy handles \
+             only outbound connections.",
         );
         set.list(
             &mut self.upstreams,
             "upstream",
-            "A service to call and the local port for it, as db:9191, db:127.0.0.1:9191 or \
-             peer:NAME/db:9191; a prepared query as NAME.query:9191. May be given \
-             several times.",
+            "Upstream service and the local port to expose it on, such as db:9191, \
+             db:127.0.0.1:9191 or peer:NAME/db:9191. Use NAME.query:9191 for a prepared query. \
+             Can be repeated.",
         );
         set.switch(
             &mut self.register,
             "register",
-            "Register the proxy with the agent for as long as it runs. Needs -service and -listen.",
+            "Register the proxy with the agent while it runs. Requires -service and -listen.",
         );
         set.string(
             &mut self.register_id,
             "register-id",
-            "The ID for -register. Default: the service's name with -proxy.",
+            "Service ID to use with -register. Default: the service name followed by -proxy.",
         );
         set.string(
             &mut self.pprof_address,
             "pprof-addr",
-            "Serve profiles of the proxy under /debug/pprof/ at this host:port, without \
-             authentication.",
+            "Serve profiles under /debug/pprof/ on this host:port, without authentication.",
         );
-        set.string(&mut self.log_level, "log-level", "trace, debug, info, warn or err.");
-        set.switch(&mut self.log_json, "log-json", "Log in JSON.");
+        set.string(&mut self.log_level, "log-level", "Log level: trace, debug, info, warn or err.");
+        set.switch(&mut self.log_json, "log-json", "Write logs as JSON.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -139,7 +144,7 @@ impl Verb for Proxy {
             from_flags::optional(&self.pprof_address, "0.0.0.0").doing("Invalid -pprof-addr")?;
         let whose = match (&*self.service, &*proxy_id, &*sidecar_for) {
             ("", "", "") => {
-                let text = "Say whose proxy this is: with -sidecar-for, -proxy-id or -service";
+                let text = "One of -sidecar-for, -proxy-id or -service is required";
                 return Err(Failure::new(text));
             }
             ("", "", instance) => {
@@ -170,7 +175,7 @@ impl Verb for Proxy {
                     ended = session => ended?,
                     () = registration.keep(agent, access.subscribe()) => {}
                 }
-                // Over a connection of its own: the other one may be in the middle of a request.
+                // Use a new connection, because the other one may have a request in flight.
                 registration.end(&client()?).await;
             }
         }
@@ -200,7 +205,7 @@ impl Proxy {
             return Ok(None);
         }
         if self.service.is_empty() || self.listen.is_empty() {
-            return Err(Failure::new("-register needs -service and -listen"));
+            return Err(Failure::new("-register requires -service and -listen"));
         }
         let listen = from_flags::address(&self.listen, "").doing("Invalid -listen")?;
         Ok(Some(Registration::new(&self.service, &self.register_id, &listen)))

@@ -1,4 +1,4 @@
-//! A `.tar.gz` of the files in one folder.
+//! Writes a directory as a `.tar.gz` archive.
 
 use std::{
     fs::{self, File},
@@ -10,8 +10,8 @@ use std::{
 use flate2::{Compression, write::GzEncoder};
 use tar::{Builder, EntryType, Header};
 
-/// Writes the folder's files and those in folders inside, in order of their names, below the
-/// folder's own name.
+/// Archives the directory recursively, sorted by name, with the directory's name as the top-level
+/// entry.
 pub(super) fn write(folder: &Path, to: impl Write) -> io::Result<()> {
     let mut archive = Builder::new(GzEncoder::new(to, Compression::default()));
     write_below(folder, Path::new(folder.file_name().unwrap_or_default()), &mut archive)?;

@@ -1,5 +1,5 @@
-//! The profiles of the agent, under the official names: `profile.prof` and `trace.out` for a while,
-//! `heap.prof` and `goroutine.prof` once an interval, each time in a folder of their own.
+//! Captures the agent's profiles under Consul's file names: `profile.prof` and `trace.out` once,
+//! and `heap.prof` and `goroutine.prof` in a new subdirectory for each interval.
 
 use std::{
     io::{self, Write},
@@ -11,10 +11,11 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 use super::{Folder, now};
 use crate::client::Client;
 
-/// The longest profile that an agent takes.
+/// Maximum profile duration that the agent accepts.
 const LONGEST: Duration = Duration::from_secs(3600);
 
-/// Why the agent gives none, if it does not. With access control it does without `enable_debug`.
+/// Returns the reason why profiling is unavailable, if it is. With ACLs enabled, `enable_debug` is
+/// not required.
 pub(super) async fn refusal(client: &Client) -> Option<String> {
     match client.get("/debug/pprof/cmdline").find().await {
         Ok(Some(_)) => None,
@@ -26,8 +27,8 @@ pub(super) async fn refusal(client: &Client) -> Option<String> {
     }
 }
 
-/// Collects them for `span`. Without any time, only those that need none. One that fails leaves the
-/// others alone.
+/// Captures profiles for `span`. With a zero duration, only instantaneous profiles are captured. A
+/// failure does not stop the others.
 pub(super) async fn follow(
     client: &Client,
     folder: &Folder,
@@ -49,7 +50,7 @@ pub(super) async fn follow(
     all_of([profile, trace, others])
 }
 
-/// All failures in one line.
+/// Joins all errors into one line.
 fn all_of<const N: usize>(results: [Result<(), String>; N]) -> Result<(), String> {
     let failures: Vec<String> = results.into_iter().filter_map(Result::err).collect();
     if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) }
@@ -71,7 +72,7 @@ async fn at_intervals(
                 let threads = save(client, "goroutine", None, &moment, "goroutine.prof").await;
                 all_of([heap, threads])?;
             }
-            // One a second is enough.
+            // At most one sample per second.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(error.to_string()),
         }

@@ -1,4 +1,4 @@
-//! What the agents write of a job: that they have begun, what it prints, and how it ended.
+//! Reads a job's results from the KV store: acknowledgements, output and exit codes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -8,43 +8,43 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::client::{Client, ClientError};
 use crate::output::terminal;
 
-/// Pause where there are no keys at all.
+/// Polling delay while the prefix has no keys.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// One piece of news.
+/// An update from one node, identified by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Found {
-    /// A node has begun.
+    /// The node has started the job.
     Acknowledged(String),
-    /// It still works, and has nothing to say.
+    /// The job is still running, without new output.
     Heartbeat(String),
-    /// What it prints: whole lines.
+    /// Complete lines of output.
     Output(String, Vec<String>),
-    /// It has ended, with this code.
+    /// The job exited with this code.
     Exit(String, i32),
 }
 
-/// All in all.
+/// Totals across all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Summary {
-    /// Nodes that have begun.
+    /// Number of nodes that started the job.
     pub(super) acknowledged: usize,
-    /// Nodes that have ended.
+    /// Number of nodes that finished the job.
     pub(super) completed: usize,
-    /// Whether one of them has failed, or has not ended.
+    /// `true` if any node failed or did not finish.
     pub(super) has_failed: bool,
 }
 
-/// The news of a job, as long as there are any.
+/// A stream of updates from one job.
 pub(super) struct Results<'a> {
     client: &'a Client,
     place: &'a str,
-    /// How long to wait for news.
+    /// Maximum time to wait for the next update.
     wait: Duration,
     index: u64,
     seen: BTreeSet<String>,
     waiting: VecDeque<Found>,
-    /// The beginning of a line that each node has not ended yet.
+    /// Each node's incomplete last line of output.
     begun: BTreeMap<String, Vec<u8>>,
     acknowledged: usize,
     completed: usize,
@@ -52,7 +52,7 @@ pub(super) struct Results<'a> {
 }
 
 impl Found {
-    /// How it is printed. The job's output is data, and is not escaped.
+    /// Formats the update. Job output is data and is not escaped.
     pub(super) fn lines(&self, verbose: bool) -> Vec<String> {
         let (Self::Acknowledged(node)
         | Self::Heartbeat(node)
@@ -87,16 +87,16 @@ impl<'a> Results<'a> {
         }
     }
 
-    /// The next piece of news; `None` when there was none for long enough.
+    /// Returns the next update, or `None` if none arrives in time.
     pub(super) async fn next(&mut self) -> Result<Option<Found>, ClientError> {
-        // Nodes that have begun may take longer.
+        // Wait longer while nodes are still running the job.
         let patience = if self.acknowledged > self.completed { 2 * self.wait } else { self.wait };
         let end = Instant::now() + patience;
         loop {
             if let Some(found) = self.waiting.pop_front() {
                 return Ok(Some(found));
             }
-            // Reading what is there may take longer: it is news by then.
+            // The timeout covers only the wait for new keys, not reading them.
             match timeout_at(end, self.look()).await {
                 Err(_) => return Ok(None),
                 Ok(names) => self.read_all(names?).await?,
@@ -109,7 +109,7 @@ impl<'a> Results<'a> {
         Summary { acknowledged, completed, has_failed: has_failed || completed < acknowledged }
     }
 
-    /// Waits for a change, and names the keys that are new with it.
+    /// Blocks until the prefix changes, and returns the keys not seen before.
     async fn look(&mut self) -> Result<Vec<String>, ClientError> {
         let path = format!("/v1/kv/{}/", self.place);
         let wait = format!("{}ms", self.wait.as_millis().max(1));
@@ -125,7 +125,7 @@ impl<'a> Results<'a> {
         let new = keys.iter().filter_map(|key| key.strip_prefix(&start));
         let mut new: Vec<String> =
             new.filter(|name| !self.seen.contains(*name)).map(str::to_owned).collect();
-        // The end of a job is written after its output, though its key stands before.
+        // `exit` sorts before `out/`, but must be processed after it.
         new.sort_by_key(|name| name.ends_with("/exit"));
         Ok(new)
     }
@@ -147,7 +147,7 @@ impl<'a> Results<'a> {
         let (node, is_end) = match (name.strip_suffix("/exit"), name.rsplit_once("/out/")) {
             (Some(node), _) => (node.to_owned(), true),
             (None, Some((node, _))) => (node.to_owned(), false),
-            // The job itself.
+            // The job specification itself.
             (None, None) => return Ok(Vec::new()),
         };
         let path = format!("/v1/kv/{}/{name}", self.place);
@@ -167,7 +167,7 @@ impl<'a> Results<'a> {
         Ok(rest.into_iter().chain([Found::Exit(node, code)]).collect())
     }
 
-    /// The lines that are whole with this piece of output.
+    /// Buffers a chunk of output and returns the lines that it completes.
     fn printed(&mut self, node: String, piece: &[u8]) -> Found {
         if piece.is_empty() {
             return Found::Heartbeat(node);

@@ -22,11 +22,12 @@ struct Verdict {
 impl Verb for Check {
     const PAGE: Page = Page {
         path: "intention check",
-        synopsis: "Says whether one service may call another",
+        synopsis: "Check whether a connection between two services is allowed",
         usage: &["[options] SRC DST"],
         about: &[
-            "Says whether SRC may call DST as things stand: exit code 0 for yes, 1 for no, 2 when \
-             it could not be found out. A service of a peer is written peer:NAME/SERVICE.",
+            "Check whether the current intentions allow SRC to connect to DST. The exit code is \
+             0 if allowed, 1 if denied, and 2 on error. Write a service in a peer cluster as \
+             peer:NAME/SERVICE.",
             "$ consul intention check web db",
             "$ consul intention check peer:east/web db",
         ],

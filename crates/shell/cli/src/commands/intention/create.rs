@@ -31,31 +31,40 @@ pub(crate) struct Create {
 impl Verb for Create {
     const PAGE: Page = Page {
         path: "intention create",
-        synopsis: "Allows or denies calls between two services",
+        synopsis: "Create an intention",
         usage: &["[options] SRC DST", "[options] -file FILE..."],
         about: &[
-            "Allows (or with -deny denies) calls from SRC to DST. With -file the words are files \
-             with one intention each, in JSON; - is standard input.",
+            "Create an intention that allows connections from SRC to DST, or denies them with \
+             -deny. With -file, each argument is a JSON file containing one intention, or - for \
+             standard input.",
             "$ consul intention create web db",
-            "SRC may be a service of a peer. DST is always local: each cluster decides who may \
-             call its own services.",
+            "SRC can be a service in a peer cluster. DST is always local, because each cluster \
+             authorizes connections to its own services.",
             "$ consul intention create peer:east/web db",
-            "An intention for the same two services is an error, unless -replace is given: then \
-             the new one takes its place, and nothing of the old one is kept.",
+            "The command fails if an intention with the same source and destination exists. Use \
+             -replace to overwrite it; none of its fields are kept.",
         ],
     };
     const ARGUMENTS: Arguments = Arguments::Taken;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
-        set.switch(&mut self.allow, "allow", "Allow the calls (default).");
-        set.switch(&mut self.deny, "deny", "Deny the calls.");
-        set.switch(&mut self.file, "file", "Read the intentions from files.");
-        set.switch(&mut self.replace, "replace", "Replace an intention for the same services.");
+        set.switch(&mut self.allow, "allow", "Allow the connections (default).");
+        set.switch(&mut self.deny, "deny", "Deny the connections.");
+        set.switch(
+            &mut self.file,
+            "file",
+            "Treat the arguments as JSON files to read intentions from.",
+        );
+        set.switch(
+            &mut self.replace,
+            "replace",
+            "Replace an existing intention with the same source and destination.",
+        );
         set.pairs(
             &mut self.meta,
             "meta",
-            "Something to remember about the intention, as key=value. May be given several times.",
+            "Metadata for the intention, as key=value. Can be repeated.",
         );
     }
 
@@ -113,7 +122,7 @@ async fn exists(client: &Client, row: &Row, ends: &[String; 2]) -> Result<bool, 
     Ok(answer.and_then(|answer| answer.found()).doing(&text)?.is_some())
 }
 
-/// Why the words after the flags make no intention.
+/// An error building intentions from the arguments.
 #[derive(Debug, thiserror::Error)]
 enum CreateError {
     #[error("Must specify two arguments: source and destination")]
@@ -121,11 +130,11 @@ enum CreateError {
     #[error("Invalid intention {0}: input can contain at most two '/'")]
     Slashes(&'static str),
     #[error(
-        "Invalid intention source {0:?}: a service of a peer is written peer:NAME/[NAMESPACE/]SERVICE"
+        "Invalid intention source {0:?}: write a peer's service as peer:NAME/[NAMESPACE/]SERVICE"
     )]
     PeerSource(String),
     #[error(
-        "destination {0:?} is a service of a peer, and that cluster decides who may call it; create the intention there"
+        "destination {0:?} belongs to a peer, which authorizes connections to its own services; create the intention in that cluster"
     )]
     PeerDestination(String),
     #[error("{0}")]
@@ -139,7 +148,7 @@ enum CreateError {
 }
 
 impl Create {
-    /// What to send, and the same as a row for messages.
+    /// Returns each request body with its parsed form, for use in messages.
     fn bodies(&self, call: &mut Call<'_>) -> Result<Vec<(Value, Row)>, CreateError> {
         let args = std::mem::take(&mut call.args);
         if self.file {
@@ -192,7 +201,7 @@ fn of_peer(word: &str) -> Option<(&str, &str)> {
     word.strip_prefix("peer:")?.split_once('/')
 }
 
-/// A side of the intention with all that is said of its place.
+/// Returns the source or destination name, qualified by any peer, partition and namespace.
 fn full_name(body: &Value, side: &str) -> String {
     let part = |field: &str| body[format!("{side}{field}")].as_str().unwrap_or_default();
     let name = match (part("Partition"), part("NS"), part("Name")) {
@@ -207,7 +216,7 @@ fn full_name(body: &Value, side: &str) -> String {
     }
 }
 
-/// Sets `name`, `namespace/name` or `partition/namespace/name`.
+/// Sets one side's fields from `name`, `namespace/name` or `partition/namespace/name`.
 fn name(body: &mut Value, side: &str, word: &str) -> Option<()> {
     let mut parts = word.rsplit('/');
     let mut set = |field: &str, value: Option<&str>| {
@@ -227,7 +236,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_lookup_names_all_that_was_given() {
+    fn full_name_keeps_all_given_qualifiers() {
         for word in ["a", "default/a", "p/n/a"] {
             let mut body = json!({});
             name(&mut body, "Source", word).unwrap();
@@ -238,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn one_to_three_parts_name_a_service() {
+    fn parses_names_with_one_to_three_parts() {
         for (word, expected) in [
             ("a", json!({ "SourceName": "a" })),
             ("n/a", json!({ "SourceName": "a", "SourceNS": "n" })),

@@ -14,10 +14,11 @@ pub(crate) struct Delete {
 impl Verb for Delete {
     const PAGE: Page = Page {
         path: "intention delete",
-        synopsis: "Deletes one intention",
+        synopsis: "Delete an intention",
         usage: &["[options] SRC DST", "[options] ID"],
         about: &[
-            "Deletes one intention, named by its two services or, if it has one, by its ID.",
+            "Delete an intention, identified by its source and destination or, if it has one, \
+             by its ID:",
             "$ consul intention delete web db",
             "$ consul intention delete peer:east/web db",
         ],
@@ -34,7 +35,7 @@ impl Verb for Delete {
             [id] => (client.delete(&format!("/v1/connect/intentions/{id}")), None),
             [source, destination] => {
                 let lookup = client.get(EXACT).query("source", source);
-                // Any other failure is left to the deletion, which reports it.
+                // Ignore other lookup errors; the delete request will report them.
                 let found = lookup.query("destination", destination).find().await;
                 let absent = matches!(found, Ok(None)).then(|| absent(source, destination));
                 let request = client.delete(EXACT).query("source", source);
@@ -56,7 +57,7 @@ const EXACT: &str = "/v1/connect/intentions/exact";
 fn absent(source: &str, destination: &str) -> String {
     let hint = match source.starts_with("peer:") {
         true => "",
-        false => " A service of a peer is written peer:NAME/SERVICE.",
+        false => " Write a peer's service as peer:NAME/SERVICE.",
     };
     format!("There was no intention from {source:?} to {destination:?}; nothing changed.{hint}")
 }

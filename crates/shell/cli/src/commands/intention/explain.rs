@@ -25,11 +25,12 @@ struct Explanation {
 impl Verb for Explain {
     const PAGE: Page = Page {
         path: "intention explain",
-        synopsis: "Says why one service may call another, or may not",
+        synopsis: "Explain why a connection is allowed or denied",
         usage: &["[options] SRC DST"],
         about: &[
-            "Says whether SRC may call DST as things stand, what decides, and what else is said \
-             about SRC but does not count. Exit codes are those of `consul intention check`.",
+            "Show whether SRC may connect to DST, the intention or default policy that decides \
+             this, and any other matching intentions that have no effect. The exit code is 0 if \
+             allowed, 1 if denied, and 2 on error.",
             "$ consul intention explain web db",
             "$ consul intention explain peer:east/web db",
         ],
@@ -68,7 +69,7 @@ mod tests {
     use super::Explanation;
 
     #[test]
-    fn what_decides_comes_first_and_the_rest_is_said_to_have_no_effect() {
+    fn lists_deciding_intention_before_ineffective_ones() {
         let lines = |reason: &str, intentions: &[&str]| {
             let intentions = intentions.iter().map(|one| (*one).to_owned()).collect();
             Explanation { allowed: false, reason: reason.to_owned(), intentions }.lines().join("|")

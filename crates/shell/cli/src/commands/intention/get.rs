@@ -20,10 +20,11 @@ pub(crate) struct Get {
 impl Verb for Get {
     const PAGE: Page = Page {
         path: "intention get",
-        synopsis: "Shows one intention",
+        synopsis: "Show an intention",
         usage: &["[options] SRC DST", "[options] ID"],
         about: &[
-            "Shows one intention, named by its two services or, if it has one, by its ID.",
+            "Show an intention, identified by its source and destination or, if it has one, by \
+             its ID:",
             "$ consul intention get web db",
         ],
     };
@@ -45,7 +46,7 @@ impl Verb for Get {
     }
 }
 
-/// The intention that the words after the flags name.
+/// Fetches the intention identified by the positional arguments.
 async fn find(client: &Client, args: &[String]) -> Result<Row, Failure> {
     let (request, absent) = match args {
         [id] => (
@@ -81,13 +82,13 @@ fn block(row: &Row) -> String {
     for (key, value) in row.meta.iter().flatten() {
         rows.push((format!("Meta[{key}]:"), value.clone()));
     }
-    // Rows that come from config entries have no date; the official client shows its zero time.
+    // Intentions from config entries have no creation time; Consul prints Go's zero time.
     let created = row.created_at.as_deref().and_then(|text| text.parse().ok());
     rows.push(("Created At:".to_owned(), rfc850(created.unwrap_or_default())));
     columns::table(rows.into_iter().map(|(label, value)| [label, value]))
 }
 
-/// `Monday, 02-Jan-06 15:04:05 UTC`.
+/// Formats a time per RFC 850: `Monday, 02-Jan-06 15:04:05 UTC`.
 fn rfc850(at: GoTime) -> String {
     const DAYS: [&str; 7] =
         ["Thursday", "Friday", "Saturday", "Sunday", "Monday", "Tuesday", "Wednesday"];
@@ -116,14 +117,14 @@ mod tests {
     use syntax::gotime::GoTime;
 
     #[test]
-    fn dates_in_the_old_internet_form() {
+    fn formats_dates_as_rfc850() {
         let at: GoTime = "2026-11-22T21:06:24.5Z".parse().unwrap();
         assert_eq!(rfc850(at), "Sunday, 22-Nov-26 21:06:24 UTC");
         assert_eq!(rfc850(GoTime::ZERO), "Monday, 01-Jan-01 00:00:00 UTC");
     }
 
     #[test]
-    fn only_what_is_there_has_a_line() {
+    fn omits_empty_fields() {
         let row = serde_json::from_value(serde_json::json!({
             "SourceName": "web", "DestinationName": "db", "Action": "allow",
             "Meta": { "b": "2", "a": "1" },

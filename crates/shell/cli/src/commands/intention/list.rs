@@ -16,9 +16,9 @@ pub(crate) struct List {
 impl Verb for List {
     const PAGE: Page = Page {
         path: "intention list",
-        synopsis: "Lists all intentions",
+        synopsis: "List all intentions",
         usage: &[""],
-        about: &["Lists all intentions. When there are none the exit code is 2."],
+        about: &["List all intentions. Exits with code 2 if there are none."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {

@@ -19,11 +19,11 @@ pub(crate) struct Match {
 impl Verb for Match {
     const PAGE: Page = Page {
         path: "intention match",
-        synopsis: "Lists the intentions that apply to a service",
+        synopsis: "List the intentions that match a service",
         usage: &["[options] SRC|DST"],
         about: &[
-            "Lists the intentions that apply to calls to a service, or with -source to calls from \
-             it, in the order in which they count.",
+            "List the intentions that match a service as the destination, or as the source with \
+             -source, in order of precedence:",
             "$ consul intention match db",
             "$ consul intention match -source web",
         ],
@@ -33,8 +33,12 @@ impl Verb for Match {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
-        set.switch(&mut self.source, "source", "The service is the caller.");
-        set.switch(&mut self.destination, "destination", "The service is called (default).");
+        set.switch(&mut self.source, "source", "Match the service as the source of connections.");
+        set.switch(
+            &mut self.destination,
+            "destination",
+            "Match the service as the destination of connections (default).",
+        );
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {

@@ -1,11 +1,11 @@
-//! An intention as the API answers it.
+//! The API representation of an intention.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::Value;
 
-/// One row. Old servers leave fields out, hence the defaults.
+/// An intention in an API response. Fields have defaults because older servers omit some.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Row {
@@ -27,13 +27,13 @@ pub(super) struct Row {
 }
 
 impl Row {
-    /// `name`, or `namespace/name` outside of the default namespace; with the peer whose service it
-    /// is, since ours may have the same name.
+    /// Returns the source as `name`, or `namespace/name` outside the default namespace. The peer is
+    /// appended, since a local service may have the same name.
     pub(super) fn source(&self) -> String {
         self.with_peer(qualified(&self.source_namespace, &self.source_name))
     }
 
-    /// The source's name without its namespace, and its peer.
+    /// Returns the source name and peer, without the namespace.
     pub(super) fn short_source(&self) -> String {
         self.with_peer(self.source_name.clone())
     }
@@ -45,12 +45,12 @@ impl Row {
         }
     }
 
-    /// The same for the destination.
+    /// Returns the destination as `name` or `namespace/name`.
     pub(super) fn destination(&self) -> String {
         qualified(&self.destination_namespace, &self.destination_name)
     }
 
-    /// `web => db (allow)`.
+    /// Returns a one-line summary, such as `web => db (allow)`.
     pub(super) fn summary(&self) -> String {
         let detail = match self.permissions.as_ref().map_or(0, Vec::len) {
             0 => self.action.clone(),
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_summary_counts_permissions_and_names_other_namespaces() {
+    fn summary_counts_permissions_and_shows_namespace() {
         let row = json!({ "SourceNS": "default", "SourceName": "a", "DestinationName": "b", "Action": "deny" });
         assert_eq!(summary(row), "a => b (deny)");
         let row = json!({ "SourceNS": "n", "SourceName": "a", "DestinationName": "b", "Permissions": [1] });
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_of_a_peer_is_told_from_one_of_ours() {
+    fn summary_shows_source_peer() {
         let row = json!({ "SourceName": "a", "SourcePeer": "east", "DestinationName": "b", "Action": "allow" });
         assert_eq!(summary(row), "a (peer east) => b (allow)");
     }

@@ -17,11 +17,11 @@ pub(crate) struct Delete {
 impl Verb for Delete {
     const PAGE: Page = Page {
         path: "kv delete",
-        synopsis: "Deletes one key, or all keys with a prefix",
+        synopsis: "Delete a key, or all keys with a prefix",
         usage: &["[options] KEY_OR_PREFIX"],
         about: &[
-            "Deletes a key. A key that does not exist is no error. With -recurse the word is a \
-             prefix: -recurse foo deletes foo, food and foo/bar alike.",
+            "Delete a key. With -recurse, the argument is a prefix, so that foo matches foo, \
+             food and foo/bar. Deleting a key that does not exist succeeds.",
             "$ consul kv delete config/limit",
         ],
     };
@@ -29,8 +29,12 @@ impl Verb for Delete {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
-        self.cas.bind(set, "Delete only if the key's ModifyIndex is that of -modify-index.");
-        set.switch(&mut self.recurse, "recurse", "Delete every key with the prefix.");
+        self.cas.bind(set, "Delete the key only if its ModifyIndex equals -modify-index.");
+        set.switch(
+            &mut self.recurse,
+            "recurse",
+            "Delete all keys that start with the given prefix.",
+        );
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {

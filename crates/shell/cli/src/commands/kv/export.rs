@@ -19,11 +19,11 @@ pub(crate) struct Export {
 impl Verb for Export {
     const PAGE: Page = Page {
         path: "kv export",
-        synopsis: "Prints all keys with a prefix as JSON",
+        synopsis: "Export keys as JSON",
         usage: &["[KEY_OR_PREFIX]"],
         about: &[
-            "Prints every key with the prefix (everything without one) as JSON, values in base64. \
-             `consul kv import` reads it.",
+            "Print all keys with the given prefix, or the entire store, as JSON with \
+             base64-encoded values. Use `consul kv import` to load the output.",
             "$ consul kv export config/ > config.json",
         ],
     };

@@ -34,11 +34,11 @@ impl Default for Get {
 impl Verb for Get {
     const PAGE: Page = Page {
         path: "kv get",
-        synopsis: "Reads one key, or all keys with a prefix",
+        synopsis: "Read a key, or all keys with a prefix",
         usage: &["[options] [KEY_OR_PREFIX]"],
         about: &[
-            "Prints the value of a key. A key that does not exist is an error. With -recurse or \
-             -keys the word is a prefix, and an empty one means everything.",
+            "Print the value of a key, or fail if the key does not exist. With either of the \
+             flags -recurse and -keys, the argument is a prefix; omit it to match all keys.",
             "$ consul kv get config/limit",
             "$ consul kv get -recurse config/",
         ],
@@ -47,14 +47,27 @@ impl Verb for Get {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
-        set.switch(&mut self.base64, "base64", "Print values in base64.");
-        set.switch(&mut self.detailed, "detailed", "Print indexes, flags and session too.");
-        set.switch(&mut self.keys, "keys", "Print the names of the keys with the prefix.");
-        set.switch(&mut self.recurse, "recurse", "Print every key with the prefix.");
+        set.switch(&mut self.base64, "base64", "Print values encoded in base64.");
+        set.switch(
+            &mut self.detailed,
+            "detailed",
+            "Also print each key's indexes, flags and session.",
+        );
+        set.switch(
+            &mut self.keys,
+            "keys",
+            "List the names of the keys with the given prefix, without values.",
+        );
+        set.switch(
+            &mut self.recurse,
+            "recurse",
+            "Print all keys with the given prefix, and their values.",
+        );
         set.string(
             &mut self.separator,
             "separator",
-            "With -keys: stop each name after this text, once.",
+            "With -keys, list names only up to the first occurrence of this separator after the \
+             prefix.",
         );
     }
 

@@ -16,8 +16,8 @@ pub(crate) struct Import {
     prefix: String,
 }
 
-/// A row of an export, or of what the API answers to `GET /v1/kv/?recurse`. There the keys begin
-/// with capitals, and the value of a folder is `null`.
+/// An entry from `consul kv export` or from `GET /v1/kv/?recurse`. The latter capitalizes field
+/// names and has a `null` value for folders.
 #[derive(Debug, Deserialize)]
 struct Row {
     key: String,
@@ -33,13 +33,13 @@ impl Row {
         let plain = Value::Object(plain.collect());
         if plain["flags"].is_string() {
             let text =
-                format!("the flags of key {} are text; leave their quotes out", plain["key"]);
+                format!("the flags of key {} must be a number; remove the quotes", plain["key"]);
             return Err(serde::de::Error::custom(text));
         }
         Self::deserialize(plain)
     }
 
-    /// With its value as bytes.
+    /// Returns the entry and its decoded value.
     fn unpacked(mut self) -> Result<(Self, Vec<u8>), Failure> {
         let decoding = format!("Error base 64 decoding value for key {}", self.key);
         let value = super::unpacked(&self.value.take().unwrap_or_default()).doing(&decoding)?;
@@ -50,11 +50,11 @@ impl Row {
 impl Verb for Import {
     const PAGE: Page = Page {
         path: "kv import",
-        synopsis: "Writes the keys of an export",
+        synopsis: "Import keys from JSON",
         usage: &["[DATA]"],
         about: &[
-            "Writes every key of an export by `consul kv export`, or of an answer to \
-             `GET /v1/kv/?recurse`. DATA is the JSON itself, or @file, or - for standard input.",
+            "Write all keys from the output of `consul kv export` or of `GET /v1/kv/?recurse`. \
+             DATA is the JSON itself, @FILE to read a file, or - to read standard input.",
             "$ consul kv import @config.json",
         ],
     };
@@ -62,7 +62,7 @@ impl Verb for Import {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
-        set.string(&mut self.prefix, "prefix", "Put the keys below this path.");
+        set.string(&mut self.prefix, "prefix", "Prefix to prepend to every imported key.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -71,7 +71,7 @@ impl Verb for Import {
         let rows: Vec<Map<String, Value>> =
             serde_json::from_str(&syntax::json_escapes::without_lone_surrogates(&data))
                 .doing("Cannot unmarshal data")?;
-        // All of it is read before anything is written.
+        // Parse all entries before writing any.
         let rows =
             rows.into_iter().map(|row| Row::read(row).doing("Cannot unmarshal data")?.unpacked());
         for (row, value) in rows.collect::<Result<Vec<_>, Failure>>()? {
@@ -106,7 +106,7 @@ fn data(call: &mut Call<'_>) -> Result<String, Failure> {
     Err(Failure::new(format!("Error! {problem}")))
 }
 
-/// The key below a path. No two keys become one: what stands in an export is taken as it is.
+/// Prepends `prefix` to `key`. The key is not normalized, so distinct keys stay distinct.
 fn join(prefix: &str, key: &str) -> String {
     match super::typed(prefix) {
         "" => key.to_owned(),
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_stay_what_they_are_below_a_prefix() {
+    fn prefix_join_does_not_normalize_keys() {
         for (prefix, key, joined) in [
             ("", "a/b", "a/b"),
             ("", "/v9//", "/v9//"),
@@ -133,13 +133,15 @@ mod tests {
     }
 
     #[test]
-    fn a_row_of_the_api_is_one_of_an_export() {
+    fn accepts_entries_in_api_format() {
         let json = r#"{"LockIndex":0,"Key":"app/","Flags":0,"Value":null,"Session":"x"}"#;
         let row = Row::read(serde_json::from_str(json).unwrap()).unwrap();
         assert_eq!((row.key.as_str(), row.flags, row.value), ("app/", Some(0), None));
         let nameless = Row::read(serde_json::from_str(r#"{"value":"eA=="}"#).unwrap());
         assert_eq!(nameless.unwrap_err().to_string(), "missing field `key`");
         let quoted = Row::read(serde_json::from_str(r#"{"key":"a","Flags":"5"}"#).unwrap());
-        assert!(quoted.unwrap_err().to_string().starts_with("the flags of key \"a\" are text"));
+        assert!(
+            quoted.unwrap_err().to_string().starts_with("the flags of key \"a\" must be a number")
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! A key and its value as the API answers it.
+//! The API representation of a KV entry.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -7,14 +7,14 @@ use serde::Deserialize;
 use crate::client::{Client, ClientError};
 use crate::output::columns;
 
-/// One row of `GET /v1/kv/…`.
+/// One entry of `GET /v1/kv/…`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 #[derive(Default)]
 pub(super) struct Pair {
     pub(super) key: String,
     pub(super) flags: u64,
-    /// Base64, none for an empty value.
+    /// Base64-encoded value; `None` if empty.
     value: Option<String>,
     lock_index: u64,
     session: Option<String>,
@@ -25,12 +25,12 @@ pub(super) struct Pair {
 }
 
 impl Pair {
-    /// The value in base64, empty for an empty value.
+    /// Returns the base64-encoded value.
     pub(super) fn base64(&self) -> &str {
         self.value.as_deref().unwrap_or_default()
     }
 
-    /// The value, in base64 or as it is.
+    /// Returns the value, base64-encoded if `base64` is set.
     pub(super) fn value(&self, base64: bool) -> Result<Vec<u8>, ClientError> {
         if base64 {
             return Ok(self.base64().as_bytes().to_vec());
@@ -40,7 +40,7 @@ impl Pair {
             .map_err(|error| ClientError::Decode(format!("the value of {:?}: {error}", self.key)))
     }
 
-    /// Everything about it, a line each; the value only if there is one to show.
+    /// Formats the entry for `-detailed`, one field per line. The value is included only if given.
     pub(super) fn details(&self, value: Option<Vec<u8>>) -> Vec<u8> {
         let session = self.session.as_deref().filter(|id| !id.is_empty()).unwrap_or("-");
         let mut rows = vec![
@@ -67,7 +67,7 @@ impl Pair {
     }
 }
 
-/// Every pair whose key begins with `prefix`; none is no error.
+/// Fetches all entries under `prefix`; the result may be empty.
 pub(super) async fn list(client: &Client, prefix: &str) -> Result<Vec<Pair>, ClientError> {
     let answer = client.get(&super::path(prefix)).query("recurse", "").send().await?.found()?;
     answer.map_or_else(|| Ok(Vec::new()), |answer| answer.json())

@@ -23,11 +23,11 @@ pub(crate) struct Put {
 impl Verb for Put {
     const PAGE: Page = Page {
         path: "kv put",
-        synopsis: "Writes a key",
+        synopsis: "Write a key",
         usage: &["[options] KEY [DATA]"],
         about: &[
-            "Writes DATA under KEY; without DATA the value is empty. DATA that begins with @ names \
-             a file, and - means standard input.",
+            "Set KEY to DATA, or to an empty value if DATA is omitted. Use @FILE to read the \
+             value from a file, or - to read it from standard input.",
             "$ consul kv put config/limit 5",
             "$ consul kv put config/licence @licence.txt",
         ],
@@ -38,14 +38,26 @@ impl Verb for Put {
         self.http.bind(set, Groups::CSM);
         self.cas.bind(
             set,
-            "Write only if the key's ModifyIndex is that of -modify-index (0: only if there is no \
-             such key).",
+            "Write the key only if its ModifyIndex equals -modify-index. An index of 0 writes \
+             it only if it does not exist.",
         );
-        set.uint(&mut self.flags, "flags", "A number to keep with the key; its meaning is yours.");
-        set.switch(&mut self.base64, "base64", "DATA is in base64.");
-        set.string(&mut self.session, "session", "The session for -acquire and -release.");
-        set.switch(&mut self.acquire, "acquire", "Lock the key with the session while writing.");
-        set.switch(&mut self.release, "release", "Unlock the key that the session holds.");
+        set.uint(
+            &mut self.flags,
+            "flags",
+            "Unsigned integer to store with the key, for use by applications.",
+        );
+        set.switch(&mut self.base64, "base64", "Decode DATA from base64 before writing it.");
+        set.string(&mut self.session, "session", "Session ID to use with -acquire or -release.");
+        set.switch(
+            &mut self.acquire,
+            "acquire",
+            "Acquire a lock on the key for -session while writing it.",
+        );
+        set.switch(
+            &mut self.release,
+            "release",
+            "Release the lock that -session holds on the key.",
+        );
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -123,7 +135,7 @@ impl Put {
         }
     }
 
-    /// What to say when the agent answered `false`.
+    /// Returns the error message for a write that returned `false`.
     fn refusal(&self, key: &str) -> String {
         match (self.cas.wanted, self.acquire) {
             (true, _) if self.cas.index == 0 => format!(

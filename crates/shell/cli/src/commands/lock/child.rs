@@ -1,4 +1,4 @@
-//! The program that runs while the lock is held, as `consul lock` sees it through its supervisor.
+//! The command's handle to the child, which runs under a supervisor process.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -12,21 +12,21 @@ use super::supervisor::{ABANDONED, HEARTBEAT, SUPERVISOR, TERMINATED};
 use crate::environment::Environment;
 use crate::report::{Doing, Failure};
 
-/// This binary, even if its file was replaced.
+/// Path of the running binary, valid even if its file has been replaced.
 const OWN: &str = "/proc/self/exe";
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How a job ended.
+/// The result of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Succeeded,
-    /// The reason is on stderr.
+    /// The reason has been printed to stderr.
     Failed,
-    /// It was ended because the lock was lost, or was about to be.
+    /// The job was terminated because the lock was lost or about to be.
     LockLost,
 }
 
-/// The supervisor of a running job.
+/// Handle to the supervisor of a running job.
 pub(super) struct Child(tokio::process::Child);
 
 impl Child {
@@ -50,13 +50,13 @@ impl Child {
         command.spawn().map(Self).doing("Error starting handler")
     }
 
-    /// Waits until the job has ended, and sends heartbeats meanwhile. Safe to drop and call again.
+    /// Waits for the job to exit, sending heartbeats meanwhile. Cancel safe.
     pub(super) async fn ended(&mut self) -> Result<Outcome, Failure> {
         let text = "Error running handler: its supervisor was terminated, which ended the child";
         self.wait().await?.ok_or_else(|| Failure::new(text))
     }
 
-    /// `None` if the supervisor ended the job because of a signal.
+    /// Waits for the supervisor. Returns `None` if it terminated the job because of a signal.
     async fn wait(&mut self) -> Result<Option<Outcome>, Failure> {
         let status = loop {
             match timeout(HEARTBEAT_INTERVAL, self.0.wait()).await {
@@ -70,14 +70,15 @@ impl Child {
             Some(code) if code == i32::from(TERMINATED) => Ok(None),
             Some(_) => Ok(Some(Outcome::Failed)),
             None => {
-                // The job's processes are this one's orphans now.
+                // The supervisor was killed, so the job's processes have been reparented to this
+                // one.
                 job::terminate(Scope::All).await?;
                 Err(Failure::new(format!("Error running handler: its supervisor ended: {status}")))
             }
         }
     }
 
-    /// Ends the job, and returns when all its processes are gone.
+    /// Terminates the job and waits until all its processes have exited.
     pub(super) async fn stop(&mut self) -> Result<(), Failure> {
         self.signal(Signal::TERM);
         self.wait().await.map(drop)
@@ -86,7 +87,7 @@ impl Child {
     fn signal(&self, signal: Signal) {
         let pid = self.0.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
         if let Some(pid) = pid {
-            // It may have ended by itself in the meantime.
+            // It may already have exited.
             let _ = kill_process(pid, signal);
         }
     }

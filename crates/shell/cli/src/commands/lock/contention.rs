@@ -1,4 +1,4 @@
-//! What locks with one holder and with several have in common.
+//! The interface shared by the mutex and the semaphore.
 
 use std::time::Duration;
 
@@ -8,17 +8,17 @@ use super::entry::{Entry, Place, Wait, read};
 use crate::client::{Client, ClientError};
 use crate::report::Failure;
 
-/// The longest that one question waits for the lock to be free.
+/// Maximum `wait` time of one blocking query during acquisition.
 const WAIT: Duration = Duration::from_secs(15);
-/// Pause before the lock is watched again after a failure.
+/// Delay before watching the lock again after an error.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// A lock for which several compete.
+/// A lock in the KV store that sessions contend for.
 pub(super) trait Contest {
-    /// What becomes of the session's keys when it ends.
+    /// Returns the session behavior for held keys on invalidation: `release` or `delete`.
     fn behavior(&self) -> &'static str;
 
-    /// Waits until the session holds the lock; false if that takes too long.
+    /// Waits until the session holds the lock. Returns `false` if the deadline passes first.
     async fn acquire(
         &self,
         client: &Client,
@@ -26,20 +26,21 @@ pub(super) trait Contest {
         deadline: Option<Instant>,
     ) -> Result<bool, Failure>;
 
-    /// The entries that tell who holds the lock.
+    /// Returns the keys to watch to determine the lock's holders.
     fn place(&self) -> Place;
 
-    /// Whether the session holds the lock.
+    /// Returns `true` if the session holds the lock.
     fn is_held(&self, entries: &[Entry], session: &str) -> bool;
 
-    /// Gives the lock back; false if the session no longer held it.
+    /// Releases the lock. Returns `false` if the session no longer held it.
     async fn release(&self, client: &Client, session: &str) -> Result<bool, Failure>;
 
-    /// Removes what nobody uses any more; false if somebody does.
+    /// Deletes the lock's key if it is unused. Returns `false` if it is still in use.
     async fn clean_up(&self, client: &Client) -> Result<bool, Failure>;
 }
 
-/// Returns when the session holds the lock no more, or nobody can say.
+/// Returns once the session has lost the lock, or its state cannot be determined within `retries`
+/// retries.
 pub(super) async fn lost(contest: &impl Contest, client: &Client, session: &str, retries: u64) {
     let place = contest.place();
     let (mut index, mut failures) = (0, 0);
@@ -56,12 +57,12 @@ pub(super) async fn lost(contest: &impl Contest, client: &Client, session: &str,
     }
 }
 
-/// Whether a failure is the agent's, and not that of the request.
+/// Returns `true` for transport errors and 5xx responses.
 fn may_pass(error: &ClientError) -> bool {
     matches!(error, ClientError::Transport { .. } | ClientError::Status { code: 500.., .. })
 }
 
-/// How long the next question may wait; `None` if the time is over.
+/// Returns the `wait` time for the next blocking query, or `None` after the deadline.
 pub(super) fn next_wait(deadline: Option<Instant>) -> Option<Duration> {
     let Some(deadline) = deadline else { return Some(WAIT) };
     let left = deadline.saturating_duration_since(Instant::now());

@@ -1,4 +1,4 @@
-//! Keys as a lock sees them.
+//! KV reads for locks.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use serde::Deserialize;
 
 use crate::client::{Client, ClientError};
 
-/// The key below a prefix on which all agree.
+/// Name of the coordination key under a lock's prefix.
 pub(super) const SHARED_KEY: &str = ".lock";
 
-/// One row of `GET /v1/kv/…`.
+/// One entry of `GET /v1/kv/…`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Entry {
@@ -23,33 +23,32 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// The value, empty if it cannot be read.
+    /// Returns the decoded value, or an empty one if it is not valid base64.
     pub(super) fn value(&self) -> Vec<u8> {
         STANDARD.decode(self.value.as_deref().unwrap_or_default()).unwrap_or_default()
     }
 }
 
-/// What is to be read.
+/// A key or key prefix to read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Place {
-    /// A key, or the beginning of keys.
     pub(super) key: String,
-    /// All keys that begin so.
+    /// Treats `key` as a prefix.
     pub(super) recurse: bool,
 }
 
-/// How long to wait for a change.
+/// Blocking query options.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Wait {
-    /// The index of the last answer; 0 asks for one at once.
+    /// Index of the last response; 0 returns immediately.
     pub(super) index: u64,
-    /// At most so long; the agent's own limit if there is none.
+    /// Maximum wait time; `None` uses the agent's default.
     pub(super) span: Option<Duration>,
-    /// Have the leader make sure that it still leads.
+    /// Requests a consistent read.
     pub(super) consistent: bool,
 }
 
-/// The entries at a place, and the index of the answer.
+/// Returns the selected entries and the response's index.
 pub(super) async fn read(
     client: &Client,
     place: &Place,
@@ -74,12 +73,13 @@ pub(super) async fn read(
     Ok((entries, index))
 }
 
-/// Where the API has a key.
+/// Returns the API path of a key.
 pub(super) fn path(key: &str) -> String {
     format!("/v1/kv/{key}")
 }
 
-/// A key below a prefix, named as Go's `path.Join` names it, because others compete for it too.
+/// Joins a prefix and a name like Go's `path.Join`, so that Consul's clients contend for the same
+/// key.
 pub(super) fn join(prefix: &str, name: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in prefix.split('/').chain([name]) {
@@ -97,7 +97,7 @@ mod tests {
     use super::join;
 
     #[test]
-    fn keys_are_joined_as_official_clients_join_them() {
+    fn joins_keys_like_go_path_join() {
         for (prefix, key) in [
             ("a", "a/.lock"),
             ("a/b/", "a/b/.lock"),

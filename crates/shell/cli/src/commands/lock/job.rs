@@ -1,4 +1,4 @@
-//! Ending the processes of a job: all descendants of this process, which adopts their orphans.
+//! Terminates a job's processes: all descendants of this process, which acts as their subreaper.
 
 use std::time::Duration;
 
@@ -8,21 +8,20 @@ use tokio::time::{Instant, sleep};
 use crate::report::{Doing, Failure};
 use crate::system::process_tree::{Process, descendants};
 
-/// Time between SIGTERM and SIGKILL. A lost lock is free for others after 15 seconds.
+/// Grace period between SIGTERM and SIGKILL. Others can acquire a lost lock after 15 seconds.
 pub(super) const GRACE: Duration = Duration::from_secs(5);
-/// Time between two looks at the processes.
+/// Interval between scans of the process tree.
 const POLL: Duration = Duration::from_millis(50);
 
-/// Which descendants are meant.
+/// The set of descendants to act on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scope {
     All,
-    /// Those in this session, and so not the daemons that the job has started.
+    /// Only those in this Unix session, which excludes daemons that the job started.
     Session(i32),
 }
 
-/// Makes this process the parent of its descendants' orphans, so that none escapes. Returns the ID
-/// of its session.
+/// Makes this process a subreaper, so that no descendant escapes. Returns its Unix session ID.
 pub(super) fn adopt_orphans() -> Result<i32, Failure> {
     let text = "Error starting handler: its processes cannot be tracked; mount /proc";
     let own = Process::own().ok_or_else(|| Failure::new(text))?;
@@ -30,10 +29,10 @@ pub(super) fn adopt_orphans() -> Result<i32, Failure> {
     Ok(own.session)
 }
 
-/// Sends SIGTERM, and SIGKILL after [`GRACE`]. Returns when the processes are gone.
+/// Sends SIGTERM, then SIGKILL after [`GRACE`], and waits for the processes to exit.
 ///
 /// # Errors
-/// If some survive, as those of another user do.
+/// Fails if any survive, such as those of another user.
 pub(super) async fn terminate(scope: Scope) -> Result<(), Failure> {
     // A stopped process acts on SIGTERM only once it continues.
     if wait_for_exit(scope, &[Signal::TERM, Signal::CONT], Duration::ZERO).await
@@ -50,13 +49,13 @@ pub(super) async fn terminate(scope: Scope) -> Result<(), Failure> {
     )))
 }
 
-/// Whether the processes are gone within `limit`. They get `signals` at each look.
+/// Returns `true` if the processes exit within `limit`. Sends them `signals` on every scan.
 pub(super) async fn wait_for_exit(scope: Scope, signals: &[Signal], limit: Duration) -> bool {
     let deadline = Instant::now() + limit;
     while let Some(processes) = remaining(scope) {
         for process in processes {
             for signal in signals {
-                // It may have ended meanwhile; a survivor is found by the next look.
+                // It may already have exited; the next scan finds any survivor.
                 let _ = kill_process(process.id, *signal);
             }
         }
@@ -68,7 +67,7 @@ pub(super) async fn wait_for_exit(scope: Scope, signals: &[Signal], limit: Durat
     true
 }
 
-/// Reaps children that have ended, and lists the descendants; `None` when there are none.
+/// Reaps exited children and lists the remaining descendants; `None` if there are none.
 fn remaining(scope: Scope) -> Option<Vec<Process>> {
     // The error is ECHILD. Unlike the list, it cannot miss a process that forks and exits.
     while wait(WaitOptions::NOHANG).ok()?.is_some() {}

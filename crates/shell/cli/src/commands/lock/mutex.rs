@@ -1,4 +1,4 @@
-//! A lock with one holder: a key that the holder's session has locked.
+//! A single-holder lock: a key acquired by the holder's session.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use super::entry::{Entry, Place, SHARED_KEY, Wait, join, path, read};
 use crate::client::Client;
 use crate::report::{Doing, Failure};
 
-/// Marks the key of such a lock; official clients look for it.
+/// KV flags value that marks a lock key; Consul's clients check for it.
 const FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
-/// Pause between two attempts while the key stays locked for a holder that was lost.
+/// Delay between attempts while the key's lock-delay is in effect.
 const DELAYED: Duration = Duration::from_secs(5);
 
 pub(super) struct Mutex {
@@ -23,7 +23,7 @@ impl Mutex {
         Self { key: join(prefix, SHARED_KEY) }
     }
 
-    /// The key, if it is there.
+    /// Reads the lock key, if it exists.
     async fn read(&self, client: &Client, wait: Wait) -> Result<(Option<Entry>, u64), Failure> {
         let reading = "failed to read lock";
         let (entries, index) = read(client, &self.place(), wait).await.doing(reading)?;
@@ -71,7 +71,8 @@ impl Contest for Mutex {
             if self.put(client, "acquire", session).await? {
                 return Ok(true);
             }
-            // Either somebody was faster, and the next question waits; or nobody may have it yet.
+            // Either another session won, and the next query blocks, or the lock-delay is in
+            // effect.
             index = 0;
             let (entry, _) = self.read(client, Wait::default()).await?;
             if entry.is_none_or(|entry| entry.session.is_empty()) {

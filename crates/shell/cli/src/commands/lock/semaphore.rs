@@ -1,5 +1,5 @@
-//! A lock with several holders: each competitor has a key that its session has locked, and all
-//! agree by check-and-set on one that lists the holders.
+//! A multi-holder lock. Each contender acquires a key of its own, and the holders are listed in a
+//! coordination key that is updated by check-and-set.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use super::entry::{Entry, Place, SHARED_KEY, Wait, join, path, read};
 use crate::client::Client;
 use crate::report::{Doing, Failure};
 
-/// Marks the keys of such a lock; official clients look for it.
+/// KV flags value that marks semaphore keys; Consul's clients check for it.
 const FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
 
 pub(super) struct Semaphore {
@@ -19,12 +19,12 @@ pub(super) struct Semaphore {
     limit: u64,
 }
 
-/// The value of the key on which all agree, as official clients write it.
+/// Value of the coordination key, in the format of Consul's clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Shared {
     limit: u64,
-    /// Ids of sessions.
+    /// Session IDs of the holders.
     holders: BTreeMap<String, bool>,
 }
 
@@ -37,8 +37,8 @@ impl Semaphore {
         join(&self.prefix, SHARED_KEY)
     }
 
-    /// Who holds the lock by what these entries say, and the index of that key, 0 if it is not
-    /// there. Holders whose session has ended do not count.
+    /// Returns the semaphore's state and its key's modify index (0 if absent). Holders whose
+    /// session has ended are pruned.
     fn shared(&self, entries: &[Entry]) -> Result<(Shared, u64), Failure> {
         let key = self.shared_key();
         let Some(entry) = entries.iter().find(|entry| entry.key == key) else {
@@ -58,7 +58,7 @@ impl Semaphore {
         read(client, &self.place(), wait).await.doing("failed to read prefix")
     }
 
-    /// Writes who holds the lock; false if somebody was faster.
+    /// Writes the state by check-and-set. Returns `false` on a conflict.
     async fn write(&self, client: &Client, shared: &Shared, index: u64) -> Result<bool, Failure> {
         let value = serde_json::to_vec(shared).doing("lock encoding failed")?;
         let request = client.put(&path(&self.shared_key())).query("flags", FLAGS.to_string());
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn holders_whose_session_is_gone_make_room() {
+    fn prunes_holders_with_expired_sessions() {
         let semaphore = Semaphore::new("jobs", 2);
         // {"Limit":2,"Holders":{"a":true,"b":true}}
         let value = "eyJMaW1pdCI6MiwiSG9sZGVycyI6eyJhIjp0cnVlLCJiIjp0cnVlfX0=";

@@ -1,4 +1,4 @@
-//! The session that holds the lock: it ends soon after this process, if nobody renews it.
+//! A TTL session, which expires soon after this process stops renewing it.
 
 use std::time::Duration;
 
@@ -8,16 +8,16 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::client::{Client, ClientError};
 
-/// How long the session lives at least without being renewed, in seconds.
+/// Session TTL, in seconds.
 const TTL: u64 = 15;
-/// How long it counts as alive without a renewal: the server ends it after twice the TTL, and by
-/// then the job must be gone.
+/// Maximum time without a successful renewal. The server invalidates the session after twice the
+/// TTL, and the job must have exited by then.
 const LONGEST: Duration = Duration::from_secs(2 * TTL - super::job::GRACE.as_secs() - 1);
-/// Pause between two renewals, and how long one may take.
+/// Interval between renewals, and the timeout of each.
 const BETWEEN: Duration = Duration::from_secs(TTL / 2);
-/// How long its end may take.
+/// Timeout for destroying the session.
 const PARTING: Duration = Duration::from_secs(2);
-/// Pause after a renewal that failed.
+/// Delay after a failed renewal.
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Deserialize)]
@@ -36,9 +36,9 @@ impl Session {
         client.put("/v1/session/create").json(&wanted).fetch().await
     }
 
-    /// Renews the session for as long as it lives. Returns when the agent does not know it any
-    /// more, or has not answered for so long that it must have ended: whoever watches the lock
-    /// over a dead connection would not notice.
+    /// Renews the session until it is lost: the agent reports it missing, or no renewal succeeds
+    /// before it would expire. The latter covers a dead connection, which the lock watch would not
+    /// notice.
     pub(crate) async fn keep(&self, client: &Client) {
         let mut end = Instant::now() + LONGEST;
         let mut pause = BETWEEN;
@@ -57,7 +57,7 @@ impl Session {
         }
     }
 
-    /// Ends it. An agent that cannot be reached does so by itself a little later.
+    /// Destroys the session. If the agent is unreachable, it expires by TTL instead.
     pub(crate) async fn end(&self, client: &Client) {
         let end = client.put(&format!("/v1/session/destroy/{}", self.id)).send();
         drop(timeout(PARTING, end).await);
@@ -78,7 +78,7 @@ mod tests {
 
     const NOT_FOUND: &[u8] = b"HTTP/1.1 404 x\r\nContent-Length: 0\r\n\r\n";
 
-    /// An agent that does not answer by itself, its client, and a session.
+    /// Returns a listener that stands in for an unresponsive agent, a client for it, and a session.
     fn parties() -> (TcpListener, Client, Session) {
         let agent = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = agent.local_addr().unwrap().to_string();
@@ -93,16 +93,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_session_counts_as_lost_when_the_agent_is_silent() {
+    async fn session_is_lost_when_agent_is_unresponsive() {
         let (_agent, client, session) = parties();
         let kept = timeout(Duration::from_secs(3_600), session.keep(&client));
-        kept.await.expect("it is renewed for ever");
+        kept.await.expect("renewal should give up");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_session_is_lost_when_the_agent_does_not_know_it() {
+    async fn session_is_lost_when_renewal_returns_404() {
         let (agent, client, session) = parties();
-        // Time stands still while this runs.
+        // The paused clock does not auto-advance while a blocking task runs.
         let answered = tokio::task::spawn_blocking(move || {
             let (mut stream, _) = agent.accept().unwrap();
             assert!(stream.read(&mut [0; 1024]).unwrap() > 0);
@@ -111,7 +111,7 @@ mod tests {
         });
         let begun = Instant::now();
         let (_, ()) = tokio::join!(session.keep(&client), tokio::time::advance(BETWEEN));
-        assert!(Instant::now() < begun + 2 * BETWEEN, "it is not asked for again");
+        assert!(Instant::now() < begun + 2 * BETWEEN, "a 404 should not be retried");
         drop(answered.await);
     }
 }

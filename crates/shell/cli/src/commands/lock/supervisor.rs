@@ -1,10 +1,10 @@
-//! The process between `consul lock` and its job. It ends the job when the command is killed or
-//! stopped, which the command cannot do itself.
+//! The supervisor process between `consul lock` and its job. It terminates the job if the command
+//! is killed or stopped, which the command cannot do itself.
 //!
 //! The job stays in the command's process group and session, so that the terminal, pipelines and
-//! job control treat it as any child. The supervisor leaves both, so that a signal to the group
-//! does not reach it. The command talks to it by signals: SIGTERM ends the job, and the kernel
-//! sends it when the command dies; SIGURG is a heartbeat.
+//! job control treat it like any child. The supervisor leaves both, so that signals to the group do
+//! not reach it. The command controls it by signals: SIGTERM, which the kernel also sends when the
+//! command dies, terminates the job, and SIGURG is a heartbeat.
 
 use std::ffi::OsString;
 use std::process::Command;
@@ -21,19 +21,19 @@ use crate::environment::Environment;
 use crate::report::{Console, Doing, Failure};
 use crate::system::interrupt::Interrupt;
 
-/// The name of this binary when it supervises a job. It is not a command that users type.
+/// The `argv[0]` that runs this binary as a supervisor. Not a user-facing command.
 pub const SUPERVISOR: &str = "consul: job";
-/// The heartbeat. Its default action is to be ignored, so an early one does no harm.
+/// Heartbeat signal. It is ignored by default, so an early one is harmless.
 pub(super) const HEARTBEAT: Signal = Signal::URG;
-/// Exit code when the job was ended because heartbeats stopped. A failure of the job is 1.
+/// Exit code if the job was terminated because heartbeats stopped. A failed job exits with 1.
 pub(super) const ABANDONED: u8 = 3;
-/// Exit code when the job was ended because this process got SIGTERM or SIGINT.
+/// Exit code if the job was terminated because this process received SIGTERM or SIGINT.
 pub(super) const TERMINATED: u8 = 4;
 
 /// Maximum time between heartbeats. A session that is no longer renewed lives for at least 23
 /// seconds, which leaves time for [`job::GRACE`].
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time for background processes to exit or become daemons after the program has exited.
+/// Time allowed for background processes to exit or daemonize after the program exits.
 const SETTLE: Duration = Duration::from_secs(1);
 
 /// Runs a job and returns the exit code: 0 only if the program succeeded and nothing was killed.
@@ -57,7 +57,7 @@ async fn run(
     let mut exits = signal(SignalKind::child()).doing(starting)?;
     let mut heartbeats = signal(SignalKind::from_raw(HEARTBEAT.as_raw())).doing(starting)?;
     set_parent_process_death_signal(Some(Signal::TERM)).doing(starting)?;
-    // Checked after that call, which has no effect if the parent is already gone.
+    // Check the parent afterwards: the death signal is not sent if it has already exited.
     let parent: Option<i32> = arguments.next().and_then(|id| id.to_str()?.parse().ok());
     if parent != Some(Pid::as_raw(getppid())) {
         return Err(Failure::new(format!("{starting}: consul lock has exited")));
@@ -91,7 +91,8 @@ async fn run(
                 "Terminated background processes of the child; start them with setsid if they \
                  should outlive the lock",
             );
-            // Their work is unfinished, as that of `gzip` in `dump > >(gzip > file)` would be.
+            // Report failure because their work is unfinished, like that of `gzip` in
+            // `dump > >(gzip > file)`.
             1
         }
         None => job::terminate(Scope::All).await.map(|()| TERMINATED)?,
@@ -114,7 +115,7 @@ async fn exit_of(program: Pid, exits: &mut unix::Signal) -> WaitStatus {
     }
 }
 
-/// Returns when no heartbeat has come for [`HEARTBEAT_TIMEOUT`].
+/// Returns once no heartbeat has arrived for [`HEARTBEAT_TIMEOUT`].
 async fn silence(mut heartbeat: impl AsyncFnMut() -> Option<()>) {
     while timeout(HEARTBEAT_TIMEOUT, heartbeat()).await == Ok(Some(())) {}
 }
@@ -124,7 +125,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_job_is_abandoned_at_the_first_missing_heartbeat() {
+    async fn times_out_at_first_missed_heartbeat() {
         let mut gaps = [1, 14, 1, 16, 1].map(Duration::from_secs).into_iter();
         silence(async || {
             tokio::time::sleep(gaps.next()?).await;

@@ -1,5 +1,5 @@
-//! The proof for auth methods of type `aws-iam`: a signed request that asks AWS who its sender is,
-//! and perhaps a second one that asks for the sender's role or user.
+//! Builds the bearer token for `aws-iam` auth methods: a signed `sts:GetCallerIdentity` request,
+//! optionally with a signed `iam:GetRole` or `iam:GetUser` request.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -20,10 +20,10 @@ use crate::report::Failure;
 
 const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 const FORM: &str = "application/x-www-form-urlencoded; charset=utf-8";
-/// How long STS may take to answer. Private networks often have no way there.
+/// Timeout for STS requests. STS is often unreachable from private networks.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The flags about AWS as typed.
+/// The `-aws-…` flags.
 #[derive(Default)]
 pub(super) struct AwsFlags {
     auto: bool,
@@ -38,33 +38,34 @@ pub(super) struct AwsFlags {
 
 impl AwsFlags {
     pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        let doc = "Prove who asks by a request to AWS that is signed with the usual credentials: \
-                   flags, environment, web identity, ~/.aws, container or instance role.";
+        let doc = "Log in with a signed AWS request instead of a bearer token file. Credentials come \
+             from the flags, the environment, a web identity, ~/.aws, or the container or \
+             instance role.";
         set.switch(&mut self.auto, "aws-auto-bearer-token", doc);
-        let doc = "Prove path and tags of the role or user too, for auth methods with \
-                   EnableIAMEntityDetails. The role or user needs the right to iam:GetRole or \
-                   iam:GetUser.";
+        let doc = "Include the path and tags of the IAM role or user, for auth methods with \
+             EnableIAMEntityDetails. Requires the iam:GetRole or iam:GetUser permission.";
         set.switch(&mut self.entity, "aws-include-entity", doc);
-        let doc = "The URL of STS, if it is not that of the region.";
+        let doc = "URL of the STS endpoint. Default: the regional endpoint.";
         set.string(&mut self.endpoint, "aws-sts-endpoint", doc);
-        let doc = "The region of AWS. Environment: AWS_REGION.";
+        let doc = "AWS region. Environment: AWS_REGION.";
         set.string(&mut self.region, "aws-region", doc);
-        let doc = "The ServerIDHeaderValue of the auth method.";
+        let doc =
+            "Server ID to sign into the request. Must match the auth method's ServerIDHeaderValue.";
         set.string(&mut self.server_id, "aws-server-id-header-value", doc);
-        let doc = "The ID of the access key. Environment: AWS_ACCESS_KEY_ID.";
+        let doc = "AWS access key ID. Environment: AWS_ACCESS_KEY_ID.";
         set.string(&mut self.key_id, "aws-access-key-id", doc);
-        let doc = "The access key. Environment: AWS_SECRET_ACCESS_KEY.";
+        let doc = "AWS secret access key. Environment: AWS_SECRET_ACCESS_KEY.";
         set.string(&mut self.secret, "aws-secret-access-key", doc);
-        let doc = "The token of temporary credentials. Environment: AWS_SESSION_TOKEN.";
+        let doc = "AWS session token, for temporary credentials. Environment: AWS_SESSION_TOKEN.";
         set.string(&mut self.session, "aws-session-token", doc);
     }
 
-    /// Whether the proof is made here.
+    /// Returns `true` if `-aws-auto-bearer-token` is set.
     pub(super) const fn makes_bearer(&self) -> bool {
         self.auto
     }
 
-    /// Checks that the flags go together.
+    /// Validates the combination of flags.
     pub(super) fn check(&self) -> Result<(), Failure> {
         let Self { endpoint, region, server_id, key_id, secret, session, .. } = self;
         let others = [endpoint, region, server_id, key_id, secret, session];
@@ -80,7 +81,7 @@ impl AwsFlags {
         }
     }
 
-    /// The proof.
+    /// Builds the bearer token.
     pub(super) async fn bearer(&self, environment: &Environment) -> Result<String, String> {
         let region = &*self.region(environment)?;
         let url = match self.endpoint.as_str() {
@@ -119,10 +120,10 @@ impl AwsFlags {
             Some(region) => Some(region.to_owned()),
             None => Profile::load(environment)?.region(),
         };
-        region.ok_or_else(|| "AWS region not found; name it with -aws-region".to_owned())
+        region.ok_or_else(|| "AWS region not found; set it with -aws-region".to_owned())
     }
 
-    /// `sts` is the URL that the login's request is signed for.
+    /// Resolves the AWS credentials. `sts` is the URL that the login request is signed for.
     async fn credentials(
         &self,
         environment: &Environment,
@@ -139,14 +140,14 @@ impl AwsFlags {
     }
 }
 
-/// Where a service of AWS is.
+/// The endpoint of an AWS service.
 struct Target<'r> {
     url: String,
     region: &'r str,
     service: &'static str,
 }
 
-/// A part of AWS that has its own users, and a place of its own for them.
+/// An AWS partition, with its domain and IAM endpoint.
 struct Partition {
     domain: &'static str,
     iam: &'static str,
@@ -168,7 +169,7 @@ impl Partition {
     }
 }
 
-/// Signs requests of one moment.
+/// Signs requests with one set of credentials and one timestamp.
 struct Signer<'s> {
     by: Credentials,
     time: String,
@@ -176,7 +177,8 @@ struct Signer<'s> {
 }
 
 impl Signer<'_> {
-    /// The headers of a signed form; `more` are further ones, by their names in lower case.
+    /// Returns the headers of a signed form request, including `more`, whose names must be
+    /// lowercase.
     fn headers(
         &self,
         to: &Target<'_>,
@@ -194,9 +196,8 @@ impl Signer<'_> {
         signed(&form, &self.by, &self.time)
     }
 
-    /// The request for the role or user that the credentials belong to, as headers of the request
-    /// that tells who they are. It is signed here, and sent by the cluster's server. First STS has
-    /// to say whose the credentials are.
+    /// Builds the signed `iam:GetRole` or `iam:GetUser` request, encoded as headers of the identity
+    /// request, for the server to send. Calls STS first to find the role or user name.
     async fn entity(
         &self,
         identity: &Target<'_>,
@@ -211,7 +212,8 @@ impl Signer<'_> {
         let silent = |_| {
             let host = &identity.url;
             failed(format!(
-                "no answer from {host} within {PATIENCE:?}; name another with -aws-sts-endpoint"
+                "no response from {host} within {PATIENCE:?}; set another endpoint with \
+                 -aws-sts-endpoint"
             ))
         };
         let asked = timeout(PATIENCE, asked).await.map_err(silent)?;
@@ -230,7 +232,8 @@ impl Signer<'_> {
     }
 }
 
-/// Headers as the server of an auth method reads them: official ones know names in this form only.
+/// Serializes headers as JSON with canonical capitalization, the only form that Consul servers
+/// recognize.
 fn in_json(headers: Vec<(String, String)>) -> String {
     let capital = |word: &str| match word.split_at_checked(1) {
         Some((first, rest)) => first.to_ascii_uppercase() + rest,

@@ -1,13 +1,13 @@
-//! The credential chain of the AWS SDKs. A source that is configured and fails ends the search:
-//! going on would log in as another principal.
+//! The credential chain of the AWS SDKs. A configured source that fails ends the search, because
+//! continuing could log in as a different principal.
 
 use super::aws_profile::Profile;
 use super::aws_remote;
 use super::signature::Credentials;
 use crate::environment::Environment;
 
-/// Looks in the environment, then for a web identity, in the shared files, at the container's
-/// endpoint, and at the instance metadata service. `sts` is where a web identity is exchanged.
+/// Tries, in order: environment variables, web identity, the shared files, the container endpoint
+/// and instance metadata. `sts` is the URL at which a web identity is exchanged.
 pub(super) async fn find(environment: &Environment, sts: &str) -> Result<Credentials, String> {
     let variable = |name| environment.variable(name).map(str::to_owned);
     if let (Some(key_id), Some(secret)) =

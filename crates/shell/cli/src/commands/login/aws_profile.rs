@@ -1,4 +1,4 @@
-//! A profile in `~/.aws/credentials` and `~/.aws/config`.
+//! AWS profiles from `~/.aws/credentials` and `~/.aws/config`.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -7,17 +7,18 @@ use super::signature::Credentials;
 use crate::environment::Environment;
 use crate::input;
 
-/// Settings that name a source of credentials that is not supported.
+/// Profile settings that select an unsupported credential source.
 const UNSUPPORTED: [&str; 4] = ["role_arn", "credential_process", "sso_session", "sso_start_url"];
 
-/// The settings of the profile that `AWS_PROFILE` names.
+/// The profile selected by `AWS_PROFILE`.
 pub(super) struct Profile {
     name: String,
     settings: BTreeMap<String, String>,
 }
 
 impl Profile {
-    /// Reads both files; the credentials file wins. A file that does not exist is empty.
+    /// Reads both files, with the credentials file taking precedence. Missing files are treated as
+    /// empty.
     pub(super) fn load(environment: &Environment) -> Result<Self, String> {
         let name = environment.variable("AWS_PROFILE").unwrap_or("default").to_owned();
         let mut settings = BTreeMap::new();
@@ -43,10 +44,10 @@ impl Profile {
         self.settings.get("region").cloned()
     }
 
-    /// The profile's static keys; `None` if the search goes on with the container or instance.
+    /// Returns the profile's static keys, or `None` to continue down the credential chain.
     ///
     /// # Errors
-    /// The profile was asked for and does not exist, or it names credentials that cannot be used.
+    /// Fails if a named profile does not exist, or its credentials are incomplete or unsupported.
     pub(super) fn credentials(&self) -> Result<Option<Credentials>, String> {
         let (name, value) = (&self.name, |setting: &str| self.settings.get(setting).cloned());
         match (value("aws_access_key_id"), value("aws_secret_access_key")) {
@@ -74,7 +75,7 @@ impl Profile {
     }
 }
 
-/// The non-empty settings below `[NAME]` or `[profile NAME]`.
+/// Returns the non-empty settings in section `[NAME]` or `[profile NAME]`.
 fn section(text: &str, profile: &str) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
     let mut is_inside = false;
@@ -97,7 +98,7 @@ mod tests {
     use super::section;
 
     #[test]
-    fn a_profile_ends_where_the_next_begins() {
+    fn section_ends_at_next_heading() {
         let text = "[default]\naws_access_key_id = A\naws_secret_access_key = B\n\n[profile ci]\n\
                     aws_access_key_id=C\naws_secret_access_key=D\naws_session_token=E\n";
         assert_eq!(section(text, "default").into_values().collect::<Vec<_>>(), ["A", "B"]);

@@ -1,7 +1,7 @@
-//! Temporary AWS credentials of a role: by web identity (EKS), from a container's endpoint (ECS,
+//! Fetches temporary AWS role credentials by web identity (EKS), from a container endpoint (ECS,
 //! EKS Pod Identity), or from the instance metadata service (EC2).
 //!
-//! Errors quote neither responses nor paths, since both can hold credentials.
+//! Errors include neither responses nor paths, since both can contain credentials.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::client::{Client, ClientError, ClientOptions, Request, Response, encod
 use crate::environment::Environment;
 use crate::input;
 
-/// Timeout of a request to STS or to a container's endpoint.
+/// Timeout for requests to STS or a container endpoint.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Default timeout of a metadata request. It is short because outside EC2 nothing responds.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,7 +31,7 @@ const CONTAINER_HOSTS: [IpAddr; 3] = [
 
 const ROLES: &str = "/latest/meta-data/iam/security-credentials/";
 
-/// Whether a variable is `true`, in any case.
+/// Returns `true` if the variable is set to `true`, ignoring case.
 pub(super) fn is_true(environment: &Environment, name: &str) -> bool {
     environment.variable(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
@@ -63,10 +63,10 @@ pub(super) async fn of_web_identity(
     Ok(Credentials { key_id, secret: secret.expose().clone(), session: session.expose().clone() })
 }
 
-/// The URL of the container's endpoint, from the values of its two variables.
+/// Returns the container endpoint's URL, given its relative and full URI variables.
 ///
 /// # Errors
-/// The URL would send the authorization token to another host in plain text.
+/// Fails if the URL would send the authorization token to another host in plaintext.
 pub(super) fn container_url(
     relative: Option<&str>,
     full: Option<&str>,
@@ -87,7 +87,7 @@ pub(super) fn container_url(
     }
 }
 
-/// Fetches the credentials at a container's endpoint.
+/// Fetches credentials from a container endpoint.
 pub(super) async fn of_container(
     environment: &Environment,
     url: &str,
@@ -104,7 +104,7 @@ pub(super) async fn of_container(
     credentials(&successful(send(request, TIMEOUT).await?)?)
 }
 
-/// Fetches the credentials of the instance profile, by IMDSv2 or else IMDSv1.
+/// Fetches the instance profile's credentials by IMDSv2, falling back to IMDSv1.
 pub(super) async fn of_instance(environment: &Environment) -> Result<Credentials, String> {
     let client = client(metadata_url(
         environment.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT"),
@@ -115,7 +115,8 @@ pub(super) async fn of_instance(environment: &Environment) -> Result<Credentials
     let limit = seconds.map_or(METADATA_TIMEOUT, |seconds| Duration::from_secs(seconds.into()));
     let ttl = header("x-aws-ec2-metadata-token-ttl-seconds", "60");
     let session = send(client.put("/latest/api/token").headers(ttl), limit).await;
-    // With a hop limit of 1, a container gets no response to this request, and IMDSv1 still works.
+    // With a hop limit of 1, a container gets no response to the token request, but IMDSv1 still
+    // works.
     let headers = match session.and_then(successful) {
         Ok(token) => {
             header("x-aws-ec2-metadata-token", String::from_utf8_lossy(&token.body).trim())
@@ -138,7 +139,7 @@ fn metadata_url<'u>(endpoint: Option<&'u str>, mode: Option<&str>) -> &'u str {
     endpoint.unwrap_or(if is_ipv6 { "http://[fd00:ec2::254]" } else { "http://169.254.169.254" })
 }
 
-/// A client that never uses a proxy: these endpoints are local to the machine.
+/// Creates a client that bypasses any proxy, since these endpoints are local to the host.
 fn client(url: &str) -> Result<Client, String> {
     ClientOptions::elsewhere(url).and_then(Client::new).map_err(|error| error.to_string())
 }
@@ -168,7 +169,7 @@ fn successful(response: Response) -> Result<Response, String> {
     }
 }
 
-/// The JSON that both the container's endpoint and the metadata service send.
+/// Parses the JSON credentials returned by a container endpoint or the metadata service.
 fn credentials(response: &Response) -> Result<Credentials, String> {
     let json: Value = serde_json::from_slice(&response.body).unwrap_or_default();
     let field = |name: &str| json[name].as_str().filter(|text| !text.is_empty()).map(str::to_owned);
@@ -186,7 +187,7 @@ mod tests {
 
     /// Only strings are compared; no test may send a request to these addresses.
     #[test]
-    fn endpoints_are_those_of_the_sdks() {
+    fn endpoint_urls_match_aws_sdks() {
         let relative = container_url(Some("/v2/c"), Some("http://127.0.0.1/")).unwrap();
         assert_eq!(relative.as_deref(), Some("http://169.254.170.2/v2/c"));
         assert_eq!(container_url(None, None), Ok(None));

@@ -1,5 +1,5 @@
-//! `consul login -type=oidc`: the user logs in at an OpenID provider with a browser, which brings
-//! the provider's answer to a port of this command.
+//! `consul login -type=oidc`: the user authenticates in a browser, and the OIDC provider redirects
+//! it to a local callback listener.
 
 use std::collections::BTreeMap;
 use std::process::Stdio;
@@ -17,7 +17,7 @@ use crate::report::{Doing, Failure};
 use crate::verb::Call;
 
 const CALLBACK: &str = "/oidc/callback";
-/// The longest request of a browser that is read, in bytes.
+/// Maximum size of a browser request, in bytes.
 const LONGEST: usize = 1 << 16;
 
 pub(super) struct BrowserFlags {
@@ -30,16 +30,16 @@ impl Default for BrowserFlags {
     }
 }
 
-/// The fields of a URL's query.
+/// Query parameters of the callback URL.
 type Fields = BTreeMap<String, String>;
 
 impl BrowserFlags {
     pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        let doc = "With -type=oidc: where the browser brings the provider's answer.";
+        let doc = "With -type=oidc, the local address that receives the provider's redirect.";
         set.string(&mut self.address, "oidc-callback-listen-addr", doc);
     }
 
-    /// Waits until the user has logged in, and gets the token.
+    /// Runs the browser login and returns the issued token.
     pub(super) async fn log_in(
         &self,
         call: &mut Call<'_>,
@@ -51,7 +51,8 @@ impl BrowserFlags {
         let listener = TcpListener::bind(address).await.doing("Error listening for the browser")?;
         let port = listener.local_addr().doing("Error listening for the browser")?.port();
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        // Nobody else can end this login, though the URL may be seen by others.
+        // The nonce ensures that only this client can complete the login, even if others see the
+        // URL.
         let nonce = format!("{:032x}", rand::random::<u128>());
         let begin = json!({
             "AuthMethod": method,
@@ -68,7 +69,9 @@ impl BrowserFlags {
         let mut answer = answer(&listener).await.doing("Error listening for the browser")?;
         if let Some(error) = answer.get("error") {
             let reason = answer.get("error_description").unwrap_or(error);
-            return Err(Failure::new(format!("Error logging in: the provider says: {reason}")));
+            return Err(Failure::new(format!(
+                "Error logging in: the provider returned an error: {reason}"
+            )));
         }
         let mut field = |name: &str| answer.remove(name).unwrap_or_default();
         let end = json!({
@@ -82,7 +85,7 @@ impl BrowserFlags {
     }
 }
 
-/// Opens a browser where there is one. If it does not open, the user has the URL.
+/// Tries to open the URL in a browser. Failure is ignored, since the URL has been printed.
 fn open(url: &str, environment: &Environment) {
     let (program, signs): (_, &[_]) = match cfg!(target_os = "macos") {
         true => ("open", &["PATH"]),
@@ -96,7 +99,8 @@ fn open(url: &str, environment: &Environment) {
     }
 }
 
-/// What the provider answers. Browsers open connections that they do not use, and ask for icons.
+/// Waits for the provider's redirect. Tolerates idle connections and unrelated requests, such as
+/// for a favicon.
 async fn answer(listener: &TcpListener) -> std::io::Result<Fields> {
     let mut connections = JoinSet::new();
     loop {
@@ -120,9 +124,9 @@ async fn serve(mut stream: TcpStream) -> std::io::Result<Option<Fields>> {
     let request = String::from_utf8_lossy(&request);
     let answer = request.split(' ').nth(1).and_then(answer_in);
     let (status, text) = match &answer {
-        None => ("404 Not Found", "There is nothing here."),
+        None => ("404 Not Found", "Not found."),
         Some(answer) if answer.contains_key("error") => {
-            ("200 OK", "The provider has refused the login. Your terminal says why.")
+            ("200 OK", "The provider rejected the login. See your terminal for details.")
         }
         Some(_) => ("200 OK", "You can close this page and return to your terminal."),
     };
@@ -135,7 +139,7 @@ async fn serve(mut stream: TcpStream) -> std::io::Result<Option<Fields>> {
     Ok(answer)
 }
 
-/// The provider's answer in the target of a request.
+/// Parses the callback parameters from a request target.
 fn answer_in(target: &str) -> Option<Fields> {
     let query = target.strip_prefix(CALLBACK)?.strip_prefix('?')?;
     let pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
@@ -154,7 +158,7 @@ mod tests {
     use super::{answer, answer_in};
 
     #[tokio::test]
-    async fn a_browser_may_ask_for_other_things_first() {
+    async fn ignores_unrelated_browser_requests() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let browser = async {
@@ -175,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_at_its_place_only() {
+    fn parses_params_only_on_callback_path() {
         let answer = answer_in("/oidc/callback?state=a.b&code=4%2F0+x%").unwrap();
         assert_eq!((&*answer["state"], &*answer["code"]), ("a.b", "4/0 x%"));
         assert!(answer_in("/favicon.ico").is_none() && answer_in("/oidc/callback").is_none());

@@ -1,28 +1,28 @@
-//! Signs requests to AWS, by version 4 of its signatures.
+//! AWS Signature Version 4 request signing.
 
 use model::acl::hmac;
 use sha2::{Digest, Sha256};
 
-/// With what AWS knows a caller.
+/// AWS access credentials.
 pub(super) struct Credentials {
     pub(super) key_id: String,
     pub(super) secret: String,
-    /// Session token of temporary credentials; empty for others.
+    /// Session token; empty unless the credentials are temporary.
     pub(super) session: String,
 }
 
-/// A form that is to be posted.
+/// A form-encoded `POST` request to sign.
 pub(super) struct Form<'f> {
     pub(super) host: &'f str,
     pub(super) path: &'f str,
     pub(super) region: &'f str,
     pub(super) service: &'f str,
     pub(super) body: &'f str,
-    /// Further headers, by their names in lower case.
+    /// Additional headers, with lowercase names.
     pub(super) headers: Vec<(String, String)>,
 }
 
-/// The headers of a form with its signature. `time` is of the shape `20150830T123600Z`.
+/// Returns the request's headers, including the signature. `time` has the form `20150830T123600Z`.
 pub(super) fn signed(form: &Form<'_>, by: &Credentials, time: &str) -> Vec<(String, String)> {
     let mut headers = form.headers.clone();
     headers.push(("host".to_owned(), form.host.to_owned()));
@@ -61,9 +61,9 @@ pub(super) fn signed(form: &Form<'_>, by: &Credentials, time: &str) -> Vec<(Stri
 mod tests {
     use super::{Credentials, Form, signed};
 
-    /// `post-x-www-form-urlencoded` of the test suite that AWS publishes.
+    /// The `post-x-www-form-urlencoded` case of AWS's published test suite.
     #[test]
-    fn a_form_is_signed_as_aws_expects_it() {
+    fn signature_matches_aws_test_vector() {
         let form = Form {
             host: "example.amazonaws.com",
             path: "/",

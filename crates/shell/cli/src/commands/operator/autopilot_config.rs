@@ -1,11 +1,11 @@
-//! What both commands about the settings of autopilot know of them.
+//! Code shared by `autopilot get-config` and `set-config`.
 
 use model::AutopilotConfig;
 use syntax::strconv::quote;
 
 pub(super) const PATH: &str = "/v1/operator/autopilot/configuration";
 
-/// A line for each setting.
+/// Formats the configuration, one line per setting.
 pub(super) fn lines(config: &AutopilotConfig) -> [String; 8] {
     [
         format!("CleanupDeadServers = {}", config.cleanup_dead_servers),

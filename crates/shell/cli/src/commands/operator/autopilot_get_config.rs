@@ -16,9 +16,12 @@ pub(crate) struct AutopilotGetConfig {
 impl Verb for AutopilotGetConfig {
     const PAGE: Page = Page {
         path: "operator autopilot get-config",
-        synopsis: "Shows when servers count as healthy",
+        synopsis: "Show the Autopilot configuration",
         usage: &["[options]"],
-        about: &["Shows the settings by which servers are judged, and failed ones removed."],
+        about: &[
+            "Show the Autopilot configuration: the thresholds for server health, and whether \
+             failed servers are removed automatically.",
+        ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {

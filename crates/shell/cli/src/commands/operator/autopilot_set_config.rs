@@ -12,7 +12,7 @@ use crate::verb::{Call, Verb};
 
 use super::autopilot_config::PATH;
 
-/// What is not given stays as it is.
+/// Settings left as `None` keep their current values.
 #[derive(Default)]
 pub(crate) struct AutopilotSetConfig {
     http: ClientFlags,
@@ -29,34 +29,39 @@ pub(crate) struct AutopilotSetConfig {
 impl Verb for AutopilotSetConfig {
     const PAGE: Page = Page {
         path: "operator autopilot set-config",
-        synopsis: "Changes when servers count as healthy",
+        synopsis: "Update the Autopilot configuration",
         usage: &["[options]"],
         about: &[
-            "Changes the settings by which servers are judged, and failed ones removed. Those that \
-             are not named stay as they are.",
+            "Update the thresholds for server health and the automatic removal of failed \
+             servers. Settings that are not given as flags keep their current values.",
             "$ consul operator autopilot set-config -min-quorum=3",
         ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CS);
-        let cleanup = "Remove failed servers when a new one has come.";
+        let cleanup = "Automatically remove failed servers when a new server joins.";
         set.optional_switch(&mut self.cleanup_dead_servers, "cleanup-dead-servers", cleanup);
-        let trailing = "How many entries of the log a healthy server may be behind.";
+        let trailing =
+            "Maximum number of log entries by which a healthy server may trail the leader.";
         set.optional_uint(&mut self.max_trailing_logs, "max-trailing-logs", trailing);
-        let quorum = "The number of servers below which none is removed.";
+        let quorum =
+            "Minimum number of servers. Autopilot does not remove failed servers below this count.";
         set.optional_uint(&mut self.min_quorum, "min-quorum", quorum);
-        let contact = "For how long a healthy server may not have heard from the leader.";
+        let contact = "Maximum time that a healthy server may go without contact with the leader.";
         set.optional_duration(&mut self.last_contact_threshold, "last-contact-threshold", contact);
-        let stable = "For how long a new server must be healthy before it votes.";
+        let stable = "Minimum time that a new server must be healthy before it becomes a voter.";
         let name = "server-stabilization-time";
         set.optional_duration(&mut self.server_stabilization_time, name, stable);
-        let zone = "Of the Enterprise edition: metadata with a server's zone.";
+        let zone =
+            "Node metadata key that holds a server's redundancy zone. Consul Enterprise setting.";
         set.optional(&mut self.redundancy_zone_tag, "redundancy-zone-tag", "string", zone);
-        let migration = "Of the Enterprise edition: newer servers wait for you.";
+        let migration = "Disable automatic migration to servers that run a newer version. Consul Enterprise \
+             setting.";
         let name = "disable-upgrade-migration";
         set.optional_switch(&mut self.disable_upgrade_migration, name, migration);
-        let version = "Of the Enterprise edition: metadata with a server's version.";
+        let version = "Node metadata key that holds a server's version for upgrade migrations. Consul \
+             Enterprise setting.";
         set.optional(&mut self.upgrade_version_tag, "upgrade-version-tag", "string", version);
     }
 

@@ -62,14 +62,17 @@ struct Server {
 impl Verb for AutopilotState {
     const PAGE: Page = Page {
         path: "operator autopilot state",
-        synopsis: "Shows how the servers are",
+        synopsis: "Show server health and failure tolerance",
         usage: &["[options]"],
-        about: &["Shows how each server is, and how many may fail before the cluster stops."],
+        about: &[
+            "Show the health of each server, and how many servers can fail before the cluster \
+             loses quorum.",
+        ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CS);
-        set.string(&mut self.format, "format", "pretty or json.");
+        set.string(&mut self.format, "format", "Output format: pretty (default) or json.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {

@@ -14,7 +14,7 @@ pub(crate) struct RaftListPeers {
     http: ClientFlags,
 }
 
-/// The answer of `/v1/operator/raft/configuration`.
+/// Response of `/v1/operator/raft/configuration`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Configuration {
@@ -43,9 +43,12 @@ struct Server {
 impl Verb for RaftListPeers {
     const PAGE: Page = Page {
         path: "operator raft list-peers",
-        synopsis: "Lists the servers and how far each has got",
+        synopsis: "List the Raft peers",
         usage: &["[options]"],
-        about: &["Lists the servers, which of them leads, and how far behind the others are."],
+        about: &[
+            "List the servers in the Raft configuration, showing the leader, the voters, and \
+             how far each follower trails the leader.",
+        ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
@@ -115,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn followers_say_how_far_behind_they_are() {
+    fn shows_follower_lag_in_commits() {
         let text = table(&[server("1", true, 9), server("2", false, 8), server("3", false, 9)]);
         let ends: Vec<&str> = text.lines().map(|line| line.rsplit("  ").next().unwrap()).collect();
         assert_eq!(ends, ["Trails Leader By", "-", "1 commit", "0 commits"]);

@@ -18,18 +18,22 @@ pub(crate) struct RaftRemovePeer {
 impl Verb for RaftRemovePeer {
     const PAGE: Page = Page {
         path: "operator raft remove-peer",
-        synopsis: "Takes a server out of the cluster",
+        synopsis: "Remove a server from the Raft configuration",
         usage: &["-id ID | -address IP:PORT"],
         about: &[
-            "Takes a server out of the servers' agreement that is gone for good and still counts. \
-             Use `consul force-leave` first, if the members still have it.",
+            "Remove a permanently failed server that still counts toward the Raft quorum. If \
+             the server is still listed by `consul members`, use `consul force-leave` first.",
         ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CS);
-        set.string(&mut self.address, "address", "The server with this address.");
-        set.string(&mut self.id, "id", "The server with this id.");
+        set.string(
+            &mut self.address,
+            "address",
+            "Raft address of the server to remove, as IP:port.",
+        );
+        set.string(&mut self.id, "id", "Raft ID of the server to remove.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {

@@ -15,14 +15,21 @@ pub(crate) struct RaftTransferLeader {
 impl Verb for RaftTransferLeader {
     const PAGE: Page = Page {
         path: "operator raft transfer-leader",
-        synopsis: "Has another server lead",
+        synopsis: "Transfer Raft leadership to another server",
         usage: &["[options]"],
-        about: &["Has another server lead, for instance before the leader's machine is stopped."],
+        about: &[
+            "Transfer Raft leadership to another server, for example before taking the current \
+             leader down for maintenance.",
+        ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CS);
-        set.string(&mut self.id, "id", "The server with this id; any, if it is not given.");
+        set.string(
+            &mut self.id,
+            "id",
+            "Raft ID of the server to become leader. By default, any eligible server is chosen.",
+        );
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {

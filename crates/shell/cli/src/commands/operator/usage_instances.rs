@@ -25,7 +25,7 @@ struct Answer {
     usage: BTreeMap<String, Usage>,
 }
 
-/// What there is in a datacenter.
+/// Usage counts of one datacenter.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Usage {
@@ -42,18 +42,18 @@ struct Usage {
 impl Verb for UsageInstances {
     const PAGE: Page = Page {
         path: "operator usage instances",
-        synopsis: "Counts nodes, services and their instances",
+        synopsis: "Count nodes, services and service instances",
         usage: &["[options]"],
-        about: &["Counts what there is. Instances of the mesh and the servers themselves are not \
-             billable."],
+        about: &["Show the number of nodes, services and service instances. Billable instances \
+             exclude service mesh proxies, gateways and the servers themselves."],
     };
     const ARGUMENTS: Arguments = Arguments::Refused;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CS);
-        set.switch(&mut self.billable, "billable", "Only what is billable.");
-        set.switch(&mut self.connect, "connect", "Only instances of the service mesh.");
-        let all = "In all datacenters, not only that of the agent.";
+        set.switch(&mut self.billable, "billable", "Show only billable service instances.");
+        set.switch(&mut self.connect, "connect", "Show only service mesh instances.");
+        let all = "Include all datacenters, not just the agent's.";
         set.switch(&mut self.all_datacenters, "all-datacenters", all);
     }
 
@@ -86,7 +86,7 @@ impl Verb for UsageInstances {
     }
 }
 
-/// The table, without the spaces after the last cell.
+/// Formats a table, trimming trailing whitespace.
 fn table(rows: Vec<Vec<String>>) -> String {
     let text = tab_table(rows);
     let lines: Vec<&str> = text.lines().map(str::trim_end).collect();

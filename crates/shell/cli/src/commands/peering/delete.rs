@@ -16,12 +16,12 @@ pub(crate) struct Delete {
 impl Verb for Delete {
     const PAGE: Page = Page {
         path: "peering delete",
-        synopsis: "Ends a connection and forgets what came through it",
+        synopsis: "Delete a peering and its imported data",
         usage: &["[options] -name <peer name>"],
         about: &[
-            "Ends the connection with a cluster. Everything imported from it is removed in the \
-             background, and then the peering itself; until then it can still be read and shows \
-             when the deletion was asked for.",
+            "Delete a peering. Data imported from the peer is removed in the background, \
+             followed by the peering itself. Until then, the peering can still be read and shows \
+             the time of deletion.",
             "$ consul peering delete -name cluster-02",
         ],
     };
@@ -34,8 +34,8 @@ impl Verb for Delete {
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
         let name = required(&self.name, "name")?;
         let client = call.client(&self.http)?;
-        // Deleting succeeds for any name, so only a look beforehand tells a typing error. A token
-        // that may not read may still delete: then there is nothing to say.
+        // Deletion succeeds for any name, so look the peering up first to catch typos. Lookup
+        // errors are ignored: a token may be allowed to delete but not to read.
         let known = !matches!(find(&client, name).await, Ok(None));
         client
             .delete(&format!("/v1/peering/{name}"))

@@ -19,29 +19,30 @@ pub(crate) struct Doctor {
     format: String,
 }
 
-/// The exit code when nothing could be looked at.
+/// Exit code if the diagnosis could not be run.
 const BLIND: u8 = 2;
 
 impl Verb for Doctor {
     const PAGE: Page = Page {
         path: "peering doctor",
-        synopsis: "Says what is wrong with a connection, and what to do",
+        synopsis: "Diagnose peering problems and suggest fixes",
         usage: &["[options]"],
         about: &[
-            "Dials the other clusters, looks at what should cross, and says in one line for each how \
-             it is. Below those that are not well: what was found, and commands to mend it.",
+            "Test the connection to each peer, check the exported and imported services, and \
+             print a one-line status for each peering. Unhealthy peerings are followed by the \
+             findings and by commands to fix them.",
             "$ consul peering doctor",
-            "One of them in full, also when it is well:",
+            "To show the full report for one peering, even if it is healthy:",
             "$ consul peering doctor -name cluster-01",
-            "The exit code is 0 when all is well, 1 when something is wrong, and 2 when that could \
-             not be found out.",
+            "The exit code is 0 if all peerings are healthy, 1 if any has a problem, and 2 if \
+             the diagnosis could not be run.",
         ],
     };
     const FLAG_ERROR_EXIT: u8 = BLIND;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CP);
-        set.string(&mut self.name, "name", "Only this peer. Default: all of them.");
+        set.string(&mut self.name, "name", "Diagnose only this peering. Default: all peerings.");
         set.string(&mut self.format, "format", super::FORMAT);
     }
 
@@ -49,7 +50,7 @@ impl Verb for Doctor {
         let format = format(&self.format).map_err(|failure| failure.exit(BLIND))?;
         let client = call.client(&self.http).map_err(|failure| failure.exit(BLIND))?;
         let blind = |error: ClientError| {
-            Failure::new(format!("Error examining peerings: {error}")).exit(BLIND)
+            Failure::new(format!("Error diagnosing peerings: {error}")).exit(BLIND)
         };
         let request = client.get(&format!("/v1/peering/doctor/{}", self.name));
         let answer = request.send_ok().await.map_err(blind)?;
@@ -68,7 +69,8 @@ impl Verb for Doctor {
     }
 }
 
-/// One line for each, with what belongs to it below those that are not well, or below all.
+/// Formats one line per peering, followed by details and steps if it is unhealthy or `in_full` is
+/// set.
 fn told(found: &[Diagnosis], in_full: bool) -> String {
     let mut text = String::new();
     for one in found {
@@ -91,7 +93,8 @@ fn told(found: &[Diagnosis], in_full: bool) -> String {
     text.trim_end().to_owned()
 }
 
-/// What to do, in columns: the purpose, the command with its place before it, the remark.
+/// Formats remediation steps in columns: purpose, where to run the command, the command, and a
+/// remark.
 fn steps(steps: &[Step]) -> Vec<String> {
     let width = |cells: &mut dyn Iterator<Item = &String>| {
         cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
@@ -119,7 +122,7 @@ mod tests {
     use super::told;
 
     #[test]
-    fn the_verdict_comes_first_and_commands_stand_in_columns() {
+    fn prints_verdict_first_and_aligns_commands() {
         let step = |purpose: &str, place: &str, command: &str, remark: &str| json!({"Purpose": purpose, "Place": place, "Command": command, "Remark": remark});
         let diagnosis = |name: &str, verdict: &str, details: serde_json::Value| {
             json!({

@@ -21,11 +21,11 @@ pub(crate) struct ExportedServices {
 impl Verb for ExportedServices {
     const PAGE: Page = Page {
         path: "peering exported-services",
-        synopsis: "Lists the services that a peer gets to see",
+        synopsis: "List the services exported to a peer",
         usage: &["[options] -name <peer name>"],
         about: &[
-            "Lists the services of this cluster that go to one other cluster. An unknown name is \
-             an error.",
+            "List the services that this cluster exports to the given peer. Fails if the \
+             peering does not exist.",
             "$ consul peering exported-services -name cluster-02",
         ],
     };
@@ -49,7 +49,7 @@ impl Verb for ExportedServices {
                 let ids: Vec<Value> = services.iter().map(|id| json!({ "ID": &**id })).collect();
                 Report::json(&ids.into(), Layout::Compact)
             }
-            // With no services at all this is one empty line, as in the official command.
+            // Like Consul, print one empty line if there are no services.
             Format::Pretty if services.is_empty() => Report::text(""),
             Format::Pretty => Report::lines(services),
         })

@@ -24,14 +24,15 @@ pub(crate) struct GenerateToken {
 impl Verb for GenerateToken {
     const PAGE: Page = Page {
         path: "peering generate-token",
-        synopsis: "Makes a token for the other cluster",
+        synopsis: "Generate a peering token",
         usage: &["[options] -name <peer name>"],
         about: &[
-            "Makes a token with which the other cluster can connect to this one. It is good for \
-             one use. A new token for the same name replaces an unused one and leaves a running \
-             connection alone.",
+            "Generate a single-use token that another cluster passes to `consul peering \
+             establish` to peer with this one. Generating a new token for the same name \
+             invalidates any unused one, but does not affect an active connection.",
             "$ consul peering generate-token -name cluster-02",
-            "When the other cluster cannot reach the servers at their own addresses:",
+            "If the other cluster cannot reach the servers at their advertised addresses, \
+             specify addresses that it can reach:",
             "$ consul peering generate-token -name cluster-02 -server-external-addresses \
              lb.example.com:8503",
         ],
@@ -44,8 +45,9 @@ impl Verb for GenerateToken {
         set.string(
             &mut self.external_addresses,
             "server-external-addresses",
-            "Where the other cluster reaches the servers of this one, as host:port, several with \
-             commas between. They replace the addresses that the servers know of themselves.",
+            "Comma-separated host:port addresses at which the other cluster can reach this \
+             cluster's servers, such as a load balancer. They replace the servers' own addresses \
+             in the token.",
         );
         set.string(&mut self.format, "format", super::FORMAT);
     }

@@ -25,13 +25,13 @@ pub(crate) struct List {
 impl Verb for List {
     const PAGE: Page = Page {
         path: "peering list",
-        synopsis: "Lists the connections with other clusters",
+        synopsis: "List peerings",
         usage: &["[options]"],
         about: &[
-            "Lists the connections with other clusters: how each stands, and how many services \
-             come in and go out. What the token may not read is left out.",
+            "List this cluster's peerings with their state and the number of imported and \
+             exported services. Peerings that the ACL token cannot read are omitted.",
             "$ consul peering list",
-            "Those of every partition:",
+            "To list the peerings of all partitions:",
             "$ consul peering list -partition '*'",
         ],
     };
@@ -62,7 +62,7 @@ impl Verb for List {
         let rows = peerings.iter().map(row);
         let mut table: Vec<Vec<String>> =
             std::iter::once(heading.map(str::to_owned)).chain(rows).map(Vec::from).collect();
-        // Two partitions may have peerings of the same name.
+        // Show the partition, since peering names are unique only within one.
         if self.http.partition.as_deref() == Some(ALL_PARTITIONS) {
             let names = peerings.iter().map(|peering| &*peering.partition);
             for (row, partition) in table.iter_mut().zip(std::iter::once("Partition").chain(names))
@@ -75,7 +75,7 @@ impl Verb for List {
     }
 }
 
-/// What an agent of our kind says of a peering beside the official fields.
+/// The `Trouble` field that Proconsul adds to a peering, with the fields that identify it.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Trouble {
@@ -89,7 +89,7 @@ struct Trouble {
 }
 
 impl Trouble {
-    /// The reason below the table, which is as wide as official ones.
+    /// Returns a note to print below the table, whose columns must match Consul's.
     fn remark(&self) -> Option<String> {
         let Self { name, partition, state, trouble } = self;
         let trouble = trouble.as_ref()?.split_whitespace().collect::<Vec<_>>().join(" ");

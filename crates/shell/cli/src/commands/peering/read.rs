@@ -26,9 +26,9 @@ pub(crate) struct Read {
     timeout: GoDuration,
 }
 
-/// How often a peering is read again while it is waited for.
+/// Polling interval for `-wait`.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Shortest time that one answer is waited for, however little is left.
+/// Minimum timeout of each request, however little of `-timeout` remains.
 const LEAST: Duration = Duration::from_secs(1);
 
 impl Default for Read {
@@ -46,13 +46,14 @@ impl Default for Read {
 impl Verb for Read {
     const PAGE: Page = Page {
         path: "peering read",
-        synopsis: "Shows one connection in full",
+        synopsis: "Show the details of a peering",
         usage: &["[options] -name <peer name>"],
         about: &[
-            "Shows everything about the connection with one cluster. An unknown name is an error.",
+            "Show a peering's state, peer details and stream statistics. Fails if the peering \
+             does not exist.",
             "$ consul peering read -name cluster-02",
-            "With -wait=synced it waits until everything that either side exports has arrived at the other, \
-             and fails when its patience ends:",
+            "With -wait=synced, wait until each cluster has received everything that the other \
+             exports, and fail if that takes longer than -timeout:",
             "$ consul peering read -name cluster-02 -wait=synced -timeout=30s",
         ],
     };
@@ -61,15 +62,23 @@ impl Verb for Read {
         self.http.bind(set, Groups::CP);
         set.string(&mut self.name, "name", super::NAME);
         set.string(&mut self.format, "format", super::FORMAT);
-        set.string(&mut self.wait, "wait", "What to wait for: synced.");
-        set.duration(&mut self.timeout, "timeout", "How long to wait at most. Default: 30s.");
+        set.string(
+            &mut self.wait,
+            "wait",
+            "Condition to wait for before printing. The only supported value is synced.",
+        );
+        set.duration(
+            &mut self.timeout,
+            "timeout",
+            "Maximum time to wait with -wait. Default: 30s.",
+        );
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
         let name = required(&self.name, "name")?;
         let format = format(&self.format)?;
         if !["", "synced"].contains(&self.wait.as_str()) {
-            return Err(Failure::new("Invalid -wait, the only thing to wait for is \"synced\""));
+            return Err(Failure::new("Invalid -wait, the only supported value is \"synced\""));
         }
         let client = call.client(&self.http)?;
         let answer = match self.wait.as_str() {
@@ -77,7 +86,7 @@ impl Verb for Read {
             _ => self.synced(&client, name).await?,
         };
         if format == Format::Json {
-            // Asked anew, because the official answer has less.
+            // Fetch again with `details`, which adds fields to Consul's response.
             let request = client.get(&super::path(name)).query("details", "");
             let answer = request.find().await.doing(READING)?.ok_or_else(|| absent(name))?;
             return Ok(Report::json(&answer.value().doing(READING)?, Layout::Compact));
@@ -89,20 +98,20 @@ impl Verb for Read {
 }
 
 impl Read {
-    /// Asks again and again until the answer is that everything has arrived.
+    /// Polls until the peering is synced or `-timeout` expires.
     async fn synced(&self, client: &Client, name: &str) -> Result<Response, Failure> {
         let patience = Duration::from_nanos(u64::try_from(self.timeout.0).unwrap_or_default());
         let started = Instant::now();
         let mut asked = u64::MAX;
         loop {
             let request = client.get(&super::path(name)).query("verify", "true").find();
-            // Whatever is left, one answer is waited for.
+            // Allow the request time to complete, even if the timeout is nearly used up.
             let left = patience.saturating_sub(started.elapsed()).max(LEAST);
             let answer = tokio::time::timeout(left, request).await;
-            let answer =
-                answer.map_err(|_| Failure::new(format!("{READING}: no answer in time")))?;
+            let answer = answer
+                .map_err(|_| Failure::new(format!("{READING}: timed out waiting for the agent")))?;
             let answer = answer.doing(READING)?.ok_or_else(|| absent(name))?;
-            // Numbers begin anew when the agent does.
+            // Take the minimum, because proof request numbers reset when the agent restarts.
             asked = asked.min(number(&answer, headers::ASKED).unwrap_or(u64::MAX));
             if is_synced(&answer, asked) {
                 return Ok(answer);
@@ -117,8 +126,8 @@ impl Read {
 
 const READING: &str = "Error reading peering";
 
-/// Whether both sides hold everything. A peer that gives proofs must have given
-/// one that it made after we asked.
+/// Returns `true` if both sides are in sync. A peer that supports proofs must have sent one for
+/// request number `asked` or later.
 fn is_synced(answer: &Response, asked: u64) -> bool {
     let is_proved = number(answer, headers::ANSWERED).is_none_or(|answered| answered >= asked);
     answer.header(headers::SYNCED) == Some("true") && is_proved
@@ -128,8 +137,8 @@ fn number(answer: &Response, header: &str) -> Option<u64> {
     answer.header(header)?.parse().ok()
 }
 
-/// What is known of the peer's data beyond the official fields; nothing from an
-/// agent that says nothing of it.
+/// Formats the freshness and sync status from Proconsul's response headers; empty if the agent
+/// sends none.
 fn freshness(answer: &Response) -> String {
     let mut lines = String::new();
     let age = answer.header(headers::AGE).and_then(|age| age.parse().ok());
@@ -159,7 +168,7 @@ fn not_synced(name: &str, answer: &Response) -> String {
     text
 }
 
-/// The peering as labelled lines in the official layout, which ends with an empty line.
+/// Formats the peering in Consul's layout, which ends with an empty line.
 fn block(peering: &Peering) -> Result<String, Error> {
     let mut out = String::new();
     writeln!(out, "Name:         {}\nID:           {}", peering.name, peering.id)?;
@@ -207,7 +216,7 @@ mod tests {
     use super::block;
 
     #[test]
-    fn a_deleted_peering_shows_when_and_several_addresses_share_a_line() {
+    fn shows_deletion_time_and_addresses_on_one_line() {
         let peering = serde_json::from_value(serde_json::json!({
             "ID": "i", "Name": "n", "State": "DELETING", "Partition": "team",
             "DeletedAt": "2026-11-22T21:06:24.5Z",

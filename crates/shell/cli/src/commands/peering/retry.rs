@@ -16,13 +16,14 @@ pub(crate) struct Retry {
 impl Verb for Retry {
     const PAGE: Page = Page {
         path: "peering retry",
-        synopsis: "Dials a peer now",
+        synopsis: "Reconnect to a peer immediately",
         usage: &["[options] -name <peer name>"],
         about: &[
-            "Dials the other cluster at once. After a failure the server waits for up to 64 seconds \
-             before it tries again by itself; who has just mended something need not wait.",
+            "Dial the peer immediately. After a failed connection the server backs off for up \
+             to 64 seconds before retrying; use this after a fix to skip the backoff.",
             "$ consul peering retry -name cluster-01",
-            "Fails with the reason when there is still no connection.",
+            "If the connection still fails, the command prints the reason and exits with an \
+             error.",
         ],
     };
 

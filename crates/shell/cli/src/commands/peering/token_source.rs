@@ -1,5 +1,5 @@
-//! The forms in which `-peering-token` takes a token: itself, `-` for stdin, `@FILE`. What is read
-//! may be the bare token or the JSON file that one would post to `/v1/peering/establish`.
+//! Reads the value of `-peering-token`: the token itself, `-` for stdin, or `@FILE`. A file or
+//! stdin may hold the bare token, or the JSON body for `/v1/peering/establish`.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::input;
 use crate::report::Failure;
 use crate::verb::Call;
 
-/// What was read. Everything but the token is empty unless the source was JSON.
+/// The parsed input. All fields but the token are empty unless it was JSON.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct TokenSource {
@@ -24,7 +24,7 @@ pub(super) struct TokenSource {
 }
 
 impl TokenSource {
-    /// Reads the word that followed `-peering-token`.
+    /// Resolves the value of `-peering-token`.
     pub(super) fn read(word: &str, call: &mut Call<'_>) -> Result<Self, Failure> {
         if word != "-" && !word.starts_with('@') {
             if input::file(call.environment, word).is_ok() {
@@ -45,10 +45,10 @@ impl TokenSource {
         if !text.starts_with('{') {
             return Ok(Self { token: text.to_owned(), ..Self::default() });
         }
-        // The parser's own text could repeat a part of the token.
+        // Omit the parser's message, which could quote part of the token.
         serde_json::from_str(text).map_err(|error| {
             Failure::new(format!(
-                "Error reading the peering token: not the JSON that it looks like (line {}, column {})",
+                "Error reading the peering token: invalid JSON (line {}, column {})",
                 error.line(),
                 error.column()
             ))
@@ -61,13 +61,13 @@ mod tests {
     use super::TokenSource;
 
     #[test]
-    fn a_bare_token_loses_the_space_around_it() {
+    fn trims_whitespace_around_bare_token() {
         let source = TokenSource::parse("\n abc=  \n").ok().unwrap();
         assert_eq!((source.token.as_str(), source.name.as_str()), ("abc=", ""));
     }
 
     #[test]
-    fn the_file_for_the_http_api_does_too() {
+    fn parses_establish_request_json() {
         let text = r#"{"PeerName": "cluster-01", "PeeringToken": "abc=", "Meta": {"a": "b"}}"#;
         let source = TokenSource::parse(text).ok().unwrap();
         assert_eq!((source.token.as_str(), source.name.as_str()), ("abc=", "cluster-01"));
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_does_not_repeat_the_token() {
+    fn parse_error_does_not_leak_token() {
         let failure = TokenSource::parse(r#"{"PeeringToken": "s3cret", "Meta": "s3cret"}"#);
         assert!(!failure.err().unwrap().to_string().contains("s3cret"));
     }

@@ -1,4 +1,4 @@
-//! Service definitions: from files and from flags to the body of a registration.
+//! Builds service registration requests from files and flags.
 
 use config::AgentArgs;
 use serde_json::{Map, Value};
@@ -8,9 +8,9 @@ use crate::config_files;
 use crate::report::Failure;
 use crate::verb::Call;
 
-/// One service to register or deregister.
+/// A service to register or deregister.
 pub(super) struct Definition {
-    /// What `PUT /v1/agent/service/register` takes.
+    /// Request body for `PUT /v1/agent/service/register`.
     pub(super) body: Value,
 }
 
@@ -19,7 +19,7 @@ impl Definition {
         self.text("Name")
     }
 
-    /// The ID, which is the name when there is no other; empty when there is neither.
+    /// Returns the service ID, which defaults to the name; empty if both are unset.
     pub(super) fn id(&self) -> &str {
         match self.text("ID") {
             "" => self.name(),
@@ -27,7 +27,8 @@ impl Definition {
         }
     }
 
-    /// Adds fields under their official names: lists and objects grow, other values are replaced.
+    /// Merges in fields given by their API names. Lists and objects are extended; other values are
+    /// replaced.
     pub(super) fn add(&mut self, fields: Map<String, Value>) {
         let Some(body) = self.body.as_object_mut() else { return };
         for (name, new) in fields {
@@ -52,7 +53,7 @@ impl Definition {
     }
 }
 
-/// The services that configuration files define. Other settings in them are read and passed over.
+/// Loads the services defined in configuration files. Other settings are parsed but ignored.
 pub(super) fn from_files(call: &mut Call<'_>) -> Result<Vec<Definition>, Failure> {
     let failed = |error: &dyn std::fmt::Display| Failure::new(format!("Error: {error}"));
     let (files, mut warnings) =
@@ -67,7 +68,7 @@ pub(super) fn from_files(call: &mut Call<'_>) -> Result<Vec<Definition>, Failure
     let services = settings.get("services").and_then(|setting| setting.value.as_array().cloned());
     let services = services.unwrap_or_default();
     if services.is_empty() {
-        call.say("Warning: no service is defined there");
+        call.say("Warning: the files define no services");
     }
     for warning in
         services.iter().filter_map(Value::as_object).filter_map(syntax::whitespace::warning)
@@ -77,11 +78,11 @@ pub(super) fn from_files(call: &mut Call<'_>) -> Result<Vec<Definition>, Failure
     Ok(services.into_iter().map(|typed| Definition { body: api_spelling(typed) }).collect())
 }
 
-/// Objects that are passed on as they are typed: their keys are the user's own.
+/// Objects with user-defined keys, which are passed through unchanged.
 const AS_TYPED: &[&str] = &["arguments", "config", "header", "meta"];
 
-/// `enable_tag_override` as `EnableTagOverride`: files may have snake case
-/// where the API has camel case only.
+/// Converts the snake case keys of files to the API's casing: `enable_tag_override` becomes
+/// `EnableTagOverride`.
 fn api_spelling(value: Value) -> Value {
     match value {
         Value::Array(items) => items.into_iter().map(api_spelling).collect(),
@@ -101,7 +102,7 @@ fn api_spelling(value: Value) -> Value {
     }
 }
 
-/// An object whose keys are names and whose values are objects of the API.
+/// Converts the values of a map while keeping its user-defined keys.
 fn named(value: Value) -> Value {
     match value {
         Value::Object(object) => object
@@ -129,7 +130,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn flags_add_to_a_definition_in_any_spelling() {
+    fn merges_flags_regardless_of_key_casing() {
         let body = json!({ "id": "a", "Port": 1, "tags": ["x"], "Meta": { "k": "1", "l": "2" } });
         let mut definition = Definition { body };
         let flags = json!({ "ID": "b", "Tags": ["y"], "Meta": { "k": "3" }, "Address": "h" });
@@ -141,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_the_api_are_respelled_and_those_of_users_are_not() {
+    fn converts_api_keys_but_not_user_keys() {
         let typed = json!({
             "name": "web",
             "enable_tag_override": true,

@@ -18,11 +18,11 @@ pub(crate) struct Deregister {
 impl Verb for Deregister {
     const PAGE: Page = Page {
         path: "services deregister",
-        synopsis: "Removes services from the local agent",
+        synopsis: "Deregister services from the local agent",
         usage: &["[options] [FILE...]"],
         about: &[
-            "Removes one service, given by its ID, or all services that files define, from the \
-             agent that is asked, which must be the one that they were registered with.",
+            "Deregister a service by ID, or all services defined in the given files. Run this \
+             against the agent on which the services were registered.",
             "$ consul services deregister -id web-1",
             "$ consul services deregister web.hcl",
         ],
@@ -31,7 +31,7 @@ impl Verb for Deregister {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
-        set.string(&mut self.id, "id", "The instance's ID.");
+        set.string(&mut self.id, "id", "ID of the service instance to deregister.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {

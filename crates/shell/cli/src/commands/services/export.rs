@@ -15,7 +15,7 @@ use crate::{
     verb::{Call, Verb},
 };
 
-/// The partition and the namespace of those who name none.
+/// Name of the default partition and namespace.
 const DEFAULT: &str = "default";
 
 #[derive(Default)]
@@ -29,29 +29,28 @@ pub(crate) struct Export {
 impl Verb for Export {
     const PAGE: Page = Page {
         path: "services export",
-        synopsis: "Lets another cluster see a service",
+        synopsis: "Export a service to peers or partitions",
         usage: &["[options] -name <service name> -consumer-peers <other cluster name>"],
         about: &[
-            "Adds a service to the exported-services config entry, so that other clusters see it. \
-             Everything else in the entry stays.",
+            "Make a service available to other clusters or partitions by adding it to the \
+             exported-services config entry. Existing exports are kept.",
             "$ consul services export -name=web -consumer-peers=cluster-02",
         ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CM);
-        set.string(&mut self.name, "name", "(Required) The service.");
+        set.string(&mut self.name, "name", "(Required) Name of the service to export.");
         set.string(
             &mut self.peers,
             "consumer-peers",
-            "(Required) The clusters that get to see it, by the names that this cluster has for \
-             them, several with commas between.",
+            "Comma-separated names of the peers to export the service to. Required unless \
+             -consumer-partitions is set.",
         );
         set.string(
             &mut self.partitions,
             "consumer-partitions",
-            "Admin partitions that get to see it, several with commas between; then \
-             -consumer-peers may be left out.",
+            "Comma-separated names of the admin partitions to export the service to.",
         );
     }
 
@@ -77,7 +76,7 @@ impl Verb for Export {
         };
         let index = entry.get("ModifyIndex").and_then(Value::as_u64).unwrap_or(0);
         if self.add(&mut entry, &namespace, &consumers).is_none() {
-            return Err(Failure::new(format!("{reading}: it is not of the known shape")));
+            return Err(Failure::new(format!("{reading}: unexpected structure")));
         }
         let writing = "Error writing config entry";
         let request = client.put("/v1/config").query("cas", index.to_string());
@@ -93,7 +92,7 @@ impl Verb for Export {
 }
 
 impl Export {
-    /// The consumers to add, as the entry has them.
+    /// Returns the consumers to add, in the config entry's format.
     fn consumers(&self) -> Result<Vec<Value>, Failure> {
         if self.name.is_empty() {
             return Err(Failure::new("Missing the required -name flag"));
@@ -116,8 +115,8 @@ impl Export {
         Ok(consumers)
     }
 
-    /// Adds the service and those consumers that it does not have yet; none if the
-    /// entry is not of the known shape.
+    /// Adds the service and any consumers that it lacks. Returns `None` if the entry has an
+    /// unexpected structure.
     fn add(
         &self,
         entry: &mut Map<String, Value>,
@@ -163,8 +162,8 @@ impl Export {
     }
 }
 
-/// An agent of another partition writes there unless told otherwise, and its entry has another
-/// name.
+/// Adds a `-partition` hint to a name mismatch: an agent in a non-default partition writes there by
+/// default, where the entry must be named after the partition.
 fn explained(error: &ClientError) -> String {
     match error.api_error_kind() {
         Some(ApiErrorKind::WrongExportsName { partition }) => {
@@ -178,7 +177,7 @@ fn or_default(namespace: &str) -> &str {
     if namespace.is_empty() { DEFAULT } else { namespace }
 }
 
-/// The array under `key`, made empty if nothing is there; none if something else is.
+/// Returns the array at `key`, creating it if absent. Returns `None` if the value is not an array.
 fn array<'a>(object: &'a mut Map<String, Value>, key: &str) -> Option<&'a mut Vec<Value>> {
     let slot = object.entry(key).or_insert(Value::Null);
     if slot.is_null() {
@@ -208,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn consumers_are_added_once_and_others_stay() {
+    fn adds_consumers_once_and_keeps_others() {
         let entry = json!({ "Services": [
             { "Name": "web", "Consumers": [{ "Peer": "a" }] },
             { "Name": "db", "Consumers": [{ "Peer": "x" }] },
@@ -223,14 +222,14 @@ mod tests {
     }
 
     #[test]
-    fn a_new_service_is_added_to_a_new_entry() {
+    fn adds_service_to_empty_entry() {
         let expected = json!([{ "Name": "web", "Consumers": [{ "Peer": "a" }] }]);
         assert_eq!(added(&export("web", "a", ""), json!({ "Services": null })), expected);
         assert_eq!(added(&export("web", "a", ""), json!({})), expected);
     }
 
     #[test]
-    fn an_entry_of_another_shape_is_left_alone() {
+    fn rejects_entry_with_unexpected_structure() {
         for entry in
             [json!({ "Services": 1 }), json!({ "Services": [{ "Name": "web", "Consumers": {} }] })]
         {
@@ -239,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_said() {
+    fn reports_missing_or_empty_flags() {
         let text = |export: Export| export.consumers().unwrap_err().to_string();
         assert_eq!(text(export("", "a", "")), "Missing the required -name flag");
         assert_eq!(
@@ -250,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_of_another_partition_wants_it_named() {
+    fn name_mismatch_suggests_partition_flag() {
         let error = |body: &str| ClientError::Status { code: 500, body: body.to_owned() };
         let refusal = error("exported-services Name must be \"team\"");
         assert_eq!(explained(&refusal), format!("{refusal}: add -partition team"));

@@ -33,18 +33,18 @@ static CONSUMERS: [Field; 2] = [
 impl Verb for ExportedServices {
     const PAGE: Page = Page {
         path: "services exported-services",
-        synopsis: "Lists the services that other clusters see",
+        synopsis: "List exported services",
         usage: &["[options]"],
         about: &[
-            "Lists the services that other clusters get to see, wildcards replaced by what they \
-             stand for.",
+            "List the services that this cluster exports, and their consumers. Wildcards are \
+             expanded to the matching services.",
             "$ consul services exported-services",
         ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSP);
-        set.string(&mut self.filter, "filter", "Only services that match this filter expression.");
+        set.string(&mut self.filter, "filter", "Filter expression that services must match.");
         set.string(&mut self.format, "format", super::FORMAT);
     }
 
@@ -76,7 +76,7 @@ fn table(rows: &[Value]) -> String {
         let names = row["Consumers"][key].as_array().into_iter().flatten();
         names.filter_map(Value::as_str).collect::<Vec<_>>().join(", ")
     };
-    // Only a cluster with partitions names them.
+    // Only clusters with tenancy support return these fields.
     let names = |row: &Value| ["Partition", "Namespace"].iter().any(|key| row[key].is_string());
     let partitions = rows.iter().any(names);
     let place = |row: &Value, key: &str| row[key].as_str().unwrap_or("default").to_owned();
@@ -106,7 +106,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn peers_share_a_cell_and_partitions_have_columns_when_there_are_any() {
+    fn joins_peers_and_adds_tenancy_columns_when_present() {
         let row = json!({ "Service": "web", "Consumers": { "Peers": ["a", "b"] } });
         assert_eq!(table(&[row]), "Service  Consumer Peers\nweb      a, b");
         let row = json!({ "Service": "w", "Partition": "p", "Namespace": "n", "Consumers": { "Partitions": ["q"] } });

@@ -18,7 +18,7 @@ pub(crate) struct ImportedServices {
     format: String,
 }
 
-/// A row of `/v1/imported-services`.
+/// An entry of `/v1/imported-services`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 #[derive(Default)]
@@ -33,10 +33,11 @@ struct Row {
 impl Verb for ImportedServices {
     const PAGE: Page = Page {
         path: "services imported-services",
-        synopsis: "Lists the services of other clusters that this one sees",
+        synopsis: "List services imported from peers",
         usage: &["[options]"],
         about: &[
-            "Lists the services of other clusters that this one gets to see, and from whom.",
+            "List the services that this cluster imports, and the peer or partition that each \
+             comes from.",
             "$ consul services imported-services",
         ],
     };
@@ -65,7 +66,7 @@ impl Verb for ImportedServices {
 }
 
 fn table(rows: Vec<Row>) -> String {
-    // Only a cluster with partitions names them.
+    // Only clusters with tenancy support return these fields.
     let partitions = rows.iter().any(|row| {
         [&row.partition, &row.namespace, &row.source_partition].iter().any(|name| !name.is_empty())
     });

@@ -28,12 +28,12 @@ pub(crate) struct Register {
 impl Verb for Register {
     const PAGE: Page = Page {
         path: "services register",
-        synopsis: "Registers services with the local agent",
+        synopsis: "Register services on the local agent",
         usage: &["[options] [FILE...]"],
         about: &[
-            "Registers one service that flags describe, or all services that files define, with \
-             the agent that is asked. Files are written as the agent's configuration files are. \
-             Flags beside the file of one service add to it; with several services they are ignored.",
+            "Register a service described by flags, or all services defined in the given files, \
+             on the local agent. The files use the agent's configuration format. If they define \
+             exactly one service, flags are merged into it; otherwise the flags are ignored.",
             "$ consul services register -name web -port 8080",
             "$ consul services register web.hcl db.json",
         ],
@@ -42,19 +42,31 @@ impl Verb for Register {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CSM);
-        set.string(&mut self.id, "id", "The instance's ID. Default: the name.");
-        set.string(&mut self.name, "name", "The service's name.");
-        set.string(&mut self.address, "address", "Where it listens. Default: the node's address.");
-        set.int(&mut self.port, "port", "The port on which it listens.");
-        set.string(&mut self.socket, "socket", "The socket file on which it listens instead.");
-        set.pairs(&mut self.meta, "meta", "Metadata as key=value. May be given several times.");
-        set.list(&mut self.tags, "tag", "A tag. May be given several times.");
+        set.string(&mut self.id, "id", "ID of the service instance. Default: the service name.");
+        set.string(&mut self.name, "name", "Name of the service.");
+        set.string(
+            &mut self.address,
+            "address",
+            "Address of the service. Default: the node's address.",
+        );
+        set.int(&mut self.port, "port", "Port that the service listens on.");
+        set.string(
+            &mut self.socket,
+            "socket",
+            "Path of the Unix socket that the service listens on, instead of an address and port.",
+        );
+        set.pairs(&mut self.meta, "meta", "Service metadata, as key=value. Can be repeated.");
+        set.list(&mut self.tags, "tag", "Tag to add to the service. Can be repeated.");
         set.pairs(
             &mut self.tagged_addresses,
             "tagged-address",
-            "Another address, as name=host:port. May be given several times.",
+            "Additional tagged address, as name=host:port. Can be repeated.",
         );
-        set.string(&mut self.kind, "kind", "The kind, for proxies and gateways.");
+        set.string(
+            &mut self.kind,
+            "kind",
+            "Kind of service, for proxies and gateways, such as mesh-gateway.",
+        );
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -109,8 +121,8 @@ impl Register {
         self.tagged_addresses.iter().map(parse).collect()
     }
 
-    /// Adds what flags say to the service that files define. With several services the flags are
-    /// ignored, and the result is the warning.
+    /// Merges the flags into the single service defined by the files. If there are several, ignores
+    /// the flags and returns a warning.
     fn complete(
         &self,
         definitions: &mut [Definition],

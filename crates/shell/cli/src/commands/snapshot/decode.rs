@@ -9,7 +9,7 @@ use crate::output::go_json::{self, Layout};
 use crate::report::{Doing, Failure, Report};
 use crate::verb::{Arguments, Call, Verb};
 
-/// Size at which the lines collected so far are printed, in bytes.
+/// Output is flushed in batches of this many bytes.
 const BATCH_BYTES: usize = 64 << 10;
 
 #[derive(Default)]
@@ -18,11 +18,11 @@ pub(crate) struct Decode;
 impl Verb for Decode {
     const PAGE: Page = Page {
         path: "snapshot decode",
-        synopsis: "Prints what is in a snapshot file as JSON",
+        synopsis: "Print the contents of a snapshot as JSON",
         usage: &["FILE"],
         about: &[
-            "Prints each row of a snapshot file as a line of JSON. Rows with secrets are named, but \
-             not shown.",
+            "Print each record in a snapshot file as one line of JSON. Records that contain \
+             secrets are listed without their data.",
             "$ consul snapshot decode backup.snap | jq 'select(.Type == \"kv\")'",
         ],
     };
@@ -35,7 +35,7 @@ impl Verb for Decode {
         let line = |kind: &str, data| {
             go_json::to_text(&json!({"Data": data, "Type": kind}), Layout::Compact)
         };
-        // The rows show the progress from here on, and may go to the same terminal.
+        // Stop the progress line: the records may go to the same terminal.
         call.environment.console.terminal.close();
         let mut lines = vec![line("SnapshotHeader", json!(archive.meta()))];
         let (mut size, mut is_read) = (0, true);

@@ -29,24 +29,29 @@ impl Default for Inspect {
 impl Verb for Inspect {
     const PAGE: Page = Page {
         path: "snapshot inspect",
-        synopsis: "Shows how much of what is in a snapshot file",
+        synopsis: "Show a snapshot's metadata and size by record type",
         usage: &["[options] FILE"],
         about: &[
-            "Shows when a snapshot file was taken, and how much of what is in it.",
+            "Show the metadata of a snapshot file, and the count and size of its records by \
+             type:",
             "$ consul snapshot inspect backup.snap",
-            "Which keys take the most room:",
+            "To see which KV prefixes use the most space:",
             "$ consul snapshot inspect -kvdetails -kvdepth 3 backup.snap",
         ],
     };
     const ARGUMENTS: Arguments = Arguments::Taken;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        set.switch(&mut self.by_key, "kvdetails", "Also show how much room keys take, by prefix.");
-        let doc = "With -kvdetails: how many parts of a key make a prefix. Default 2.";
+        set.switch(
+            &mut self.by_key,
+            "kvdetails",
+            "Also show the space used by KV data, grouped by key prefix.",
+        );
+        let doc = "With -kvdetails, the number of key segments to group by. Default: 2.";
         set.int(&mut self.depth, "kvdepth", doc);
-        let doc = "With -kvdetails: only keys that begin with this.";
+        let doc = "With -kvdetails, include only keys with this prefix.";
         set.string(&mut self.filter, "kvfilter", doc);
-        set.string(&mut self.format, "format", "How to print it: pretty or json.");
+        set.string(&mut self.format, "format", "Output format: pretty (default) or json.");
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -66,18 +71,18 @@ impl Verb for Inspect {
     }
 }
 
-/// How many rows there are of something, and how large they are together.
+/// Count and total size of a group of records.
 #[derive(Clone, Copy, Default)]
 struct Share {
     count: u64,
     size: u64,
 }
 
-/// Shares by name, the largest first.
+/// Statistics by name, largest first.
 type Shares = Vec<(String, Share)>;
 
 impl Inspect {
-    /// The shares of kinds of rows and, if they are asked for, of keys.
+    /// Returns the statistics by record type and, with `-kvdetails`, by key prefix.
     fn counted(&self, archive: &Archive) -> Result<(Shares, Shares), state::ArchiveError> {
         let (mut kinds, mut keys) = (BTreeMap::new(), BTreeMap::new());
         archive.each_record(|record| {
@@ -89,7 +94,7 @@ impl Inspect {
         Ok((by_size(kinds), by_size(keys)))
     }
 
-    /// Under which prefix a row counts, if it is a key that is asked for.
+    /// Returns the prefix that a record is grouped under, if it is a selected KV entry.
     fn prefix(&self, record: &Record) -> Option<String> {
         let key = record.key.as_ref().filter(|key| self.by_key && key.starts_with(&self.filter))?;
         let depth = usize::try_from(self.depth).unwrap_or_default();
@@ -158,7 +163,7 @@ fn as_json(meta: &ArchiveMeta, kinds: &Shares, keys: &Shares) -> Value {
     })
 }
 
-/// A size with one decimal in the largest unit that it fills.
+/// Formats a size in the largest fitting unit, with at most one decimal.
 fn readable(size: u64) -> String {
     const UNITS: [(&str, u32); 4] = [("TB", 40), ("GB", 30), ("MB", 20), ("KB", 10)];
     match UNITS.iter().find(|(_, bits)| size >> bits > 0) {

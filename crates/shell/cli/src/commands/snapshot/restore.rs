@@ -17,11 +17,12 @@ pub(crate) struct Restore {
 impl Verb for Restore {
     const PAGE: Page = Page {
         path: "snapshot restore",
-        synopsis: "Replaces all that the cluster knows by what a file holds",
+        synopsis: "Restore the cluster state from a snapshot",
         usage: &["[options] FILE"],
         about: &[
-            "Replaces all that the cluster knows, its tokens and certificates too, by what a file \
-             holds. If the file cannot be used, nothing is changed.",
+            "Replace the entire state of the cluster, including ACL tokens and certificates, \
+             with the contents of a snapshot file. If the snapshot is invalid, nothing is \
+             changed.",
             "$ consul snapshot restore backup.snap",
         ],
     };
@@ -29,8 +30,8 @@ impl Verb for Restore {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CS);
-        let doc = "How long to keep nodes whose agents do not join this cluster, such as 72h; a day if \
-                   it is not given.";
+        let doc = "Time to keep restored nodes whose agents have not joined this cluster, such as \
+             72h. Default: 24h.";
         set.string(&mut self.node_grace, "node-grace", doc);
     }
 
@@ -43,7 +44,8 @@ impl Verb for Restore {
         let request = request.upload(Upload { file, remaining: size, progress, waiting });
         let restored = request.send_ok().await.doing("Error restoring snapshot")?;
         let report = Report::text("Restored snapshot");
-        // The headers have only the first warnings; earlier releases send no others.
+        // The body lists all warnings, the headers only the first few. Older releases send only the
+        // headers.
         if restored.body.is_empty() {
             return Ok(report.warnings(restored.warnings()));
         }

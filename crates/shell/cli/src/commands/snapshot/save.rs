@@ -25,21 +25,23 @@ pub(crate) struct Save {
 impl Verb for Save {
     const PAGE: Page = Page {
         path: "snapshot save",
-        synopsis: "Saves all that the cluster knows into a file",
+        synopsis: "Save a snapshot of the cluster state",
         usage: &["[options] FILE"],
         about: &[
-            "Saves all that the cluster knows, at one moment, into a file that only its owner can \
-             read. A file of that name is replaced when the new one is complete and checked; a \
-             named pipe or a device is written into.",
+            "Save a point-in-time snapshot of the cluster state to a file that only its owner \
+             can read. An existing file is replaced only after the new snapshot is complete and \
+             verified. A named pipe or device is written to directly.",
             "$ consul snapshot save backup.snap",
-            "With -stale any server answers, even if there is no leader.",
+            "With -stale, any server can provide the snapshot, even if the cluster has no \
+             leader.",
         ],
     };
     const ARGUMENTS: Arguments = Arguments::Taken;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, Groups::CS);
-        let doc = "Append these to the file name, comma-separated: version, dc, node, status.";
+        let doc = "Comma-separated agent attributes to append to the file name: version, dc, node, \
+             status.";
         set.string(&mut self.appended, "append-filename", doc);
     }
 
@@ -51,8 +53,8 @@ impl Verb for Save {
             appended => extended(&client, &typed, appended).await?,
         };
         let file = writing(&name, PrivateFile::create(&call.environment.path(&name)))?;
-        // A signal must remove the temporary file. Without one it keeps its default action, since
-        // a write into a pipe may block for ever.
+        // Handle signals only to remove the temporary file. Otherwise keep the default action,
+        // since a write to a pipe may block forever.
         let interrupt = file.is_temporary().then(Interrupt::listen).transpose();
         let interrupt = interrupt.doing("Error saving snapshot")?;
         let saving = save(&client, &name, file, &call.environment.console.terminal);
@@ -62,7 +64,7 @@ impl Verb for Save {
     }
 }
 
-/// Downloads the archive into `file` and verifies it on the way.
+/// Downloads the archive into `file`, verifying it as it streams.
 async fn save(
     client: &Client,
     name: &str,
@@ -85,7 +87,7 @@ async fn save(
     writing(name, file.commit())?;
     let index = download.head.index().unwrap_or(meta.index);
     let text = format!("Saved and verified snapshot to index {index}");
-    // On stdout the text would become part of the archive.
+    // If the archive goes to stdout, the message must not.
     let report = if is_stdout { Report::silent().remark(text) } else { Report::text(text) };
     Ok(report.warnings(download.head.warnings()))
 }
@@ -96,7 +98,7 @@ fn writing<T>(name: &str, result: io::Result<T>) -> Result<T, Failure> {
         .doing("Error writing snapshot file")
 }
 
-/// The file's name with what the agent says of itself before the extension.
+/// Inserts the requested agent attributes into the file name, before the extension.
 async fn extended(client: &Client, typed: &str, appended: &str) -> Result<String, Failure> {
     let own: Value = client
         .get("/v1/agent/self")
@@ -124,7 +126,7 @@ async fn extended(client: &Client, typed: &str, appended: &str) -> Result<String
     ] {
         if has(word) {
             name.push('-');
-            // A node name may contain a slash, and must not choose the directory.
+            // A slash in a node name must not change the directory.
             name.push_str(&value.replace('/', "_"));
         }
     }

@@ -1,4 +1,4 @@
-//! A snapshot file as the source of an archive.
+//! Reads snapshot archives from files.
 
 use std::{
     cell::Cell,
@@ -15,10 +15,10 @@ use crate::output::progress::Terminal;
 use crate::report::{Doing, Failure};
 use crate::system::private_file;
 
-/// Maximum number of bytes that are read of a `meta.json`.
+/// Maximum size of `meta.json`, in bytes.
 const MAX_META_BYTES: u64 = 1 << 20;
 
-/// Opens a file. Also returns its size, unless it is a pipe or a device.
+/// Opens a file and returns it with its size, which is `None` for a pipe or device.
 pub(super) fn open(environment: &Environment, path: &str) -> Result<(File, Option<u64>), Failure> {
     let opened = File::open(environment.path(path)).and_then(|file| match file.metadata()? {
         metadata if metadata.is_dir() => Err(io::ErrorKind::IsADirectory.into()),
@@ -29,8 +29,8 @@ pub(super) fn open(environment: &Environment, path: &str) -> Result<(File, Optio
         .doing("Error opening snapshot file")
 }
 
-/// The verified archive in a file. `state.bin`, as a server has it in its own folder, stands beside
-/// its `meta.json`.
+/// Opens and verifies a snapshot. A raw `state.bin` from a server's data directory is read together
+/// with the `meta.json` next to it.
 pub(super) fn archive(environment: &Environment, path: &str) -> Result<Archive, Failure> {
     let source = SnapshotFile::new(environment, path)?;
     let opened = match Path::new(path).file_name() {
@@ -49,12 +49,12 @@ struct SnapshotFile {
     file: File,
     size: u64,
     terminal: Terminal,
-    /// What the next pass is called.
+    /// Progress label for the next pass over the file.
     label: Cell<&'static str>,
 }
 
 impl SnapshotFile {
-    /// A pipe can be read only once, so its content is copied to a temporary file.
+    /// Opens the file. A pipe can be read only once, so it is copied to a temporary file.
     fn new(environment: &Environment, path: &str) -> Result<Self, Failure> {
         let terminal = environment.console.terminal.clone();
         let (file, size) = match open(environment, path)? {
@@ -68,14 +68,14 @@ impl SnapshotFile {
     }
 }
 
-/// A temporary copy and its size.
+/// Copies a pipe to a temporary file, and returns the file and its size.
 fn copied(pipe: &mut dyn Read) -> io::Result<(File, u64)> {
     let mut copy = private_file::unlinked()?;
     let size = io::copy(&mut pipe.take(state::MAX_ARCHIVE_BYTES + 1), &mut copy)?;
     if size > state::MAX_ARCHIVE_BYTES {
         let limit = state::MAX_ARCHIVE_BYTES;
         return Err(io::Error::other(format!(
-            "it has more than {limit} bytes; use a regular file"
+            "the snapshot exceeds {limit} bytes; use a regular file"
         )));
     }
     Ok((copy, size))

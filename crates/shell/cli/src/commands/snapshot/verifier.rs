@@ -1,4 +1,4 @@
-//! Verifies an archive while it is downloaded, because a pipe cannot be read back.
+//! Verifies an archive during the download, because a pipe cannot be read back.
 
 use std::io::{self, Read};
 
@@ -6,10 +6,11 @@ use bytes::Bytes;
 use state::{Archive, ArchiveError, ArchiveMeta};
 use tokio::{sync::mpsc, task::JoinHandle};
 
-/// Number of chunks that may wait for the verifier. Each has a few hundred kB at most.
+/// Capacity of the verifier's queue, in chunks of at most a few hundred kB.
 const QUEUED_CHUNKS: usize = 4;
 
-/// A thread that verifies the chunks it is given. It ends when this is dropped.
+/// A background thread that verifies an archive chunk by chunk. It exits when this handle is
+/// dropped.
 pub(super) struct Verifier {
     chunks: mpsc::Sender<Bytes>,
     thread: JoinHandle<Result<ArchiveMeta, ArchiveError>>,
@@ -27,12 +28,12 @@ impl Verifier {
         Self { chunks, thread }
     }
 
-    /// Adds the next bytes. False once the archive has been found invalid.
+    /// Queues a chunk. Returns `false` once the archive is known to be invalid.
     pub(super) async fn push(&self, chunk: Bytes) -> bool {
         self.chunks.send(chunk).await.is_ok()
     }
 
-    /// The result for the bytes so far.
+    /// Ends the input and returns the verification result.
     pub(super) async fn finish(self) -> Result<ArchiveMeta, ArchiveError> {
         drop(self.chunks);
         self.thread.await.map_err(|error| ArchiveError::Io(error.to_string()))?

@@ -1,5 +1,4 @@
-//! What the flags of `create` and `update` say of a partition or a namespace,
-//! and how it is printed afterwards.
+//! Flags shared by `create` and `update` for partitions and namespaces.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +9,6 @@ use super::row::Style;
 use crate::goflag::FlagSet;
 use crate::report::Failure;
 
-/// The flags as typed.
 #[derive(Default)]
 pub(super) struct Details {
     name: String,
@@ -21,19 +19,19 @@ pub(super) struct Details {
 }
 
 impl Details {
-    /// Adds the flags that `N` has.
+    /// Registers the flags that apply to level `N`.
     pub(super) fn bind<'a, N: Noun>(&'a mut self, set: &mut FlagSet<'a>) {
-        set.string(&mut self.name, "name", "(Required) What it is called.");
-        set.string(&mut self.description, "description", "What it is for.");
+        set.string(&mut self.name, "name", "(Required) Name of the partition or namespace.");
+        set.string(&mut self.description, "description", "Human-readable description.");
         if N::META {
-            let doc = "Something to remember about it, as key=value. May be given several times.";
+            let doc = "Metadata for the namespace, as key=value. Can be repeated.";
             set.pairs(&mut self.meta, "meta", doc);
         }
         set.string(&mut self.format, "format", super::FORMAT);
         set.switch(&mut self.show_meta, "show-meta", super::SHOW_META);
     }
 
-    /// The name, which must be given.
+    /// Returns the required `-name` flag.
     pub(super) fn name(&self) -> Result<&str, Failure> {
         match self.name.as_str() {
             "" => Err(Failure::new("Missing required '-name' flag")),
@@ -45,7 +43,7 @@ impl Details {
         Style::new(&self.format, self.show_meta)
     }
 
-    /// What the API takes.
+    /// Builds the API request body.
     pub(super) fn body(&self) -> Value {
         let mut body = json!({ "Name": self.name });
         if !self.description.is_empty() {

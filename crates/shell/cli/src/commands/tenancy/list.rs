@@ -24,7 +24,7 @@ impl<N: Noun> Verb for List<N> {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, N::GROUPS);
         set.string(&mut self.format, "format", super::FORMAT);
-        // The two nouns name this flag differently.
+        // Partitions and namespaces use different names for this flag.
         let name = if N::META { "meta" } else { "show-meta" };
         set.switch(&mut self.show_meta, name, super::SHOW_META);
     }

@@ -1,22 +1,22 @@
-//! What differs between partitions and namespaces.
+//! The differences between the partition and namespace commands.
 
 use crate::client::flags::Groups;
 use crate::help::Page;
 
-/// A level of tenancy.
+/// A tenancy level: partition or namespace.
 pub(crate) trait Noun: Default + 'static {
-    /// The noun in messages.
+    /// Name used in messages.
     const WORD: &'static str;
-    /// Path of one of them in the API; a name may follow.
+    /// API path for a single object, without its name.
     const ONE: &'static str;
-    /// Path of all of them in the API.
+    /// API path for listing.
     const ALL: &'static str;
-    /// The shared flags that its commands take.
+    /// Shared flags that the commands accept.
     const GROUPS: Groups;
-    /// Whether it has metadata.
+    /// `true` if objects at this level have metadata.
     const META: bool;
 
-    /// The help of the group and of each command.
+    /// Help page of the group. Those of its subcommands follow.
     const GROUP: Page;
     const CREATE: Page;
     const DELETE: Page;
@@ -30,7 +30,7 @@ pub(crate) trait Noun: Default + 'static {
 #[derive(Default)]
 pub(crate) struct Partition;
 
-/// A namespace inside of a partition.
+/// A namespace within a partition.
 #[derive(Default)]
 pub(crate) struct Namespace;
 
@@ -45,10 +45,10 @@ macro_rules! noun {
 
             const GROUP: Page = Page {
                 path: $word,
-                synopsis: concat!("Looks after ", $word, "s, ", $what),
+                synopsis: concat!("Manage ", $word, "s, ", $what),
                 usage: &["<subcommand> [options] [args]"],
                 about: &[
-                    concat!("Looks after ", $word, "s, ", $what, "."),
+                    concat!("Manage ", $word, "s, ", $what, "."),
                     concat!("$ consul ", $word, " create -name team-1"),
                     concat!("$ consul ", $word, " list"),
                     concat!("$ consul ", $word, " delete team-1"),
@@ -56,48 +56,66 @@ macro_rules! noun {
             };
             const CREATE: Page = Page {
                 path: concat!($word, " create"),
-                synopsis: concat!("Creates a ", $word),
+                synopsis: concat!("Create a ", $word),
                 usage: &[concat!("-name <", $word, " name> [options]")],
-                about: &[concat!("Creates a ", $word, ". One of that name is an error.")],
+                about: &[concat!(
+                    "Create a ",
+                    $word,
+                    ". Fails if one with the same name already exists."
+                )],
             };
             const DELETE: Page = Page {
                 path: concat!($word, " delete"),
-                synopsis: concat!("Deletes a ", $word, " and all that is in it"),
+                synopsis: concat!("Delete a ", $word, " and its contents"),
                 usage: &["<name>"],
-                about: &[concat!("Deletes a ", $word, " and all that is in it.")],
+                about: &[concat!(
+                    "Delete a ",
+                    $word,
+                    " and everything in it, including its services, KV data and config entries."
+                )],
             };
             const LIST: Page = Page {
                 path: concat!($word, " list"),
-                synopsis: concat!("Lists all ", $word, "s"),
+                synopsis: concat!("List all ", $word, "s"),
                 usage: &[""],
-                about: &[concat!("Lists the ", $word, "s that the token may see.")],
+                about: &[concat!("List the ", $word, "s that the ACL token is allowed to read.")],
             };
             const READ: Page = Page {
                 path: concat!($word, " read"),
-                synopsis: concat!("Shows a ", $word),
+                synopsis: concat!("Show a ", $word),
                 usage: &["<name>"],
-                about: &[concat!("Shows one ", $word, ".")],
+                about: &[concat!("Show the details of a ", $word, ".")],
             };
             const UPDATE: Page = Page {
                 path: concat!($word, " update"),
-                synopsis: concat!("Changes a ", $word),
+                synopsis: concat!("Update a ", $word),
                 usage: &[concat!("-name <", $word, " name> [options]")],
-                about: &[concat!("Changes what is remembered about a ", $word, ".")],
+                about: &[concat!(
+                    "Replace the description and other attributes of an existing ",
+                    $word,
+                    "."
+                )],
             };
             const WRITE: Page = Page {
                 path: concat!($word, " write"),
-                synopsis: concat!("Creates or changes a ", $word, " from its definition"),
+                synopsis: concat!("Create or update a ", $word, " from a definition file"),
                 usage: &["[options] <definition>"],
                 about: &[concat!(
-                    "Creates or changes a ",
+                    "Create or update a ",
                     $word,
-                    " from its full definition. The word is the path of a file in HCL or JSON, or - \
-                     for standard input."
+                    " from its full definition. The argument is the path to an HCL or JSON \
+                     file, or - for standard input."
                 )],
             };
         }
     };
 }
 
-noun!(Partition, "partition", Groups::CS, false, "which share a cluster and nothing else");
-noun!(Namespace, "namespace", Groups::CSP, true, "which keep the names of services apart");
+noun!(Partition, "partition", Groups::CS, false, "which isolate tenants within one cluster");
+noun!(
+    Namespace,
+    "namespace",
+    Groups::CSP,
+    true,
+    "which separate services and data within a partition"
+);

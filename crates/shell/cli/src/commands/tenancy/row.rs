@@ -1,4 +1,4 @@
-//! A partition or a namespace as the API answers it, and as it is printed.
+//! The API representation and output format of partitions and namespaces.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::client::{ClientError, Response};
 use crate::output::go_json::Layout;
 use crate::report::{Failure, Report};
 
-/// One row.
+/// A partition or namespace in an API response.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Row {
@@ -22,7 +22,7 @@ pub(super) struct Row {
     modify_index: u64,
 }
 
-/// How to print rows.
+/// Output options.
 #[derive(Clone, Copy)]
 pub(super) struct Style {
     json: bool,
@@ -30,7 +30,7 @@ pub(super) struct Style {
 }
 
 impl Style {
-    /// From the flags; `format` is empty when it was not given.
+    /// Parses the flags; an empty `format` means the default.
     pub(super) fn new(format: &str, indexes: bool) -> Result<Self, Failure> {
         match format {
             "" | "pretty" => Ok(Self { json: false, indexes }),
@@ -39,7 +39,7 @@ impl Style {
         }
     }
 
-    /// One row.
+    /// Renders a single object.
     pub(super) fn one(self, answer: &Response) -> Result<Report, ClientError> {
         if self.json {
             return as_json(answer);
@@ -50,7 +50,7 @@ impl Style {
         Ok(Report::lines(lines))
     }
 
-    /// All rows.
+    /// Renders a list of objects.
     pub(super) fn many(self, answer: &Response) -> Result<Report, ClientError> {
         if self.json {
             return as_json(answer);

@@ -26,7 +26,11 @@ impl<N: Noun> Verb for Update<N> {
         self.http.bind(set, N::GROUPS);
         self.details.bind::<N>(set);
         if N::META {
-            set.switch(&mut self.merge_meta, "merge-meta", "Keep the metadata that it has.");
+            set.switch(
+                &mut self.merge_meta,
+                "merge-meta",
+                "Merge -meta into the existing metadata instead of replacing it.",
+            );
         }
     }
 

@@ -14,7 +14,7 @@ use crate::input;
 use crate::report::{Doing, Failure, Report};
 use crate::verb::{Arguments, Call, Verb};
 
-/// The fields of a definition, as the API spells them.
+/// The API names of a definition's fields.
 const FIELDS: &[&str] = &["Name", "Description", "ACLs", "Meta"];
 
 #[derive(Default)]
@@ -53,7 +53,7 @@ impl<N: Noun> Verb for Write<N> {
     }
 }
 
-/// Why a text defines nothing.
+/// An invalid definition.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum DefinitionError {
     #[error("invalid key \"{0}\"; use Name, Description, ACLs or Meta")]
@@ -62,7 +62,7 @@ enum DefinitionError {
     NoName,
 }
 
-/// The definition with the spelling of the API, HCL's blocks unwrapped.
+/// Converts a definition to the API's field names, and HCL blocks to objects.
 fn definition(typed: &Value) -> Result<Map<String, Value>, DefinitionError> {
     let mut body = Map::new();
     for (key, value) in typed.as_object().into_iter().flatten() {
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_definition_may_be_spelled_as_people_do() {
+    fn accepts_lowercase_keys_and_validates_definition() {
         let text = "name = \"a\" description = \"b\"\nmeta { k = \"v\" }";
         let body = json!({ "Name": "a", "Description": "b", "Meta": { "k": "v" } });
         assert_eq!(read(text), Ok(body));

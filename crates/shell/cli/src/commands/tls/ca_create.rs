@@ -34,35 +34,44 @@ impl Default for CaCreate {
 impl Verb for CaCreate {
     const PAGE: Page = Page {
         path: "tls ca create",
-        synopsis: "Makes an authority that signs certificates of agents",
+        synopsis: "Create a CA for agent certificates",
         usage: &["[options]"],
         about: &[
-            "Makes an authority in two files of this directory: DOMAIN-agent-ca.pem, which agents \
-             and clients get to see, and DOMAIN-agent-ca-key.pem, which signs and stays secret. \
-             Files that exist are left alone.",
+            "Create a certificate authority (CA) as two files in the current directory. \
+             Distribute the certificate, DOMAIN-agent-ca.pem, to agents and clients, and keep \
+             the private key, DOMAIN-agent-ca-key.pem, secret. Existing files are never \
+             overwritten.",
             "$ consul tls ca create",
         ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        set.int(&mut self.days, "days", "How many days it holds. Default: 1825, five years.");
-        set.string(&mut self.domain, "domain", "The domain of the agents. Default: consul.");
+        set.int(
+            &mut self.days,
+            "days",
+            "Validity period of the CA, in days. Default: 1825 (five years).",
+        );
+        set.string(&mut self.domain, "domain", "DNS domain of the cluster. Default: consul.");
         set.switch(
             &mut self.name_constraint,
             "name-constraint",
-            "Let it sign only for localhost, the domain, and what -additional-name-constraint adds.",
+            "Add name constraints that limit the CA to localhost, -domain, and any -additional-name-constraint.",
         );
         set.list(
             &mut self.additional,
             "additional-name-constraint",
-            "Another domain for -name-constraint. May be given several times.",
+            "Additional domain to permit with -name-constraint. Can be repeated.",
         );
         set.string(
             &mut self.cluster_id,
             "cluster-id",
-            "The cluster's ID, which then stands in the certificate as spiffe://ID.DOMAIN.",
+            "Cluster ID to include in the certificate, as the URI spiffe://ID.DOMAIN.",
         );
-        set.string(&mut self.common_name, "common-name", "Its name. Default: Consul Agent CA.");
+        set.string(
+            &mut self.common_name,
+            "common-name",
+            "Common name of the CA. Default: Consul Agent CA.",
+        );
     }
 
     async fn run(self, call: &mut Call<'_>) -> Result<Report, Failure> {
@@ -82,12 +91,12 @@ impl Verb for CaCreate {
         }
         let wanted = AgentAuthority {
             common_name: self.common_name,
-            // As officially, 0 is the default of certificates.
+            // As in Consul, 0 selects the default lifetime of leaf certificates.
             lifetime: lifetime(if self.days == 0 { 365 } else { self.days })?,
             permitted_domains,
             uri,
         };
-        let pair = pki::new_agent_authority(&wanted, now()).doing("Error making the CA")?;
+        let pair = pki::new_agent_authority(&wanted, now()).doing("Error creating the CA")?;
         names.write(call.environment, &pair)?;
         Ok(Report::lines([
             format!("==> Saved {}", names.certificate),

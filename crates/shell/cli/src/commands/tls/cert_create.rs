@@ -14,11 +14,11 @@ use crate::input::reason;
 use crate::report::{Doing, Failure, Report};
 use crate::verb::{Call, Verb};
 
-/// How many certificates of one name a directory can hold.
+/// Maximum number of certificates with the same base name in a directory.
 const MOST: u32 = 10_000;
 
-const WARNING: &str = "==> WARNING: whoever has the certificate of a server and its key can act as one, and read\n    \
-    all that the cluster knows. Keep them on servers only, as safe as the key of the CA.";
+const WARNING: &str = "==> WARNING: anyone with a server certificate and its key can act as a server and read \
+     all\n    cluster state. Keep them on servers only, and protect them like the CA key.";
 
 pub(crate) struct CertCreate {
     ca: String,
@@ -55,45 +55,57 @@ impl Default for CertCreate {
 impl Verb for CertCreate {
     const PAGE: Page = Page {
         path: "tls cert create",
-        synopsis: "Makes a certificate for an agent or a client",
+        synopsis: "Create a certificate for a server, client agent or the CLI",
         usage: &["-server|-client|-cli [options]"],
         about: &[
-            "Makes a certificate and its key, signed by the authority of `consul tls ca create`, \
-             in two files of this directory: DATACENTER-server-DOMAIN-0.pem and \
-             DATACENTER-server-DOMAIN-0-key.pem, with the next free number.",
+            "Create a certificate and private key, signed by the CA from `consul tls ca \
+             create`. They are written to the current directory with the next free number, for \
+             example DATACENTER-server-DOMAIN-0.pem and DATACENTER-server-DOMAIN-0-key.pem.",
             "$ consul tls cert create -server -additional-dnsname consul.example.com",
-            "The agent's configuration then has:",
+            "Then reference the files in the agent's configuration:",
             "$ tls { https { cert_file = \"…-0.pem\" key_file = \"…-0-key.pem\" } }",
         ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        set.string(&mut self.ca, "ca", "Path to the CA certificate. Default: DOMAIN-agent-ca.pem.");
         set.string(
-            &mut self.ca,
-            "ca",
-            "The authority's certificate. Default: DOMAIN-agent-ca.pem.",
+            &mut self.key,
+            "key",
+            "Path to the CA's private key. Default: DOMAIN-agent-ca-key.pem.",
         );
-        set.string(&mut self.key, "key", "The authority's key. Default: DOMAIN-agent-ca-key.pem.");
-        set.switch(&mut self.server, "server", "Make one for a server.");
-        set.switch(&mut self.client, "client", "Make one for a client agent.");
-        set.switch(&mut self.cli, "cli", "Make one for the command line.");
+        set.switch(&mut self.server, "server", "Create a server certificate.");
+        set.switch(&mut self.client, "client", "Create a certificate for a client agent.");
+        set.switch(&mut self.cli, "cli", "Create a client certificate for the CLI.");
         set.string(
             &mut self.node,
             "node",
-            "With -server: the node's name, for NODE.server.DATACENTER.DOMAIN.",
+            "With -server, the node name to add as the DNS name NODE.server.DATACENTER.DOMAIN.",
         );
-        set.int(&mut self.days, "days", "How many days it holds. Default: 365.");
-        set.string(&mut self.datacenter, "dc", "The datacenter. Default: dc1.");
-        set.string(&mut self.domain, "domain", "The domain. Default: consul.");
+        set.int(
+            &mut self.days,
+            "days",
+            "Validity period of the certificate, in days. Default: 365.",
+        );
+        set.string(
+            &mut self.datacenter,
+            "dc",
+            "Datacenter to use in the certificate's names. Default: dc1.",
+        );
+        set.string(
+            &mut self.domain,
+            "domain",
+            "DNS domain to use in the certificate's names. Default: consul.",
+        );
         set.list(
             &mut self.dns_names,
             "additional-dnsname",
-            "A name besides localhost. May be given several times.",
+            "DNS name to include in addition to localhost. Can be repeated.",
         );
         set.list(
             &mut self.addresses,
             "additional-ipaddress",
-            "An address besides 127.0.0.1. May be given several times.",
+            "IP address to include in addition to 127.0.0.1. Can be repeated.",
         );
     }
 
@@ -152,14 +164,15 @@ impl CertCreate {
             let trimmed = list.iter().map(|item| item.trim().to_owned());
             trimmed.filter(|item| !item.is_empty()).collect()
         };
-        // As officially, those for the command line have no more names: nobody dials it.
+        // As in Consul, CLI certificates get no additional names, since nothing connects to the
+        // CLI.
         let for_agents = kind != "cli";
         let (mut dns_names, mut addresses) = (Vec::new(), Vec::new());
         if for_agents {
             dns_names = given(&self.dns_names);
             for typed in given(&self.addresses) {
                 let address: IpAddr = typed.parse().map_err(|_| {
-                    Failure::new(format!("-additional-ipaddress {typed:?} is no IP address"))
+                    Failure::new(format!("-additional-ipaddress {typed:?} is not an IP address"))
                 })?;
                 addresses.push(address);
             }
@@ -173,7 +186,7 @@ impl CertCreate {
         Ok(AgentCertificate { common_name: name, dns_names, addresses, lifetime, for_agents })
     }
 
-    /// The path that is meant by default contains the domain.
+    /// Substitutes the domain for `#DOMAIN#` in a path.
     fn file_of(&self, path: &str) -> String {
         path.replacen("#DOMAIN#", &self.domain, 1)
     }
@@ -182,7 +195,7 @@ impl CertCreate {
 fn read(environment: &Environment, what: &str, path: &str) -> Result<String, Failure> {
     std::fs::read_to_string(environment.path(path)).map_err(|error| {
         let advice = match error.kind() {
-            std::io::ErrorKind::NotFound => "; make one with `consul tls ca create`",
+            std::io::ErrorKind::NotFound => "; create one with `consul tls ca create`",
             _ => "",
         };
         Failure::new(format!("Error reading {what}: open {path}: {}{advice}", reason(&error)))

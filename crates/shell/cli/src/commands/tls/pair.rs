@@ -1,4 +1,4 @@
-//! The two files of a certificate: it and its key. What is there already is never overwritten.
+//! Writes a certificate and its key to a pair of files, never overwriting existing ones.
 
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Write};
@@ -11,32 +11,32 @@ use crate::environment::Environment;
 use crate::input::reason;
 use crate::report::Failure;
 
-/// The names of both files.
+/// File names of a certificate and its key.
 pub(super) struct Names {
     pub(super) certificate: String,
     pub(super) key: String,
 }
 
 impl Names {
-    /// `BASE.pem` and `BASE-key.pem`.
+    /// Returns `BASE.pem` and `BASE-key.pem`.
     pub(super) fn of(base: &str) -> Self {
         Self { certificate: format!("{base}.pem"), key: format!("{base}-key.pem") }
     }
 
-    /// The file of the two that exists, if one does.
+    /// Returns the name of the first file that already exists, if any.
     pub(super) fn taken(&self, environment: &Environment) -> Option<&str> {
-        // A link that leads nowhere is there, too.
+        // A dangling symlink also counts as existing.
         let exists = |name: &&str| environment.path(name).symlink_metadata().is_ok();
         [self.certificate.as_str(), self.key.as_str()].into_iter().find(exists)
     }
 
-    /// Writes both, or neither. Only the owner can read the key.
+    /// Writes both files or neither. The key is readable only by its owner.
     pub(super) fn write(&self, environment: &Environment, pair: &AgentPair) -> Result<(), Failure> {
         let certificate = environment.path(&self.certificate);
         let key = environment.path(&self.key);
         create(&key, &self.key, 0o600, pair.private_key.expose())?;
         create(&certificate, &self.certificate, 0o644, &pair.certificate).inspect_err(|_| {
-            // A key without its certificate is of no use; it was made a moment ago.
+            // Remove the key just written; it is useless without its certificate.
             drop(std::fs::remove_file(&key));
         })
     }

@@ -1,4 +1,4 @@
-//! The program that `consul watch` runs after every change.
+//! The handler process that `consul watch` runs on every change.
 
 use std::process::Stdio;
 
@@ -12,14 +12,14 @@ use crate::output::go_json::{self, Layout};
 use crate::report::{Doing, Failure};
 use crate::system::process_tree::descendants;
 
-/// A program and its arguments.
+/// The handler's command line.
 pub(super) struct Handler {
     program: String,
     arguments: Vec<String>,
 }
 
 impl Handler {
-    /// None when there are no words.
+    /// Returns `None` if no handler was given.
     pub(super) fn new(shell: bool, words: &[String], environment: &Environment) -> Option<Self> {
         let (program, arguments) = words.split_first()?;
         Some(if shell {
@@ -30,7 +30,7 @@ impl Handler {
         })
     }
 
-    /// Runs it with the answer on its standard input and waits for its end.
+    /// Runs the handler with `answer` as JSON on its standard input, and waits for it to exit.
     pub(super) async fn run(&self, index: u64, answer: &Value) -> Result<(), Failure> {
         let child = Command::new(&self.program)
             .args(&self.arguments)
@@ -42,7 +42,7 @@ impl Handler {
         let mut text = go_json::to_text(answer, Layout::Compact);
         text.push('\n');
         if let Some(mut stdin) = running.0.stdin.take() {
-            // A program that does not read its input is none the worse for it.
+            // A handler need not read its input.
             drop(stdin.write_all(text.as_bytes()).await);
         }
         let status = running.0.wait().await.doing("Error executing handler")?;
@@ -54,17 +54,18 @@ impl Handler {
     }
 }
 
-/// A program that is asked to stop, with all that it started, when the watch stops before it.
+/// Guard that sends SIGTERM to the handler and its descendants if the watch stops first.
 struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
         let pid = self.0.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
         if let Some(pid) = pid {
-            // Listed first: orphans can no longer be traced to the handler.
+            // List descendants before signaling: once orphaned, they cannot be traced to the
+            // handler.
             let started = descendants(pid).into_iter().map(|process| process.id);
             for pid in [pid].into_iter().chain(started) {
-                // It may have ended by itself in the meantime.
+                // It may already have exited.
                 let _ = kill_process(pid, Signal::TERM);
             }
         }
@@ -87,12 +88,12 @@ mod tests {
     }
 
     #[test]
-    fn the_program_gets_answer_and_index() {
+    fn handler_receives_data_and_index() {
         assert_eq!(run(true, &["test \"$CONSUL_INDEX $(cat)\" = '7 {\"a\":1}'"]), Ok(()));
     }
 
     #[test]
-    fn its_failure_is_told() {
+    fn reports_handler_failure() {
         assert_eq!(run(true, &["exit", "3"]), Err("Error executing handler: exit status 3".into()));
         let missing = run(false, &["/no/such/program"]).unwrap_err();
         assert!(missing.starts_with("Error starting handler: "), "{missing}");

@@ -1,11 +1,11 @@
-//! What the agent answered while a recorded command ran.
+//! Reconstructs the agent's responses for a recorded command.
 
 use serde_json::{Value, json};
 
 use super::transcript::{Command, Recording, Request, Step};
 use crate::server::Answer;
 
-/// The answers that the command at step `at` may ask for.
+/// Returns the responses that the command at step `at` may request.
 pub(super) fn answers(recording: &Recording, at: usize, command: &Command) -> Vec<Answer> {
     let mut answers = writes(command);
     let scene = Scene { recording, at, command };
@@ -42,7 +42,7 @@ pub(super) fn answers(recording: &Recording, at: usize, command: &Command) -> Ve
     answers
 }
 
-/// Answers to writes. A refusal is taken from what the recorded command printed.
+/// Returns responses to writes. An error response is derived from the recorded command's stderr.
 fn writes(command: &Command) -> Vec<Answer> {
     let expected = command.expected();
     let refusal = expected.stderr.split_once("Unexpected response code: ").map(|(_, text)| {
@@ -64,7 +64,7 @@ fn writes(command: &Command) -> Vec<Answer> {
     ]
 }
 
-/// The figures that `consul info` printed, as the agent answers them.
+/// Rebuilds the agent's `Stats` from the recorded output of `consul info`.
 fn own_stats(command: &Command) -> Value {
     let mut stats = json!({});
     let mut section = String::new();
@@ -80,7 +80,7 @@ fn own_stats(command: &Command) -> Value {
     json!({ "Stats": stats })
 }
 
-/// A command at its place in the recording.
+/// A command and its position in the recording.
 struct Scene<'a> {
     recording: &'a Recording,
     at: usize,
@@ -88,8 +88,8 @@ struct Scene<'a> {
 }
 
 impl Scene<'_> {
-    /// Requests to the same agent, the nearest first; later ones count only in the same
-    /// chapter, and not for a deletion.
+    /// Returns the requests to the same agent, nearest first. Later requests count only within the
+    /// same chapter, and never for a deletion.
     fn nearest(&self) -> Vec<&Request> {
         let mut requests: Vec<(usize, &Request)> = Vec::new();
         for (place, step) in self.recording.steps.iter().enumerate() {
@@ -116,7 +116,7 @@ impl Scene<'_> {
         Answer::new("GET", path, request.status, &request.body)
     }
 
-    /// A peering as it was next to the command; none when there was no such.
+    /// Returns the peering as recorded nearest to the command, if it existed.
     fn row(&self, name: &str) -> Option<Value> {
         for request in self.nearest() {
             if request.path == format!("/v1/peering/{name}") {
@@ -142,7 +142,7 @@ impl Scene<'_> {
         })
     }
 
-    /// The peerings that the command printed, each as it was next to it, in another order.
+    /// Returns the peerings that the command printed, as recorded nearest to it, in reverse order.
     fn peerings(&self) -> Answer {
         let printed = self.command.expected().stdout;
         let names: Vec<String> = match serde_json::from_str::<Vec<Value>>(&printed) {
@@ -157,7 +157,7 @@ impl Scene<'_> {
         Answer::get("/v1/peerings", rows)
     }
 
-    /// The exported-services entry as it was at that index.
+    /// Returns the exported-services entry with the given modify index.
     fn entry_at(&self, index: u64) -> Answer {
         let path = "/v1/config/exported-services/default";
         let requests = self.nearest();

@@ -1,4 +1,4 @@
-//! Reads recordings: requests with their answers, commands with what they printed.
+//! Parses recordings: HTTP requests with their responses, and commands with their output.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::run::Outcome;
 
-/// All chapters of a recording.
+/// The steps of all chapters of a recording.
 pub(super) struct Recording {
     pub(super) steps: Vec<Step>,
 }
@@ -16,7 +16,7 @@ pub(super) enum Step {
     Command(Command),
 }
 
-/// A `GET` and its answer.
+/// A recorded `GET` request and its response.
 pub(super) struct Request {
     pub(super) chapter: String,
     pub(super) agent: String,
@@ -39,7 +39,7 @@ impl Command {
         self.words.join(" ")
     }
 
-    /// The value of a flag written as `-name value` or `-name=value`.
+    /// Returns the value of a flag written as `-name value` or `-name=value`.
     pub(super) fn flag(&self, name: &str) -> Option<&str> {
         let dashed = format!("-{name}");
         let joined = format!("-{name}=");
@@ -82,7 +82,7 @@ impl Recording {
     }
 }
 
-/// The text of each step, without its remark.
+/// Splits a chapter into steps, dropping their comments.
 fn blocks(text: &str) -> Vec<String> {
     let mut blocks: Vec<String> = Vec::new();
     let mut lines = text.lines().peekable();

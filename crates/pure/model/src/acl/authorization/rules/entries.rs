@@ -1,4 +1,4 @@
-//! The shape of a policy's text: which keys are words, which are labels, and what each block holds.
+//! Structure of policy text: separates keywords from labels and extracts block bodies.
 
 use std::sync::Arc;
 
@@ -7,8 +7,8 @@ use syntax::hcl::{
     items::{Item, Node},
 };
 
-/// More characters than any known word has. JSON repeats a key for each object below it, so reading
-/// all of a long key each time would take quadratic time.
+/// Upper bound on keyword length, in characters. JSON repeats a key for each object below it, so
+/// reading all of a long key each time would take quadratic time.
 const MAX_WORD: usize = 32;
 
 /// An item without the keys that have been consumed.
@@ -21,18 +21,18 @@ pub(super) struct Entry<'d> {
 
 /// The contents of one rule, or of one namespace or partition block.
 pub(super) struct Body<'d> {
-    /// `None` if the settings stand where labels belong.
+    /// `None` if settings appear where a label is expected.
     pub(super) label: Option<&'d Arc<str>>,
     pub(super) entries: Vec<Entry<'d>>,
-    /// Whether it is an element of a list in HCL's own syntax, which Consul rejects.
+    /// Set for an element of a native HCL list, which Consul rejects.
     pub(super) is_listed: bool,
-    /// Whether its only entry consists of further labels, as in `a "b" "c" { … }`.
+    /// Set if the only entry consists of further labels, as in `a "b" "c" { … }`.
     is_chained: bool,
 }
 
 impl<'d> Body<'d> {
-    /// The innermost entries, if two or more labels follow the first. Consul ignores those labels,
-    /// whereas it takes a single one for a nested block.
+    /// Returns the innermost entries if two or more labels follow the first. Consul ignores those
+    /// labels, but treats a single one as a nested block.
     pub(super) fn after_surplus_labels(&self) -> Option<Vec<Entry<'d>>> {
         match self.entries[..] {
             [Entry { keys: [_, _, ..], value: Node::Block(items), .. }] if self.is_chained => {
@@ -50,27 +50,27 @@ impl<'d> Entry<'d> {
         items.iter().map(entry).collect()
     }
 
-    /// The first key; empty if all are consumed.
+    /// Returns the first key, or an empty string if all are consumed.
     pub(super) fn key(&self) -> &'d str {
         self.keys.first().map_or("", |key| key)
     }
 
-    /// The entry without its first key.
+    /// Returns the entry without its first key.
     pub(super) fn rest(self) -> Self {
         Self { keys: self.keys.get(1..).unwrap_or_default(), ..self }
     }
 
-    /// Whether the first key is `word`, which is lower-case ASCII.
+    /// Returns `true` if the first key case-folds to `word`, which must be lowercase ASCII.
     pub(super) fn is(&self, word: &str) -> bool {
         self.key().chars().map(fold_case).eq(word.chars())
     }
 
-    /// The first key as a word, cut off at [`MAX_WORD`].
+    /// Returns the case-folded first key, truncated to [`MAX_WORD`].
     pub(super) fn word(&self) -> String {
         self.key().chars().take(MAX_WORD).map(fold_case).collect()
     }
 
-    /// The bodies below a word that has been consumed; `None` if the value is not a block.
+    /// Returns the bodies under a consumed keyword, or `None` if the value is not a block.
     pub(super) fn bodies(self) -> Option<Vec<Body<'d>>> {
         if !self.keys.is_empty() {
             return Some(self.labelled());
@@ -88,12 +88,12 @@ impl<'d> Entry<'d> {
         Some(bodies)
     }
 
-    /// Whether this is `key = value` with a value that holds no block.
+    /// Returns `true` for `key = value` where the value contains no block.
     pub(super) fn is_setting(&self) -> bool {
         self.keys.len() == 1 && blocks(self.value).is_none_or(|blocks| blocks.is_empty())
     }
 
-    /// The bodies of an entry whose first key is a label.
+    /// Returns the bodies of an entry whose first key is a label.
     pub(super) fn labelled(self) -> Vec<Body<'d>> {
         let (label, is_chained) = (self.keys.first(), self.keys.len() > 1);
         if self.is_setting() {
@@ -108,7 +108,7 @@ impl<'d> Entry<'d> {
     }
 }
 
-/// The items of a block, or of each block of a list that has nothing else.
+/// Returns the items of a block, or of each block in a list of only blocks.
 fn blocks(value: &Node) -> Option<Vec<&[Item]>> {
     let nodes = match value {
         Node::List(nodes) => nodes.as_slice(),
@@ -121,7 +121,7 @@ fn blocks(value: &Node) -> Option<Vec<&[Item]>> {
     items.collect()
 }
 
-/// Unicode's simple case folding, which HCL applies to words, as far as it leads to ASCII.
+/// Applies Unicode simple case folding, as HCL does to keywords, for characters that fold to ASCII.
 const fn fold_case(c: char) -> char {
     match c {
         '\u{17f}' => 's',

@@ -1,46 +1,35 @@
-//! Why the text of a policy is rejected.
+//! Errors in policy text.
 
 use syntax::hcl::{HclError, HclErrorKind};
 
-/// Why the text of a policy is refused.
+/// An error parsing ACL rules.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RulesError {
-    /// It is no HCL, or has a value of another kind than a rule needs.
+    /// Invalid HCL, or a value of the wrong type.
     #[error("Failed to parse ACL rules: {0}")]
     Text(String),
-    /// A level that there is not, of a rule without a name.
+    /// An invalid access level for an unnamed resource.
     #[error("Invalid {rule} policy: \"{level}\"")]
-    Plain {
-        /// The rule's name.
-        rule: &'static str,
-        /// The invalid access level.
-        level: String,
-    },
-    /// A level that there is not, or none.
+    Plain { rule: &'static str, level: String },
+    /// A missing or invalid access level for a named resource.
     #[error("Invalid {rule} policy: \"{level}\" for \"{label}\"; expected {expected}")]
     Level {
         /// `key`, `service_prefix`, `service intentions`.
         rule: String,
         /// The resource name or prefix.
         label: String,
-        /// The invalid access level.
         level: String,
         /// The valid access levels.
         expected: &'static str,
     },
-    /// A rule about something that does not exist in the namespace, or about another place.
+    /// A rule that is not valid in the policy's partition or namespace.
     #[error("Invalid {rule} policy: {problem}")]
-    Elsewhere {
-        /// The rule's name.
-        rule: String,
-        /// Why it is refused.
-        problem: String,
-    },
+    Elsewhere { rule: String, problem: String },
 }
 
 impl From<HclError> for RulesError {
     fn from(error: HclError) -> Self {
-        // An argument that stands twice is named with its place already.
+        // The message for a duplicate argument already includes its position.
         let names_place = error.kind == HclErrorKind::DuplicateArgument;
         Self::Text(if names_place { error.message } else { error.to_string() })
     }

@@ -8,18 +8,18 @@ use super::{
 };
 use crate::{Tenancy, acl::Level};
 
-/// A policy of a Consul snapshot whose text would mean something else here.
+/// A policy from a Consul snapshot, rewritten because its text would have a different meaning here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rewritten {
-    /// Rules that mean here what the original meant in Consul, and the original as a comment.
+    /// Rules equivalent to Consul's interpretation, followed by the original as a comment.
     pub text: String,
-    /// Why the original could not stay.
+    /// Reason for the rewrite.
     pub reason: &'static str,
 }
 
 impl Rules {
-    /// Warnings for a stored or newly accepted policy text. Each warning is one line of
-    /// ASCII, so that a header can carry it; there are at most 21.
+    /// Returns warnings for a stored or newly accepted policy text. Each is one line of ASCII, so
+    /// that it fits in a header; there are at most 21.
     pub fn warnings(text: &str, tenancy: &Tenancy) -> Vec<String> {
         let parsed = match text::read(text, tenancy, Dialect::Own) {
             Ok(parsed) => parsed,
@@ -38,8 +38,8 @@ impl Rules {
         defects.chain(warnings).chain(more).map(|line| ascii(&line)).collect()
     }
 
-    /// The text to store for a policy from a snapshot of Consul's community edition; `None` if the
-    /// original means the same here, or cannot be read and so grants nothing.
+    /// Rewrites a policy from a Consul Community Edition snapshot. Returns `None` if the original
+    /// has the same meaning here, or cannot be parsed and therefore grants nothing.
     pub fn rewritten_from_consul(original: &str) -> Option<Rewritten> {
         let home = Tenancy::default();
         let in_consul = text::read(original, &home, Dialect::Consul).ok()?;

@@ -1,4 +1,4 @@
-//! One rule of a policy, as it is written.
+//! Individual policy rules, before merging.
 
 use std::fmt;
 
@@ -7,10 +7,10 @@ use crate::{
     acl::authorization::{Level, Resource, place::Place},
 };
 
-/// A level with the one fact about its spelling that matters.
+/// An access level, and whether it was written in lowercase.
 ///
-/// Consul validates levels in any case, but compares them in lower case when it merges rules. A
-/// level such as `"WRITE"` therefore loses against every other rule with the same label.
+/// Consul accepts levels in any case, but compares them with lowercase names when merging rules. A
+/// level such as `"WRITE"` therefore loses to every other rule with the same label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Setting {
     pub(super) level: Level,
@@ -24,7 +24,7 @@ pub(super) struct Label {
     pub(super) is_prefix: bool,
 }
 
-/// One rule.
+/// A single rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Statement {
     pub(super) place: Place,
@@ -33,12 +33,12 @@ pub(super) struct Statement {
     pub(super) label: Option<Label>,
     pub(super) policy: Setting,
     pub(super) intentions: Option<Setting>,
-    /// Whether the rule may deny access but never grant it.
+    /// Set if the rule may deny access but never grant it.
     pub(super) only_restricts: bool,
 }
 
 impl Setting {
-    /// Whether it yields to any other rule with the same label. A denial never does.
+    /// Returns `true` if it loses to any other rule with the same label. A denial never does.
     pub(super) fn is_weak(self) -> bool {
         !self.is_lower_case && self.level != Level::Deny
     }
@@ -59,7 +59,7 @@ impl fmt::Display for Setting {
     }
 }
 
-/// The rule as one line of HCL, without its place.
+/// Formats the rule as one line of HCL, without its tenancy.
 impl fmt::Display for Statement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (word, policy) = (self.resource.as_str(), self.policy);
@@ -75,7 +75,7 @@ impl fmt::Display for Statement {
     }
 }
 
-/// A label as an HCL string that means exactly this text, whatever characters it has.
+/// Quotes `label` as an HCL string that parses back to exactly the same text.
 pub(crate) fn quoted_label(label: &str) -> String {
     let mut quoted = String::from('"');
     for c in label.chars() {

@@ -1,4 +1,4 @@
-//! Reading the text of a policy.
+//! Parser for policy text.
 
 use syntax::{
     hcl::{
@@ -23,7 +23,7 @@ use crate::{
     tenancy::DEFAULT,
 };
 
-/// Rules about what has no names.
+/// Keywords of unnamed resources.
 const PLAIN: [(&str, Resource); 5] = [
     ("acl", Resource::Acl),
     ("keyring", Resource::Keyring),
@@ -31,7 +31,7 @@ const PLAIN: [(&str, Resource); 5] = [
     ("operator", Resource::Operator),
     ("peering", Resource::Peering),
 ];
-/// Rules about names; each also with `_prefix`.
+/// Keywords of named resources. Each also has a `_prefix` form.
 const NAMED: [(&str, Resource); 7] = [
     ("agent", Resource::Agent),
     ("event", Resource::Event),
@@ -41,7 +41,7 @@ const NAMED: [(&str, Resource); 7] = [
     ("service", Resource::Service),
     ("session", Resource::Session),
 ];
-/// What belongs to no namespace. Only policies of the default one speak about it.
+/// Resources that are not namespaced. Their rules are valid only in the default namespace.
 const SHARED: [Resource; 7] = [
     Resource::Agent,
     Resource::Event,
@@ -52,7 +52,7 @@ const SHARED: [Resource; 7] = [
     Resource::Query,
 ];
 const PREFIX: &str = "_prefix";
-/// Words that begin a block of rules; each also with `_prefix`.
+/// Keywords that open a nested rule block. Each also has a `_prefix` form.
 const BLOCKS: [&str; 2] = ["namespace", "partition"];
 /// Maximum length of a namespace or partition label, in bytes; names have at most 64. JSON repeats
 /// the label for each rule below it, so an unbounded one would take quadratic memory.
@@ -63,9 +63,9 @@ const MAX_FINDINGS: usize = 10;
 /// The semantics with which a policy is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dialect {
-    /// Ours: Consul's, plus namespace and partition blocks, and stricter where a text is ambiguous.
+    /// Consul's semantics plus namespace and partition blocks, and stricter on ambiguous text.
     Own,
-    /// That of Consul's community edition.
+    /// Consul Community Edition's semantics.
     Consul,
 }
 
@@ -77,11 +77,11 @@ pub(super) struct Parsed {
     pub(super) defects: Vec<HclError>,
     /// Parts that are accepted but probably do not do what their author meant.
     pub(super) warnings: Vec<HclError>,
-    /// Whether there are more defects or warnings than those kept.
+    /// Set if defects or warnings were dropped because of the limit.
     pub(super) has_more: bool,
-    /// Whether the text has namespace or partition blocks.
+    /// Set if the text has namespace or partition blocks.
     pub(super) has_blocks: bool,
-    /// Whether the text has a rule without a label.
+    /// Set if the text has a rule without a label.
     pub(super) has_unlabelled: bool,
 }
 
@@ -102,12 +102,12 @@ pub(super) fn read(text: &str, home: &Tenancy, dialect: Dialect) -> Result<Parse
 
 struct Reading<'t> {
     parsed: Parsed,
-    /// Where the policy lives.
+    /// Tenancy of the policy.
     home: &'t Tenancy,
     dialect: Dialect,
 }
 
-/// A kind of rule about names, at the position of one of them.
+/// The keyword and context of a rule for a named resource.
 #[derive(Clone, Copy)]
 struct Kind<'k> {
     /// `service`, `key_prefix`, …
@@ -120,15 +120,16 @@ struct Kind<'k> {
 
 /// The value of a setting such as `policy`.
 struct Field<'d> {
-    /// The last value; empty if there is none.
+    /// The last value, or empty if there is none.
     text: &'d str,
-    /// The narrowest earlier value under another spelling of the key, which caps the last one.
+    /// The most restrictive earlier value under another spelling of the key, which caps the last
+    /// one.
     cap: Option<Level>,
     position: Position,
 }
 
 impl Reading<'_> {
-    /// Reads the rules for one place.
+    /// Parses the rules of one tenancy block.
     fn block(&mut self, entries: &[Entry<'_>], place: &Place) -> Result<(), RulesError> {
         for (word, resource) in PLAIN {
             self.plain(word, resource, entries, place)?;
@@ -160,7 +161,7 @@ impl Reading<'_> {
         Ok(())
     }
 
-    /// Reads a rule about a resource without names, if the block has it.
+    /// Parses the rule for an unnamed resource, if the block has one.
     fn plain(
         &mut self,
         word: &'static str,
@@ -190,7 +191,7 @@ impl Reading<'_> {
         Ok(())
     }
 
-    /// Reads a rule about names.
+    /// Parses a rule for a named resource.
     fn named(&mut self, kind: Kind<'_>, body: &Body<'_>) -> Result<(), RulesError> {
         let Kind { word, position, .. } = kind;
         if body.is_listed {
@@ -249,10 +250,10 @@ impl Reading<'_> {
         Ok(Statement { place, resource, label, policy, intentions, only_restricts: false })
     }
 
-    /// Reads a block such as `key_prefix { policy = "write" }`.
+    /// Parses an unlabeled block such as `key_prefix { policy = "write" }`.
     ///
-    /// Consul takes each key in it for a label, so this one is a rule for the prefix `policy`; with
-    /// any other setting it rejects the text. Its author may have meant all names, so it also
+    /// Consul treats each key in it as a label, so this is a rule for the prefix `policy`; with any
+    /// other setting it rejects the text. The author may have meant all names, so the block also
     /// restricts those, but grants nothing on them.
     fn unlabelled(&mut self, kind: Kind<'_>, entries: &[Entry<'_>]) {
         let word = kind.word;
@@ -313,7 +314,7 @@ impl Reading<'_> {
         }
     }
 
-    /// The setting `word` of a block. Of several, the last one counts.
+    /// Returns the setting `word` of a block. If it is repeated, the last one wins.
     fn field<'d>(
         &mut self,
         word: &str,
@@ -322,7 +323,9 @@ impl Reading<'_> {
         let mut values = Vec::new();
         for entry in entries.iter().filter(|entry| entry.is(word)) {
             let ([key], Node::Text(text)) = (entry.keys, entry.value) else {
-                return Err(RulesError::Text(format!("{word}: expected a text such as \"read\"")));
+                return Err(RulesError::Text(format!(
+                    "{word}: expected a string such as \"read\""
+                )));
             };
             values.push((key, text.as_str(), entry.position));
         }
@@ -337,7 +340,7 @@ impl Reading<'_> {
         Ok(Some(Field { text, cap, position }))
     }
 
-    /// The level of a rule about names.
+    /// Parses the access level of a rule for a named resource.
     fn level(
         &mut self,
         rule: &str,
@@ -377,7 +380,7 @@ impl Reading<'_> {
         self.parsed.has_more |= !note(&mut self.parsed.warnings, position, message);
     }
 
-    /// Accepts a form that earlier releases accepted and that can mean only one thing.
+    /// Warns about an unambiguous form that earlier releases accepted but Consul rejects.
     fn extension(&mut self, position: Position, advice: &str) {
         self.warn(position, format!("Consul rejects this form: {advice}"));
     }
@@ -386,8 +389,8 @@ impl Reading<'_> {
         self.parsed.has_more |= !note(&mut self.parsed.defects, position, message);
     }
 
-    /// The place of a block in another. Only policies of the default partition and namespace speak
-    /// about others.
+    /// Returns the tenancy pattern of a nested block. Only policies in the default partition and
+    /// namespace may refer to others.
     fn inside(
         &self,
         key: &str,
@@ -405,14 +408,17 @@ impl Reading<'_> {
         if *self.home == Tenancy::default() || place == Place::of(self.home) {
             return Ok(place);
         }
-        let problem =
-            format!("a policy of {} cannot speak about {noun} \"{}\"", self.home, escaped(label));
+        let problem = format!(
+            "a policy in {} cannot have rules for {noun} \"{}\"",
+            self.home,
+            escaped(label)
+        );
         Err(RulesError::Elsewhere { rule: key.to_owned(), problem })
     }
 }
 
 impl Field<'_> {
-    /// The level that it names, if that is valid here.
+    /// Returns the access level, if it is valid for this rule.
     fn setting(&self, may_list: bool) -> Option<Setting> {
         let is_valid = |level: &Level| may_list || *level != Level::List;
         let level = Level::parse(self.text).filter(is_valid)?;
@@ -421,7 +427,7 @@ impl Field<'_> {
     }
 }
 
-/// Adds a finding unless its message is there already. False if the list is full.
+/// Adds a finding unless it is a duplicate. Returns `false` if the list is full.
 fn note(findings: &mut Vec<HclError>, position: Position, message: String) -> bool {
     if findings.iter().any(|known| known.message == message) {
         return true;
@@ -443,7 +449,7 @@ fn missing_label(word: &str, is_prefix: bool) -> String {
     format!("{word} has no label; write {word} \"NAME\"{all} before the brace")
 }
 
-/// All words that begin a rule or a block.
+/// Returns all keywords that start a rule or block.
 fn rule_words() -> Vec<String> {
     let labelled = NAMED.into_iter().map(|(word, _)| word).chain(BLOCKS);
     let labelled = labelled.flat_map(|word| [word.to_owned(), format!("{word}{PREFIX}")]);
@@ -456,7 +462,7 @@ fn bodies<'d>(word: &str, entry: Entry<'d>) -> Result<Vec<Body<'d>>, RulesError>
     })
 }
 
-/// Refuses rules about what exists only in the default namespace.
+/// Rejects rules that are valid only in the default namespace.
 fn belongs(rule: &str, resource: Resource, level: Level, place: &Place) -> Result<(), RulesError> {
     let writes_nodes = resource == Resource::Node && level == Level::Write;
     if place.namespace == Pattern::Exact(DEFAULT.into())
@@ -464,6 +470,6 @@ fn belongs(rule: &str, resource: Resource, level: Level, place: &Place) -> Resul
     {
         return Ok(());
     }
-    let problem = "such rules have a meaning in the namespace \"default\" only".to_owned();
+    let problem = "such rules are valid only in the namespace \"default\"".to_owned();
     Err(RulesError::Elsewhere { rule: rule.to_owned(), problem })
 }

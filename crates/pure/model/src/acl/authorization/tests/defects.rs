@@ -1,5 +1,5 @@
-//! Policies that are malformed, misspelt or ambiguous: what is rejected, what a stored one grants,
-//! and how it is named.
+//! Tests for malformed, misspelled and ambiguous policies: rejection, behavior when already stored,
+//! and warnings.
 
 use super::*;
 use crate::acl::{Policy, TemplatedPolicy};
@@ -18,7 +18,7 @@ fn warnings(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_rule_without_a_label_is_rejected_and_grants_nothing_when_stored() {
+fn unlabeled_rule_is_rejected_and_grants_nothing_when_stored() {
     for (text, asked) in [
         (r#"service_prefix { name = "web" policy = "write" }"#, "service:read billing"),
         (r#"service_prefix { name = "web" policy = "write" }"#, "service:read policy"),
@@ -40,7 +40,7 @@ fn a_rule_without_a_label_is_rejected_and_grants_nothing_when_stored() {
 }
 
 #[test]
-fn a_stored_rule_without_a_label_keeps_restricting() {
+fn stored_unlabeled_rule_still_restricts() {
     let denial = r#"key_prefix { prefix = "secret/" policy = "deny" }"#;
     assert!(!allows(&[denial, r#"key_prefix "" { policy = "write" }"#], "key:read secret/a"));
     assert!(allows(&[denial, r#"key_prefix "app/" { policy = "write" }"#], "key:write app/a"));
@@ -49,12 +49,12 @@ fn a_stored_rule_without_a_label_keeps_restricting() {
 }
 
 #[test]
-fn a_rule_that_no_longer_grants_still_overrides_broader_rules() {
+fn restrict_only_rule_overrides_broader_rules() {
     let (operator, mesh) = (r#"operator = "write""#, r#"mesh = "READ""#);
     assert!(allows(&[operator, mesh], "mesh:read") && !allows(&[operator, mesh], "mesh:write"));
     assert!(allows(&[mesh, r#"mesh = "write""#], "mesh:write"));
     assert!(allows(&[r#"operator = "READ" mesh = "write""#], "mesh:write"));
-    // As for a policy whose datacenter is in upper case.
+    // Same as for a policy whose datacenter name is in uppercase.
     let narrow = Rules::parse(r#"key_prefix "secret/" { policy = "read" }"#).unwrap();
     let broad = Rules::parse(r#"key_prefix "" { policy = "write" }"#).unwrap();
     let rules = Rules::merged([&narrow.without_grants(), &broad]);
@@ -64,7 +64,7 @@ fn a_rule_that_no_longer_grants_still_overrides_broader_rules() {
 }
 
 #[test]
-fn another_spelling_does_not_erase_a_denial_or_grant_without_a_warning() {
+fn key_spelling_variants_neither_erase_denials_nor_grant_silently() {
     assert!(!allows(&[r#"acl = "deny" ACL = """#, r#"acl = "write""#], "acl:read"));
     let service = r#"service "a" { policy = "read" intentions = "deny" Intentions = "" }"#;
     assert!(!allows(&[service], "intention:read a"));
@@ -75,7 +75,7 @@ fn another_spelling_does_not_erase_a_denial_or_grant_without_a_warning() {
 }
 
 #[test]
-fn a_namespace_label_has_a_maximum_length() {
+fn rejects_overlong_namespace_label() {
     let text = |length| format!(r#"namespace "{}" {{ acl = "read" }}"#, "a".repeat(length));
     assert!(Rules::parse(&text(1_024)).is_ok());
     let error = Rules::parse(&text(1_025)).unwrap_err().to_string();
@@ -99,7 +99,7 @@ fn json_is_as_lenient_as_in_consul() {
 }
 
 #[test]
-fn unambiguous_forms_of_earlier_releases_are_accepted_with_a_warning() {
+fn accepts_unambiguous_legacy_forms_with_warning() {
     for (text, asked) in [
         (r#"{"key": {"a\/b": {"policy": "read"}}}"#, "key:read a/b"),
         (r#"{"key": {"\ud83d\ude00": {"policy": "read"}}}"#, "key:read \u{1f600}"),
@@ -114,17 +114,17 @@ fn unambiguous_forms_of_earlier_releases_are_accepted_with_a_warning() {
 }
 
 #[test]
-fn a_setting_that_is_assigned_twice_is_rejected_but_loads_when_stored() {
+fn duplicate_setting_is_rejected_but_loads_when_stored() {
     let text = r#"acl = "deny" acl = "read""#;
     assert!(Rules::parse(text).is_err());
     assert!(allows(&[text], "acl:read"));
     assert!(warnings(text)[0].starts_with("no longer accepted"));
-    // Consul reads on past this end of the heredoc.
+    // Consul does not treat this as the end of the heredoc.
     assert!(Rules::load("a = <<-E\nE\nacl = \"write\"\n", &Tenancy::default()).is_err());
 }
 
 #[test]
-fn spelling_grants_no_more_than_in_consul() {
+fn case_variants_grant_no_more_than_in_consul() {
     let (weak, read) = (r#"key "a" { policy = "WRITE" }"#, r#"key "a" { policy = "read" }"#);
     assert!(allows(&[weak], "key:write a"));
     assert!(!allows(&[weak, read], "key:write a") && !allows(&[read, weak], "key:write a"));
@@ -140,7 +140,7 @@ fn spelling_grants_no_more_than_in_consul() {
 }
 
 #[test]
-fn misspelt_words_are_accepted_and_named() {
+fn warns_about_misspelled_keywords() {
     for (text, expected) in [
         (
             "key_prefix \"\" { policy = \"read\" }\nkey_prefx \"secret/\" { policy = \"deny\" }",
@@ -172,7 +172,7 @@ fn misspelt_words_are_accepted_and_named() {
 }
 
 #[test]
-fn an_open_cluster_shows_no_imported_rows_to_a_token_with_denials() {
+fn default_allow_hides_imported_rows_from_token_with_denials() {
     let far = crate::Scope::peer("default", "east");
     let sees = |text: &str| {
         let authorizer = stored(&[text], DefaultPolicy::Allow);
@@ -185,14 +185,14 @@ fn an_open_cluster_shows_no_imported_rows_to_a_token_with_denials() {
 }
 
 #[test]
-fn a_datacenter_in_upper_case_is_not_the_datacenter() {
+fn uppercase_datacenter_name_only_restricts() {
     let policy = Policy { datacenters: vec!["DC1".into()], ..Policy::new(&Tenancy::default()) };
     assert!(!policy.holds_in("dc1") && policy.only_restricts_in("dc1"));
     assert!(policy.warnings()[0].contains("\"DC1\""));
 }
 
 #[test]
-fn a_template_variable_cannot_add_rules() {
+fn template_variable_cannot_inject_rules() {
     let name = "x\" { policy = \"read\" }\nacl = \"write\"\nservice \"${y";
     let rules = TemplatedPolicy::new("builtin/api-gateway", Some(name)).rules();
     assert!(!allows(&[&rules], "acl:read"));
@@ -234,7 +234,7 @@ fn any_text() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn any_text_gives_bounded_ascii_warnings_and_a_readable_rewrite(text in any_text(), is_json: bool) {
+    fn warnings_are_bounded_ascii_and_rewrites_parse(text in any_text(), is_json: bool) {
         let text = if is_json { format!("{{{text}") } else { text };
         let warnings = warnings(&text);
         prop_assert!(warnings.len() <= 21);
@@ -246,7 +246,7 @@ proptest! {
     }
 
     #[test]
-    fn a_quoted_label_means_exactly_its_text(label in "[a$\\{\\}\"\\\\\n\u{0}\u{e123}ü]{0,8}") {
+    fn quoted_label_round_trips(label in "[a$\\{\\}\"\\\\\n\u{0}\u{e123}ü]{0,8}") {
         let text = format!("key {} {{ policy = \"read\" }}", quoted_label(&label));
         prop_assert_eq!(decided(&[&text], &format!("key:read {label}")), Some(true));
     }

@@ -1,5 +1,5 @@
-//! Generated policies with what Consul 1.22 decided about them. We may be stricter, never more
-//! permissive. `tests/tests/it/acl_policies.rs` generates and records the sample.
+//! Differential tests against Consul 1.22's decisions on generated policies. We may be stricter,
+//! but never more permissive. `tests/tests/it/acl_policies.rs` generates and records the sample.
 
 use serde::Deserialize;
 
@@ -12,7 +12,7 @@ const SAMPLE: &str = include_str!("../../../../tests/data/consul-policies.jsonl"
 struct Case {
     accepted: Vec<String>,
     rejected: Vec<String>,
-    /// One digit for each probe, `1` if it is allowed, under each default policy.
+    /// Consul's decisions under each default policy: one digit per probe, `1` if allowed.
     deny: String,
     allow: String,
 }
@@ -23,13 +23,13 @@ fn sample() -> (Vec<String>, Vec<Case>) {
     (probes, lines.map(|line| serde_json::from_str(line).unwrap()).collect())
 }
 
-/// Blocks are an extension: Consul's community edition ignores them.
+/// Namespace and partition blocks are an extension that Consul Community Edition ignores.
 fn has_blocks(text: &str) -> bool {
     text.contains("namespace") || text.contains("partition")
 }
 
-/// Asserts that the rules allow nothing that Consul denied, and returns whether they allow all that
-/// it allowed.
+/// Asserts that the rules allow nothing that Consul denied. Returns `true` if they also allow
+/// everything it allowed.
 fn is_equal(probes: &[String], case: &Case, rules: &[Rules]) -> bool {
     let mut is_equal = true;
     for (default, recorded) in
@@ -40,22 +40,22 @@ fn is_equal(probes: &[String], case: &Case, rules: &[Rules]) -> bool {
         for (probe, digit) in probes.iter().zip(recorded.chars()) {
             let (ours, consul) = (authorizer.allows(&right(probe)), digit == '1');
             assert!(consul || !ours, "{probe} under {default:?}: {:#?}", case.accepted);
-            // Here a rule also restricts other spellings of a service's name.
+            // Unlike in Consul, a rule also restricts case variants of a service name.
             is_equal &= ours == consul || probe.contains(char::is_uppercase);
         }
     }
     is_equal
 }
 
-/// Whether the texts have something about which we are stricter on purpose: a name or a level that
-/// is not in lower case.
+/// Returns `true` if a policy has a non-lowercase name or level, where we are deliberately
+/// stricter.
 fn has_upper_case(case: &Case) -> bool {
     let words = ["\"A\"", " A ", "WRITE", "Read", "DENY"];
     case.accepted.iter().any(|text| words.iter().any(|word| text.contains(word)))
 }
 
 #[test]
-fn a_policy_that_consul_rejects_is_rejected_unless_it_has_a_form_of_earlier_releases() {
+fn rejects_what_consul_rejects_except_legacy_forms() {
     let rejected: Vec<String> = sample().1.into_iter().flat_map(|case| case.rejected).collect();
     assert!(rejected.len() > 100);
     for text in rejected {
@@ -66,7 +66,7 @@ fn a_policy_that_consul_rejects_is_rejected_unless_it_has_a_form_of_earlier_rele
 }
 
 #[test]
-fn a_policy_that_consul_accepts_is_accepted_unless_it_is_ambiguous() {
+fn accepts_what_consul_accepts_unless_ambiguous() {
     let accepted = sample().1.into_iter().flat_map(|case| case.accepted);
     for text in accepted.filter(|text| !has_blocks(text)) {
         if let Err(error) = Rules::parse(&text) {
@@ -96,7 +96,7 @@ fn stored_policies_grant_no_more_than_in_consul() {
 }
 
 #[test]
-fn restored_policies_grant_what_they_did_in_consul() {
+fn restored_policies_grant_the_same_as_in_consul() {
     let (probes, cases) = sample();
     for case in &cases {
         let restored = |text: &String| match Rules::rewritten_from_consul(text) {

@@ -1,8 +1,8 @@
-//! Texts of rules as the official build took or refused them.
+//! Policy texts with Consul's recorded behavior.
 
 use super::*;
 
-/// What each text gives, and what it does not.
+/// Policy text, granted permissions and denied permissions.
 const TAKEN: [(&str, &str, &str); 21] = [
     ("", "", "acl:read,key:read a"),
     ("{}", "", "acl:read"),
@@ -59,7 +59,7 @@ const TAKEN: [(&str, &str, &str); 21] = [
     ),
 ];
 
-/// What the refusal of each text begins with.
+/// Policy text and the expected prefix of its error.
 const REFUSED: [(&str, &str); 14] = [
     ("nonsense", "Failed to parse ACL rules: At 1:"),
     ("service \"a\" {", "Failed to parse ACL rules: At 1:"),
@@ -88,7 +88,7 @@ const REFUSED: [(&str, &str); 14] = [
 
 /// acl/A-7, acl/A-11
 #[test]
-fn texts_mean_what_they_mean_officially() {
+fn accepted_policies_match_consul() {
     for (text, given, lacking) in TAKEN {
         let rules = Rules::parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
         let authorizer = Authorizer::new(rules, DefaultPolicy::Deny);
@@ -101,7 +101,7 @@ fn texts_mean_what_they_mean_officially() {
 }
 
 #[test]
-fn texts_are_refused_in_the_official_words() {
+fn parse_errors_match_consul() {
     for (text, expected) in REFUSED {
         let refusal = Rules::parse(text).unwrap_err().to_string();
         assert!(refusal.starts_with(expected), "{text}: {refusal}");

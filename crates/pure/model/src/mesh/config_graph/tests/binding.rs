@@ -1,4 +1,4 @@
-//! What gateways and routes are told of each other.
+//! Tests for the status of API gateways and routes.
 
 use serde_json::{Value, json};
 
@@ -8,17 +8,17 @@ use crate::{Tenancy, Timestamp, mesh::config_graph::settle};
 const NOON: Timestamp = Timestamp(43_200_000_000_000);
 
 impl Shop {
-    /// Writes an entry and what becomes of all.
+    /// Writes an entry and reconciles all statuses.
     fn put_at(&mut self, now: Timestamp, json: &Value) {
         assert_eq!(self.put(json), "fine", "{json}");
         for entry in settle(&self.clone(), now) {
             let key = (Tenancy::default(), entry.kind().to_owned(), entry.name().to_string());
             self.entries.insert(key, entry);
         }
-        assert_eq!(settle(self, Timestamp(0)), [], "once is enough");
+        assert_eq!(settle(self, Timestamp(0)), [], "reconciliation is idempotent");
     }
 
-    /// Its conditions, one on a line.
+    /// Returns an entry's conditions, one per line.
     fn status(&self, kind: &str, name: &str) -> String {
         let entry = &self.entries[&(Tenancy::default(), kind.to_owned(), name.to_owned())];
         let conditions = entry.status().unwrap().conditions.iter();
@@ -46,7 +46,7 @@ fn tcp_route(name: &str, section: &str) -> Value {
 }
 
 #[test]
-fn a_route_is_bound_once_its_gateway_is_there_and_valid() {
+fn route_binds_once_gateway_is_valid() {
     let mut shop = Shop::default();
     shop.put_at(NOON, &tcp_route("db", "db"));
     let valid = "True Accepted : route is valid\n";
@@ -72,7 +72,7 @@ fn a_route_is_bound_once_its_gateway_is_there_and_valid() {
 }
 
 #[test]
-fn one_connection_cannot_want_two_routes() {
+fn tcp_listener_with_two_routes_is_conflicted() {
     let mut shop = Shop::default();
     shop.put_at(NOON, &gateway(&json!([])));
     shop.put_at(NOON, &tcp_route("one", ""));
@@ -84,7 +84,7 @@ fn one_connection_cannot_want_two_routes() {
 }
 
 #[test]
-fn what_keeps_a_route_from_being_bound_is_said() {
+fn status_explains_why_route_is_not_bound() {
     let mut shop = Shop::default();
     shop.put_at(NOON, &gateway(&json!([])));
     let mut route = |section: &str, host: &str, service: &str| {
@@ -121,7 +121,7 @@ fn what_keeps_a_route_from_being_bound_is_said() {
 }
 
 #[test]
-fn a_condition_is_dated_when_it_begins() {
+fn transition_time_changes_only_with_the_condition() {
     let mut shop = Shop::default();
     shop.put_at(Timestamp(1), &gateway(&json!([])));
     shop.put_at(Timestamp(2), &tcp_route("db", "db"));
@@ -133,7 +133,7 @@ fn a_condition_is_dated_when_it_begins() {
 }
 
 #[test]
-fn a_service_goes_on_speaking_what_its_ingress_expects() {
+fn rejects_protocol_change_that_breaks_ingress() {
     let mut shop = Shop::default();
     let http = json!({"Protocol": "http"});
     assert_eq!(shop.defaults("web", &http), "fine");
@@ -148,7 +148,7 @@ fn a_service_goes_on_speaking_what_its_ingress_expects() {
     };
     assert_eq!(shop.defaults("web", &json!({})), refused("web", "tcp", "http"));
     assert_eq!(shop.delete("service-defaults", "web"), refused("web", "tcp", "http"));
-    // A listener that only passes bytes on leads to any service, until its calls are told apart.
+    // A `tcp` listener accepts any service until it gets a router or splitter.
     assert_eq!(shop.defaults("db", &http), "fine");
     let splits = json!([{"Weight": 100}]);
     let splitter = json!({"Kind": "service-splitter", "Name": "db", "Splits": splits});

@@ -1,17 +1,17 @@
-//! Whether the agent accepts the proxy's token. Cached rules are only for an agent that cannot be
-//! reached: after a rejection the proxy is suspended until the agent sends a plan again.
+//! Tracks whether the agent accepts the proxy's token. Cached intentions apply only while the agent
+//! is unreachable: after a rejection, the proxy is suspended until the agent sends a plan again.
 
 use tokio::sync::{Notify, watch};
 
 #[derive(Debug, Default)]
 pub(super) struct Access {
     suspended: watch::Sender<bool>,
-    /// Asks for the plan to be read at once, instead of by a blocking query.
+    /// Triggers an immediate plan read instead of waiting for the blocking query.
     pub(super) recheck: Notify,
 }
 
 impl Access {
-    /// True while the proxy is suspended.
+    /// Returns a receiver that holds `true` while the proxy is suspended.
     pub(super) fn subscribe(&self) -> watch::Receiver<bool> {
         self.suspended.subscribe()
     }
@@ -32,7 +32,7 @@ impl Access {
         }
     }
 
-    /// Returns whether the value has changed.
+    /// Sets the flag and returns `true` if it changed.
     fn set(&self, suspended: bool) -> bool {
         self.suspended.send_if_modified(|now| std::mem::replace(now, suspended) != suspended)
     }

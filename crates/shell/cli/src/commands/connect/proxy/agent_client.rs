@@ -1,9 +1,9 @@
-//! A connection to the agent that picks up a replaced token file.
+//! An agent client that picks up a rotated token file.
 
 use crate::client::{Client, ClientError, Request, Response};
 use crate::report::Failure;
 
-/// Makes a client from flags and environment, which reads the token file.
+/// Creates a client from the flags and environment, rereading the token file.
 pub(super) type Connect<'c> = &'c dyn Fn() -> Result<Client, Failure>;
 
 pub(super) struct AgentClient<'c> {
@@ -29,14 +29,14 @@ impl<'c> AgentClient<'c> {
         let Ok(client) = (self.connect)() else { return first };
         self.client = client;
         match request(&self.client).send_ok().await {
-            // The rejection stands unless the agent takes it back.
+            // Keep the original rejection if the retry fails for an unrelated reason.
             Err(error) if !is_rejection(&error) => first,
             second => second,
         }
     }
 }
 
-/// Whether the agent was reached and rejects the proxy's credentials.
+/// Returns `true` if the agent rejected the proxy's credentials.
 pub(super) const fn is_rejection(error: &ClientError) -> bool {
     matches!(error, ClientError::Status { code: 401 | 403, .. })
 }

@@ -1,4 +1,4 @@
-//! Asking the agent about each caller.
+//! Authorizes inbound connections through the agent's API.
 
 use mesh::{Decision, Plan};
 use proxy::Authority;
@@ -10,17 +10,17 @@ use super::access::Access;
 use super::agent_client::{AgentClient, is_rejection};
 use crate::client::ClientError;
 
-/// Callers that wait for their turn to be asked about.
+/// Capacity of the queue of pending authorization requests.
 const QUEUE: usize = 64;
 
-/// A caller, and who wants to know.
+/// A downstream's SPIFFE ID, and the channel for the decision.
 #[derive(Debug)]
 pub(super) struct Question {
     uri: String,
     answer: oneshot::Sender<Option<Decision>>,
 }
 
-/// The agent, as the proxy's tasks see it.
+/// An [`Authority`] that forwards requests to the authorization workers.
 #[derive(Debug)]
 pub(super) struct Agent(mpsc::Sender<Question>);
 
@@ -32,7 +32,7 @@ struct Verdict {
 }
 
 impl Agent {
-    /// The agent, and the questions to it, for [`answer`].
+    /// Returns the authority and the request queue to pass to [`answer`].
     pub(super) fn new() -> (Self, Mutex<mpsc::Receiver<Question>>) {
         let (sender, receiver) = mpsc::channel(QUEUE);
         (Self(sender), Mutex::new(receiver))
@@ -47,8 +47,8 @@ impl Authority for Agent {
     }
 }
 
-/// Answers questions, one after the other, until there can be none any more. Several of these share
-/// the work, each over a connection of its own.
+/// Serves authorization requests sequentially until the queue closes. Several workers share the
+/// queue, each with its own connection.
 pub(super) async fn answer(
     mut client: AgentClient<'_>,
     questions: &Mutex<mpsc::Receiver<Question>>,
@@ -77,7 +77,7 @@ pub(super) async fn answer(
                 None
             }
         };
-        // Whoever asked may have given up.
+        // The requester may have given up.
         let _ = answer.send(decision);
     }
 }

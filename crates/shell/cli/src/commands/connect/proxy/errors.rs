@@ -1,4 +1,4 @@
-//! Errors of a repeated request to the agent: each is logged once, with its remedy.
+//! Deduplicates the errors of a repeated agent request, logging each once with a suggested fix.
 
 use super::agent_client::is_rejection;
 use crate::client::{ApiErrorKind, ClientError};
@@ -8,9 +8,9 @@ use crate::client::{ApiErrorKind, ClientError};
 pub(super) struct LastError(Option<String>);
 
 impl LastError {
-    /// The line to log, unless the previous attempt failed in the same way.
+    /// Records an error and returns the line to log, unless it repeats the previous one.
     pub(super) fn changed_to(&mut self, error: &ClientError) -> Option<String> {
-        // The URL of a blocking query changes with its index.
+        // Ignore the URL, which changes with a blocking query's index.
         let cause = match error {
             ClientError::Transport { reason, .. } => reason.clone(),
             other => other.to_string(),
@@ -20,7 +20,7 @@ impl LastError {
         is_new.then(|| format!("{error}; {}", remedy(error)))
     }
 
-    /// Records a success; true if it follows an error.
+    /// Records a success and returns `true` if it follows an error.
     pub(super) fn clear(&mut self) -> bool {
         self.0.take().is_some()
     }
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_change_of_error_is_logged_once_with_its_remedy() {
+    fn logs_each_distinct_error_once_with_remedy() {
         let status = |code, body: &str| ClientError::Status { code, body: body.to_owned() };
         let down = |url: &str| ClientError::Transport {
             method: "Get".to_owned(),

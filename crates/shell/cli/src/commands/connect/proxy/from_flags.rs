@@ -1,4 +1,4 @@
-//! A proxy that flags describe.
+//! Proxy configuration given by flags rather than by a registration.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use model::Tenancy;
 const APPLICATION_TIMEOUT: Duration = Duration::from_secs(1);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The flags, read.
+/// Parsed proxy flags.
 #[derive(Debug)]
 pub(super) struct Described {
     pub(super) service: String,
@@ -18,7 +18,7 @@ pub(super) struct Described {
     pub(super) upstreams: Vec<Wanted>,
 }
 
-/// A flag that does not say where something is.
+/// An invalid address or upstream flag.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum AddressError {
     #[error("{0:?} is not host:port")]
@@ -29,7 +29,7 @@ pub(super) enum AddressError {
 
 impl Described {
     pub(super) fn sidecar(self) -> Sidecar {
-        // Without a listener nobody is let through, wherever that would be.
+        // Without a listener there are no inbound connections, so the address is unused.
         let application =
             self.application.unwrap_or_else(|| Listen { address: "127.0.0.1".into(), port: 0 });
         Sidecar {
@@ -44,7 +44,7 @@ impl Described {
     }
 }
 
-/// `host:port`, `:port` or `port`; `host` stands for one that is left out.
+/// Parses `host:port`, `:port` or `port`, with `host` as the default host.
 pub(super) fn address(typed: &str, host: &str) -> Result<Listen, AddressError> {
     let wrong = || AddressError::Address(typed.to_owned());
     let (before, port) = typed.rsplit_once(':').unwrap_or(("", typed));
@@ -57,13 +57,13 @@ pub(super) fn address(typed: &str, host: &str) -> Result<Listen, AddressError> {
     Ok(Listen { address: if named.is_empty() { host } else { named }.into(), port })
 }
 
-/// The same of a flag that need not be given.
+/// Like [`address`], but returns `None` for an empty flag.
 pub(super) fn optional(typed: &str, host: &str) -> Result<Option<Listen>, AddressError> {
     if typed.is_empty() { Ok(None) } else { address(typed, host).map(Some) }
 }
 
-/// `SERVICE:port`, `SERVICE:host:port`, either with `peer:NAME/` before it. `NAME.query` is a
-/// prepared query, and `NAME.service` is the same as `NAME`.
+/// Parses `SERVICE:port` or `SERVICE:host:port`, optionally prefixed with `peer:NAME/`.
+/// `NAME.query` is a prepared query, and `NAME.service` is the same as `NAME`.
 pub(super) fn upstream(typed: &str, home: &Tenancy) -> Result<Wanted, AddressError> {
     let wrong = || AddressError::Upstream(typed.to_owned());
     let (peer, rest) = match typed.strip_prefix("peer:") {
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_may_be_left_out() {
+    fn address_host_is_optional() {
         let text = |typed| address(typed, "0.0.0.0").map(|at| at.to_string());
         assert_eq!(text(":20000").as_deref(), Ok("0.0.0.0:20000"));
         assert_eq!(text("20000").as_deref(), Ok("0.0.0.0:20000"));
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn an_upstream_is_a_service_here_or_at_a_peer() {
+    fn parses_local_and_peer_upstreams() {
         let text = |typed| {
             let wanted = upstream(typed, &Tenancy::default())?;
             Ok::<_, AddressError>(format!("{wanted} on {}", wanted.listen))
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_suffix_gives_the_type_of_an_upstream() {
+    fn suffix_selects_upstream_type() {
         let read = |typed| upstream(typed, &Tenancy::default()).map(|one| (one.name, one.is_query));
         assert_eq!(read("best-db.query:1"), Ok(("best-db".into(), true)));
         assert_eq!(read("db.service:1"), Ok(("db".into(), false)));

@@ -1,4 +1,4 @@
-//! The proxy's log: lines on stderr.
+//! Logging setup for the proxy, which writes to stderr.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use tracing_subscriber::{Layer, layer::SubscriberExt, util::SubscriberInitExt};
 
 use crate::report::{Doing, Failure};
 
-/// Starts logging for the whole process.
+/// Installs the global log subscriber.
 pub(super) fn start(level: &str, json: bool) -> Result<(), Failure> {
     let level = match level.parse().doing("Invalid -log-level")? {
         LogLevel::Trace => LevelFilter::TRACE,

@@ -1,4 +1,4 @@
-//! Which registered proxy stands beside an instance.
+//! Finds the registered sidecar proxy of a service instance.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ struct Proxy {
     instance: String,
 }
 
-/// The ID of the only sidecar of the instance with this ID.
+/// Returns the ID of the instance's sidecar. Fails unless there is exactly one.
 pub(super) async fn sidecar_of(client: &Client, instance: &str) -> Result<String, Failure> {
     let doing = format!("Failed looking up sidecar proxy info for {instance}");
     let services: BTreeMap<String, Service> =

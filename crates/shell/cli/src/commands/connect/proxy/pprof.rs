@@ -1,4 +1,4 @@
-//! `-pprof-addr`: profiles of the proxy, under the names that `go tool pprof` expects.
+//! `-pprof-addr`: serves the proxy's profiles at the paths that `go tool pprof` expects.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -16,9 +16,9 @@ use tokio::time::sleep;
 
 use crate::report::{Doing, Failure};
 
-/// Maximum number of connections that are served at once; others wait in the backlog.
+/// Maximum number of concurrent connections; others wait in the backlog.
 const MAX_CONNECTIONS: usize = 8;
-/// Length of a CPU profile, in seconds: the default, and the maximum.
+/// Default duration of a CPU profile, in seconds.
 const DEFAULT_SECONDS: u64 = 30;
 const MAX_SECONDS: u64 = 3_600;
 /// Pause after a failed `accept`, which usually means that file descriptors have run out.
@@ -32,7 +32,7 @@ const INDEX: &str = "\
 /debug/pprof/heap                resident memory by mapping
 ";
 
-/// Serves profiles at this address, if there is one. Returns only if it cannot be bound.
+/// Serves profiles on the address, if one is given. Returns only if binding fails.
 pub(super) async fn serve(at: Option<&Listen>) -> Result<(), Failure> {
     let Some(at) = at else { return std::future::pending().await };
     let listener = TcpListener::bind((&*at.address, at.port)).await;
@@ -67,11 +67,11 @@ async fn connection(stream: TcpStream) {
     let mut builder = http1::Builder::new();
     // The timer enables the timeout for request headers.
     builder.timer(TokioTimer::new()).keep_alive(false);
-    // A client that goes away concerns only itself.
+    // A client disconnect affects no other connection.
     let _ = builder.serve_connection(TokioIo::new(stream), service).await;
 }
 
-/// The content type and body of a profile.
+/// Returns the content type and body of the requested profile.
 async fn profile(uri: &Uri) -> Result<(&'static str, Vec<u8>), (StatusCode, String)> {
     let parameter = |name: &str| {
         let pairs = uri.query().unwrap_or_default().split('&');

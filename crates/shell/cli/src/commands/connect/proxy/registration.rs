@@ -1,4 +1,4 @@
-//! `-register`: the proxy is in the catalog for as long as it runs.
+//! `-register`: keeps the proxy registered with the agent while it runs.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use super::agent_client::AgentClient;
 use super::errors::LastError;
 use crate::client::{Client, ClientError};
 
-/// Time between two signs of life; the agent waits for three of them.
+/// Interval between TTL check updates. The TTL is three intervals.
 const BEAT: Duration = Duration::from_secs(10);
 
-/// What is registered.
+/// The proxy's service registration.
 #[derive(Debug)]
 pub(super) struct Registration {
     id: String,
@@ -37,8 +37,8 @@ impl Registration {
         Self { id, body }
     }
 
-    /// Registers it, again when the agent has forgotten it, and updates its check, which is
-    /// critical while `suspended` is true. Never returns.
+    /// Registers the proxy, re-registers it if the agent loses it, and updates its TTL check, which
+    /// is critical while `suspended` is true. Never returns.
     pub(super) async fn keep(
         &self,
         mut client: AgentClient<'_>,
@@ -65,11 +65,11 @@ impl Registration {
         }
     }
 
-    /// Takes it out of the catalog.
+    /// Deregisters the proxy.
     pub(super) async fn end(&self, client: &Client) {
         let path = format!("/v1/agent/service/deregister/{}", self.id);
         if let Err(error) = client.put(&path).send_ok().await {
-            tracing::warn!("the proxy stays registered as {:?}: {error}", self.id);
+            tracing::warn!("failed to deregister the proxy {:?}: {error}", self.id);
         }
     }
 

@@ -1,5 +1,5 @@
-//! The proxy at work: the agent's plan and certificates go in, and its connections end before it
-//! does.
+//! The proxy's main loop: feeds it plans and certificates from the agent, and drains connections on
+//! shutdown.
 
 use std::sync::Arc;
 
@@ -18,12 +18,12 @@ use super::watch::{Followed, Rejected};
 use crate::report::Failure;
 use crate::system::interrupt::Interrupt;
 
-/// Whose proxy this is.
+/// Source of the proxy's configuration.
 #[derive(Debug)]
 pub(super) enum Whose {
-    /// The one that is registered under this ID.
+    /// The service registration with this ID.
     Registered(String),
-    /// One that flags describe.
+    /// Command-line flags.
     Described(Sidecar),
 }
 
@@ -35,8 +35,7 @@ struct Leaf {
     key: Secret<String>,
 }
 
-/// Runs until it is interrupted, and then until all connections have ended. `connect` makes a
-/// connection to the agent.
+/// Runs until interrupted, then drains open connections. `connect` creates agent clients.
 pub(super) async fn run(
     connect: Connect<'_>,
     whose: &Whose,
@@ -49,10 +48,10 @@ pub(super) async fn run(
         plan = next_plan(&mut plans, access) => plan,
         () = interrupt.wait() => return Ok(()),
     };
-    // One round for each service that it speaks for: a registration may be given to another.
+    // One iteration per destination service: the registration may be changed to a different one.
     loop {
         let service = (plan.service.clone(), plan.tenancy.clone());
-        tracing::info!("the proxy speaks for {}", plan.service);
+        tracing::info!("running as the proxy for {}", plan.service);
         log_warnings(&plan, &[]);
         access.resume();
         let mut leaves = leaves(client()?, &plan);
@@ -75,11 +74,11 @@ pub(super) async fn run(
             () = follow_leaf(&mut leaves, &settings) => None,
             _ = async { tokio::join!(a, b, c, d) } => None,
         };
-        tracing::info!("nothing new is accepted; waiting for open connections to end");
+        tracing::info!("stopped accepting connections; draining the open ones");
         stop.cancel();
         tokio::select! {
             () = running => {}
-            // Told twice, it does not wait.
+            // A second interrupt skips the drain.
             () = interrupt.wait() => return Ok(()),
         }
         match next {
@@ -107,7 +106,7 @@ fn leaves<'c>(client: AgentClient<'c>, plan: &Plan) -> Followed<'c> {
 
 async fn identity(leaves: &mut Followed<'_>) -> ServiceIdentity {
     loop {
-        // The plan needs the same permission, and its rejection suspends the proxy.
+        // The plan requires the same permission, and its rejection suspends the proxy.
         let Ok(Leaf { chain, key }) = leaves.next().await else { continue };
         match ServiceIdentity::new(&chain, &key) {
             Ok(identity) => return identity,
@@ -116,18 +115,18 @@ async fn identity(leaves: &mut Followed<'_>) -> ServiceIdentity {
     }
 }
 
-/// Hands on every new certificate. Never returns.
+/// Publishes each new leaf certificate. Never returns.
 async fn follow_leaf(leaves: &mut Followed<'_>, settings: &watch::Sender<Settings>) {
     loop {
         let identity = identity(leaves).await;
         if settings.borrow().identity != identity {
             settings.send_modify(|settings| settings.identity = identity);
-            tracing::info!("the service has a new certificate");
+            tracing::info!("loaded a new leaf certificate");
         }
     }
 }
 
-/// Hands on every new plan. Returns the first one that is for another service.
+/// Publishes each new plan. Returns the first one that is for a different service.
 async fn follow_plan(
     plans: &mut Followed<'_>,
     settings: &watch::Sender<Settings>,
@@ -139,7 +138,7 @@ async fn follow_plan(
         if (&plan.service, &plan.tenancy) != (&service.0, &service.1) {
             return plan;
         }
-        // An answer may be new and say the same.
+        // A new response may carry an unchanged plan.
         settings.send_if_modified(|settings| {
             let is_new = *settings.plan != plan;
             if is_new {
@@ -148,16 +147,18 @@ async fn follow_plan(
             }
             is_new
         });
-        // After the plan was handed on, so that no caller meets the old rules.
+        // Resume only after publishing the plan, so that no connection is checked against stale
+        // intentions.
         access.resume();
     }
 }
 
-/// The next plan. Suspends the proxy if the agent rejects its token meanwhile.
+/// Waits for the next plan, suspending the proxy if the agent rejects its token meanwhile.
 async fn next_plan(plans: &mut Followed<'_>, access: &Access) -> Plan {
     loop {
         tokio::select! {
-            // First, because a plan that was requested before a rejection must not lift it.
+            // Poll `recheck` first: a plan requested before a rejection must not lift the
+            // suspension.
             biased;
             () = access.recheck.notified() => plans.restart(),
             plan = plans.next() => match plan {
@@ -168,7 +169,7 @@ async fn next_plan(plans: &mut Followed<'_>, access: &Access) -> Plan {
     }
 }
 
-/// Logs those of the plan's warnings that are not among the `known` ones.
+/// Logs the plan's warnings that are not in `known`.
 fn log_warnings(plan: &Plan, known: &[String]) {
     for warning in plan.warnings.iter().filter(|warning| !known.contains(warning)) {
         tracing::warn!("{warning}");

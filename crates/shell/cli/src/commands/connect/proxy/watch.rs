@@ -1,4 +1,5 @@
-//! An answer of the agent that is read again as soon as it changes, however long the agent is away.
+//! Watches an agent endpoint with blocking queries, retrying for as long as the agent is
+//! unreachable.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -12,11 +13,11 @@ use super::agent_client::{AgentClient, is_rejection};
 use super::errors::LastError;
 use crate::client::{ClientError, Response};
 
-/// How long one read waits for a change.
+/// The `wait` time of each blocking query.
 const WAIT: Duration = Duration::from_secs(60);
-/// After this an agent that still says nothing counts as away.
+/// Time after which an unresponsive agent is considered unreachable.
 const PATIENCE: Duration = Duration::from_secs(90);
-/// The first pause after a failure, which doubles with each further one.
+/// Delay after the first failure; it doubles with each further one.
 const PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
@@ -24,24 +25,24 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(super) struct Rejected;
 
-/// What is read.
+/// State of a watch on one endpoint.
 pub(super) struct Followed<'c> {
     client: AgentClient<'c>,
     what: &'static str,
     path: String,
-    /// Sent along with each read, if there is one.
+    /// If set, each read is a `POST` with this body.
     body: Option<Value>,
-    /// Where the service is; empty for what flags and environment say.
+    /// Namespace of the service; empty to use the client's default.
     namespace: Str,
-    /// Index of the last answer.
+    /// Index of the last response.
     index: u64,
-    /// In a row.
+    /// Number of consecutive failures.
     failures: u32,
     last_error: LastError,
 }
 
 impl<'c> Followed<'c> {
-    /// `what` is the answer's name in the log.
+    /// Creates a watch. `what` names the resource in log lines.
     pub(super) fn new(
         client: AgentClient<'c>,
         what: &'static str,
@@ -52,7 +53,7 @@ impl<'c> Followed<'c> {
         Self { client, what, path, body, namespace, index: 0, failures: 0, last_error }
     }
 
-    /// The same in this namespace.
+    /// Sets the namespace to query.
     pub(super) fn in_namespace(self, namespace: &Str) -> Self {
         Self { namespace: namespace.clone(), ..self }
     }
@@ -62,8 +63,9 @@ impl<'c> Followed<'c> {
         self.index = 0;
     }
 
-    /// The first answer, then one after each change or timeout. Retries after any error but a
-    /// rejection, which the caller must act on before it calls again.
+    /// Returns the current value at first, then the value after each change or wait timeout.
+    /// Retries on any error except a token rejection, which the caller must handle before calling
+    /// again.
     pub(super) async fn next<T: DeserializeOwned>(&mut self) -> Result<T, Rejected> {
         loop {
             self.back_off().await;
@@ -72,7 +74,7 @@ impl<'c> Followed<'c> {
                 Ok((index, value)) => {
                     (self.index, self.failures) = (index.unwrap_or_default(), 0);
                     if self.last_error.clear() {
-                        tracing::info!("the agent answers again about {}", self.what);
+                        tracing::info!("reading {} from the agent works again", self.what);
                     }
                     return Ok(value);
                 }
@@ -81,7 +83,7 @@ impl<'c> Followed<'c> {
             if let Some(line) = self.last_error.changed_to(&error) {
                 tracing::warn!("cannot read {}, retrying: {line}", self.what);
             }
-            // Another run of the agent may count anew.
+            // Indexes may reset if the agent restarted.
             self.restart();
             self.failures = self.failures.saturating_add(1);
             if is_rejection(&error) {
@@ -92,7 +94,7 @@ impl<'c> Followed<'c> {
 
     async fn read(&mut self) -> Result<Response, ClientError> {
         let Self { client, path, body, namespace, index, .. } = self;
-        // Only the first attempt blocks: whether another token is accepted must be known at once.
+        // Only the first attempt blocks: a retry with a new token must return immediately.
         let index = Cell::new(*index);
         let response = client.send(|client| {
             let request = match &*body {
@@ -107,14 +109,14 @@ impl<'c> Followed<'c> {
                     .query("wait", format!("{}s", WAIT.as_secs())),
             }
         });
-        let away = |_| ClientError::Decode(format!("there was none within {PATIENCE:?}"));
+        let away = |_| ClientError::Decode(format!("no response within {PATIENCE:?}"));
         timeout(PATIENCE, response).await.map_err(away)?
     }
 
     async fn back_off(&self) {
         let Some(doublings) = self.failures.checked_sub(1) else { return };
         let pause = PAUSE.saturating_mul(1 << doublings.min(10)).min(LONGEST_PAUSE);
-        // Not all proxies of a machine at the same moment.
+        // Add jitter so that the proxies on one host do not retry in lockstep.
         sleep(pause.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
     }
 }
