@@ -1,7 +1,7 @@
-//! The arguments of a verb: switches, and names with a value, as `--name=value` or `--name value`.
+//! Parses a subcommand's arguments: switches, and options as `--name=value` or `--name value`.
 
-/// What was given, in order: a switch has no value. `usage` ends the error about anything that is
-/// neither.
+/// Returns the arguments in order; a switch has no value. Anything else is an error that ends with
+/// `usage`.
 pub(crate) fn read<'a>(
     args: &'a [String],
     switches: &[&str],
@@ -23,17 +23,17 @@ pub(crate) fn read<'a>(
     Ok(read)
 }
 
-/// The error about an argument that nobody expects, or whose value is none.
+/// Formats the error for an unknown argument or an invalid value.
 pub(crate) fn unexpected(arg: &str, usage: &str) -> String {
     format!("unexpected \"{arg}\"; usage: {usage}")
 }
 
-/// A number that is not 0.
+/// Parses a nonzero number.
 pub(crate) fn positive<N: std::str::FromStr + PartialEq + From<u8>>(value: &str) -> Option<N> {
     value.parse().ok().filter(|number| *number != N::from(0))
 }
 
-/// A line as a shell gives it to the program.
+/// Splits a command line into arguments.
 #[cfg(test)]
 pub(crate) fn words(line: &str) -> Vec<String> {
     line.split_whitespace().map(str::to_owned).collect()
@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn both_forms_of_a_value_are_read_and_what_has_none_is_refused() {
+    fn accepts_both_value_forms_and_rejects_missing_value() {
         let pairs = r#"[("--a", Some("1=2")), ("--keep", None), ("--b", Some("x"))]"#;
         assert_eq!(read_line("--a=1=2 --keep --b x").unwrap(), pairs);
         assert_eq!(read_line("--a").unwrap_err(), "unexpected \"--a\"; usage: verb");

@@ -1,23 +1,23 @@
-//! `cargo xtask bench` and `cargo xtask profile`: the package `bench`, built for release, because
-//! it shares the machine with what it measures.
+//! `cargo xtask bench` and `cargo xtask profile`. The `bench` package is built in release mode,
+//! because it shares the machine with the server under test.
 
 use std::process::Command;
 
 use product_tests::project::root;
 
-/// Rounds over the named binaries, and a table.
+/// Benchmarks the named binaries and prints a table.
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
     start(&[], args)
 }
 
-/// One case on one binary under a profiler.
+/// Profiles one case on one binary.
 pub(crate) fn profile(args: &[String]) -> Result<(), String> {
     start(&["profile"], args)
 }
 
 fn start(verb: &[&str], args: &[String]) -> Result<(), String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    // The paths of binaries are relative to where the user stands.
+    // Keep the working directory: binary paths are relative to it.
     let status = Command::new(cargo)
         .args(["run", "--quiet", "--release", "--package", "bench", "--manifest-path"])
         .arg(root().join("Cargo.toml"))

@@ -5,16 +5,16 @@ use product_tests::browser::prepare;
 
 use crate::step;
 
-/// The verb, which the gate runs as one of its jobs.
+/// Runs the browser tests. The gate runs this as one of its jobs.
 pub(crate) fn run() -> Result<(), String> {
     let browser = prepare()?;
-    step::heading("types of the scripts");
+    step::heading("type-check scripts");
     browser.check_types()?;
     step::heading("the web UI in a browser");
     browser.run("test.js", &[], &binary::path(Build::Plain)?)
 }
 
-/// Makes the picture of the README, or with a folder pictures of all pages.
+/// Captures the README screenshot, or screenshots of all pages if a directory is given.
 pub(crate) fn screenshot(arguments: &[String]) -> Result<(), String> {
     if arguments.len() > 1 || arguments.iter().any(|argument| argument.starts_with('-')) {
         return Err("usage: cargo xtask screenshot [FOLDER]".to_owned());

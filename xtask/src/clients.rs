@@ -1,11 +1,11 @@
-//! `cargo xtask clients`: programs that people already use with a cluster.
+//! `cargo xtask clients`: tests with published Consul clients.
 
 use product_tests::binary::{self, Build};
 use product_tests::clients::prepare;
 
 use crate::step;
 
-/// The verb, which the gate runs as one of its jobs.
+/// Runs the client tests. The gate runs this as one of its jobs.
 pub(crate) fn run() -> Result<(), String> {
     let clients = prepare()?;
     step::heading("published clients");

@@ -1,4 +1,4 @@
-//! `cargo xtask demo`: two clusters, started and walked through as docs/start/walkthrough.md says.
+//! `cargo xtask demo`: starts two clusters and runs docs/start/walkthrough.md against them.
 
 use std::path::PathBuf;
 
@@ -13,10 +13,9 @@ use crate::arguments;
 
 const USAGE: &str = "cargo xtask demo [--keep] [--seed=N] [--fail-at=export]";
 
-/// The environment variable that holds back what one cluster sends to the other.
+/// Environment variable that enables the failpoint that blocks peering exports.
 const HELD_BACK: (&str, &str) = ("FAILPOINTS", "peering-export=return");
 
-/// What the user asked for.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Request {
     keep: bool,
@@ -24,7 +23,6 @@ struct Request {
     fail_at_export: bool,
 }
 
-/// The verb.
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let request = parse(args)?;
     let build = if request.fail_at_export { Build::Failpoints } else { Build::Plain };
@@ -62,7 +60,7 @@ fn prepare(build: Build, seed: Option<u64>) -> Result<Settings, String> {
     })
 }
 
-/// The path of this program; on Linux one that stays good when it is built anew meanwhile.
+/// Returns the path of this program. On Linux it stays valid if the binary is rebuilt meanwhile.
 pub(crate) fn own_program() -> Result<PathBuf, String> {
     let running = PathBuf::from(format!("/proc/{}/exe", std::process::id()));
     match running.exists() {
@@ -92,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn arguments_are_read_and_unknown_ones_refused() {
+    fn parses_arguments_and_rejects_unknown_ones() {
         let parse = |line| parse(&arguments::words(line));
         let all = Request { keep: true, seed: Some(7), fail_at_export: true };
         assert_eq!(parse("--keep --seed 7 --fail-at=export"), Ok(all));

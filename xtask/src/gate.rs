@@ -20,7 +20,7 @@ const USAGE: &str = "cargo xtask test [--quick]";
 
 const CLIPPY: [&str; 6] = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
 
-/// Runs the cheapest steps first, so that a mistake shows soon.
+/// Runs the cheapest steps first, to fail fast.
 pub(crate) fn test(args: &[String]) -> Result<(), String> {
     let quick = match arguments::read(args, &["--quick"], USAGE)?.as_slice() {
         [] => false,
@@ -59,14 +59,15 @@ pub(crate) fn test(args: &[String]) -> Result<(), String> {
     Ok(())
 }
 
-/// Installs what the tests need beside Rust.
+/// Installs the non-Rust tools that the tests need.
 fn prepare() -> Result<Selection, String> {
     is_available(dig::prepare())?;
     let browser = is_available(browser::prepare())?;
     Ok(Selection::Full { browser, clients: is_available(clients::prepare())? })
 }
 
-/// In CI a missing tool is an error; elsewhere the gate goes on without it, and says so.
+/// Returns `true` if a tool was prepared. A missing tool is an error in CI, and a printed notice
+/// elsewhere.
 fn is_available<T>(prepared: Result<T, String>) -> Result<bool, String> {
     match prepared {
         Ok(_) => Ok(true),
@@ -95,7 +96,7 @@ fn report(outcomes: &[Outcome]) -> Result<(), String> {
     if failed.is_empty() { Ok(()) } else { Err(format!("\nFailed: {}", failed.join(", "))) }
 }
 
-/// Lints the scripts in other languages than Rust.
+/// Lints the non-Rust scripts.
 pub(crate) fn lint() -> Result<(), String> {
     step::timed("linters", || {
         let files = tidy::files::read_all(&root())?;
@@ -106,7 +107,7 @@ pub(crate) fn lint() -> Result<(), String> {
     })
 }
 
-/// Everything that never writes to the sources.
+/// Runs the checks that do not modify the sources.
 pub(crate) fn verify() -> Result<(), String> {
     check_sources()?;
     let docs = ["doc", "--workspace", "--no-deps"];
@@ -115,7 +116,7 @@ pub(crate) fn verify() -> Result<(), String> {
     Ok(())
 }
 
-/// What a tool can mend by itself.
+/// Applies the automatic fixes of clippy and rustfmt.
 pub(crate) fn fix() -> Result<(), String> {
     let fix =
         ["clippy", "--fix", "--workspace", "--all-targets", "--allow-dirty", "--allow-staged"];

@@ -1,9 +1,9 @@
-//! `cargo xtask <verb>`: the project's own commands. It needs Rust, a C compiler, git and, for the
-//! demo, curl; `browser` says what it needs.
+//! `cargo xtask <command>`: the project's development tasks. They need Rust, a C compiler, git and,
+//! for the demo, curl; `browser` reports its own prerequisites.
 #![allow(
     clippy::print_stdout,
     clippy::print_stderr,
-    reason = "a command line tool talks to its user"
+    reason = "a command-line tool prints its output"
 )]
 
 mod arguments;
@@ -23,38 +23,38 @@ mod tidy;
 use std::process::ExitCode;
 
 const USAGE: &str = "\
-Usage: cargo xtask <verb>
+Usage: cargo xtask <command>
 
   demo [--keep] [--seed N] [--fail-at=export]
-               start two clusters and walk through docs/start/walkthrough.md
+               Start two clusters and run docs/start/walkthrough.md
   test [--quick]
-               what CI runs: fmt --check, tidy, linters, clippy, all tests, the web UI in a browser,
-               published clients; --quick leaves out the linters, the slow suites, and
+               Run the CI checks: fmt --check, tidy, linters, clippy, all tests, browser tests and
+               published clients. --quick skips the linters, the slow suites, and
                test binaries that passed before and have not changed
-  lint         linters for JavaScript, Python, Go and shell, a part of test
-  browser      the web UI of two clusters in a real browser, a part of test
-  clients      published clients in Go, Python and JavaScript, Prometheus and HAProxy, a part of test
+  lint         Lint JavaScript, Python, Go and shell (part of test)
+  browser      Test the web UI of two clusters in a real browser (part of test)
+  clients      Test Go, Python and JavaScript clients, Prometheus and HAProxy (part of test)
   screenshot [FOLDER]
-               make the picture of the README, or pictures of all pages in FOLDER
+               Capture the README screenshot, or all pages into FOLDER
   storm [--peered] [--rounds=200] [--seed=N]
-               kill -9 a writing server again and again: nothing acknowledged may be lost; with --peered two
-               servers, in the middle of a full sync: in the end each holds what the other exports
+               Repeatedly kill -9 a server under writes and check that no acknowledged write is lost.
+               With --peered, kill two peered servers during a full sync and check that they converge
   soak [--minutes=60] [--seed=N] [--binary=PATH | --debug]
-               two peered clusters under churn: nothing may grow or be left over
+               Run two peered clusters under churn and check for leaks
   bench NAME=PATH [NAME=PATH …] [--cases=kv,dns] [--rounds=5] [--seconds=3]
-               measure consul binaries side by side and print a table (docs/reference/benchmarks.md)
+               Benchmark consul binaries side by side (docs/reference/benchmarks.md)
   profile CASE NAME=PATH [--seconds=3]
-               where a server spends its CPU time under a case of bench
+               Profile a server's CPU usage under one benchmark case
   package [--binary=PATH]
-               a .deb and a .tar.gz below target/package/ (docs/start/install.md)
-  verify       everything that only looks: fmt --check, tidy, clippy, docs
-  fix          what can be mended by a tool: fmt, clippy --fix
-  tidy         the project's own rules about its files
-  docs         regenerate the reference pages that are derived from the code
+               Build a .deb and a .tar.gz in target/package/ (docs/start/install.md)
+  verify       Run the read-only checks: fmt --check, tidy, clippy, docs
+  fix          Apply automatic fixes: fmt, clippy --fix
+  tidy         Check the project's own source rules
+  docs         Regenerate the reference pages that are derived from the code
   manual [FILE]
-               the manual page consul(1), made of the commands' own help
+               Generate the manual page consul(1) from the commands' help
   serve-http PORT
-               a small HTTP service: GET /fail makes it answer 503, GET /ok 200 again";
+               Run a small HTTP service: GET /fail switches it to 503, GET /ok back to 200";
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -81,7 +81,7 @@ fn main() -> ExitCode {
             println!("{USAGE}");
             Ok(())
         }
-        Some(other) => Err(format!("unknown verb \"{other}\"\n\n{USAGE}")),
+        Some(other) => Err(format!("unknown command \"{other}\"\n\n{USAGE}")),
         None => Err(USAGE.to_owned()),
     };
     match outcome {

@@ -1,7 +1,7 @@
-//! `cargo xtask package`: what people install, as a `.deb` and as a `.tar.gz`.
+//! `cargo xtask package`: builds the release `.deb` and `.tar.gz`.
 //!
-//! Read in this order: `contents` names the files, `release` says what they are, `tarball` and
-//! `deb` write them. No tool of Debian is needed, so that any machine that builds can package.
+//! `contents` lists the files, `release` holds the metadata, and `tarball` and `deb` write the
+//! archives. No Debian tools are needed, so any build machine can package.
 
 mod contents;
 mod deb;
@@ -26,12 +26,11 @@ use tarball::Member;
 
 const USAGE: &str = "cargo xtask package [--binary=PATH]";
 
-/// The verb.
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let binary = match given(args)? {
         Some(path) => path,
         None => {
-            println!("Building consul for servers; that takes about 28 CPU-minutes …");
+            println!("Building consul for distribution; this takes about 28 CPU-minutes …");
             binary::distributed()?
         }
     };
@@ -69,7 +68,7 @@ fn manual(binary: &Path) -> Result<Vec<u8>, String> {
     let path = binary.canonicalize().map_err(|e| format!("{}: {e}", binary.display()))?;
     let output = Command::new(path).arg("-manual").output();
     let output = output.map_err(|e| {
-        format!("{} does not run here: {e}; package it on a machine of its kind", binary.display())
+        format!("cannot run {}: {e}; package it on a machine of the same architecture", binary.display())
     })?;
     if output.status.success() && output.stdout.starts_with(b".TH") {
         Ok(output.stdout)
@@ -78,7 +77,7 @@ fn manual(binary: &Path) -> Result<Vec<u8>, String> {
     }
 }
 
-/// Both archives, by name.
+/// Builds both archives and returns them with their file names.
 fn archives(
     release: &Release,
     binary: &[u8],

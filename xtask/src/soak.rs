@@ -1,5 +1,5 @@
-//! `cargo xtask soak`: two peered clusters under churn, watched for what grows and for what is left
-//! over. Ctrl-C prints the report so far.
+//! `cargo xtask soak`: runs two peered clusters under churn and checks for resource growth and
+//! leaks. Ctrl-C prints the report so far.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::arguments;
 const USAGE: &str = "cargo xtask soak [--minutes=N] [--seed=N] [--binary=PATH | --debug]";
 const MINUTES: u64 = 60;
 
-/// Which binary is meant.
+/// The binary to test.
 #[derive(Debug, PartialEq, Eq)]
 enum Binary {
     Optimized,
@@ -24,7 +24,6 @@ enum Binary {
     Given(PathBuf),
 }
 
-/// What the user asked for.
 #[derive(Debug, PartialEq, Eq)]
 struct Request {
     minutes: u64,
@@ -32,7 +31,7 @@ struct Request {
     binary: Binary,
 }
 
-/// The verb. Fails on anything that grew, was left over, differed or was lost.
+/// Runs the soak test. Fails on resource growth, leaks, divergence or data loss.
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let request = parse(args)?;
     let seed = request.seed.unwrap_or_else(Random::fresh_seed);
@@ -61,7 +60,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
 fn stop_at_interrupt() -> Result<Stop, String> {
     let failed = |e| format!("cannot catch Ctrl-C: {e}");
     let interrupted = Arc::new(AtomicBool::new(false));
-    // In this order: the first signal must not find the flag set.
+    // Order matters: the first signal must not find the flag set.
     signal_hook::flag::register_conditional_shutdown(SIGINT, 130, Arc::clone(&interrupted))
         .map_err(failed)?;
     signal_hook::flag::register(SIGINT, Arc::clone(&interrupted)).map_err(failed)?;
@@ -92,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn arguments_are_read_and_unknown_ones_refused() {
+    fn parses_arguments_and_rejects_unknown_ones() {
         let parse = |line| parse(&arguments::words(line));
         let default = Request { minutes: 60, seed: None, binary: Binary::Optimized };
         assert_eq!(parse(""), Ok(default));

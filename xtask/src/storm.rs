@@ -1,5 +1,5 @@
-//! `cargo xtask storm`: the crash loop. Writers, kill -9, and a look at the first answers of the
-//! next start; with one server, or with two that are peers.
+//! `cargo xtask storm`: a crash loop. Kills a server with SIGKILL under writes and checks its first
+//! responses after the restart. Runs with one server or two peered ones.
 
 use product_tests::binary::{self, Build};
 use product_tests::random::Random;
@@ -10,7 +10,6 @@ use crate::arguments;
 const USAGE: &str = "cargo xtask storm [--peered] [--rounds=N] [--seed=N]";
 const ROUNDS: u32 = 200;
 
-/// What the user asked for.
 #[derive(Debug, PartialEq, Eq)]
 struct Request {
     peered: bool,
@@ -18,8 +17,8 @@ struct Request {
     seed: Option<u64>,
 }
 
-/// The verb. Fails on any loss, when peers do not come to hold the same, and when a long run saw no
-/// snapshot or no kill inside of a full sync.
+/// Runs the crash loop. Fails on data loss, if peers do not converge, or if a long run saw no
+/// snapshot or no kill during a full sync.
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let request = parse(args)?;
     let seed = request.seed.unwrap_or_else(Random::fresh_seed);
@@ -60,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn arguments_are_read_and_unknown_ones_refused() {
+    fn parses_arguments_and_rejects_unknown_ones() {
         let parse = |line| parse(&arguments::words(line));
         assert_eq!(parse(""), Ok(Request { peered: false, rounds: 200, seed: None }));
         let request = Request { peered: true, rounds: 7, seed: Some(9) };

@@ -1,5 +1,5 @@
-//! The project's own rules about its files. Each rule is a function from files to findings; each
-//! has a test that proves it can fail.
+//! Project-specific lints. Each rule is a function from files to findings, with a test that shows
+//! it can fail.
 
 mod citations;
 mod comment_width;
@@ -27,12 +27,12 @@ mod vocabulary;
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// Something that a rule objects to.
+/// A violation of a rule.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Finding {
     /// Path below the root, with `:line` where there is one.
     place: String,
-    /// What is wrong and how to mend it.
+    /// The problem and its fix.
     text: String,
 }
 

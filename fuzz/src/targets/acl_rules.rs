@@ -1,4 +1,4 @@
-//! Texts of policies (`model::acl::Rules`).
+//! Fuzzes the ACL rule parser (`model::acl::Rules`).
 
 use model::{
     Tenancy,

@@ -1,4 +1,4 @@
-//! Rows of the log and files of snapshots (`raft`).
+//! Fuzzes the decoding of Raft log records and snapshot files (`raft`).
 
 use raft::records;
 

@@ -1,6 +1,6 @@
-//! Golden tests: the recorded story of two official clusters, told again to two agents of the
-//! binary under test, each answer compared with the recorded one. Known differences
-//! are listed in `tests/data/golden/differences.md`.
+//! Golden tests: replay a session recorded from two Consul clusters against two agents of the
+//! binary under test, and compare each response with the recording. Known differences are listed in
+//! `tests/data/golden/differences.md`.
 
 mod step;
 

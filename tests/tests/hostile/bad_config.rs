@@ -101,7 +101,7 @@ fn rejects_invalid_flags() {
         (&["-bind=x", "-dev"], "bind_addr: invalid ip address: x"),
         (
             &["-bind=198.51.100.7", "-dev"],
-            "bind_addr 198.51.100.7 is no address of this machine; it has ",
+            "bind_addr 198.51.100.7 is not an address of this machine; available addresses: ",
         ),
         (&["-config-file=nope.hcl"], "failed to read nope.hcl: No such file or directory"),
         (&["-config-file=nope.txt"], "nope.txt has unknown extension"),

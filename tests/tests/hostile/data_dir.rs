@@ -159,7 +159,7 @@ fn leaves_foreign_data_dir_unmodified() {
             "raft/snapshots/2-18-1/state.bin",
             "it holds \"snapshots\", which another program left there",
         ),
-        ("raft/peers.info", "it has the data of an official server"),
+        ("raft/peers.info", "it contains the data of a HashiCorp Consul server"),
     ]
     .into_iter()
     .enumerate()

@@ -71,7 +71,7 @@ async fn rejections_use_consul_status_codes_and_are_delayed() {
 }
 
 /// Credentials of any size get a short, delayed error that does not echo them.
-/// `agent::peering::what_strangers_present_never_reaches_the_log` checks that they are not logged.
+/// `agent::peering::invalid_secrets_never_reach_the_raft_log` checks that they are not logged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_secret_exchange_gets_short_delayed_error() {
     let guarded = Guarded::start("strangers");

@@ -79,7 +79,7 @@ fn full_disk_rejects_writes_serves_reads_and_loses_nothing() {
         said.lines().count() == 1 && said.contains("raft.db"),
         "expected one line naming the file: {said}"
     );
-    assert!(said.contains("writes are refused") || said.contains("not confirmed"), "{said}");
+    assert!(said.contains("writes are refused") || said.contains("may or may not have been applied"), "{said}");
 
     for path in ["/v1/kv/more", "/v1/catalog/register", "/v1/config"] {
         let body = match path {

@@ -17,7 +17,6 @@ pub(super) struct Suite {
     pub(super) executable: PathBuf,
 }
 
-/// What the build produced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Artifacts {
     /// Has failpoints, because the dev-dependencies of `raft` enable them.
@@ -63,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn test_binaries_are_told_apart_from_the_product() {
+    fn distinguishes_test_binaries_from_product() {
         let message = |name: &str, kind: &str, test: bool, executable: Option<&str>| {
             let target = json!({"name": name, "kind": [kind]});
             json!({"manifest_path": "/p/c/Cargo.toml", "target": target, "profile": {"test": test},

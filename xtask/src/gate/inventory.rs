@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_test_that_is_not_compiled_is_named_even_if_another_has_its_name() {
+    fn reports_uncompiled_test_despite_duplicate_name() {
         let listings = BTreeMap::from([("a", "m::one: test\ntwo: test\n".to_owned())]);
         let sources = [
             ("a/src/m.rs", "#[test]\nfn one() {}\n// #[test] fn comment()\n#[test] fn $name() {}"),

@@ -1,4 +1,4 @@
-//! Which test jobs run, in which order, and with how many threads.
+//! Selection, order and thread counts of the test jobs.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,7 +9,7 @@ use super::build::{Artifacts, Suite};
 use super::pool::Job;
 use crate::{demo, step};
 
-/// Which jobs are wanted.
+/// The set of jobs to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Selection {
     /// The test binaries that are not in [`SLOW`].

@@ -1,4 +1,4 @@
-//! Remembers which build of each test binary has passed, so that `--quick` can skip it.
+//! Records which build of each test binary has passed, so that `--quick` can skip it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -18,7 +18,7 @@ impl Stamp {
         Self { file, build: modified.ok().map(|time| format!("{} {time:?}", program.display())) }
     }
 
-    /// Whether the latest run was of this build, and passed.
+    /// Returns `true` if the latest run was of this build and passed.
     pub(super) fn is_current(&self) -> bool {
         self.build.is_some() && std::fs::read_to_string(&self.file).ok() == self.build
     }

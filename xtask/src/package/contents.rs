@@ -1,20 +1,18 @@
-//! What lies beside the binary, and where: in a system that the `.deb` is installed on, and in the
-//! folder that the `.tar.gz` unpacks to.
+//! The files shipped with the binary, and their paths in the `.deb` and the `.tar.gz`.
 
 use std::path::Path;
 
 use super::tarball::{self, Member};
 
-/// A file of the project, its place below `/`, and its place in the folder.
+/// Source path, installed path relative to `/`, and path in the tarball.
 const FILES: &[(&str, &str, &str)] = &[
     (
         "packaging/linux/consul.service",
         "usr/lib/systemd/system/consul.service",
         "systemd/consul.service",
     ),
-    // Beginnings of a configuration: the script `postinst` puts them into /etc/consul.d where
-    // there is none. As files of the package itself, dpkg would ask about each that was changed,
-    // and an installation without a person would end there.
+    // Initial configuration, which `postinst` copies to /etc/consul.d if absent. If these were
+    // conffiles, dpkg would prompt for each modified one and block unattended installs.
     ("packaging/linux/consul.hcl", "usr/share/proconsul/consul.hcl", "consul.d/consul.hcl"),
     ("packaging/linux/consul.env", "usr/share/proconsul/consul.env", "consul.d/consul.env"),
     (
@@ -43,17 +41,17 @@ const FILES: &[(&str, &str, &str)] = &[
 /// The files of both archives.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Contents {
-    /// Below `/`.
+    /// Files of the `.deb`, relative to `/`.
     pub(super) installed: Vec<Member>,
-    /// Below the folder.
+    /// Files of the tarball, relative to its top-level directory.
     pub(super) unpacked: Vec<Member>,
 }
 
 impl Contents {
-    /// What the project's files give; `root` is the project's folder.
+    /// Reads the files from the project directory `root`.
     pub(super) fn read(root: &Path) -> Result<Self, String> {
         let mut contents = Self::default();
-        // Debian has the text of the licence already, and wants a file that says which one it is.
+        // Debian ships the licence text itself and requires a copyright file that refers to it.
         let copyright = read(root, "packaging/debian/copyright")?;
         contents.installed.push(Member::new("usr/share/doc/proconsul/copyright", 0o644, copyright));
         contents.unpacked.push(Member::new("LICENSE", 0o644, read(root, "LICENSE")?));
@@ -79,7 +77,7 @@ impl Contents {
     }
 }
 
-/// A file of the project.
+/// Reads a project file.
 pub(super) fn read(root: &Path, name: &str) -> Result<Vec<u8>, String> {
     std::fs::read(root.join(name)).map_err(|e| format!("{name}: {e}"))
 }

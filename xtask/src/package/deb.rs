@@ -1,4 +1,4 @@
-//! A Debian package: an `ar` archive with a version, what dpkg reads, and what it unpacks.
+//! Writes a Debian package: an `ar` archive of the format version, control files and data.
 
 use std::fmt::Write as _;
 
@@ -8,8 +8,8 @@ use super::tarball::{self, Member};
 /// The scripts that dpkg runs, below `packaging/debian/`.
 pub(super) const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 
-/// The official package is called `consul`. Ours has a name of its own, so that no upgrade ever
-/// puts one in the place of the other unasked, and takes its place when somebody installs it.
+/// Template of the control file. HashiCorp's package is named `consul`. Ours has a different name,
+/// so that an upgrade never swaps one for the other, and replaces it when installed explicitly.
 const CONTROL: &str = "\
 Package: proconsul
 Version: @VERSION@
@@ -24,12 +24,12 @@ Replaces: consul
 Section: net
 Priority: optional
 Description: service discovery and cluster peering, a drop-in consul
- An agent that keeps services, their health and their configuration, answers
- by HTTP and DNS, and shares services with other clusters: two clusters
+ An agent that tracks services, their health and their configuration, serves
+ them over HTTP and DNS, and shares services with other clusters: two clusters
  exchange one token, and each sees what the other exports.
  .
- Commands, files, clients and peers of the official consul @COMPATIBLE@ find what
- they know.
+ It is compatible with the commands, files, clients and peers of HashiCorp
+ Consul @COMPATIBLE@.
 ";
 
 /// The package's file name.
@@ -37,7 +37,7 @@ pub(super) fn name(release: &Release) -> String {
     format!("proconsul_{}_{}.deb", release.version, release.executable.debian_architecture)
 }
 
-/// The package's bytes; `scripts` are those that dpkg runs.
+/// Builds the package. `scripts` are the maintainer scripts.
 pub(super) fn write(
     release: &Release,
     files: &[Member],
@@ -62,7 +62,7 @@ pub(super) fn write(
 
 fn control(release: &Release, files: &[Member]) -> Result<String, String> {
     let kilobytes: usize = files.iter().map(|file| file.bytes.len().div_ceil(1024)).sum();
-    // For the user that the service runs as, and for its reload, which needs /bin/kill.
+    // `passwd` creates the service user; `procps` provides /bin/kill for reloads.
     let mut depends = "passwd, procps".to_owned();
     for package in release.executable.debian_packages()? {
         // Writing to a string cannot fail.

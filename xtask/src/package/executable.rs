@@ -1,31 +1,30 @@
-//! What the binary itself says about the machines that it runs on.
+//! Reads the architecture and library requirements from an ELF binary.
 
 use std::collections::BTreeMap;
 
 use elf::endian::AnyEndian;
 use elf::{ElfBytes, abi};
 
-/// A program for Linux, as seen from outside.
+/// The platform requirements of a Linux executable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Executable {
-    /// The processor, in the words of `uname -m`.
+    /// Architecture, as printed by `uname -m`.
     pub(super) machine: &'static str,
-    /// The same in Debian's words.
     pub(super) debian_architecture: &'static str,
-    /// Families of symbols with the newest version that is needed: `GLIBC` with `[2, 34]`.
+    /// Highest required version of each symbol family, such as `GLIBC` with `[2, 34]`.
     pub(super) needs: BTreeMap<String, Vec<u32>>,
 }
 
 impl Executable {
     pub(super) fn read(bytes: &[u8]) -> Result<Self, String> {
-        let wrong = |e| format!("no program for Linux: {e}");
+        let wrong = |e| format!("not a Linux executable: {e}");
         let file = ElfBytes::<AnyEndian>::minimal_parse(bytes).map_err(wrong)?;
         let (machine, debian_architecture) = match file.ehdr.e_machine {
             abi::EM_X86_64 => ("x86_64", "amd64"),
             abi::EM_AARCH64 => ("aarch64", "arm64"),
             other => {
                 return Err(format!(
-                    "a program for the processor {other}, which has no name here yet"
+                    "built for the unsupported ELF machine type {other}"
                 ));
             }
         };
@@ -46,7 +45,7 @@ impl Executable {
         Ok(Self { machine, debian_architecture, needs })
     }
 
-    /// The Debian packages that bring what it needs.
+    /// Returns the Debian packages that provide the required libraries.
     pub(super) fn debian_packages(&self) -> Result<Vec<String>, String> {
         let package = |(family, version): (&String, &Vec<u32>)| match family.as_str() {
             "GLIBC" => {
@@ -60,7 +59,7 @@ impl Executable {
     }
 }
 
-/// `GLIBC_2.34` taken apart.
+/// Splits a symbol version such as `GLIBC_2.34` into family and numbers.
 fn version(name: &str) -> Option<(String, Vec<u32>)> {
     let (family, numbers) = name.rsplit_once('_')?;
     let numbers = numbers.split('.').map(|number| number.parse().ok()).collect::<Option<_>>()?;
@@ -73,7 +72,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn a_program_says_where_it_runs() {
+    fn reads_architecture_and_libc_version() {
         let own = std::fs::read(std::env::current_exe().unwrap()).unwrap();
         let own = Executable::read(&own).unwrap();
         assert_eq!(own.machine, std::env::consts::ARCH);
@@ -84,9 +83,9 @@ mod tests {
     }
 
     #[test]
-    fn other_files_are_refused() {
+    fn rejects_non_elf_files() {
         for bytes in [&b""[..], b"#!/bin/sh\n", b"\x7fELF", &[0; 100]] {
-            assert!(Executable::read(bytes).unwrap_err().contains("no program for Linux"));
+            assert!(Executable::read(bytes).unwrap_err().contains("not a Linux executable"));
         }
     }
 

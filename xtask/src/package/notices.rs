@@ -1,5 +1,4 @@
-//! The licences of everything that is linked into the binary: their authors ask that the texts go
-//! with it.
+//! Collects the licence texts of all linked dependencies, which must ship with the binary.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -8,13 +7,13 @@ use std::process::Command;
 use product_tests::project::root;
 use serde_json::Value;
 
-/// How files that hold a licence begin, in lower case.
+/// Lowercase file name prefixes of licence files.
 const NAMES: [&str; 6] = ["licen", "copying", "notice", "copyright", "unlicense", "authors"];
 
-/// Text by the packages that it came with.
+/// Maps each licence text to the packages that use it.
 type Texts = BTreeMap<String, BTreeSet<String>>;
 
-/// One document with each text once.
+/// Builds one document that contains each licence text once.
 pub(super) fn collect(machine: &str) -> Result<String, String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
@@ -34,7 +33,7 @@ pub(super) fn collect(machine: &str) -> Result<String, String> {
     Ok(document(&texts(&packages, String::from_utf8_lossy(&apache).trim())?))
 }
 
-/// The packages from elsewhere that `program` is made of.
+/// Returns the third-party packages that are linked into `program`.
 fn linked<'a>(metadata: &'a Value, program: &str) -> Vec<&'a Value> {
     let list = |value: &'a Value| value.as_array().map(Vec::as_slice).unwrap_or_default();
     let by_id = |values: &'a [Value]| -> BTreeMap<&'a str, &'a Value> {
@@ -49,7 +48,7 @@ fn linked<'a>(metadata: &'a Value, program: &str) -> Vec<&'a Value> {
     while let Some(id) = open.pop() {
         let dependencies = nodes.get(id).map(|node| list(&node["deps"])).unwrap_or_default();
         for dependency in dependencies {
-            // A kind that is null is the usual one; the others are for building and for tests.
+            // A null kind is a normal dependency; the others are build and dev dependencies.
             let is_linked =
                 list(&dependency["dep_kinds"]).iter().any(|kind| kind["kind"].is_null());
             if let Some(id) = dependency["pkg"].as_str().filter(|id| is_linked && seen.insert(id)) {
@@ -143,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_linked_is_found_and_what_only_builds_or_tests_is_not() {
+    fn excludes_build_and_dev_dependencies() {
         let package = |id: &str, source: Value| json!({"id": id, "name": id, "source": source});
         let needs = |id: &str, kind: Value| json!({"pkg": id, "dep_kinds": [{"kind": kind}]});
         let metadata = json!({
@@ -190,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn each_text_stands_once_with_all_its_packages() {
+    fn lists_each_text_once_with_all_its_packages() {
         let packages = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
         let texts = Texts::from([
             ("MIT".to_owned(), packages(&["b 1.0", "a 2.0"])),

@@ -1,4 +1,4 @@
-//! What is packaged: which version, of which day, for which machines.
+//! Release metadata: version, date and target platform.
 
 use std::process::Command;
 
@@ -6,15 +6,14 @@ use product_tests::project::root;
 
 use super::executable::Executable;
 
-/// The official release that this one stands in for, as `consul version` says it.
+/// The Consul version that this release is compatible with, as `consul version` reports it.
 pub(super) const COMPATIBLE_VERSION: &str = "1.22.0";
 
-/// One release.
 #[derive(Debug, Clone)]
 pub(super) struct Release {
     pub(super) version: String,
-    /// The time of every file in it, in seconds since 1970. It is no time of building, so that the
-    /// same binary makes the same archives.
+    /// Modification time of every file, in Unix seconds. It is not the build time, so that archives
+    /// are reproducible.
     pub(super) date: u64,
     pub(super) executable: Executable,
 }
@@ -29,12 +28,12 @@ impl Release {
     }
 }
 
-/// `SOURCE_DATE_EPOCH`, the usual variable for this, or the time of the last commit.
+/// Returns `SOURCE_DATE_EPOCH` if set, or else the time of the last commit.
 fn date() -> Result<u64, String> {
     if let Ok(given) = std::env::var("SOURCE_DATE_EPOCH") {
         return given
             .parse()
-            .map_err(|_| format!("SOURCE_DATE_EPOCH={given} is no number of seconds"));
+            .map_err(|_| format!("SOURCE_DATE_EPOCH={given} is not a number of seconds"));
     }
     let git = Command::new("git")
         .args(["log", "-1", "--format=%ct"])
@@ -44,7 +43,7 @@ fn date() -> Result<u64, String> {
     String::from_utf8_lossy(&git.stdout)
         .trim()
         .parse()
-        .map_err(|_| "git knows no last commit here; set SOURCE_DATE_EPOCH".to_owned())
+        .map_err(|_| "cannot get the time of the last commit; set SOURCE_DATE_EPOCH".to_owned())
 }
 
 #[cfg(test)]
@@ -52,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_package_stands_in_for_the_version_that_clients_are_told() {
+    fn compatible_version_matches_model() {
         assert_eq!(COMPATIBLE_VERSION, model::release::COMPATIBLE_VERSION);
     }
 }

@@ -1,4 +1,4 @@
-//! Compressed tar archives whose bytes depend on nothing but their contents.
+//! Reproducible gzip-compressed tar archives.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -7,10 +7,10 @@ use std::path::Path;
 use flate2::{Compression, GzBuilder};
 use tar::{Builder, EntryType, Header};
 
-/// A file in an archive. It belongs to root; the folders above it are made with it.
+/// A file in an archive, owned by root. Its parent directories are added automatically.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Member {
-    /// Without a slash in front.
+    /// Relative path, without a leading slash.
     pub(super) path: String,
     pub(super) mode: u32,
     pub(super) bytes: Vec<u8>,
@@ -22,10 +22,9 @@ impl Member {
     }
 }
 
-/// Writes the members in the order of their paths. `date` is the time of all of them, in seconds
-/// since 1970.
+/// Writes the members sorted by path, each with the modification time `date` (Unix seconds).
 pub(super) fn write(members: &[Member], date: u64) -> io::Result<Vec<u8>> {
-    // No name and no time in the envelope either.
+    // The gzip header has no file name or timestamp either.
     let compressed = GzBuilder::new().write(Vec::new(), Compression::default());
     let mut archive = Builder::new(compressed);
     let mut sorted: Vec<&Member> = members.iter().collect();
@@ -44,7 +43,7 @@ pub(super) fn write(members: &[Member], date: u64) -> io::Result<Vec<u8>> {
     archive.into_inner()?.finish()
 }
 
-/// One file, packed as the manual pages of Debian are.
+/// Compresses one file as Debian requires for manual pages.
 pub(super) fn gzip(bytes: &[u8]) -> io::Result<Vec<u8>> {
     let mut packer = GzBuilder::new().write(Vec::new(), Compression::best());
     packer.write_all(bytes)?;

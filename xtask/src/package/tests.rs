@@ -41,7 +41,7 @@ fn unpack(tar_gz: &[u8]) -> Files {
     entries.collect()
 }
 
-/// What dpkg reads, and what it unpacks.
+/// Returns the control files and the data files of a `.deb`.
 fn open_deb(bytes: &[u8]) -> (Files, Files) {
     let mut archive = ar::Archive::new(bytes);
     let mut parts = Vec::new();
@@ -52,7 +52,7 @@ fn open_deb(bytes: &[u8]) -> (Files, Files) {
         entry.read_to_end(&mut bytes).unwrap();
         parts.push((name, bytes));
     }
-    // dpkg wants them in this order.
+    // dpkg requires this order.
     let names: Vec<&str> = parts.iter().map(|(name, _)| name.as_str()).collect();
     assert_eq!(names, ["debian-binary", "control.tar.gz", "data.tar.gz"]);
     assert_eq!(parts[0].1, b"2.0\n");
@@ -60,14 +60,14 @@ fn open_deb(bytes: &[u8]) -> (Files, Files) {
 }
 
 #[test]
-fn the_deb_has_the_official_paths_and_every_file_belongs_to_root() {
+fn deb_uses_consul_paths_and_root_ownership() {
     let [(name, deb), _] = packed();
     assert_eq!(name, "proconsul_1.2.3_amd64.deb");
     let (_, files) = open_deb(&deb);
     for (path, (user, group, mode, bytes)) in &files {
         let expected = if bytes.is_none() || path == "usr/bin/consul" { 0o755 } else { 0o644 };
         assert_eq!((*user, *group, *mode), (0, 0, expected), "{path}");
-        // dpkg makes no folder that has no entry of its own.
+        // dpkg creates only directories that have their own entry.
         if let Some((above, _)) = path.rsplit_once('/') {
             assert!(files.contains_key(above), "{path}");
         }
@@ -88,12 +88,12 @@ fn the_deb_has_the_official_paths_and_every_file_belongs_to_root() {
     let compressed = files["usr/share/doc/proconsul/changelog.gz"].3.as_deref().unwrap();
     GzDecoder::new(compressed).read_to_string(&mut changelog).unwrap();
     assert_eq!(changelog, std::fs::read_to_string(root().join("CHANGELOG.md")).unwrap());
-    // What users change is never unpacked over.
+    // Files that users edit must never be overwritten.
     assert!(!files.keys().any(|path| path.starts_with("etc") || path.starts_with("opt")));
 }
 
 #[test]
-fn the_deb_takes_the_place_of_the_official_package_and_names_what_it_needs() {
+fn deb_replaces_consul_and_declares_dependencies() {
     let [(_, deb), _] = packed();
     let (about, files) = open_deb(&deb);
     let control = String::from_utf8(about["control"].3.clone().unwrap()).unwrap();
@@ -115,7 +115,7 @@ fn the_deb_takes_the_place_of_the_official_package_and_names_what_it_needs() {
 }
 
 #[test]
-fn a_page_links_to_pages_that_are_there_too() {
+fn packaged_docs_have_no_broken_links() {
     let [(_, deb), _] = packed();
     let (_, files) = open_deb(&deb);
     for (path, file) in files.iter().filter(|(path, _)| path.ends_with(".md")) {
@@ -145,7 +145,7 @@ fn resolve_link(page: &str, link: &str) -> String {
 }
 
 #[test]
-fn the_scripts_are_shell_and_may_run() {
+fn maintainer_scripts_are_valid_executable_shell() {
     let [(_, deb), _] = packed();
     let (about, _) = open_deb(&deb);
     for name in deb::SCRIPTS {
@@ -160,7 +160,7 @@ fn the_scripts_are_shell_and_may_run() {
 }
 
 #[test]
-fn the_tarball_has_one_folder_with_the_binary_on_top() {
+fn tarball_has_one_top_level_directory_with_binary() {
     let [_, (name, bytes)] = packed();
     assert_eq!(name, "proconsul-1.2.3-linux-x86_64.tar.gz");
     let files = unpack(&bytes);
@@ -173,12 +173,12 @@ fn the_tarball_has_one_folder_with_the_binary_on_top() {
 }
 
 #[test]
-fn the_same_contents_make_the_same_bytes() {
+fn archives_are_reproducible() {
     assert_eq!(packed(), packed());
 }
 
 #[test]
-fn the_binary_can_be_given_and_nothing_else() {
+fn accepts_only_binary_option() {
     let given = |line| given(&arguments::words(line));
     assert_eq!(given(""), Ok(None));
     assert_eq!(given("--binary x/consul"), Ok(Some(PathBuf::from("x/consul"))));

@@ -1,15 +1,15 @@
-//! What a comment cites is in the clone: a page with that heading, a trap with a row. Numbered
-//! sections of other documents are not: the reason itself stands in their place.
+//! Checks that the pages, headings and trap IDs cited in comments exist in the repository. Comments
+//! must state a reason rather than cite a section of an external document.
 
 use super::Finding;
 use super::comments::{Comment, comments};
 use super::files::SourceFile;
 use super::traps::Page;
 
-/// Crates that still cite what no clone holds. The list only gets shorter.
+/// Crates that are exempt from this rule. Do not add entries.
 pub(super) const EXEMPT: &[&str] = &[];
 
-/// Documents that no clone holds, by the words that cite one of their numbered sections.
+/// Names of documents outside the repository, whose numbered sections must not be cited.
 const ABSENT: [&str; 13] = [
     "acl",
     "agent-protocol",
@@ -43,12 +43,12 @@ pub(super) fn check(files: &[SourceFile], exempt: &[&str]) -> Vec<Finding> {
         }
     }
     for (krate, _) in exempt.iter().zip(used).filter(|(_, used)| !used) {
-        findings.push(Finding::new(*krate, "needs no exemption from the citations any more"));
+        findings.push(Finding::new(*krate, "remove the unused exemption from the citation rule"));
     }
     findings
 }
 
-/// Citations that lead nowhere, each with its offset and what is wrong.
+/// Returns the offset and error message of each unresolved citation.
 fn unresolved(comment: &Comment, files: &[SourceFile]) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let mut before = "";
@@ -56,7 +56,8 @@ fn unresolved(comment: &Comment, files: &[SourceFile]) -> Vec<(usize, String)> {
         if is_section(word) && ABSENT.contains(&&*before.to_lowercase()) {
             found.push((
                 offset,
-                format!("cites \"{before} {word}\", which no clone holds: say the reason itself"),
+                format!("cites \"{before} {word}\", which is not in the repository: state the \
+                     reason instead"),
             ));
         } else if let Some((traps, row)) = trap(word)
             && !has_row(files, traps, row)
@@ -81,13 +82,13 @@ fn words(text: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-/// `3` or `3.12`
+/// Returns `true` for a section number such as `3` or `3.12`.
 fn is_section(word: &str) -> bool {
     word.split('.').all(|part| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit()))
 }
 
-/// The page of traps and the row that a word cites: an id with a hyphen, alone or after the page's
-/// name, such as `peering/`. An id after any other word is no row of ours, and never found.
+/// Returns the trap page and row that a word cites: a hyphenated ID, optionally prefixed with the
+/// page name, such as `peering/`. An ID with any other prefix never resolves.
 fn trap(word: &str) -> Option<(&'static str, &str)> {
     let (name, id) = word.split_once('/').unwrap_or(("", word));
     let letter = id.chars().next()?;
@@ -95,7 +96,7 @@ fn trap(word: &str) -> Option<(&'static str, &str)> {
     let number = id.strip_prefix(letter)?;
     let plain = number.strip_prefix('-').unwrap_or(number);
     let is_number = !plain.is_empty() && plain.bytes().all(|b| b.is_ascii_digit());
-    // `T1` alone may be anything.
+    // A bare `T1` is not necessarily a citation.
     let cited = is_number && (number != plain || !name.is_empty());
     let is_ours = name.is_empty() || name == page.name;
     cited.then_some((page.path, if is_ours { id } else { word }))
@@ -106,8 +107,8 @@ fn has_row(files: &[SourceFile], traps: &str, id: &str) -> bool {
     text_of(files, traps).is_some_and(|text| text.lines().any(|line| line.starts_with(&row)))
 }
 
-/// What is wrong with a cited page. Its heading may follow after `#`, or in quotation marks in
-/// `rest`, which begins with the word.
+/// Returns the problem with a cited page, if any. A heading may follow after `#`, or in quotes in
+/// `rest`, which starts with the word.
 fn page(word: &str, rest: &str, files: &[SourceFile]) -> Option<String> {
     let (path, anchor) = word.split_once('#').map_or((word, None), |(path, a)| (path, Some(a)));
     let Some(text) = text_of(files, path) else {
@@ -125,7 +126,7 @@ fn text_of<'a>(files: &'a [SourceFile], path: &str) -> Option<&'a str> {
     files.iter().find(|f| f.path == path).map(|f| f.text.as_str())
 }
 
-/// A heading as its anchor: `Use it` is `use-it`.
+/// Converts a heading to its anchor: `Use it` becomes `use-it`.
 fn slug(heading: &str) -> String {
     let words: Vec<String> = heading.split([' ', '\n', '-']).map(str::to_lowercase).collect();
     let plain = |word: &String| word.chars().filter(|c| c.is_alphanumeric()).collect::<String>();
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_clone_holds_may_be_cited() {
+    fn accepts_resolvable_citations() {
         for good in [
             "// T-7, (trap `peering/T-7`), acl/A-7, a T1 line, RFC 1035 section 4.1, 5 decisions",
             "// As docs/x.md and `docs/x.md` say (docs/x.md#use-it-now).",
@@ -159,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_does_not_hold_is_found() {
+    fn reports_unresolvable_citations() {
         for (bad, words) in [
             ("// x\n// (protocol 3.6)", "b.rs:2: cites \"protocol 3.6\""),
             ("// In order (Decisions\n// 19, 22).", "b.rs:2: cites \"Decisions 19\""),
@@ -178,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exemption_holds_for_its_crate_and_only_while_it_is_needed() {
+    fn exemption_is_per_crate_and_must_be_used() {
         assert_eq!(findings("// decision 7", &["crates/pure/a"]), [""; 0]);
         assert_eq!(findings("// decision 7", &["crates/pure/b"]).len(), 2);
         assert_eq!(findings("// fine", &["crates/pure/a"]).len(), 1);

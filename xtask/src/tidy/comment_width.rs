@@ -1,4 +1,4 @@
-//! Lines with a comment have at most 100 columns, as rustfmt sees to it for code.
+//! Limits comment lines to 100 columns, as rustfmt does for code.
 
 use super::Finding;
 use super::comments::comments;
@@ -6,7 +6,7 @@ use super::files::SourceFile;
 
 const COLUMNS: usize = 100;
 
-/// Crates whose comments are still to be wrapped. The list only gets shorter.
+/// Crates that are exempt from this rule. Do not add entries.
 pub(super) const EXEMPT: &[&str] = &[];
 
 pub(super) fn check(files: &[SourceFile], exempt: &[&str]) -> Vec<Finding> {
@@ -30,7 +30,7 @@ pub(super) fn check(files: &[SourceFile], exempt: &[&str]) -> Vec<Finding> {
     }
     for (krate, _) in exempt.iter().zip(used).filter(|(_, used)| !used) {
         findings
-            .push(Finding::new(*krate, "needs no exemption from the width of comments any more"));
+            .push(Finding::new(*krate, "remove the unused exemption from the comment width rule"));
     }
     findings
 }
@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn a_comment_beyond_the_last_column_is_found() {
+    fn reports_overlong_comment() {
         let fits = format!("// {}é\n", "x ".repeat(48));
         assert_eq!(fits.trim_end().chars().count(), COLUMNS);
         assert_eq!(places(&fits, &[]), [""; 0]);
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exemption_holds_for_its_crate_and_only_while_it_is_needed() {
+    fn exemption_is_per_crate_and_must_be_used() {
         let wide = format!("// {}\n", "x ".repeat(60));
         assert_eq!(places(&wide, &["crates/pure/a"]), [""; 0]);
         assert_eq!(places(&wide, &["crates/pure"]).len(), 0);

@@ -1,13 +1,13 @@
-//! The line comments of Rust source: where they stand, and what they say.
+//! Extracts line comments and their positions from Rust source.
 
 use super::mask::literal_end;
 
-/// Line comments on lines that follow each other: one piece of prose.
+/// A run of line comments on consecutive lines.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Comment {
-    /// The first of its lines, from 1.
+    /// First line number, 1-based.
     line: usize,
-    /// What it says, without the slashes; its lines stay apart.
+    /// The text without slashes, with line breaks preserved.
     pub(super) text: String,
 }
 
@@ -18,7 +18,7 @@ impl Comment {
     }
 }
 
-/// All of them, in order. Slashes in literals begin none.
+/// Returns all line comments in order, ignoring slashes inside literals.
 pub(super) fn comments(source: &str) -> Vec<Comment> {
     let bytes = source.as_bytes();
     let mut found: Vec<Comment> = Vec::new();
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_that_follow_each_other_are_one_comment_and_literals_hold_none() {
+    fn joins_consecutive_lines_and_ignores_literals() {
         let source =
             "//! One\n//! two.\n\nlet a = \"// no\n\"; // Three.\n/* four */ '/'; r#\"// no\"#\n";
         let found = comments(source);

@@ -1,5 +1,5 @@
-//! No crate's top-level modules import each other in a circle. Test code and the crate root do not
-//! count.
+//! Rejects import cycles between a crate's top-level modules. Test code and the crate root are
+//! ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
         if let Some(cycle) = find_cycle(&imports(&sources)) {
             findings.push(Finding::new(
                 krate,
-                format!("modules import each other in a circle: {}", cycle.join(" → ")),
+                format!("module import cycle: {}", cycle.join(" → ")),
             ));
         }
     }
@@ -65,12 +65,12 @@ fn module_of(path: &str) -> Option<String> {
     (!["lib", "main", "bin"].contains(&first)).then(|| first.to_owned())
 }
 
-/// How many modules stand between the crate root and the inside of this file.
+/// Returns the module depth of a file below the crate root.
 fn depth(path: &str) -> usize {
     path.trim_end_matches(".rs").trim_end_matches("/mod").split('/').count()
 }
 
-/// What the crate root re-exports: name → the module it comes from.
+/// Maps each name that the crate root re-exports to its module.
 fn passed_on(root: &str, modules: &BTreeSet<String>) -> BTreeMap<String, String> {
     let mut names = BTreeMap::new();
     for statement in root.split(';') {
@@ -132,7 +132,7 @@ fn is_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
-/// One circle, with its first module repeated at the end.
+/// Returns one cycle, with its first module repeated at the end.
 fn find_cycle(imports: &Imports) -> Option<Vec<String>> {
     let mut done = BTreeSet::new();
     imports.keys().find_map(|module| visit(module, imports, &mut Vec::new(), &mut done))
@@ -172,13 +172,13 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_of_two_is_found() {
+    fn reports_two_module_cycle() {
         let found = findings(&[("x.rs", "use crate::y::Y;"), ("y.rs", "fn f() -> crate::x::X {}")]);
-        assert_eq!(found, ["modules import each other in a circle: x → y → x"]);
+        assert_eq!(found, ["module import cycle: x → y → x"]);
     }
 
     #[test]
-    fn a_circle_through_super_groups_and_re_exports_is_found() {
+    fn reports_cycle_through_super_groups_and_reexports() {
         let found = findings(&[
             ("lib.rs", "mod x; mod y; mod z;\npub use z::{Z, deep::Other};"),
             ("x.rs", "use super::{y::Y, w};"),
@@ -186,7 +186,7 @@ mod tests {
             ("z.rs", "mod inner;"),
             ("z/inner.rs", "use super::super::x;"),
         ]);
-        assert_eq!(found, ["modules import each other in a circle: x → y → z → x"]);
+        assert_eq!(found, ["module import cycle: x → y → z → x"]);
     }
 
     #[test]
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn tests_comments_own_parts_and_the_root_do_not_count() {
+    fn ignores_tests_comments_submodules_and_root() {
         let found = findings(&[
             ("lib.rs", "mod x; mod y; use crate::x::X;"),
             ("x.rs", "mod part; use crate::y::Y;"),

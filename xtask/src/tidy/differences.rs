@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_without_class_test_or_with_a_lost_test_are_found() {
+    fn reports_bad_class_and_missing_test() {
         assert_eq!(findings("| x | y | nicer | `model::a::both_names_are_read` |\n"), 1);
         assert_eq!(findings("| x | y | better | by hand |\n"), 1);
         assert_eq!(findings("| x | y | better | `model::a::lost` |\n"), 1);

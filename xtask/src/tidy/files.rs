@@ -1,4 +1,4 @@
-//! The files that the rules look at: what git tracks, and new files that it does not ignore.
+//! The files that the rules check: those tracked by git, and untracked ones that are not ignored.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,7 +9,6 @@ use std::process::Command;
 pub(crate) struct SourceFile {
     /// Path below the root, with `/`.
     pub(crate) path: String,
-    /// Its whole text.
     pub(crate) text: String,
 }
 
@@ -23,13 +22,13 @@ impl SourceFile {
         self.path.ends_with(".rs")
     }
 
-    /// Whether the file is in this folder or below it.
+    /// Returns `true` if the file is under this directory.
     pub(super) fn is_in(&self, folder: &str) -> bool {
         self.path.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/'))
     }
 
-    /// Whether the whole file is test code: an integration test, `tests.rs`, `test_….rs`, or part
-    /// of the product tests.
+    /// Returns `true` if the whole file is test code: an integration test, `tests.rs`, `test_….rs`,
+    /// or part of the product tests.
     pub(super) fn is_test(&self) -> bool {
         self.path.starts_with("tests/")
             || self.path.contains("/tests/")
@@ -37,7 +36,7 @@ impl SourceFile {
             || self.path.rsplit('/').next().is_some_and(|name| name.starts_with("test_"))
     }
 
-    /// Whether the file is part of what users run.
+    /// Returns `true` for non-test Rust code under `crates/`.
     pub(super) fn is_product(&self) -> bool {
         self.is_rust() && self.path.starts_with("crates/") && !self.is_test()
     }
@@ -59,7 +58,7 @@ pub(crate) fn read_all(root: &Path) -> Result<Vec<SourceFile>, String> {
     let paths: BTreeSet<&str> = listing.split('\0').filter(|path| !path.is_empty()).collect();
     let mut files = Vec::new();
     for path in paths {
-        // A tracked file may have been deleted; bytes that are not text have no lines to judge.
+        // Skip tracked files that were deleted, and binary files.
         if let Ok(text) = std::fs::read_to_string(root.join(path)) {
             files.push(SourceFile { path: path.to_owned(), text });
         }

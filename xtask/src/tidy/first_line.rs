@@ -1,4 +1,4 @@
-//! Every Rust file begins with a `//!` line that says what it is about.
+//! Checks that every Rust file starts with a `//!` comment.
 
 use super::Finding;
 use super::files::SourceFile;
@@ -6,7 +6,7 @@ use super::files::SourceFile;
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     let silent = |f: &&SourceFile| f.is_rust() && !says_something(&f.text);
     let finding = |f: &SourceFile| {
-        Finding::new(&f.path, "begin the file with a `//!` line that says what it is about")
+        Finding::new(&f.path, "start the file with a `//!` comment that states its purpose")
     };
     files.iter().filter(silent).map(finding).collect()
 }
@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_without_a_saying_first_line_is_found() {
+    fn reports_file_without_module_doc() {
         for (text, findings) in [
             ("//! A thing.\nmod x;\n", 0),
             ("mod x;\n", 1),

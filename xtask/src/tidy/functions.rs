@@ -1,4 +1,4 @@
-//! How long functions are: 99 of 100 at most 80 lines, never above 120.
+//! Limits function length: 80 lines at the 99th percentile, and 120 at most.
 
 use super::Finding;
 use super::files::SourceFile;
@@ -37,14 +37,14 @@ pub(super) fn check(files: &[SourceFile], allowed: &[(&str, &str)]) -> Vec<Findi
             findings.push(Finding::new(
                 format!("{}:{}", file.path, function.line),
                 format!(
-                    "fn {} has {} lines, the cap is {CAP}: name its phases",
+                    "fn {} has {} lines, the maximum is {CAP}: split it",
                     function.name, function.lines
                 ),
             ));
         }
     }
     for (name, _) in allowed.iter().filter(|(name, _)| !used.iter().any(|u| u == name)) {
-        findings.push(Finding::new(*name, "needs no exemption from the function length any more"));
+        findings.push(Finding::new(*name, "remove the unused exemption from the function length rule"));
     }
     lengths.sort_unstable();
     let p99 = percentile(&lengths, 99);
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_function_above_the_cap_is_found_unless_it_is_allowed() {
+    fn reports_overlong_function_unless_allowed() {
         let mut text = "fn short() {}\n".repeat(200);
         text.push_str(&of(121));
         let files = [SourceFile::new("crates/a/src/lib.rs", &text)];
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_declaration_without_body_is_no_function() {
+    fn ignores_declaration_without_body() {
         let found = functions(&of(10));
         assert_eq!(found, [Function { name: "long".to_owned(), line: 2, lines: 10 }]);
     }

@@ -29,7 +29,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
             named.insert(test);
         }
         if defence.is_empty() || said.is_empty() {
-            finding("says not what the defence is, or what the test says without it".to_owned());
+            finding("lacks the defense, or the test's failure without it".to_owned());
         }
         for name in crates(defence) {
             let directory = format!("/{name}/src/");
@@ -88,7 +88,7 @@ fn tests(text: &str) -> Vec<&str> {
 mod tests {
     use super::*;
 
-    /// What is found with this row and one test in the suite.
+    /// Returns the findings for a table with this row and a fixed test suite.
     fn findings(row: &str) -> Vec<String> {
         let table = format!("| case | test | defence | says |\n| --- | --- | --- | --- |\n{row}\n");
         let suite = "#[test]\nfn it_is_refused() {\n}\n\nfn no_test() {\n}\n\n#[tokio::test(flavor = \"x\")]\nasync fn it_is_late() {\n}\n";
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_found() {
+    fn reports_missing_rows_tests_and_cells() {
         for (row, words) in [
             ("", "no row for `tests::door::it_is_refused`"),
             (
@@ -116,7 +116,7 @@ mod tests {
             ),
             ("| x | by eye | y | z |", "names no test"),
             ("| x | `tests::door::lost` | y | z |", "`tests::door::lost`, which does not exist"),
-            ("| x | `tests::door::it_is_late` | y |  |", "says not what the defence is"),
+            ("| x | `tests::door::it_is_late` | y |  |", "lacks the defense"),
             ("| x | `tests::door::it_is_late` | `lost`: `f` | z |", "the crate `lost`"),
         ] {
             assert!(findings(row).iter().any(|text| text.contains(words)), "{row}");

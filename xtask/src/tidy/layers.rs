@@ -1,4 +1,4 @@
-//! Which of our crates may import which: imports point to a lower layer only.
+//! Checks that workspace crates depend only on lower layers.
 
 use super::Finding;
 use super::files::SourceFile;
@@ -187,18 +187,18 @@ mod tests {
     }
 
     #[test]
-    fn tests_may_import_what_they_like() {
+    fn dev_dependencies_are_unrestricted() {
         let text = "[package]\nname = \"model\"\n[dev-dependencies]\nstate.workspace = true\n";
         assert_eq!(findings(text), Vec::<String>::new());
     }
 
     #[test]
-    fn a_package_that_nobody_placed_is_found() {
+    fn reports_package_missing_from_layers() {
         assert_eq!(findings("[package]\nname = \"newcomer\"\n").len(), 1);
     }
 
     #[test]
-    fn the_table_itself_has_no_way_up() {
+    fn layer_table_has_no_upward_dependency() {
         for (at, (name, imports)) in LAYERS.iter().enumerate() {
             for import in *imports {
                 let lower = LAYERS[..at].iter().any(|(known, _)| known == import);

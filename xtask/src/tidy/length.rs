@@ -1,4 +1,4 @@
-//! How long files are: median 150 lines, ninth decile 350, never above 600.
+//! Limits file length: a median of 150 lines, 350 at the 90th percentile, and 600 at most.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ const CAP: usize = 600;
 /// Files that may be longer than the cap, each with its reason.
 pub(super) const ALLOWED: &[(&str, &str)] = &[];
 
-/// How long the product's files are.
+/// Line count statistics of the product's files.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Summary {
     median: usize,
@@ -54,14 +54,14 @@ pub(super) fn check(files: &[SourceFile], allowed: &[(&str, &str)]) -> Vec<Findi
         if lines > CAP && !exempt {
             findings.push(Finding::new(
                 &file.path,
-                format!("{lines} lines, the cap is {CAP}: a noun is missing, or a table belongs elsewhere"),
+                format!("{lines} lines, the maximum is {CAP}: extract a type or move a table"),
             ));
         }
     }
     for (path, _) in allowed {
         let long = |f: &SourceFile| f.path == *path && f.text.lines().count() > CAP;
         if !files.iter().any(long) {
-            findings.push(Finding::new(*path, "needs no exemption from the file length any more"));
+            findings.push(Finding::new(*path, "remove the unused exemption from the file length rule"));
         }
     }
     let summary = Summary::of(files);
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_above_the_cap_is_found_unless_it_is_allowed() {
+    fn reports_overlong_file_unless_allowed() {
         let short = (0..20).map(|n| file(&format!("crates/pure/a/src/f{n}.rs"), 10));
         let mut files: Vec<SourceFile> = short.collect();
         files.push(file("crates/pure/a/src/long.rs", 601));
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exemption_that_nothing_needs_is_found() {
+    fn reports_unused_exemption() {
         let files = [file("crates/pure/a/src/lib.rs", 10)];
         let findings = check(&files, &[("crates/pure/a/src/lib.rs", "was long once")]);
         assert_eq!(findings.len(), 1);

@@ -1,9 +1,9 @@
-//! No tracked file names a path of somebody's machine, or the host of a package registry.
+//! Rejects machine-specific paths and package registry hosts in tracked files.
 
 use super::Finding;
 use super::files::SourceFile;
 
-// Joined here so that this file does not hold what it looks for.
+// Concatenated so that this file does not match its own patterns.
 const PATHS: [&str; 4] =
     [concat!("/wo", "rk/"), concat!("/ro", "ot/"), concat!("/ho", "me/"), concat!("/Us", "ers/")];
 const HOSTS: [&str; 7] = [
@@ -24,7 +24,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
             let place = || format!("{}:{}", file.path, number + 1);
             if let Some(path) = PATHS.iter().find(|path| names_path(line, path)) {
                 findings
-                    .push(Finding::new(place(), format!("names a path of one machine ({path}…)")));
+                    .push(Finding::new(place(), format!("contains a machine-specific path ({path}…)")));
             }
             if let Some(host) = HOSTS.iter().find(|host| line.contains(**host)) {
                 findings.push(Finding::new(place(), format!("names a package registry ({host})")));
@@ -34,7 +34,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     findings
 }
 
-/// An absolute path begins where no other path goes on.
+/// Returns `true` if `path` occurs as an absolute path, not in the middle of another one.
 fn names_path(line: &str, path: &str) -> bool {
     let inside = |c: char| c.is_alphanumeric() || "_-.}~*/".contains(c);
     line.match_indices(path).any(|(at, _)| !line[..at].ends_with(inside))
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_of_a_machine_are_found() {
+    fn reports_machine_specific_paths() {
         for path in PATHS {
             assert_eq!(count("docs/a.md", &format!("see {path}someone/x")), 1, "{path}");
             assert_eq!(count("docs/a.md", &format!("see `crates/pki{path}tests.rs`")), 0, "{path}");

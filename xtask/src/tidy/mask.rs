@@ -21,7 +21,7 @@ pub(crate) fn mask(source: &str) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// Where the comment or literal that begins at `at` ends; `None` when none begins there.
+/// Returns the end of the comment or literal that starts at `at`, if one does.
 pub(super) fn literal_end(bytes: &[u8], at: usize) -> Option<usize> {
     let rest = &bytes[at..];
     let after_word = at > 0 && is_word(bytes[at - 1]);
@@ -87,7 +87,7 @@ fn raw_string_end(bytes: &[u8], start: usize) -> Option<usize> {
     Some(at)
 }
 
-/// A quote begins a character when it closes again soon, a lifetime otherwise.
+/// Returns the end of a character literal, or `None` if the quote starts a lifetime.
 fn char_end(bytes: &[u8], at: usize) -> Option<usize> {
     if bytes.get(at + 1) == Some(&b'\\') {
         let close = bytes.get(at + 3..)?.iter().take(10).position(|&b| b == b'\'')?;

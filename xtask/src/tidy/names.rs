@@ -1,4 +1,4 @@
-//! No module is called after nothing: a name such as `util` says that a noun is missing.
+//! Rejects meaningless module names such as `util`.
 
 use super::Finding;
 use super::files::SourceFile;
@@ -7,11 +7,10 @@ const BANNED: [&str; 10] = [
     "util", "utils", "helper", "helpers", "common", "misc", "core", "manager", "managers", "stuff",
 ];
 
-/// Modules that carry a banned name because the outside world gave it to them, each with its
-/// reason.
+/// Modules whose banned name is dictated by an external format, each with its reason.
 const GIVEN: &[(&str, &str)] = &[(
     "crates/pure/wire/src/common.rs",
-    "the protobuf package is called hashicorp.consul.internal.common; its messages live where its name says",
+    "named after the protobuf package hashicorp.consul.internal.common",
 )];
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
@@ -22,7 +21,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
         if let Some(name) = banned.filter(|_| !GIVEN.iter().any(|(path, _)| *path == file.path)) {
             findings.push(Finding::new(
                 &file.path,
-                format!("nothing may be called `{name}`: find the noun"),
+                format!("`{name}` is not allowed as a name: name the module after its contents"),
             ));
         }
     }
@@ -34,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_and_folders_with_empty_names_are_found() {
+    fn reports_banned_file_and_directory_names() {
         let found = |path: &str| check(&[SourceFile::new(path, "")]).len();
         assert_eq!(found("crates/a/src/util.rs"), 1);
         assert_eq!(found("crates/a/src/helpers/x.rs"), 1);

@@ -4,7 +4,7 @@ use super::Finding;
 use super::files::SourceFile;
 use super::mask::line_of;
 
-/// Where a path may begin, besides the root: the folders that hold the crates.
+/// Base directories against which paths are resolved.
 const BASES: [&str; 3] = ["", "crates/pure/", "crates/shell/"];
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
@@ -44,7 +44,7 @@ fn quoted(text: &str) -> Vec<(usize, &str)> {
     found
 }
 
-/// `a/{b,c}.rs` is two paths.
+/// Expands braces: `a/{b,c}.rs` yields two paths.
 fn expand(name: &str) -> Vec<String> {
     let (Some(open), Some(close)) = (name.find('{'), name.find('}')) else {
         return vec![name.to_owned()];
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_told_from_other_code() {
+    fn distinguishes_paths_from_other_code_spans() {
         let good = "`model/src/{kv,time}.rs` `crates/pure/model/` `/v1/kv/x` `Link::handle` `a | b/c`\n```\n`no/such`\n```\n";
         assert_eq!(findings(good), Vec::<String>::new());
     }

@@ -1,5 +1,5 @@
-//! What thinks does not wait: no pure crate is built on a runtime, a socket library or a source of
-//! chance.
+//! Checks that no pure crate depends on an async runtime, a network library or a source of
+//! randomness.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,13 +8,13 @@ use super::Finding;
 use super::files::SourceFile;
 use super::layers::pure_packages;
 
-/// Packages that no pure crate may link, alone or through others.
+/// Packages that no pure crate may link, directly or transitively.
 const BANNED: [&str; 8] =
     ["tokio", "hyper", "tonic", "rcgen", "aws-lc-rs", "aws-lc-sys", "rand", "getrandom"];
 
 /// Pure crates that may link a banned package after all: (crate, package, reason).
 const EXEMPT: &[(&str, &str, &str)] = &[
-    ("dns", "rand", "hickory-proto links it for message ids; dns makes none"),
+    ("dns", "rand", "hickory-proto links it for message IDs, which dns never generates"),
     ("dns", "getrandom", "linked by that rand"),
 ];
 
@@ -52,7 +52,7 @@ fn judge(package: &str, tree: &str, exempt: &[(&str, &str, &str)]) -> Vec<Findin
                 findings.push(Finding::new(package, format!("is pure and may not link {banned}")))
             }
             (false, true) => findings
-                .push(Finding::new(package, format!("needs no exemption for {banned} any more"))),
+                .push(Finding::new(package, format!("remove the unused exemption for {banned}"))),
             _ => {}
         }
     }
@@ -67,14 +67,14 @@ mod tests {
         "model v0.1.0\nserde v1.0.0\ntokio v1.54.0\ntokio-macros v2.0.0 (proc-macro)\n";
 
     #[test]
-    fn a_runtime_below_a_pure_crate_is_found() {
+    fn reports_runtime_dependency_of_pure_crate() {
         let findings = judge("model", TREE, &[]);
         assert_eq!(findings.len(), 1);
         assert!(findings[0].text.contains("tokio"));
     }
 
     #[test]
-    fn an_exemption_holds_for_one_package_and_only_while_it_is_needed() {
+    fn exemption_is_per_package_and_must_be_used() {
         assert_eq!(judge("model", TREE, &[("model", "tokio", "x")]), []);
         assert_eq!(judge("model", TREE, &[("state", "tokio", "x")]).len(), 1);
         assert_eq!(judge("model", "model v0.1.0\n", &[("model", "tokio", "x")]).len(), 1);

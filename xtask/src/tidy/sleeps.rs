@@ -4,7 +4,7 @@ use super::Finding;
 use super::files::SourceFile;
 use super::mask::{line_of, mask, test_ranges};
 
-/// The one file whose business is to wait between two attempts.
+/// The polling helper, which must sleep between attempts.
 const EXEMPT: &str = "tests/src/poll.rs";
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
@@ -31,7 +31,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     findings
 }
 
-/// Tokio's sleep is virtual in a file that stops its clock.
+/// Returns `true` for a wall-clock sleep. Tokio's sleep is virtual in a file that pauses the clock.
 fn is_real_sleep(masked: &str, at: usize) -> bool {
     let before = &masked[..at];
     let virtual_time = masked.contains("start_paused") || masked.contains("time::pause(");
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn product_code_prose_and_the_exempt_file_may_wait() {
+    fn ignores_product_code_comments_and_exempt_file() {
         let sleep = "fn f() { tokio::time::sleep(x).await; }\n";
         assert_eq!(count("crates/a/src/b.rs", sleep), 0);
         assert_eq!(count(EXEMPT, sleep), 0);
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn virtual_time_excuses_tokio_but_not_threads() {
+    fn virtual_time_allows_tokio_sleep_but_not_thread_sleep() {
         let paused = "#[tokio::test(start_paused = true)]\n";
         assert_eq!(
             count("crates/a/src/tests.rs", &format!("{paused}fn f() {{ time::sleep(x).await }}")),

@@ -1,4 +1,4 @@
-//! Tasks are started where something waits for their end: no bare `tokio::spawn` in product code.
+//! Rejects bare `tokio::spawn` in product code, so that every task is joined.
 
 use super::Finding;
 use super::files::SourceFile;
@@ -8,7 +8,7 @@ use super::mask::{line_of, mask, without_tests};
 const ALLOWED: &[(&str, &str)] = &[
     (
         "crates/shell/raft/src/rt.rs",
-        "the one door to the runtime; callers keep the handle or a task set",
+        "the runtime wrapper; callers keep the handle or a task set",
     ),
     ("crates/shell/cli/src/client/request.rs", "a command's own runtime ends with the command"),
 ];

@@ -1,15 +1,15 @@
-//! The pages of traps. Every trap has one row in its page with a class, and every test that a row
-//! names exists and names the row: `peering/T-7`, `acl/A-7`.
+//! Checks the trap tables (known pitfalls). Every trap has one row with a class, and every test
+//! that a row names exists and cites the row: `peering/T-7`, `acl/A-7`.
 
 use super::Finding;
 use super::files::SourceFile;
 
-/// A page of traps.
+/// A document with a table of traps.
 pub(super) struct Page {
     pub(super) path: &'static str,
-    /// What stands before an id where a test names it.
+    /// Prefix of an ID when a test cites it.
     pub(super) name: &'static str,
-    /// How many rows each letter has. No two pages share a letter.
+    /// Number of rows for each ID letter. No two pages share a letter.
     lists: &'static [(char, usize)],
 }
 
@@ -99,8 +99,8 @@ fn rows<'a>(path: &'a str, text: &'a str) -> impl Iterator<Item = Row<'a>> {
     })
 }
 
-/// The function with its comments: `crate::module::function`, the first word being the folder of
-/// the crate.
+/// Returns the source and comments of `crate::module::function`, where `crate` is the crate's
+/// directory name.
 pub(super) fn item(files: &[SourceFile], name: &str) -> Option<String> {
     let path: Vec<&str> = name.split("::").collect();
     let (krate, function) = (path.first()?, path.last()?);
@@ -127,7 +127,7 @@ fn excerpt(text: &str, function: &str) -> Option<String> {
     Some(lines[start..end].join("\n"))
 }
 
-/// Whether a comment names a row, such as `peering/T-7`.
+/// Returns `true` if a comment cites the row, such as `peering/T-7`.
 fn cites(text: &str, cited: &str) -> bool {
     let comments =
         text.lines().filter_map(|line| line.split_once("//").map(|(_, comment)| comment));
@@ -143,7 +143,8 @@ mod tests {
     const TEST: &str =
         "/// peering/T-1, peering/T-12, acl/A-2\n#[test]\nfn frames_are_read() {\n}\n";
 
-    /// What is found in a page with this row for the first id, and sound rows for all others.
+    /// Returns the findings for a page with this row for the first ID and valid rows for all
+    /// others.
     fn findings(page: &Page, row: &str) -> Vec<String> {
         let mut table = format!("| id | what | class | test |\n| --- | --- | --- | --- |\n{row}\n");
         let ids = page.lists.iter().flat_map(|(letter, count)| {
@@ -170,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_doubled_and_unguarded_rows_are_found() {
+    fn reports_missing_duplicate_and_untested_rows() {
         for (row, words) in [
             ("", "has 0 rows for T-1"),
             ("| T-2 | x | later: mesh | |", "has 2 rows for T-2"),
@@ -185,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn each_page_has_a_name_of_its_own() {
+    fn citations_use_the_page_prefix() {
         let test = "`peering::rules::frames_are_read`";
         let found = findings(&PAGES[1], &format!("| A-1 | x | test | {test} |"));
         assert_eq!(found, [format!("{test} does not name acl/A-1 in a comment")]);

@@ -74,8 +74,7 @@ impl<'a> Responder<'a> {
         Self { execute, ..self }
     }
 
-    /// Says that it cannot answer, rather than that there is no such name, when the source has
-    /// made this false.
+    /// Replies with SERVFAIL instead of NXDOMAIN if the source sets this flag to `false`.
     #[must_use]
     pub const fn failing_unless(self, is_known: &'a Cell<bool>) -> Self {
         Self { is_known: Some(is_known), ..self }

@@ -12,8 +12,8 @@ use crate::{Store, keys::acl_key};
 /// Maximum length of the reason in a warning, in characters before escaping.
 const MAX_REASON: usize = 400;
 
-/// One line of ASCII for each policy, role, token, auth method, binding rule and namespace with
-/// a warning. It parses every policy and selector, so it is meant for a start or a restore.
+/// Returns one ASCII line for each policy, role, token, auth method, binding rule and namespace
+/// with a warning. Parses every policy and selector, so call it only at startup or after a restore.
 pub fn acl_warnings(store: &Store) -> Vec<String> {
     let policies = store.acl_policies.rows.values().filter_map(|row| policy_warning(&row.value));
     let roles = store.acl_roles.rows.values().filter_map(|row| {
@@ -36,7 +36,8 @@ pub fn acl_warnings(store: &Store) -> Vec<String> {
     policies.chain(roles).chain(tokens).chain(methods).chain(rules).chain(namespaces).collect()
 }
 
-/// Names a rule that would be rejected now. One of an unusable method is not checked.
+/// Returns a warning if the rule fails current validation. Rules of an unusable auth method are not
+/// checked.
 pub(crate) fn binding_rule_warning(store: &Store, rule: &BindingRule) -> Option<String> {
     let method = acl_key(&rule.tenancy(), &rule.auth_method.to_lowercase());
     let method = Method::of(store.acl_auth_methods.get(&method)?).ok()?;
@@ -49,13 +50,13 @@ pub(crate) fn binding_rule_warning(store: &Store, rule: &BindingRule) -> Option<
     ))
 }
 
-/// Names a method that would be rejected now.
+/// Returns a warning if the auth method fails current validation.
 pub(crate) fn method_warning(method: &AuthMethod) -> Option<String> {
     let warning = ascii(&Method::warning(method)?);
     Some(format!("{}: {warning}", title("auth method", &method.name, &method.tenancy())))
 }
 
-/// A header can carry only printable ASCII.
+/// Truncates and escapes `reason` to printable ASCII, so that it fits in an HTTP header.
 fn ascii(reason: &str) -> String {
     let mut ascii = String::new();
     for c in reason.chars().take(MAX_REASON) {
@@ -67,7 +68,7 @@ fn ascii(reason: &str) -> String {
     ascii
 }
 
-/// A policy's name with its first warning, which is the most serious.
+/// Returns the policy's name with its first (most serious) warning.
 pub(crate) fn policy_warning(policy: &Policy) -> Option<String> {
     let warnings = policy.warnings();
     let (first, others) = warnings.split_first()?;

@@ -44,25 +44,24 @@ use crate::{
     Command, Envelope, Refusal, Reply, Store, apply_version::VIRTUAL_ADDRESSES, tracker::Touched,
 };
 
-/// What applying a command did.
+/// Outcome of applying a command.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Applied {
-    /// The answer to its proposer.
+    /// Reply to the proposer.
     pub reply: Reply,
     /// Every row that was written or deleted, in order. Empty when nothing changed.
     pub touched: Vec<Touched>,
 }
 
 impl Store {
-    /// Applies the command at `index` of the log. A refused command changes nothing but the index,
-    /// the clock and the memory of replies; a command whose request was applied before only repeats
-    /// its reply.
+    /// Applies the command at log `index`. A rejected command changes only the index, the clock and
+    /// the reply cache. A duplicate request returns its cached reply.
     pub fn apply(&mut self, index: u64, envelope: &Envelope) -> Applied {
         self.apply_with_wall_clock(index, envelope, None)
     }
 
-    /// Like [`Self::apply`]. `wall_clock`, in milliseconds since the Unix epoch, takes the place of
-    /// the log time for token expiration and for the timestamps that users see.
+    /// Like [`Self::apply`], but `wall_clock` (milliseconds since the Unix epoch) replaces the log
+    /// time for token expiration and user-visible timestamps.
     pub fn apply_with_wall_clock(
         &mut self,
         index: u64,
@@ -75,7 +74,7 @@ impl Store {
             return Applied { reply: reply.clone(), touched: Vec::new() };
         }
         let is_refused_first = envelope.command.is_refused_first();
-        // For those, builds with assertions keep it too, to see that nothing was written.
+        // Debug builds always take the rollback copy, to assert that such commands wrote nothing.
         let before = (cfg!(debug_assertions) || !is_refused_first).then(|| self.clone());
         let mut transaction = Transaction { wall_clock, ..Transaction::new(self) };
         let result = run(&mut transaction, &envelope.command);
@@ -96,8 +95,9 @@ impl Store {
 }
 
 impl Command {
-    /// Whether it can be refused only before it has written anything. Then no version is kept to go
-    /// back to, and the nodes of the tables are copied once for many commands and not for each.
+    /// Returns `true` if the command can only be rejected before its first write. It then needs no
+    /// rollback copy, so copy-on-write table nodes are cloned once per batch instead of once per
+    /// command.
     const fn is_refused_first(&self) -> bool {
         matches!(
             self,

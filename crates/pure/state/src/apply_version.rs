@@ -1,17 +1,17 @@
-//! Which commands the servers of a cluster can apply. A command that some server does not know
-//! would stop that server, so it is proposed only when all of them know it.
+//! Versions of the command set. An unknown command would stop a server, so a command is proposed
+//! only once all servers support it.
 
 use crate::{Command, Store};
 
-/// Commands of up to this version are known to this release.
+/// Highest apply version that this release supports.
 pub const APPLY_VERSION: u32 = 5;
 
-/// From this version on, a deleted peering is remembered until the other side knows, and a
-/// terminated one makes room for the next.
+/// First version in which a deleted peering leaves a tombstone until the peer is notified, and a
+/// terminated peering's name can be reused.
 pub(crate) const FAREWELLS: u32 = 3;
 
-/// From this version on, entries of API gateways and their routes say what became of them, and an
-/// ingress gateway is looked at again when what its services speak changes.
+/// First version in which API gateways and routes have a status, and ingress gateways are
+/// revalidated when their services' protocols change.
 pub(crate) const GATEWAYS: u32 = 4;
 
 /// From this version on, a node ID that is registered under a new name replaces the old node.
@@ -21,18 +21,17 @@ pub(crate) const NODE_RENAMES: u32 = 5;
 /// so is the size of all chains that one write affects.
 pub(crate) const CHAIN_DETOURS: u32 = 5;
 
-/// From this version on, keys that are deleted together are remembered as one.
+/// First version in which a recursive KV delete leaves a single tombstone.
 pub(crate) const ONE_TOMBSTONE: u32 = 4;
 
-/// From this version on, services of the mesh have virtual addresses.
+/// First version in which mesh services have virtual IPs.
 pub(crate) const VIRTUAL_ADDRESSES: u32 = 4;
 
 /// From this version on, a log entry can carry the leader's wall clock beside the log time, and a
 /// restore limits the lock delays that it brings.
 pub const WALL_CLOCK: u32 = 5;
 
-/// The name under which a command is stored: its own, or the one that it had when it was first
-/// stored.
+/// Expands to a command's serialized name: its identifier, or the legacy name given.
 macro_rules! stored_name {
     ($name:ident) => {
         stringify!($name)
@@ -45,17 +44,17 @@ macro_rules! stored_name {
 macro_rules! commands {
     ($($name:ident $(stored as $stored:literal)? since $version:literal,)*) => {
         impl Command {
-            /// The names of all commands that this release knows, as they are stored.
+            /// Serialized names of all commands that this release supports.
             pub const NAMES: &[&str] = &[$(stored_name!($name $($stored)?)),*];
 
-            /// Its name, as it is stored.
+            /// Returns the command's serialized name.
             pub const fn name(&self) -> &'static str {
                 match self {
                     $(Self::$name { .. } => stored_name!($name $($stored)?),)*
                 }
             }
 
-            /// The first version of the commands that has it.
+            /// Returns the apply version that introduced the command.
             pub const fn since(&self) -> u32 {
                 match self {
                     $(Self::$name { .. } => $version,)*
@@ -65,9 +64,9 @@ macro_rules! commands {
     };
 }
 
-// A new command, and a new field that changes what an older one does, gets the next version. So
-// does a rule that refuses what was accepted before, or the other way round: it looks at
-// `Store::apply_version`, which is the same at each index of the log whenever it is replayed.
+// A new command, or a new field that changes an existing command's effect, needs the next version.
+// So does any change in validation: gate it on `Store::apply_version`, which has the same value at
+// a given log index on every replay.
 commands! {
     Register since 1,
     Deregister since 1,
@@ -117,7 +116,7 @@ commands! {
 }
 
 impl Store {
-    /// What the servers of the cluster agreed on: commands up to this version may be proposed.
+    /// Returns the cluster's agreed apply version. Commands up to this version may be proposed.
     pub const fn apply_version(&self) -> u32 {
         self.apply_version
     }

@@ -1,5 +1,5 @@
-//! Archives: a version of the store in one file, for people to keep. It is a `.tar.gz` with the
-//! members of the official ones: `meta.json`, `state.bin`, and `SHA256SUMS`.
+//! Snapshot archives, for backup and restore. An archive is a `.tar.gz` with the same members as
+//! Consul's: `meta.json`, `state.bin` and `SHA256SUMS`.
 
 mod checksum;
 mod contents;
@@ -26,12 +26,12 @@ const META: &str = "meta.json";
 const STATE: &str = "state.bin";
 const SUMS: &str = "SHA256SUMS";
 
-/// `Version` in our archives. An official build, which writes 1, refuses it before it touches
-/// anything: a `state.bin` that it cannot read would stop its servers for good.
+/// `Version` of Proconsul archives. Consul, which writes 1, rejects it up front; an unreadable
+/// `state.bin` would otherwise stop its servers permanently.
 const OURS: u64 = 2;
 const OFFICIAL: u64 = 1;
 
-/// What `meta.json` says.
+/// Contents of `meta.json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ArchiveMeta {
@@ -52,7 +52,7 @@ impl ArchiveMeta {
     /// Parses the `meta.json` of a `state.bin` that has `size` bytes.
     fn read(json: &[u8], size: u64) -> Result<Self, ArchiveError> {
         let meta: Self = serde_json::from_slice(json)
-            .map_err(|_| ArchiveError::Damaged(format!("{META} is not what it should be")))?;
+            .map_err(|_| ArchiveError::Damaged(format!("{META} is not valid archive metadata")))?;
         if meta.size != size {
             let why = format!("{STATE} has {size} bytes instead of {}", meta.size);
             return Err(ArchiveError::Damaged(why));
@@ -64,7 +64,7 @@ impl ArchiveMeta {
     }
 }
 
-/// An archive whose checksums were verified. Its rows stay in the source until they are asked for.
+/// An archive with verified checksums. Rows are read lazily from the source.
 pub struct Archive {
     meta: ArchiveMeta,
     /// The content of `state.bin`.
@@ -73,33 +73,21 @@ pub struct Archive {
 
 impl Archive {
     /// Verifies an archive of any size in one pass, and returns its metadata.
-    ///
-    /// # Errors
-    /// See [`ArchiveError`].
     pub fn verify(packed: &mut dyn Read) -> Result<ArchiveMeta, ArchiveError> {
         verify::verify(packed, Limits::NONE)
     }
 
-    /// Verifies an archive of any size, to look into it.
-    ///
-    /// # Errors
-    /// See [`ArchiveError`].
+    /// Verifies and opens an archive of any size for inspection.
     pub fn open(packed: Box<dyn ArchiveSource>) -> Result<Self, ArchiveError> {
         Self::within(Limits::NONE, packed)
     }
 
-    /// Verifies an archive that is to be restored, which is limited by [`MAX_STATE_BYTES`].
-    ///
-    /// # Errors
-    /// See [`ArchiveError`].
+    /// Verifies and opens an archive for a restore, enforcing [`MAX_STATE_BYTES`].
     pub fn open_for_restore(packed: Box<dyn ArchiveSource>) -> Result<Self, ArchiveError> {
         Self::within(Limits::RESTORE, packed)
     }
 
-    /// [`Self::open_for_restore`] for an archive in memory, which is copied.
-    ///
-    /// # Errors
-    /// See [`ArchiveError`].
+    /// Like [`Self::open_for_restore`], for an archive in memory. Copies the bytes.
     pub fn read(packed: &[u8]) -> Result<Self, ArchiveError> {
         Self::open_for_restore(Box::new(packed.to_vec()))
     }
@@ -111,31 +99,24 @@ impl Archive {
         Ok(Self { meta, state: Box::new(PackedState(packed)) })
     }
 
-    /// The archive with these members, as a server keeps them in its own folder.
-    ///
-    /// # Errors
-    /// See [`ArchiveError`].
+    /// Builds an archive from unpacked members, as found in a server's data directory.
     pub fn of(meta: &[u8], state: impl ArchiveSource + 'static) -> Result<Self, ArchiveError> {
         let size = state.open().and_then(|mut reader| io::copy(&mut reader, &mut io::sink()));
         let size = size.map_err(|error| ArchiveError::broken(&error))?;
         Ok(Self { meta: ArchiveMeta::read(meta, size)?, state: Box::new(state) })
     }
 
-    /// What it says of itself.
     pub const fn meta(&self) -> &ArchiveMeta {
         &self.meta
     }
 
-    /// What it makes here.
-    ///
-    /// # Errors
-    /// See [`ArchiveError`].
+    /// Converts the archive into a store, with warnings.
     pub fn restored(&self) -> Result<Restored, ArchiveError> {
         if self.meta.version == OFFICIAL {
             return adopt(self.meta.index, &*self.state);
         }
         let store = read_store(&*self.state)?;
-        // It may have rows that would get lost here.
+        // A newer archive may have rows that this release would drop.
         if store.apply_version() > APPLY_VERSION {
             return Err(ArchiveError::Newer);
         }

@@ -7,7 +7,7 @@ use crate::{
     keys::{instance_of_name_index, name_prefix, node_id_key, status_key},
 };
 
-/// The name of a service as its first typical instance, which is one without a kind, spells it.
+/// Returns a service's name in the casing of its first typical (non-proxy, non-gateway) instance.
 pub(crate) fn typical_name(store: &Store, service: &Key) -> Option<QualifiedName> {
     let instances = store.services_by_name.range(service);
     let mut rows =
@@ -23,8 +23,7 @@ pub(crate) fn fill_later_indexes(store: &mut Store) {
     store.config_index.refresh(&store.config);
     fill_node_id_index(store);
     if store.checks_by_status.is_new() {
-        // What went before is not known one by one, so that the index of every answer is that
-        // of the newest change.
+        // Earlier deletions are unknown, so no result may have an index below the newest change.
         store.checks_by_status.floor = store.checks.newest();
         for (key, row) in &store.checks.rows {
             let Some([partition, peer, node, ..]) = key.parts_exact::<5>() else { continue };

@@ -5,8 +5,8 @@ use model::{mesh::config_graph::broken_chains, shown};
 
 use crate::Store;
 
-/// One line of ASCII for each such chain, in all namespaces. It compiles every chain, so it is
-/// meant for a start or a restore.
+/// Returns one ASCII line per broken chain, in all namespaces. Compiles every chain, so call it
+/// only at startup or after a restore.
 pub fn chain_warnings(store: &Store) -> Vec<String> {
     let broken = broken_chains(&store.config).into_iter();
     let warnings = broken.map(|(service, problem)| {

@@ -1,4 +1,4 @@
-//! Everything that can happen to the store. A command goes through the log and is applied on every
+//! Commands that modify the store. Each is replicated through the Raft log and applied on every
 //! server.
 
 mod acl;
@@ -18,11 +18,11 @@ use serde_bytes::ByteBuf;
 
 use crate::Refusal;
 
-/// How long restored nodes are kept whose agents do not join, if nobody says otherwise, in
-/// milliseconds: a day.
+/// Default grace period for restored nodes whose agents have not joined, in milliseconds: one day.
 pub const NODE_GRACE: u64 = 24 * 60 * 60 * 1_000;
 
-/// One change. Ids, secrets and times in it were drawn by its proposer: applying draws nothing.
+/// A change to the store. The proposer generates all IDs, secrets and timestamps, so applying is
+/// deterministic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[allow(
     clippy::large_enum_variant,
@@ -33,7 +33,8 @@ pub enum Command {
     Register(Registration),
     /// Removes a check, an instance or a node; unknown targets are no error.
     Deregister(Deregistration),
-    /// Writes a key. `cas`: only if the stored `ModifyIndex` equals it (0: only if there is none).
+    /// Writes a key. With `cas`, only if the stored `ModifyIndex` matches (0: only if the key does
+    /// not exist).
     KvPut {
         /// The key with its tenancy; indexes in it are ignored.
         entry: KvEntry,
@@ -43,64 +44,58 @@ pub enum Command {
     },
     /// Deletes a key, or with `recurse` every key that begins with it.
     KvDelete {
-        /// Where.
         tenancy: Tenancy,
-        /// Which.
         key: Str,
         /// Check-and-set index; not with `recurse`.
         #[serde(default)]
         cas: Option<u64>,
-        /// All keys that begin with `key`.
+        /// Deletes all keys with the prefix `key`.
         #[serde(default)]
         recurse: bool,
     },
-    /// Writes a key and locks it for the session in it. Replies `Bool(false)` if another session
-    /// holds it, or did until a moment ago.
+    /// Writes a key and locks it for the entry's session. Replies `Bool(false)` if another session
+    /// holds the lock or a lock delay is in effect.
     KvAcquire {
         /// The key with its tenancy and the session; indexes in it are ignored.
         entry: KvEntry,
     },
-    /// Writes a key and unlocks it. Replies `Bool(false)` if the session in it does not hold it.
+    /// Writes a key and unlocks it. Replies `Bool(false)` if the entry's session does not hold the
+    /// lock.
     KvRelease {
         /// As for [`Self::KvAcquire`].
         entry: KvEntry,
     },
-    /// Begins a session, whose id nobody had before.
+    /// Creates a session with a fresh ID.
     SessionCreate(Session),
-    /// Ends a session and gives up its locks; an unknown one is no error.
+    /// Destroys a session and releases its locks. An unknown session is not an error.
     SessionDestroy {
-        /// Where.
         tenancy: Tenancy,
-        /// Its id.
         id: Str,
     },
-    /// Ends sessions that nobody has renewed.
+    /// Invalidates sessions whose TTL has expired.
     SessionsExpire {
-        /// Where each is, and its id.
+        /// Tenancy and ID of each session.
         sessions: Vec<(Tenancy, Str)>,
     },
-    /// Writes a prepared query whose content was checked before.
+    /// Writes a prepared query that the proposer has validated.
     PreparedQueryPut {
         /// The query; indexes in it are ignored.
         query: PreparedQuery,
-        /// Whether it is new: only a new one may be absent.
+        /// If `false`, the query must already exist.
         create: bool,
     },
-    /// Deletes a prepared query. An unknown one is refused.
+    /// Deletes a prepared query. Rejected if it does not exist.
     PreparedQueryDelete {
-        /// Its partition.
         partition: Str,
-        /// Its id.
         id: Str,
     },
-    /// Writes where nodes are in the network. Unknown nodes are passed over.
+    /// Writes network coordinates. Unknown nodes are skipped.
     CoordinatesPut(Vec<NodeCoordinate>),
-    /// Carries out all operations or none. Replies [`Reply::Results`], or refuses with
+    /// Applies all operations atomically. Replies [`Reply::Results`], or is rejected with
     /// [`Refusal::Txn`].
     Txn(Vec<TxnOperation>),
-    /// Writes a config entry that was normalised before.
+    /// Writes a config entry that the proposer has normalised.
     ConfigPut {
-        /// Where.
         tenancy: Tenancy,
         /// The entry; indexes in it are ignored.
         entry: ConfigEntry,
@@ -108,29 +103,24 @@ pub enum Command {
         #[serde(default)]
         cas: Option<u64>,
     },
-    /// Deletes a config entry; an unknown one is no error.
+    /// Deletes a config entry. An unknown entry is not an error.
     ConfigDelete {
-        /// Where.
         tenancy: Tenancy,
-        /// Its kind.
         kind: Str,
-        /// Its name.
         name: Str,
         /// Check-and-set index.
         #[serde(default)]
         cas: Option<u64>,
     },
-    /// Gives virtual addresses to a service in place of those that it was given before; other
-    /// services of the partition lose them. Replies [`Reply::Reassigned`].
+    /// Replaces a service's manual virtual IPs, unassigning them from other services in the
+    /// partition. Replies [`Reply::Reassigned`].
     VirtualAddressesPut {
-        /// Where.
         tenancy: Tenancy,
-        /// The service's name.
         service: Str,
         /// IPv4 addresses.
         addresses: Vec<Str>,
     },
-    /// Writes exports of the v2 API. Replies `Bool(false)` if another version than `cas` is stored.
+    /// Writes a v2 API service export. Replies `Bool(false)` on a `cas` mismatch.
     ServiceExportPut {
         /// The row; a stored one keeps its `uid`.
         export: ServiceExport,
@@ -138,11 +128,9 @@ pub enum Command {
         #[serde(default)]
         cas: Option<u64>,
     },
-    /// Deletes exports of the v2 API; unknown ones are no error.
+    /// Deletes a v2 API service export. An unknown export is not an error.
     ServiceExportDelete {
-        /// Where.
         tenancy: Tenancy,
-        /// Their name.
         name: Str,
         /// Check-and-set index.
         #[serde(default)]
@@ -150,206 +138,198 @@ pub enum Command {
     },
     /// Creates or changes a partition; indexes and `deleted_at` in it are ignored.
     PartitionPut {
-        /// The row.
         partition: Partition,
-        /// Refuse one that exists.
+        /// Rejects the command if the partition exists.
         #[serde(default)]
         create: bool,
     },
-    /// Marks a partition: nothing more is accepted into it. All of it goes by
-    /// [`Self::TenancyCleanup`].
+    /// Marks a partition for deletion, which blocks writes to it. [`Self::TenancyCleanup`] removes
+    /// its contents.
     PartitionDelete {
-        /// Which.
         name: Str,
     },
     /// Creates or changes a namespace; indexes and `deleted_at` in it are ignored.
     NamespacePut {
-        /// The row with its partition.
         namespace: Namespace,
-        /// Refuse one that exists.
+        /// Rejects the command if the namespace exists.
         #[serde(default)]
         create: bool,
     },
-    /// Marks a namespace: nothing more is accepted into it. All of it goes by
-    /// [`Self::TenancyCleanup`].
+    /// Marks a namespace for deletion, which blocks writes to it. [`Self::TenancyCleanup`] removes
+    /// its contents.
     NamespaceDelete {
-        /// Which.
         tenancy: Tenancy,
     },
-    /// Removes a bounded part of a marked partition, or of a marked namespace, at the end the row
-    /// itself. Replies `Bool(true)` while there is more to do.
+    /// Removes a batch of rows from a marked partition or namespace, and finally its own row.
+    /// Replies `Bool(true)` if more remain.
     TenancyCleanup {
-        /// Which partition.
         partition: Str,
-        /// Which namespace of it; `None` for the whole partition.
+        /// Namespace to clean up; `None` for the whole partition.
         #[serde(default)]
         namespace: Option<Str>,
     },
-    /// Installs the CA of a new cluster; refused silently (`Reply::Bool(false)`) when there is one.
+    /// Installs the CA of a new cluster. Replies `Bool(false)` if one exists.
     CaInitialise(CaState),
-    /// New settings, a new root, or fewer old ones; refused silently (`Reply::Bool(false)`) when
-    /// the CA is not that of `index` any more.
+    /// Replaces the CA to reconfigure it, rotate the root or prune old roots. Replies `Bool(false)`
+    /// if the CA has changed since `index`.
     CaReplace {
-        /// All of it. The indexes of its roots are ignored.
+        /// Complete CA state. The indexes of its roots are ignored.
         ca: CaState,
         /// See [`crate::Store::ca_index`].
         index: u64,
     },
-    /// A token was generated: writes the acceptor's row if there is none, and the token's secret.
+    /// Records a generated peering token: creates the acceptor's row if needed and stores the
+    /// establishment secret.
     PeeringGenerate {
         /// The row if the peering is new.
         peering: StoredPeering,
         /// The token's secret; replaces the one of an earlier token.
         establishment: Secret<String>,
     },
-    /// A dialer presented the token's secret: it is used up, and a secret for streams is handed
-    /// out. That one is pending until a stream presents it, since the reply may get lost.
+    /// Exchanges the single-use establishment secret for a stream secret. The new secret stays
+    /// pending until a stream presents it, because the reply may be lost.
     PeeringExchange {
-        /// Our UUID of the peering.
+        /// Local peering ID.
         id: Str,
         /// The token's secret as the dialer presented it.
         establishment: Secret<String>,
-        /// The secret for streams that is handed out.
+        /// Newly issued stream secret.
         pending: Secret<String>,
     },
     /// A stream presented the pending secret: it becomes the active one, in one commit with the row
     /// (peering/T-36), so that no crash leaves a peering without a valid secret.
     PeeringPromote {
-        /// Our UUID of the peering.
+        /// Local peering ID.
         id: Str,
         /// The secret as the stream presented it.
         pending: Secret<String>,
-        /// What the dialer says of itself.
+        /// Partition and datacenter reported by the dialer.
         remote: RemoteInfo,
     },
     /// The dialer exchanged its token: writes the row and the stream secret in one commit.
     PeeringEstablish {
         /// The row; a stored one of that name keeps its id, meta and indexes.
         peering: StoredPeering,
-        /// Opens streams.
+        /// Secret used to open streams.
         active: Secret<String>,
     },
-    /// An operator deletes the peering: it is marked and its secrets go; the data follows by
-    /// [`Self::PeeringCleanup`].
+    /// Marks a peering for deletion and removes its secrets. [`Self::PeeringCleanup`] removes the
+    /// imported data.
     PeeringDelete {
-        /// Its partition.
         partition: Str,
-        /// Its name in any case.
+        /// Peering name, case-insensitive.
         name: Str,
     },
     /// The peer deleted the peering.
     PeeringTerminate {
-        /// Our UUID of the peering.
+        /// Local peering ID.
         id: Str,
-        /// Epoch of the stream that brought the news. A peering that leads to another cluster by
-        /// now goes on.
+        /// Epoch of the stream that delivered the termination. The command is ignored if the epoch
+        /// is stale.
         #[serde(default)]
         epoch: Option<u64>,
     },
-    /// Removes a bounded part of what was imported for a deleted or terminated peering, at the end
-    /// the bundle, and the row itself if it was deleted here. Replies `Bool(true)` while there is
-    /// more to do.
+    /// Removes a batch of data imported by a deleted or terminated peering, then its trust bundle,
+    /// and its row if it was deleted locally. Replies `Bool(true)` if more remains.
     PeeringCleanup {
-        /// Our UUID of the peering.
+        /// Local peering ID.
         id: Str,
     },
-    /// The peer's CA roots.
+    /// Stores the peer's CA roots.
     TrustBundlePut {
-        /// Our UUID of the peering.
+        /// Local peering ID.
         id: Str,
-        /// Epoch of the stream that brought it.
+        /// Epoch of the originating stream.
         epoch: u64,
-        /// The peer's name and the partition in it are replaced by ours: the peer cannot know them.
+        /// The bundle. Its peer name and partition are replaced with the local ones.
         bundle: TrustBundle,
     },
-    /// The acceptor's current addresses, in place of those of the token.
+    /// Replaces the acceptor's server addresses, which initially come from the token.
     PeeringAddresses {
-        /// Our UUID of the peering.
+        /// Local peering ID.
         id: Str,
-        /// Epoch of the stream that brought them.
+        /// Epoch of the originating stream.
         epoch: u64,
         /// Not empty.
         addresses: Vec<Str>,
     },
-    /// A stream begins: replies `Index(epoch)`. Imports of an earlier epoch are refused from now
-    /// on.
+    /// Starts a new import epoch and replies `Index(epoch)`. Imports from earlier epochs are then
+    /// rejected.
     ImportBegin {
-        /// Our UUID of the peering.
+        /// Local peering ID.
         id: Str,
-        /// The peer's UUID of it, at a dialer: a stream to a cluster that the row no longer names
-        /// is refused.
+        /// On a dialer, the remote peering ID. The command is rejected if the peering now points to
+        /// another cluster.
         #[serde(default)]
         peer_id: Option<Str>,
     },
-    /// Replaces what is stored of some of a peer's services; the difference is found here.
+    /// Replaces some of a peer's imported services. The diff is computed on apply.
     ReplaceImported {
-        /// Our UUID of the peering.
+        /// Local peering ID.
         id: Str,
-        /// Epoch of the stream that brought them.
+        /// Epoch of the originating stream.
         epoch: u64,
         /// Complete services, or parts of one.
         services: Vec<ImportedService>,
     },
-    /// The peer's list of exported services: what was imported and is not on it, nor the proxy of
-    /// something on it, is removed. Only logs of earlier releases hold it: now what goes is removed
-    /// by name.
+    /// Removes imported services, and their proxies, that are not on the peer's export list. Occurs
+    /// only in logs of earlier releases; services are now removed by name.
     RetainImported {
-        /// Our UUID of the peering.
+        /// Local peering ID.
         id: Str,
-        /// Epoch of the stream that brought it.
+        /// Epoch of the originating stream.
         epoch: u64,
         /// Names of services.
         services: Vec<QualifiedName>,
     },
-    /// Forgets the tombstones of rows deleted at or before `index`.
+    /// Removes the tombstones of rows deleted at or before `index`.
     #[serde(rename = "ReapGraves")]
     ReapTombstones {
         /// Inclusive.
         index: u64,
     },
-    /// Changes the objects of access control.
+    /// Changes ACL objects.
     Acl(AclCommand),
-    /// Brings a part of an archive that is to be restored. The first one drops what another restore
-    /// has left.
+    /// Stages one part of an archive for a restore. The first part discards those of any earlier
+    /// restore.
     RestorePart {
-        /// Which restore.
+        /// Restore ID.
         restore: Str,
-        /// Which part, from 0.
+        /// Zero-based part number.
         number: u32,
-        /// What [`crate::pack_for_log`] made of the archive, in pieces.
+        /// A chunk of the output of [`crate::pack_for_log`].
         bytes: Secret<ByteBuf>,
     },
-    /// Replaces everything with what the parts make together. Replies `Index`. Without parts the
-    /// restore is given up, and what came of it is forgotten.
+    /// Replaces the store with the staged archive and replies `Index`. With zero parts, aborts the
+    /// restore and discards what was staged.
     Restore {
-        /// Which restore.
+        /// Restore ID.
         restore: Str,
-        /// How many parts it has.
+        /// Number of staged parts.
         parts: u32,
-        /// How long nodes are kept whose agents do not join, in milliseconds.
+        /// Grace period for nodes whose agents have not joined, in milliseconds.
         #[serde(default = "node_grace")]
         node_grace: u64,
     },
-    /// Removes some of the nodes that were kept long enough after a restore, and whose agents did
-    /// not join. Replies `Bool(true)` while there are more.
+    /// Removes a batch of restored nodes whose grace period has ended. Replies `Bool(true)` if more
+    /// remain.
     NodesExpire,
-    /// Removes one of these nodes before its time. Replies `Bool(false)` if there is none of this
-    /// name.
+    /// Removes a restored node before its grace period ends. Replies `Bool(false)` if the node is
+    /// not awaited.
     NodeForceLeave {
-        /// Its partition.
         partition: Str,
-        /// Its name in any case.
+        /// Node name, case-insensitive.
         node: Str,
     },
-    /// Writes the settings of autopilot.
+    /// Writes the autopilot configuration.
     AutopilotPut {
-        /// All of them; indexes in it are ignored.
+        /// Complete configuration; its indexes are ignored.
         config: AutopilotConfig,
         /// Check-and-set index.
         #[serde(default)]
         cas: Option<u64>,
     },
-    /// From now on every server can apply commands of this version; a lower one changes nothing.
+    /// Records that every server supports this apply version. Never lowers the version.
     RaiseApplyVersion {
         /// See [`Command::since`].
         version: u32,
@@ -361,8 +341,8 @@ const fn node_grace() -> u64 {
 }
 
 impl Command {
-    /// Whether applying it takes no longer than microseconds, whatever is stored. Others may touch
-    /// many rows, though they are short themselves.
+    /// Returns `true` if applying takes microseconds regardless of store size. Other commands may
+    /// touch many rows even when small.
     #[must_use]
     pub const fn is_brief(&self) -> bool {
         matches!(
@@ -375,16 +355,13 @@ impl Command {
     }
 }
 
-/// Instances of one imported service, rewritten to our names for the peer and the partition: all of
-/// them, or a part of a service that is too large for one entry.
+/// Instances of one imported service, rewritten to the local peer and partition names. Holds the
+/// whole service, or one part if it exceeds a log entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ImportedService {
-    /// Its namespace.
     #[serde(default = "default_name")]
     pub namespace: Str,
-    /// The service's name.
     pub name: Str,
-    /// Instances that are written.
     pub instances: Vec<CheckServiceNode>,
     /// The range of stored instances that this part replaces, as node name and service id in lower
     /// case: from `from` (inclusive) to `until` (exclusive); `None` is the beginning or the end.
@@ -396,44 +373,39 @@ pub struct ImportedService {
     pub until: Option<(Str, Str)>,
 }
 
-/// What a command answers, as it is remembered for a request that is sent again.
+/// Result of applying a command. Cached to deduplicate retries.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Reply {
-    /// Done.
     Done,
-    /// Done or not, as the command says.
+    /// Boolean outcome; its meaning depends on the command.
     Bool(bool),
-    /// An index that the command made.
+    /// Index assigned by the command.
     Index(u64),
-    /// What a transaction yields.
+    /// Results of a transaction.
     Results(Vec<TxnResult>),
-    /// The services that lost a virtual address to another one; `None` if that one has no address
-    /// of its own, so that nothing was changed.
+    /// Services from which a manual virtual IP was unassigned. `None` if the target service has no
+    /// virtual IP, in which case nothing changed.
     Reassigned(Option<Vec<PeeredName>>),
-    /// Nothing was changed.
+    /// The command was rejected and changed nothing.
     Refused(Refusal),
 }
 
-/// What a command that was carried out answers.
+/// Reply to a command that was not rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Accepted {
-    /// Done.
     Done,
-    /// Done or not, as the command says.
+    /// Boolean outcome; its meaning depends on the command.
     Bool(bool),
-    /// An index that the command made.
+    /// Index assigned by the command.
     Index(u64),
-    /// What a transaction yields.
+    /// Results of a transaction.
     Results(Vec<TxnResult>),
     /// See [`Reply::Reassigned`].
     Reassigned(Option<Vec<PeeredName>>),
 }
 
 impl Reply {
-    /// The answer, unless the store refused the command.
-    ///
-    /// # Errors
-    /// The refusal.
+    /// Converts the reply into a `Result`, with a rejection as the error.
     pub fn accepted(self) -> Result<Accepted, Refusal> {
         match self {
             Self::Done => Ok(Accepted::Done),
@@ -447,7 +419,7 @@ impl Reply {
 }
 
 impl Accepted {
-    /// Whether the command did what it says.
+    /// Returns `true` unless the reply is `Bool(false)`.
     pub const fn is_done(&self) -> bool {
         !matches!(self, Self::Bool(false))
     }

@@ -1,7 +1,7 @@
-//! Config entries by kind and by the services that they lead to.
+//! Index of config entries by kind and by the services they reference.
 //!
-//! The index is derived from the `config` table and is not stored. It remembers which version of
-//! the table it describes, so code that writes the table directly only causes a rebuild.
+//! The index is derived from the `config` table and is not stored. It tracks which version of the
+//! table it describes, so writing the table directly only causes a rebuild.
 
 use std::{fmt, sync::Arc};
 
@@ -17,13 +17,13 @@ use crate::{
     table::{Row, Table, visits},
 };
 
-/// See the module. A clone costs one pointer.
+/// In-memory secondary index of config entries. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct ConfigIndex(Arc<Contents>);
 
 #[derive(Clone, Default)]
 struct Contents {
-    /// The rows of the table that is described.
+    /// The indexed version of the table's rows.
     rows: OrdMap<Key, Row<ConfigEntry>>,
     /// By (group, key in the table). A group is (kind), or (kind, partition, namespace, lower-case
     /// name) of a service that the entry leads to.
@@ -31,12 +31,12 @@ struct Contents {
 }
 
 impl ConfigIndex {
-    /// Whether it describes this version of the table.
+    /// Returns `true` if the index matches this version of the table.
     pub(crate) fn is_of(&self, table: &Table<ConfigEntry>) -> bool {
         self.0.rows.ptr_eq(&table.rows)
     }
 
-    /// Rebuilds it unless it describes this version of the table.
+    /// Rebuilds the index if it is stale.
     pub(crate) fn refresh(&mut self, table: &Table<ConfigEntry>) {
         if self.is_of(table) {
             return;
@@ -49,7 +49,8 @@ impl ConfigIndex {
         self.0 = Arc::new(contents);
     }
 
-    /// Follows a write or removal of `key`, which must be the only change since it was current.
+    /// Updates the index after a write or removal of `key`, which must be the only change since it
+    /// was current.
     pub(crate) fn follow(&mut self, table: &Table<ConfigEntry>, key: &Key) {
         let contents = Arc::make_mut(&mut self.0);
         let before = std::mem::replace(&mut contents.rows, table.rows.clone());
@@ -61,12 +62,12 @@ impl ConfigIndex {
         }
     }
 
-    /// All entries of a kind, in the order of the table.
+    /// Returns all entries of a kind, in table order.
     pub(crate) fn of_kind(&self, kind: &str) -> Vec<&ConfigEntry> {
         self.members(&Key::of(&[kind]))
     }
 
-    /// The entries of a kind that lead to a service, in the order of the table.
+    /// Returns the entries of a kind that reference a service, in table order.
     pub(crate) fn leading_to(&self, kind: &str, service: &ServiceId) -> Vec<&ConfigEntry> {
         self.members(&link(kind, service))
     }

@@ -1,4 +1,4 @@
-//! A command as the log keeps it: a versioned envelope in named msgpack.
+//! Log encoding of commands: a versioned envelope in named msgpack.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 use crate::{Command, msgpack};
 
-/// The version of the stored bytes. It rises when older releases could not read what is written;
-/// fields that are only added, with defaults, do not raise it.
+/// Version of the stored encoding. Raise it when older releases could not read the output; adding
+/// fields with defaults does not require that.
 pub const FORMAT: u16 = 1;
 
-/// Number of bytes in which most encoded commands fit, so that their buffer need not grow.
+/// Initial size of the encoding buffer, in bytes. Most commands fit.
 const USUAL_BYTES: usize = 1024;
 
 /// Identifies a write across retries: a command with a known id is not applied again.
@@ -19,7 +19,7 @@ const USUAL_BYTES: usize = 1024;
 )]
 pub struct RequestId(pub u64, pub u64);
 
-/// A command with what its proposer knew.
+/// A command with its proposer's timestamp and request ID.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Envelope {
     /// [`FORMAT`] of the writer.
@@ -27,9 +27,8 @@ pub struct Envelope {
     /// The log time: milliseconds since the Unix epoch by a clock that measures durations. It does
     /// not follow steps of the wall clock.
     pub now: u64,
-    /// Drawn once per client request.
+    /// Generated once per client request.
     pub request_id: RequestId,
-    /// What is to be done.
     pub command: Command,
 }
 
@@ -44,10 +43,10 @@ struct Stored<C> {
     wall_clock: Option<u64>,
 }
 
-/// Bytes that are no envelope of ours.
+/// Error encoding or decoding a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoredBytesError {
-    /// Damaged or foreign.
+    /// Corrupt, or not written by Proconsul.
     #[error("stored command cannot be read: {0}")]
     Damaged(String),
     /// Written by a newer release.
@@ -55,7 +54,6 @@ pub enum StoredBytesError {
         "stored command \"{name}\" is not known to this release; start the newer release again"
     )]
     UnknownCommand {
-        /// As stored.
         name: String,
     },
     /// Written by a newer release.
@@ -69,10 +67,10 @@ pub enum StoredBytesError {
 }
 
 impl Envelope {
-    /// The bytes for the log.
+    /// Encodes the envelope for the log.
     ///
     /// # Errors
-    /// Only when a noun refuses to be serialised, which none of ours does.
+    /// Fails only if a value cannot be serialized.
     pub fn encode(&self) -> Result<Vec<u8>, StoredBytesError> {
         self.encode_with_wall_clock(None)
     }
@@ -92,18 +90,12 @@ impl Envelope {
             .map_err(|error| StoredBytesError::Damaged(error.to_string()))
     }
 
-    /// Reads what [`Self::encode`] of this or an earlier release wrote.
-    ///
-    /// # Errors
-    /// See [`StoredBytesError`].
+    /// Decodes the output of [`Self::encode`] from this or an earlier release.
     pub fn decode(bytes: &[u8]) -> Result<Self, StoredBytesError> {
         Self::decode_with_wall_clock(bytes).map(|(envelope, _)| envelope)
     }
 
-    /// Reads what [`Self::encode_with_wall_clock`] wrote.
-    ///
-    /// # Errors
-    /// See [`StoredBytesError`].
+    /// Decodes the output of [`Self::encode_with_wall_clock`].
     pub fn decode_with_wall_clock(bytes: &[u8]) -> Result<(Self, Option<u64>), StoredBytesError> {
         #[derive(Deserialize)]
         struct Version {
@@ -130,7 +122,7 @@ impl Envelope {
     }
 }
 
-/// The command's name, when this release has no such command.
+/// Returns the command's name if this release does not support it.
 fn unknown_command(bytes: &[u8]) -> Option<String> {
     #[derive(Deserialize)]
     #[serde(untagged)]
@@ -158,7 +150,7 @@ mod tests {
 
     use super::*;
 
-    /// An envelope of a release to come.
+    /// An envelope as a future release might write it.
     #[derive(Serialize)]
     struct Later<C> {
         format: u16,
@@ -173,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_newer_release_wrote_is_told_apart_from_damage() {
+    fn distinguishes_newer_release_from_corruption() {
         let put = BTreeMap::from([("FoldSpace", BTreeMap::from([("by", 1)]))]);
         let unknown = StoredBytesError::UnknownCommand { name: "FoldSpace".into() };
         assert_eq!(Envelope::decode(&later(FORMAT, &put)), Err(unknown.clone()));
@@ -193,7 +185,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn foreign_bytes_are_an_error_and_no_panic(
+        fn decoding_arbitrary_bytes_never_panics(
             bytes in prop::collection::vec(any::<u8>(), 0..200),
             name in ".{0,80}",
             body in prop::collection::vec(any::<u8>(), 0..50),

@@ -1,4 +1,4 @@
-//! Executing a prepared query: the instances that it finds here, or else where it says to look.
+//! Executes prepared queries, with failover to other targets.
 
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
@@ -17,47 +17,44 @@ use crate::{
     query::{KeyListPolicy, LeaderView, NoQuery, NodeList, Query},
 };
 
-/// A prepared query that is to be executed, and for whom.
+/// Request to execute a prepared query.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Execution {
-    /// Its partition.
     pub partition: Str,
-    /// Its id, or a name that it answers.
+    /// Query ID or name.
     pub query: Str,
-    /// The greatest number of instances; 0 for all.
+    /// Maximum number of instances; 0 for no limit.
     pub limit: usize,
-    /// Whether instances are meant that accept calls through the mesh, whatever the query says.
+    /// If `true`, returns mesh-capable instances regardless of the query's setting.
     pub connect: bool,
-    /// The node to which the nearest instances come first, in place of the one that the query
-    /// names; may be empty.
+    /// Node to sort by proximity to, overriding the query's `Near`. May be empty.
     pub near: Str,
-    /// The node of the agent that is asked.
+    /// Node name of the agent that received the request.
     pub agent: Str,
     /// The client's address, if it is known.
     pub address: Option<IpAddr>,
-    /// Draws the order of instances that are equally good.
+    /// Seed for shuffling equally ranked instances.
     pub seed: u64,
 }
 
-/// What an execution found.
+/// Result of executing a prepared query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Executed {
     /// The service that was looked for.
     pub service: Str,
-    /// Its namespace.
     pub namespace: Str,
     /// The instances, the best first.
     pub nodes: Vec<CheckServiceNode>,
-    /// How long DNS clients may keep them, as a Go duration; may be empty.
+    /// DNS TTL as a Go duration. May be empty.
     pub ttl: Str,
-    /// Where they are: our own, or imported from a peer.
+    /// Scope of the instances: local or imported from a peer.
     pub scope: Scope,
-    /// Number of places that were tried beside the first one.
+    /// Number of failover targets tried.
     pub failovers: usize,
 }
 
 impl Executed {
-    /// How long DNS clients may keep the instances, if the query says so.
+    /// Returns the DNS TTL, if the query sets one.
     pub fn ttl(&self) -> Option<Duration> {
         self.ttl.parse().ok().and_then(GoDuration::to_std)
     }
@@ -100,7 +97,7 @@ impl Query for Execution {
     }
 }
 
-/// One place where instances may be.
+/// A scope and namespace in which to look for instances.
 struct Place {
     scope: Scope,
     namespace: Str,
@@ -108,12 +105,12 @@ struct Place {
 }
 
 impl Reader<'_> {
-    /// Executes a prepared query with the reader's rights. `is_well` says whether what was imported
-    /// from a peer is current: other places are asked before one where it is not, because the
-    /// instances there may be long gone.
+    /// Executes a prepared query with the reader's ACL permissions. `is_healthy` reports whether a
+    /// peer's imported data is current; unhealthy peers are tried last, because their instances may
+    /// be stale.
     ///
     /// # Errors
-    /// [`NoQuery`].
+    /// Returns [`NoQuery`] if the query cannot be resolved.
     pub fn execute(
         &self,
         wanted: &Execution,
@@ -140,7 +137,7 @@ impl Reader<'_> {
                 break;
             }
         }
-        // There is at least the place of the service itself.
+        // There is always at least the primary target.
         let (Place { scope, namespace, .. }, nodes) = tried.ok_or(NoQuery::Unknown)?;
         let (service, ttl) = (query.service.service.clone(), query.dns.ttl.clone());
         Ok(Executed { service, namespace, nodes, ttl, scope, failovers })
@@ -165,7 +162,7 @@ fn instances_at(
     instances
 }
 
-/// Puts the instances first that are nearest to a node, and of these the ones on it.
+/// Sorts instances by distance from the `near` node, with those on that node first.
 fn bring_near(
     reader: &Reader<'_>,
     nodes: &mut [CheckServiceNode],
@@ -197,8 +194,8 @@ fn node_at(reader: &Reader<'_>, scope: &Scope, address: IpAddr) -> Option<Str> {
     nodes.iter().find(|node| has_it(&node.address)).map(|node| node.node.clone())
 }
 
-/// Where to look, in the order of the query. Other datacenters are left out: none can be reached
-/// from here.
+/// Returns the primary target, then the failover targets in order. Other datacenters are
+/// unreachable and are skipped.
 fn places(query: &PreparedQuery) -> Vec<Place> {
     let scope = |partition: &Str, peer: &Str| {
         let partition = if partition.is_empty() { &query.partition } else { partition };
@@ -219,7 +216,7 @@ fn places(query: &PreparedQuery) -> Vec<Place> {
     std::iter::once(first).chain(others).collect()
 }
 
-/// Whether an instance is well, and has all that the query asks for.
+/// Returns `true` if the instance is healthy and matches the query's tags and metadata.
 fn is_wanted(instance: &CheckServiceNode, wanted: &WantedService) -> bool {
     let counting =
         instance.checks.iter().filter(|check| !wanted.ignore_check_ids.contains(&check.check_id));

@@ -1,5 +1,4 @@
-//! What a peer may see of this cluster, by the `exported-services` entry, and which of it a change
-//! concerns.
+//! Resolves the `exported-services` entry into the services and instances visible to each peer.
 
 mod affected;
 
@@ -28,15 +27,12 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Exported {
-    /// The service's name.
     pub service: Str,
     /// The exporting partition.
     #[serde(default = "default_name", skip_serializing_if = "is_default")]
     pub partition: Str,
-    /// The service's namespace.
     #[serde(default = "default_name", skip_serializing_if = "is_default")]
     pub namespace: Str,
-    /// Who sees it.
     pub consumers: Consumers,
 }
 
@@ -44,7 +40,7 @@ fn is_default(name: &str) -> bool {
     name == DEFAULT
 }
 
-/// Who sees an exported service.
+/// Consumers of an exported service.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Consumers {
@@ -57,14 +53,14 @@ pub struct Consumers {
 }
 
 impl Store {
-    /// Whether a service can be called through the mesh: whether it has a proxy or a native
-    /// instance. Only then is a proxy exported as well. [`Affected::relisted`] tells of a change.
+    /// Returns `true` if the service has a proxy or a Connect-native instance. Only then is a proxy
+    /// exported as well. Changes are reported in [`Affected::relisted`].
     pub fn has_proxy(&self, partition: &str, service: &QualifiedName) -> bool {
         let prefix = name_prefix(&Scope::local(partition), &service.namespace, &service.name);
         self.services_by_destination.range(&prefix).next().is_some()
     }
 
-    /// The names of the services that a peer's import has here, in lower case.
+    /// Returns the lowercase names of the services imported from a peer.
     pub fn imported_names(&self, partition: &str, peer: &str) -> Vec<QualifiedName> {
         let prefix = scope_prefix(&Scope::peer(partition, peer));
         let names = self.services_by_name.groups(&prefix, 4).filter_map(|key| {
@@ -74,7 +70,7 @@ impl Store {
         names.collect()
     }
 
-    /// Whether a service is among [`Self::imported_names`].
+    /// Returns `true` if the service is among [`Self::imported_names`].
     pub fn has_imported(&self, partition: &str, peer: &str, service: &QualifiedName) -> bool {
         let prefix = name_prefix(&Scope::peer(partition, peer), &service.namespace, &service.name);
         self.services_by_name.range(&prefix).next().is_some()
@@ -82,21 +78,20 @@ impl Store {
 }
 
 impl Reader<'_> {
-    /// [`Store::has_proxy`] as part of an answer, which depends on it then.
+    /// Like [`Store::has_proxy`], but records the dependency.
     pub fn has_proxy(&self, partition: &str, service: &QualifiedName) -> bool {
         let prefix = name_prefix(&Scope::local(partition), &service.namespace, &service.name);
         !self.range(&self.store.services_by_destination, &prefix).is_empty()
     }
 
-    /// The names that `peer` may see, sorted. A name that is exported exactly is on the list
-    /// whether or not it has instances; `*` stands for all typical services that have any. `consul`
-    /// is never among them.
+    /// Returns the sorted names exported to `peer`. An exact name is listed even without instances;
+    /// `*` expands to all typical services with instances. `consul` is never exported.
     pub fn exports_to(&self, partition: &str, peer: &str) -> Vec<QualifiedName> {
         collect_exports(self, partition, peer, |service| names_meant(self, partition, service))
     }
 
-    /// Those of [`Self::exports_to`] that are among `wanted`, which are in lower case. The other
-    /// services that `*` stands for are not looked at.
+    /// Returns the subset of [`Self::exports_to`] that is in `candidates` (lowercase), without
+    /// expanding `*` to other services.
     pub fn exports_among(
         &self,
         partition: &str,
@@ -120,8 +115,8 @@ impl Reader<'_> {
         })
     }
 
-    /// The instances of an exported service that a peer sees: typical ones of exactly this name.
-    /// Proxies and gateways are our own affair, and what we imported is not ours to export.
+    /// Returns the local typical instances of an exported service. Proxies, gateways and imported
+    /// instances are excluded.
     pub fn exported_instances(
         &self,
         partition: &str,
@@ -141,8 +136,8 @@ impl Reader<'_> {
         instances
     }
 
-    /// What takes calls to an exported service through the mesh: its sidecars, and instances that
-    /// need none. A peer is shown them where there is no mesh gateway.
+    /// Returns a service's sidecars and Connect-native instances. They are exported when there is
+    /// no mesh gateway.
     pub fn sidecars(&self, partition: &str, service: &QualifiedName) -> Vec<CheckServiceNode> {
         self.service_instances(&ServiceQuery {
             scope: Scope::local(partition),
@@ -153,13 +148,13 @@ impl Reader<'_> {
         })
     }
 
-    /// The mesh gateways of a partition, in a stable order: the peer tells them apart by their
-    /// numbers (peering/T-27).
+    /// Returns a partition's mesh gateways in a stable order, because the peer identifies them by
+    /// position (peering/T-27).
     pub fn mesh_gateways(&self, partition: &str) -> Vec<CheckServiceNode> {
         self.instances_of_kind(&Scope::local(partition), MESH_GATEWAY)
     }
 
-    /// Every exported service with its consumers; `*` is resolved.
+    /// Returns every exported service with its consumers, with `*` expanded.
     pub(crate) fn exported(&self, partition: &str) -> Vec<Exported> {
         let mut all: BTreeMap<QualifiedName, Consumers> = BTreeMap::new();
         let entry = exported_services_entry(self, partition);
@@ -185,15 +180,15 @@ impl Reader<'_> {
     }
 }
 
-/// What `names_of` finds for the elements of the entry that name `peer`: sorted, each once.
+/// Expands the entry's elements that list `peer` as a consumer. The result is sorted and
+/// deduplicated.
 fn collect_exports(
     reader: &Reader<'_>,
     partition: &str,
     peer: &str,
     names_of: impl FnMut(&ExportedService) -> Vec<QualifiedName>,
 ) -> Vec<QualifiedName> {
-    // Byte for byte, as official builds do, though peerings are looked up without regard to
-    // case (peering/T-21).
+    // Case-sensitive, as in Consul, although peering lookups are not (peering/T-21).
     let is_for_peer = |service: &&ExportedService| {
         service.consumers.iter().any(|consumer| &*consumer.peer == peer)
     };
@@ -209,7 +204,7 @@ fn exported_services_entry(reader: &Reader<'_>, partition: &str) -> Option<Arc<C
     reader.entry(&Tenancy::of_partition(partition), "exported-services", partition)
 }
 
-/// The services that an element of the entry speaks of.
+/// Returns the services that one element of the entry matches.
 fn names_meant(
     reader: &Reader<'_>,
     partition: &str,
@@ -224,7 +219,7 @@ fn names_meant(
     }
 }
 
-/// One of [`Self::typical_services`], as its instances spell it.
+/// Looks up one typical service and returns its name in the registered casing.
 fn typical_service(
     reader: &Reader<'_>,
     partition: &str,

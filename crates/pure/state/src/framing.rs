@@ -9,7 +9,7 @@ pub(crate) const MAX_ROW_BYTES: u64 = 64 << 20;
 /// A stream of msgpack values. A value above a limit yields [`ErrorKind::FileTooLarge`].
 pub(crate) struct Values<'r>(BufReader<Box<dyn Read + 'r>>);
 
-/// What follows the header of a value.
+/// Payload that follows a value's header.
 enum Content {
     Bytes(u64),
     Items(u64),

@@ -1,4 +1,4 @@
-//! Which stream may import for a peering, and how much it has brought.
+//! Per-peering import state: the current epoch and the bytes imported.
 
 use serde::{Deserialize, Serialize};
 

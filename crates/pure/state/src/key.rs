@@ -1,5 +1,5 @@
-//! Keys of rows: tuples of texts in an encoding whose byte order is the tuples' order, so that a
-//! range of rows is a range of bytes.
+//! Row keys: tuples of strings in an order-preserving encoding, so that a range of rows is a range
+//! of bytes.
 
 use std::{fmt, sync::Arc};
 
@@ -10,18 +10,16 @@ use serde::{Deserialize, Serialize};
 const END: [u8; 2] = [0, 1];
 const ESCAPED_NUL: [u8; 2] = [0, 0xff];
 
-/// A tuple of texts. `("a", "bc")` and `("ab", "c")` are different keys: parts are ended, never
-/// joined.
+/// A tuple of strings. Parts are terminated, so `("a", "bc")` and `("ab", "c")` are different keys.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Key(#[serde(with = "serde_bytes_arc")] Arc<[u8]>);
 
 impl Key {
-    /// The key with these parts.
     pub fn of(parts: &[&str]) -> Self {
         Self::with_partial(parts, "")
     }
 
-    /// The beginning of all keys that begin with these parts and whose next part begins with
+    /// Builds the prefix of all keys that start with `parts` and whose next part starts with
     /// `partial`.
     pub fn with_partial(parts: &[&str], partial: &str) -> Self {
         let size = parts.iter().map(|part| part.len() + END.len()).sum::<usize>() + partial.len();
@@ -34,17 +32,16 @@ impl Key {
         Self(bytes.into())
     }
 
-    /// The encoded bytes.
     pub fn bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// Whether every key below `prefix` includes this one.
+    /// Returns `true` if the key starts with `prefix`.
     pub fn starts_with(&self, prefix: &Self) -> bool {
         self.0.starts_with(&prefix.0)
     }
 
-    /// The first key behind all that begin with this one; `None` if there can be none.
+    /// Returns the exclusive upper bound of the keys with this prefix, or `None` if there is none.
     pub(crate) fn behind(&self) -> Option<Self> {
         let end = self.0.iter().rposition(|byte| *byte != u8::MAX)?;
         let mut bytes = self.0.get(..=end)?.to_vec();
@@ -52,7 +49,7 @@ impl Key {
         Some(Self(bytes.into()))
     }
 
-    /// The parts of a complete key; for the last part of an incomplete one, what there is.
+    /// Decodes the parts, including a trailing partial one.
     pub fn parts(&self) -> Vec<String> {
         let mut parts = Vec::new();
         let mut part = Vec::new();
@@ -72,8 +69,8 @@ impl Key {
 }
 
 impl Key {
-    /// The key that some parts of this one make, by their places, if it has exactly `N` parts. It
-    /// copies bytes without decoding them, since every read that follows an index row does this.
+    /// Builds a key from the parts at `positions`, if this key has exactly `N` parts. Copies bytes
+    /// without decoding, because every secondary index lookup calls this.
     pub(crate) fn pick<const N: usize>(&self, places: &[usize]) -> Option<Self> {
         let mut ends = [0; N];
         let (mut count, mut at) = (0, 0);
@@ -95,11 +92,11 @@ impl Key {
         Some(Self(bytes.into()))
     }
 
-    /// The first `count` parts, if there are as many.
+    /// Returns the key of the first `count` parts, or `None` if there are fewer.
     pub(crate) fn head(&self, count: usize) -> Option<Self> {
         let mut at = 0;
         for _ in 0..count {
-            // The second byte tells the end of a part from an escaped NUL.
+            // The second byte distinguishes a terminator from an escaped NUL.
             loop {
                 at += self.0.get(at..)?.iter().position(|byte| *byte == 0)? + END.len();
                 if self.0.get(at - 1) == Some(&END[1]) {
@@ -110,13 +107,13 @@ impl Key {
         Some(Self(self.0.get(..at)?.into()))
     }
 
-    /// What both keys begin with.
+    /// Returns the longest common byte prefix of both keys.
     pub(crate) fn common_beginning(&self, other: &Self) -> Self {
         let same = self.0.iter().zip(&*other.0).take_while(|(one, other)| one == other).count();
         Self(self.0[..same].into())
     }
 
-    /// All but the last byte; `None` if there is none.
+    /// Returns the key without its last byte, or `None` if it is empty.
     pub(crate) fn shorter(&self) -> Option<Self> {
         self.0.split_last().map(|(_, rest)| Self(rest.into()))
     }
@@ -171,7 +168,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn order_and_content_are_those_of_the_tuple(
+        fn encoding_preserves_order_and_parts(
             a in prop::collection::vec("[\0-c]{0,3}", 2),
             b in prop::collection::vec("[\0-c]{0,3}", 2),
         ) {
@@ -181,7 +178,7 @@ mod tests {
         }
 
         #[test]
-        fn picked_parts_make_the_key_of_these_parts(
+        fn pick_builds_key_from_selected_parts(
             parts in prop::collection::vec("[\0-c]{0,3}", 3),
         ) {
             let key = |parts: &[&String]| {
@@ -195,7 +192,7 @@ mod tests {
         }
 
         #[test]
-        fn the_head_of_a_key_is_the_key_of_its_first_parts(
+        fn head_returns_leading_parts(
             a in prop::collection::vec("[\0-c]{0,3}", 2),
         ) {
             let key = |parts: &[String]| Key::of(&parts.iter().map(String::as_str).collect::<Vec<_>>());
@@ -204,7 +201,7 @@ mod tests {
         }
 
         #[test]
-        fn a_partial_key_begins_exactly_the_keys_whose_part_begins_so(
+        fn partial_key_matches_by_string_prefix(
             part in "[\0-c]{0,4}", partial in "[\0-c]{0,2}",
         ) {
             let begins = Key::of(&["p", &part]).starts_with(&Key::with_partial(&["p"], &partial));
@@ -212,7 +209,7 @@ mod tests {
         }
 
         #[test]
-        fn what_begins_with_a_key_lies_between_it_and_the_one_behind(
+        fn prefix_end_bounds_exactly_the_prefixed_keys(
             partial in "[\0-c]{0,3}", part in "[\0-c]{0,3}",
         ) {
             let (begin, key) = (Key::with_partial(&["p"], &partial), Key::of(&["p", &part]));

@@ -1,6 +1,5 @@
-//! The keys of rows by noun. The names of nodes, instances and checks are equal without regard to
-//! case, as in official builds: their keys hold them in lower case, their rows as they were
-//! written.
+//! Key layouts of the tables. As in Consul, node, instance and check names are case-insensitive:
+//! keys hold them in lowercase, rows in their original casing.
 
 mod prepared_query;
 mod session;
@@ -23,7 +22,7 @@ pub(crate) use session::{
 
 use crate::Key;
 
-/// A name as keys hold it.
+/// Lowercases a name for use in a key.
 pub(crate) fn fold(name: &str) -> Cow<'_, str> {
     match name.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase()) {
         true => name.into(),
@@ -31,13 +30,13 @@ pub(crate) fn fold(name: &str) -> Cow<'_, str> {
     }
 }
 
-/// The beginning of all keys of a scope.
+/// Returns the prefix of all keys in a scope.
 pub(crate) fn scope_prefix(scope: &Scope) -> Key {
     Key::of(&[&scope.partition, &scope.peer])
 }
 
-/// The beginning of all keys of a scope, or of one namespace of it, in tables whose third part is
-/// the namespace.
+/// Returns the prefix of one namespace, or of the whole scope for the wildcard, in tables whose
+/// third key part is the namespace.
 pub(crate) fn namespace_prefix(scope: &Scope, namespace: &str) -> Key {
     match namespace {
         ALL_NAMESPACES => scope_prefix(scope),
@@ -45,7 +44,7 @@ pub(crate) fn namespace_prefix(scope: &Scope, namespace: &str) -> Key {
     }
 }
 
-/// A node; also the beginning of the keys of its instances and checks.
+/// Returns a node's key, which is also the prefix of its instances and checks.
 pub(crate) fn node_key(scope: &Scope, node: &str) -> Key {
     Key::of(&[&scope.partition, &scope.peer, &fold(node)])
 }
@@ -66,17 +65,15 @@ pub(crate) fn node_of_id_index(index: &Key) -> Option<Key> {
     index.pick::<4>(&[0, 1, 3])
 }
 
-/// An instance.
 pub(crate) fn service_key(scope: &Scope, node: &str, namespace: &str, id: &str) -> Key {
     Key::of(&[&scope.partition, &scope.peer, &fold(node), namespace, &fold(id)])
 }
 
-/// A check.
 pub(crate) fn check_key(scope: &Scope, node: &str, namespace: &str, check_id: &str) -> Key {
     Key::of(&[&scope.partition, &scope.peer, &fold(node), namespace, &fold(check_id)])
 }
 
-/// The coordinate of a node; with `None` the beginning of all that it has.
+/// Returns the key of a node's coordinate, or with `None` the prefix of all its segments.
 pub(crate) fn coordinate_key(scope: &Scope, node: &str, segment: Option<&str>) -> Key {
     let (partition, peer, node) = (&scope.partition, &scope.peer, fold(node));
     match segment {
@@ -85,7 +82,8 @@ pub(crate) fn coordinate_key(scope: &Scope, node: &str, segment: Option<&str>) -
     }
 }
 
-/// The beginning of the index rows of an instance's checks, or with an empty id of a node's own.
+/// Returns the index prefix of an instance's checks, or of the node-level checks if `service_id` is
+/// empty.
 pub(crate) fn checks_of_instance(
     scope: &Scope,
     node: &str,
@@ -95,7 +93,7 @@ pub(crate) fn checks_of_instance(
     Key::of(&[&scope.partition, &scope.peer, &fold(node), namespace, &fold(service_id)])
 }
 
-/// The index row of a check at its instance.
+/// Returns a check's key in `checks_by_instance`.
 pub(crate) fn instance_check_key(scope: &Scope, node: &str, check: &HealthCheck) -> Key {
     let (namespace, id) = (&check.namespace, fold(&check.service_id));
     let (partition, peer): (&str, &str) = (&scope.partition, &scope.peer);
@@ -107,14 +105,14 @@ pub(crate) fn check_key_of_index(index: &Key) -> Option<Key> {
     index.pick::<6>(&[0, 1, 2, 3, 5])
 }
 
-/// The index row of a check under its status.
+/// Returns a check's key in `checks_by_status`.
 pub(crate) fn status_key(scope: &Scope, node: &str, check: &HealthCheck) -> Key {
     let (partition, peer): (&str, &str) = (&scope.partition, &scope.peer);
     let id = fold(&check.check_id);
     Key::of(&[partition, peer, &check.status, &fold(node), &check.namespace, &id])
 }
 
-/// The beginning of the index rows of all checks with a status.
+/// Returns the index prefix of all checks with a status.
 pub(crate) fn status_prefix(scope: &Scope, status: &str) -> Key {
     Key::of(&[&scope.partition, &scope.peer, status])
 }
@@ -124,12 +122,12 @@ pub(crate) fn check_key_of_status(index: &Key) -> Option<Key> {
     index.pick::<6>(&[0, 1, 3, 4, 5])
 }
 
-/// The beginning of the index rows of a service's instances, by name or by destination.
+/// Returns the prefix of a service's instances in the by-name and by-destination indexes.
 pub(crate) fn name_prefix(scope: &Scope, namespace: &str, name: &str) -> Key {
     Key::of(&[&scope.partition, &scope.peer, namespace, &fold(name)])
 }
 
-/// The index row of an instance, whose node and id are in lower case, under its service's name.
+/// Returns an instance's key in `services_by_name`. `node` and `id` must be lowercase.
 pub(crate) fn instance_key(
     scope: &Scope,
     namespace: &str,
@@ -140,7 +138,7 @@ pub(crate) fn instance_key(
     Key::of(&[&scope.partition, &scope.peer, namespace, &fold(name), node, id])
 }
 
-/// The beginning of the index rows of a kind's instances.
+/// Returns the index prefix of the instances of a kind.
 pub(crate) fn kind_prefix(scope: &Scope, kind: &str) -> Key {
     Key::of(&[&scope.partition, &scope.peer, kind])
 }
@@ -155,14 +153,14 @@ pub(crate) fn instance_of_kind_index(index: &Key) -> Option<Key> {
     index.pick::<7>(&[0, 1, 5, 3, 6])
 }
 
-/// Where an instance stands in the secondary indexes.
+/// Keys of an instance in the secondary indexes.
 pub(crate) struct IndexKeys {
     pub(crate) by_name: Key,
     pub(crate) by_destination: Option<Key>,
     pub(crate) by_kind: Option<Key>,
 }
 
-/// The service for which an instance accepts calls through the mesh.
+/// Returns the service for which an instance accepts mesh connections.
 pub(crate) fn destination(service: &NodeService) -> Option<&Str> {
     match &*service.kind {
         CONNECT_PROXY => Some(&service.proxy.destination_service_name),
@@ -171,7 +169,6 @@ pub(crate) fn destination(service: &NodeService) -> Option<&Str> {
     }
 }
 
-/// The index rows of an instance.
 pub(crate) fn index_keys(scope: &Scope, node: &str, service: &NodeService) -> IndexKeys {
     let (partition, peer): (&str, &str) = (&scope.partition, &scope.peer);
     let namespace: &str = &service.namespace;
@@ -187,24 +184,23 @@ pub(crate) fn index_keys(scope: &Scope, node: &str, service: &NodeService) -> In
     }
 }
 
-/// A key of the key-value store.
 pub(crate) fn kv_key(tenancy: &Tenancy, key: &str) -> Key {
     Key::of(&[&tenancy.partition, &tenancy.namespace, key])
 }
 
-/// The beginning of all keys of the key-value store that begin with `prefix`.
+/// Returns the row prefix of all KV entries whose key starts with `prefix`.
 pub(crate) fn kv_prefix(tenancy: &Tenancy, prefix: &str) -> Key {
     Key::with_partial(&[&tenancy.partition, &tenancy.namespace], prefix)
 }
 
-/// A config entry. Names are equal without regard to case, as those of services are. Entries that a
-/// whole partition shares are in its default namespace, whichever namespace was named.
+/// Returns a config entry's key. Names are case-insensitive. Partition-wide kinds always use the
+/// default namespace.
 pub(crate) fn config_key(tenancy: &Tenancy, kind: &str, name: &str) -> Key {
     Key::of(&[&tenancy.partition, namespace_of_kind(tenancy, kind), kind, &fold(name)])
 }
 
-/// The beginning of the keys of a kind's entries; with [`ALL_NAMESPACES`] of all of a partition's
-/// entries.
+/// Returns the prefix of a kind's entries, or with [`ALL_NAMESPACES`] of all entries in the
+/// partition.
 pub(crate) fn config_prefix(tenancy: &Tenancy, kind: &str) -> Key {
     match namespace_of_kind(tenancy, kind) {
         ALL_NAMESPACES => Key::of(&[&tenancy.partition]),
@@ -216,18 +212,16 @@ fn namespace_of_kind<'t>(tenancy: &'t Tenancy, kind: &str) -> &'t str {
     if ConfigEntry::is_shared_kind(kind) { DEFAULT } else { &tenancy.namespace }
 }
 
-/// Exports of the v2 API.
 pub(crate) fn service_export_key(tenancy: &Tenancy, name: &str) -> Key {
     Key::of(&[&tenancy.partition, &tenancy.namespace, &fold(name)])
 }
 
-/// An object of access control, by its ID or its name in lower case.
+/// Returns the key of an ACL object, given its ID or lowercase name.
 pub(crate) fn acl_key(tenancy: &Tenancy, id: &str) -> Key {
     Key::of(&[&tenancy.partition, &tenancy.namespace, id])
 }
 
-/// The beginning of the keys of all of a namespace's objects of access control; with
-/// [`ALL_NAMESPACES`] of a whole partition's.
+/// Returns the prefix of a namespace's ACL objects, or with [`ALL_NAMESPACES`] of the partition's.
 pub(crate) fn acl_prefix(tenancy: &Tenancy) -> Key {
     match &*tenancy.namespace {
         ALL_NAMESPACES => Key::of(&[&tenancy.partition]),
@@ -235,8 +229,7 @@ pub(crate) fn acl_prefix(tenancy: &Tenancy) -> Key {
     }
 }
 
-/// A peering, and the bundle of its peer. Names of peerings are looked up without regard to case,
-/// as in official builds.
+/// Returns the key of a peering and of its trust bundle. Names are case-insensitive, as in Consul.
 pub(crate) fn peering_key(partition: &str, name: &str) -> Key {
     Key::of(&[partition, &name.to_ascii_lowercase()])
 }

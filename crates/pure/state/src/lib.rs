@@ -1,8 +1,32 @@
-//! The replicated store: tables that share structure between versions, commands that make the next
-//! version, and queries that are answered at an index and know what they read.
+//! The replicated state store: the state machine behind the Raft log.
 //!
-//! **Deterministic**: the same commands give the same bytes on every server. There is no clock, no
-//! chance and no map with random order here; the leader's `now` comes with each command.
+//! [`Store`] holds the catalog, KV entries, sessions, ACLs, config entries, the CA and peerings in
+//! ordered, copy-on-write tables. A clone is a cheap, immutable version that can be read while
+//! later commands apply.
+//!
+//! # Writes
+//!
+//! A [`Command`] is wrapped in an [`Envelope`], committed to the log and passed to
+//! [`Store::apply`], which returns a [`Reply`] and the [`Touched`] rows. A rejected command leaves
+//! the tables unchanged. Retries are deduplicated by [`RequestId`].
+//!
+//! # Reads
+//!
+//! The queries in [`query`] run through a [`Reader`], which records each [`Dependency`] and the
+//! result's index. A blocking query reruns when a touched row matches one of its dependencies.
+//!
+//! # Persistence
+//!
+//! Raft snapshots are named msgpack. An [`Archive`] is a backup file; Consul's archives can be
+//! restored too.
+//!
+//! # Invariants
+//!
+//! - Applying is deterministic: the same commands give the same bytes on every server. There is no
+//!   clock, randomness or hash-ordered map; the leader's time comes with each command.
+//! - A query's index never decreases, and rises whenever its result changes.
+//! - Behaviour changes are gated on the cluster's apply version (see [`APPLY_VERSION`]), so that
+//!   old logs replay identically.
 
 mod config_index;
 mod import_state;

@@ -1,5 +1,5 @@
-//! Named msgpack, which may be damaged when it is read. All of the store's types go through one
-//! reader type and one writer type, because each further one is compiled for every type again.
+//! Named msgpack encoding, and decoding of possibly corrupt input. All store types share one reader
+//! type and one writer type, because each additional one is monomorphized for every type.
 
 mod decoder;
 mod tokens;
@@ -12,15 +12,15 @@ use serde::{Serialize, de::DeserializeOwned};
 use decoder::Decoder;
 use tokens::Tokens;
 
-/// Number of bytes that are collected before they are written to a stream.
+/// Size of the write buffer for streams, in bytes.
 const BLOCK: usize = 256 << 10;
 
-/// The value that the bytes hold.
+/// Decodes a value from a byte slice.
 pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     T::deserialize(&mut Decoder::new(Tokens::of_bytes(bytes)))
 }
 
-/// The value that begins here. The stream is buffered, so bytes after the value may be consumed.
+/// Decodes a value from a stream. Reads are buffered, so bytes after the value may be consumed.
 pub(crate) fn read_from<T: DeserializeOwned>(from: &mut dyn Read) -> Result<T, Error> {
     T::deserialize(&mut Decoder::new(Tokens::of_stream(from)))
 }
@@ -78,14 +78,14 @@ impl Write for Sink<'_> {
     }
 }
 
-/// What is wrong, without anything that the bytes hold: it may be a secret.
+/// Describes a decoding error without quoting the input, which may hold secrets.
 pub(crate) fn reason(error: &Error) -> String {
     match error {
-        // Fields have names of ours; other texts repeat values.
+        // Only "missing field" is safe: other messages may quote values.
         Error::Syntax(text) | Error::Uncategorized(text) => match text.starts_with("missing field")
         {
             true => text.clone(),
-            false => "a value is not what its field holds".to_owned(),
+            false => "a field has an invalid value".to_owned(),
         },
         other => other.to_string(),
     }
@@ -133,7 +133,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_the_library_writes_is_read_back_and_no_prefix_of_it_is(
+        fn round_trips_and_rejects_truncated_input(
             shape in shapes(),
             cut: prop::sample::Index,
         ) {
@@ -147,7 +147,7 @@ mod tests {
         }
 
         #[test]
-        fn damaged_bytes_never_decode_to_something_else_than_with_the_library(
+        fn corrupt_input_never_decodes_differently_from_rmp_serde(
             shape in shapes(),
             at: prop::sample::Index,
             byte: u8,
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nests_too_deeply_is_refused() {
+    fn rejects_excessive_nesting() {
         let nested = |levels| [vec![0x91; levels], vec![0xc0]].concat();
         assert!(read::<IgnoredAny>(&nested(MAX_DEPTH - 10)).is_ok());
         assert!(read::<IgnoredAny>(&nested(MAX_DEPTH + 10)).is_err());
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_repeats_no_value() {
+    fn error_reason_omits_values() {
         #[derive(Debug, Deserialize)]
         enum Kind {
             Known,
@@ -200,7 +200,7 @@ mod tests {
         }
         let told = |bytes: &[u8]| reason(&read::<Row>(bytes).unwrap_err());
         assert!(matches!(read(b"\x81\xa4kind\xa5Known"), Ok(Row { kind: Kind::Known })));
-        assert_eq!(told(b"\x81\xa4kind\xa7hunter2"), "a value is not what its field holds");
+        assert_eq!(told(b"\x81\xa4kind\xa7hunter2"), "a field has an invalid value");
         assert_eq!(told(b"\x80"), "missing field `kind`");
     }
 }

@@ -1,5 +1,5 @@
-//! The content of official archives, from 1.14 on: records, one after another, each with a number
-//! for its type. What there is of each type is in [`crate::apply`]; here it is only read.
+//! Parses the `state.bin` of Consul archives (1.14 and later): a sequence of records, each prefixed
+//! with a type byte. [`crate::apply`] converts the records into rows.
 
 mod protobuf;
 mod value;
@@ -35,9 +35,10 @@ pub(crate) mod kinds {
     pub(crate) const PEERING_BUNDLE: u8 = 38;
     pub(crate) const PEERING_SECRETS: u8 = 40;
 
-    /// Whether there are tokens, keys or the like in such a record.
+    /// Returns `true` if records of this type may hold secrets such as tokens or private keys.
     pub(crate) const fn has_secret(kind: u8) -> bool {
-        // 29: parts of any large write. 31: the servers' own token.
+        // 29: chunks of any large write. 31: system metadata, including the server management
+        // token.
         matches!(
             kind,
             PREPARED_QUERY
@@ -52,7 +53,7 @@ pub(crate) mod kinds {
         )
     }
 
-    /// Its name, as official builds show it.
+    /// Returns the type's name as Consul displays it.
     pub(crate) const fn name(kind: u8) -> &'static str {
         match kind {
             REGISTER => "Register",
@@ -89,7 +90,7 @@ pub(crate) mod kinds {
 
 /// The records of a `state.bin`, read one at a time.
 pub(crate) struct Records<'s> {
-    /// The highest index, as the header names it.
+    /// Highest index, from the header.
     pub(crate) last_index: u64,
     /// Size of the header in bytes.
     pub(crate) header_size: u64,
@@ -108,7 +109,7 @@ impl<'s> Records<'s> {
         Ok(Self { last_index, header_size: current.len() as u64, values, current })
     }
 
-    /// The next record: one of [`kinds`], and its encoded value.
+    /// Reads the next record's type (one of [`kinds`]) and encoded value.
     pub(crate) fn read_next(&mut self) -> Result<Option<(u8, &[u8])>, ArchiveError> {
         let unreadable = |error| ArchiveError::of_rows(&error);
         let Some(kind) = self.values.byte().map_err(unreadable)? else { return Ok(None) };
@@ -118,7 +119,7 @@ impl<'s> Records<'s> {
     }
 }
 
-/// The value of a record.
+/// Decodes a record's value.
 pub(crate) fn decode(mut encoded: &[u8]) -> Result<Value<'_>, ArchiveError> {
     Value::read(&mut encoded).map_err(|Unreadable| ArchiveError::bad_rows())
 }

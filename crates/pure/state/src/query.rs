@@ -88,12 +88,12 @@ pub trait Query: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// Approximate size of a result, charged to the cache's budget.
     fn row_count(output: &Self::Output) -> usize;
 
-    /// True only if filtering would certainly change nothing, which saves a second run.
+    /// Returns `true` only if filtering would certainly change nothing, which saves a second run.
     fn is_fully_visible(&self, _output: &Self::Output, _authorizer: &Authorizer) -> bool {
         false
     }
 
-    /// A copy of the result with current stream status, which is added after the cache.
+    /// Returns a copy of the result with current stream status, which is added after the cache.
     fn with_stream_status(
         _output: &Self::Output,
         _leader: &dyn LeaderView,

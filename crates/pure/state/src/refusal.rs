@@ -1,4 +1,4 @@
-//! Why the store refused a command. The texts are the official ones where clients see them.
+//! Errors with which the store rejects a command. Messages that clients match on are Consul's.
 
 mod acl;
 
@@ -6,79 +6,69 @@ pub use acl::AclRefusal;
 use model::{Str, TxnError, catalog::VirtualAddressError};
 use serde::{Deserialize, Serialize};
 
-/// A command that changed nothing. HTTP maps these to statuses in one table.
+/// The reason why a command was rejected and changed nothing. The HTTP API maps these to status
+/// codes in one table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    /// A registration with a field that is missing or impossible.
+    /// A registration has a missing or invalid field.
     #[error("{0}")]
     Registration(String),
-    /// A check of an instance that is not there.
+    /// A check refers to a service instance that does not exist.
     #[error("Unknown service ID '{service}' for check ID '{check}'")]
     UnknownService {
-        /// The instance.
         service: Str,
-        /// The check.
         check: Str,
     },
-    /// Another node has this name and another id.
+    /// The node name is held by a node with a different ID.
     #[error("Node name {node} is reserved by node {id} with name {node} ({address})")]
     NodeNameTaken {
-        /// The name.
         node: Str,
-        /// The holder's id.
         id: Str,
-        /// The holder's address.
         address: Str,
     },
-    /// A write into a partition that is not there.
+    /// The target partition does not exist.
     #[error("partition \"{0}\" does not exist; create it first: consul partition create -name {0}")]
     UnknownPartition(Str),
-    /// A write into a namespace that is not there.
+    /// The target namespace does not exist.
     #[error(
         "namespace \"{namespace}\" does not exist in partition \"{partition}\"; create it first: consul namespace create -name {namespace}"
     )]
     UnknownNamespace {
-        /// Where it was looked for.
         partition: Str,
-        /// Its name.
         namespace: Str,
     },
-    /// A write into a partition or a namespace that is being deleted, or to its row.
+    /// A write targets a partition or namespace that is being deleted.
     #[error("{noun} \"{name}\" is being deleted; wait until it is gone to create it again")]
     TenancyDeleting {
         /// `partition` or `namespace`.
         noun: Str,
-        /// Its name.
         name: Str,
     },
-    /// Creating a partition or a namespace that is there.
+    /// The partition or namespace to create already exists.
     #[error("{noun} \"{name}\" already exists")]
     TenancyExists {
         /// `partition` or `namespace`.
         noun: Str,
-        /// Its name.
         name: Str,
     },
-    /// Changing or deleting the default partition or namespace.
+    /// The default partition or namespace cannot be changed or deleted.
     #[error("the {0} \"default\" is built in: it can be neither changed nor deleted")]
     TenancyBuiltin(Str),
-    /// A partition or a namespace with a name that none can have.
+    /// Invalid partition or namespace name.
     #[error("{0}")]
     TenancyName(String),
-    /// A peer sends more than one peer may hold here.
+    /// An import would exceed the per-peer size limit.
     #[error(
         "import refused: the peer's services would take {bytes} bytes here, one peer may take {limit}; export fewer of them"
     )]
     PeerTooLarge {
-        /// About so many with this import.
+        /// Approximate size including this import, in bytes.
         bytes: u64,
-        /// At most so many.
+        /// Maximum size, in bytes.
         limit: u64,
     },
-    /// No peering with this id.
     #[error("unknown peering \"{0}\"; it may have been deleted meanwhile")]
     UnknownPeering(Str),
-    /// The peering is being deleted.
     #[error("failed to write peering: cannot write to peering that is marked for deletion")]
     MarkedForDeletion,
     /// The peer deleted the peering; a token for it could never be used (peering/T-11).
@@ -86,10 +76,10 @@ pub enum Refusal {
         "failed to write peering: the peer has terminated peering \"{0}\"; delete it first, then generate a token"
     )]
     Terminated(Str),
-    /// Generate under the name of a peering that dials.
+    /// A token was requested for a peering in which this cluster is the dialer.
     #[error("cannot create peering with name: \"{0}\"; there is already an established peering")]
     IsDialer(Str),
-    /// Establish under the name of a peering that is dialed.
+    /// Establishing uses the name of a peering in which this cluster is the acceptor.
     #[error(
         "cannot create peering with name: \"{0}\"; there is an existing peering expecting to be dialed"
     )]
@@ -97,57 +87,53 @@ pub enum Refusal {
     /// A wrong, used or superseded establishment secret.
     #[error("invalid peering establishment secret")]
     EstablishmentSecret,
-    /// A wrong stream secret.
     #[error("invalid peering stream secret")]
     StreamSecret,
-    /// An import of a stream that a newer one replaced, or of a deleted peering.
+    /// An import from a superseded stream, or for a deleted peering.
     #[error("import refused: a newer stream of this peering has begun, or the peering was deleted")]
     StaleEpoch,
-    /// A change of access control.
     #[error(transparent)]
     Acl(#[from] AclRefusal),
-    /// A session on a node that is not there, or an instance or a check of such a node.
+    /// A session, instance or check refers to a node that does not exist.
     #[error("Missing node registration")]
     MissingNode,
-    /// A session that is to depend on a check that is not there.
+    /// A session refers to a check that does not exist.
     #[error("Missing check '{0}' registration")]
     MissingCheck(Str),
-    /// A session that is to depend on a check that fails.
+    /// A session refers to a critical check.
     #[error("Check '{0}' is in critical state")]
     CriticalCheck(Str),
-    /// Locking or unlocking a key without a session.
     #[error("missing session")]
     MissingSession,
-    /// Locking a key with a session that is not there.
+    /// A lock refers to a session that does not exist.
     #[error("invalid session {0:?}")]
     UnknownSession(Str),
-    /// Changing or deleting a prepared query that is not there.
+    /// The prepared query to update or delete does not exist.
     #[error("Cannot modify non-existent prepared query: '{0}'")]
     UnknownPreparedQuery(Str),
-    /// A prepared query whose name is taken.
+    /// The prepared query's name is already taken.
     #[error("{0}")]
     PreparedQuery(String),
-    /// A transaction of which some operation cannot be carried out.
+    /// At least one operation of a transaction failed.
     #[error("{}", listed(.0))]
     Txn(Vec<TxnError>),
-    /// A transaction that is sent again after it was carried out.
-    #[error("the transaction was carried out before; what it yielded is no longer known")]
+    /// A retried transaction was already applied, but its result was too large to cache.
+    #[error("the transaction was already applied; its result is no longer available")]
     TxnForgotten,
-    /// An archive whose parts are not all here, or not readable.
+    /// The archive to restore is incomplete or unreadable.
     #[error("nothing was restored: {0}")]
     Restore(String),
-    /// Virtual addresses that a service cannot have.
+    /// Invalid manual virtual IPs for a service.
     #[error(transparent)]
     VirtualAddress(#[from] VirtualAddressError),
-    /// Exports of the v2 API that say nothing, or too much.
+    /// An invalid `ExportedServices` resource of the v2 API.
     #[error("{0}")]
     ServiceExport(String),
-    /// A change of config entries that another entry does not allow.
+    /// A config entry change conflicts with another entry.
     #[error("{0}")]
     ConfigEntry(String),
 }
 
-/// The errors of a transaction in one line.
 fn listed(errors: &[TxnError]) -> String {
     let all = errors.iter().map(|error| format!("op {}: {}", error.op_index, error.what));
     all.collect::<Vec<_>>().join("; ")

@@ -1,5 +1,5 @@
-//! The last replies by request: a write that is tried again is applied once, and answered as the
-//! first time.
+//! Cache of recent replies by request ID, so that a retried write is applied once and gets its
+//! original reply.
 
 use imbl::OrdMap;
 use model::{
@@ -10,29 +10,27 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Refusal, Reply, RequestId};
 
-/// How long a reply is remembered, in milliseconds of the leader's clock.
+/// Lifetime of a cached reply, in milliseconds of the leader's clock.
 pub(crate) const FOR_MILLIS: u64 = 5 * 60 * 1_000;
-/// Number of replies that are remembered at most.
+/// Maximum number of cached replies.
 pub(crate) const MAX_REPLIES: usize = 16_384;
-/// Limit on the memory of all replies together, in approximate bytes.
+/// Maximum total size of the cached replies, in approximate bytes.
 pub(crate) const MAX_BYTES: usize = 2 << 20;
 
-/// Limit on the memory of what a transaction yielded, in approximate bytes.
+/// Maximum size of a cached transaction result, in approximate bytes.
 const MAX_REPLY_BYTES: usize = 16 << 10;
 
-/// One reply.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Remembered {
     /// Index of the command.
     pub(crate) index: u64,
-    /// The leader's clock when it was applied, milliseconds.
+    /// The leader's clock when the command was applied, in milliseconds.
     #[serde(default)]
     pub(crate) at: u64,
     pub(crate) request: RequestId,
     pub(crate) reply: Reply,
 }
 
-/// The replies that are kept.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Replies {
     /// Oldest first.
@@ -42,16 +40,15 @@ pub(crate) struct Replies {
 }
 
 impl Replies {
-    /// The reply to a request that was applied before.
+    /// Returns the reply to a request that was already applied.
     pub(crate) fn of(&self, request: RequestId) -> Option<&Reply> {
         let index = self.index_of.get(&request)?;
         self.by_index.get(index).map(|kept| &kept.reply)
     }
 
-    /// Keeps a reply, and forgets the oldest ones: those that are too old, too many, or too large
-    /// together.
+    /// Caches a reply, then evicts the oldest ones until the age, count and size limits hold.
     pub(crate) fn remember(&mut self, index: u64, now: u64, request: RequestId, reply: Reply) {
-        // A transaction may yield whole trees of keys, which would push out all other replies.
+        // A transaction can return entire key trees, which would evict all other replies.
         let is_kept = size(&reply) <= MAX_REPLY_BYTES || !matches!(reply, Reply::Results(_));
         let reply = if is_kept { reply } else { Reply::Refused(Refusal::TxnForgotten) };
         self.insert(Remembered { index, at: now, request, reply });
@@ -69,7 +66,7 @@ impl Replies {
         }
     }
 
-    /// Oldest first.
+    /// Iterates over the replies, oldest first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Remembered> {
         self.by_index.values()
     }
@@ -94,7 +91,7 @@ impl FromIterator<Remembered> for Replies {
 /// Estimated overhead of one row in a map, in bytes.
 const ROW: usize = 64;
 
-/// The approximate size of a remembered reply, in bytes.
+/// Returns the approximate size of a cached reply, in bytes.
 fn size(reply: &Reply) -> usize {
     ROW + match reply {
         Reply::Done | Reply::Bool(_) | Reply::Index(_) => 0,
@@ -104,7 +101,7 @@ fn size(reply: &Reply) -> usize {
     }
 }
 
-/// The texts and values of a row, and some room for the rest.
+/// Estimates the size of a row in bytes: its strings and values plus a fixed overhead.
 pub(crate) fn row_bytes(row: &TxnResult) -> usize {
     const REST: usize = 512;
     let map = |map: &std::collections::BTreeMap<Str, Str>| -> usize {
@@ -123,7 +120,7 @@ fn name_bytes(PeeredName { service_name, peer }: &PeeredName) -> usize {
     ROW + name.len() + namespace.len() + partition.len() + peer.len()
 }
 
-/// Refusals repeat names that users chose.
+/// Returns the message length, which varies because errors quote user-supplied names.
 fn text_bytes(refusal: &Refusal) -> usize {
     refusal.to_string().len()
 }

@@ -1,4 +1,5 @@
-//! What an archive makes here, or why it makes nothing; and how that travels through the log.
+//! The result and errors of reading a snapshot archive, and the encoding of a restored store in the
+//! Raft log.
 
 use std::io::{self, Read};
 
@@ -6,28 +7,26 @@ use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 
 use crate::{ArchiveSource, SnapshotError, Store, framing::MAX_ROW_BYTES, source::Rewindable};
 
-/// What an archive makes here.
+/// The contents of a snapshot archive.
 #[derive(Clone, Debug)]
 pub struct Restored {
-    /// All that it holds.
     pub store: Store,
-    /// What there is to say about it, a line each: above all, what was left out.
+    /// One-line notes for the operator, mainly about data that was skipped.
     pub remarks: Vec<String>,
 }
 
-/// Why a file is no archive that can be used. No text repeats what is in it.
+/// The reason why an archive cannot be restored. Messages never quote its contents.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ArchiveError {
-    /// Something else.
-    #[error("this is no snapshot archive: {0}")]
+    /// The file is not a snapshot archive.
+    #[error("not a snapshot archive: {0}")]
     Foreign(String),
-    /// It ends too early.
     #[error("the archive is truncated: copy or save it again")]
     Truncated,
-    /// Its bytes are not those that were written.
+    /// The archive is corrupt.
     #[error("the archive is damaged: {0}; copy or save it again")]
     Damaged(String),
-    /// Its rows have more than this many bytes.
+    /// The rows exceed this many bytes in total.
     #[error(
         "the archive holds more than {0} bytes of data, the maximum for a restore: delete data in its cluster and save it again"
     )]
@@ -40,11 +39,11 @@ pub enum ArchiveError {
     /// The operating system could not read the file.
     #[error("the archive cannot be read: {0}")]
     Io(String),
-    /// Written by another program.
+    /// The archive has an unsupported format version.
     #[error("the archive has format {0}, which this release cannot read")]
     Version(u64),
     /// Written by a newer release.
-    #[error("the archive is of a newer release: restore it there")]
+    #[error("the archive was written by a newer release: restore it with that release")]
     Newer,
 }
 
@@ -57,7 +56,7 @@ impl ArchiveError {
         }
     }
 
-    /// For an error while a verified `state.bin` is split into rows.
+    /// Converts an error from splitting a verified `state.bin` into rows.
     pub(crate) fn of_rows(error: &io::Error) -> Self {
         match error.kind() {
             _ if error.raw_os_error().is_some() => Self::Io(error.to_string()),
@@ -78,33 +77,34 @@ impl ArchiveError {
     }
 }
 
-/// A version as it travels through the log to all servers.
+/// Serializes and compresses a store for replication through the Raft log.
 ///
 /// # Errors
-/// Only when a noun refuses to be serialised, which none of ours does.
+/// Fails only if a row cannot be serialized, which does not happen for our types.
 pub fn pack_for_log(store: &Store) -> io::Result<Vec<u8>> {
     let mut to = GzEncoder::new(Vec::new(), Compression::fast());
     store.write_snapshot_to(&mut to)?;
     to.finish()
 }
 
-/// What [`pack_for_log`] packed, from consecutive parts. They are neither joined nor unpacked in
-/// memory.
+/// Decodes the output of [`pack_for_log`] from consecutive parts, without joining or decompressing
+/// them in memory.
 pub(crate) fn unpack_from_log(parts: &[&[u8]]) -> Result<Store, ArchiveError> {
     read_store(&LogParts { current: &[], rest: parts })
 }
 
-/// Decodes a snapshot of ours, row by row.
+/// Decodes a native snapshot, row by row.
 pub(crate) fn read_store(state: &dyn ArchiveSource) -> Result<Store, ArchiveError> {
     let broken = |error: io::Error| ArchiveError::broken(&error);
     let mut reader = Rewindable::open(state).map_err(broken)?;
     let store = Store::read_snapshot_from(&mut reader);
-    // Reaches gzip's checksum, and tells a failing source from rows that cannot be decoded.
+    // Read to the end to verify the gzip checksum, and to distinguish I/O errors from decoding
+    // errors.
     io::copy(&mut reader, &mut io::sink()).map_err(broken)?;
     store.map_err(ArchiveError::unreadable)
 }
 
-/// Reads as the concatenation of the parts, and opens as what that unpacks to.
+/// Reads as the concatenation of the parts; as an [`ArchiveSource`], yields the decompressed bytes.
 #[derive(Clone, Copy)]
 struct LogParts<'p> {
     current: &'p [u8],

@@ -1,22 +1,20 @@
-//! Which instances of a service are asked for.
+//! The query for the instances of a service.
 
 use model::{Scope, Str};
 use serde::{Deserialize, Serialize};
 
-/// Which instances of a service are asked for.
+/// Selects the instances of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ServiceQuery {
-    /// Whose rows.
+    /// The local catalog, or one imported from a peer.
     pub scope: Scope,
-    /// The service's namespace.
     pub namespace: Str,
-    /// The service's name.
     pub name: Str,
-    /// Instances that accept calls through the mesh for `name`, instead of those that are named so.
+    /// Selects the instances that accept mesh traffic for `name`, instead of those with that name.
     #[serde(default)]
     pub connect: bool,
-    /// Only instances with all of these tags (compared without case, as official builds do); with
-    /// `connect` they do not count.
+    /// Tags that an instance must all have, compared case-insensitively as in Consul. Ignored with
+    /// `connect`.
     #[serde(default)]
     pub tags: Vec<Str>,
 }

@@ -1,5 +1,5 @@
-//! A whole version as bytes: named msgpack, tables as lists of rows in key order. Rows are written
-//! and read one by one, so that a snapshot needs no memory beside the store.
+//! Serialization of the store: named msgpack, with tables as lists of rows in key order. Rows are
+//! streamed, so a snapshot needs no memory beyond the store.
 
 mod rows;
 
@@ -16,10 +16,10 @@ use crate::{
     tables::tables,
 };
 
-/// Bytes that are no snapshot of ours.
+/// The reason why a snapshot cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
-    /// Damaged or foreign.
+    /// The data is corrupt or not a snapshot.
     #[error("snapshot cannot be read: {0}")]
     Damaged(String),
     /// Written by a newer release.
@@ -32,7 +32,7 @@ pub enum SnapshotError {
     },
 }
 
-/// A table as snapshots hold it; its maps are shared with the table.
+/// The serialized form of a table. Its maps are shared with the table.
 #[derive(Serialize, Deserialize)]
 #[serde(bound(serialize = "V: Serialize", deserialize = "V: DeserializeOwned"))]
 struct Image<V> {
@@ -108,8 +108,8 @@ macro_rules! document {
 tables!(document);
 
 impl Document {
-    /// Neither generic nor inlined: this is megabytes of code, of which each calling crate would
-    /// get a copy.
+    /// Not generic and not inlined: this is megabytes of code, which would be duplicated in each
+    /// calling crate.
     #[inline(never)]
     fn read(from: &mut dyn Read) -> Result<Self, DecodeError> {
         msgpack::read_from(from)
@@ -123,29 +123,23 @@ impl Default for Document {
 }
 
 impl Store {
-    /// Writes this version. Equal versions give equal bytes.
+    /// Writes a snapshot. Equal stores produce equal bytes.
     ///
     /// # Errors
-    /// Those of `to`.
+    /// Returns the writer's errors.
     pub fn write_snapshot_to(&self, to: &mut dyn Write) -> io::Result<()> {
         msgpack::write_to(to, &Document::of(self))
     }
 
-    /// This version as bytes.
-    ///
-    /// # Errors
-    /// See [`SnapshotError`].
+    /// Serializes the store into a buffer.
     pub fn write_snapshot(&self) -> Result<Vec<u8>, SnapshotError> {
         let mut bytes = Vec::new();
         let written = self.write_snapshot_to(&mut bytes);
         written.map(|()| bytes).map_err(|error| SnapshotError::Damaged(error.to_string()))
     }
 
-    /// Reads what [`Self::write_snapshot`] of this or an earlier release wrote. Nothing may follow
-    /// it in `from`.
-    ///
-    /// # Errors
-    /// See [`SnapshotError`].
+    /// Reads a snapshot written by this or an earlier release. The input must have no trailing
+    /// data.
     pub fn read_snapshot_from(from: &mut (impl Read + Seek)) -> Result<Self, SnapshotError> {
         #[derive(Deserialize)]
         struct Version {
@@ -157,7 +151,7 @@ impl Store {
         let format = match &read {
             Ok(document) => document.format,
             Err(_) => {
-                // Perhaps only because a newer release wrote it.
+                // Decoding may have failed only because a newer release wrote the snapshot.
                 from.seek(SeekFrom::Start(start)).map_err(|error| damaged(&error))?;
                 msgpack::read_from::<Version>(from).map_or(0, |version| version.format)
             }
@@ -168,10 +162,7 @@ impl Store {
         read.map(Document::into_store).map_err(|error| damaged(&msgpack::reason(&error)))
     }
 
-    /// Reads a version from bytes, as [`Self::read_snapshot_from`] does.
-    ///
-    /// # Errors
-    /// See [`SnapshotError`].
+    /// Like [`Self::read_snapshot_from`], for a byte slice.
     pub fn read_snapshot(bytes: &[u8]) -> Result<Self, SnapshotError> {
         Self::read_snapshot_from(&mut io::Cursor::new(bytes))
     }
@@ -184,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_newer_snapshot_is_named_as_such_whether_or_not_it_can_be_read() {
+    fn reports_newer_format_even_if_undecodable() {
         let newer = SnapshotError::Newer { found: FORMAT + 1 };
         let readable = BTreeMap::from([("format", FORMAT + 1), ("index", 7)]);
         let changed = BTreeMap::from([("format", FORMAT + 1), ("nodes", 7)]);
@@ -195,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_disk_refuses_is_told_as_it_is() {
+    fn propagates_write_errors() {
         let mut full: &mut [u8] = &mut [0; 20];
         let error = Store::default().write_snapshot_to(&mut full).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::WriteZero);

@@ -7,7 +7,7 @@ pub trait ArchiveSource {
     /// Starts a pass at the first byte. Readers of earlier passes are not used afterwards.
     ///
     /// # Errors
-    /// Those of the underlying storage.
+    /// Returns the errors of the underlying storage.
     fn open(&self) -> io::Result<Box<dyn Read + '_>>;
 }
 

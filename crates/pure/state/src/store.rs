@@ -1,5 +1,7 @@
-//! One version of everything. Cloning shares all rows; a reader holds an `Arc` to a version and
-//! never a lock.
+//! The replicated state: all tables at one Raft index.
+//!
+//! A [`Store`] is persistent in the functional sense: cloning shares all rows, and a write copies
+//! only the paths that it changes. Readers hold an `Arc` to one version and never take a lock.
 
 use crate::{
     Reply, RequestId, TableId,
@@ -16,16 +18,16 @@ macro_rules! store {
         pub struct Store {
             /// Index of the last applied command.
             pub(crate) index: u64,
-            /// Index of the last restore of an archive: no answer's index is below it.
+            /// Index of the last archive restore. No query result has a lower index.
             pub(crate) base: u64,
-            /// What restores have added to the indexes of the log, so that none falls.
+            /// Offset added to log indexes to keep them monotonic across restores.
             pub(crate) shift: u64,
-            /// The leader's clock at the last command, milliseconds; it never falls.
+            /// The leader's clock at the last command, in milliseconds. Never decreases.
             pub(crate) now: u64,
             $($(#[$key])* pub(crate) $table: Table<$row>,)*
             /// Commands up to this version may be proposed.
             pub(crate) apply_version: u32,
-            /// The last replies, so that a retried write is applied once.
+            /// Recent replies, so that a retried write is applied once.
             pub(crate) replies: Replies,
             /// Derived from `config`, and not stored.
             pub(crate) config_index: ConfigIndex,
@@ -47,18 +49,16 @@ macro_rules! store {
         }
 
         impl Store {
-            /// Every table, whatever its rows are.
+            /// Iterates over all tables, type-erased.
             pub(crate) fn each_table(&self) -> impl Iterator<Item = &dyn AnyTable> {
                 [$(&self.$table as &dyn AnyTable),*].into_iter()
             }
 
-            /// Whether no table was written since `other` was cloned from this store, or the other
-            /// way round.
+            /// Returns `true` if no table was written since one store was cloned from the other.
             pub(crate) fn has_tables_of(&self, other: &Self) -> bool {
                 $(self.$table.is_same(&other.$table))&&*
             }
 
-            /// Every table, to be changed.
             pub(crate) fn each_table_mut(&mut self) -> impl Iterator<Item = &mut dyn AnyTable> {
                 [$(&mut self.$table as &mut dyn AnyTable),*].into_iter()
             }
@@ -74,14 +74,14 @@ impl Store {
         self.index
     }
 
-    /// Index at which an archive was restored last, 0 before any. The versions before and after it
-    /// have nothing to do with each other.
+    /// Returns the index of the last archive restore, or 0. Versions before and after it are
+    /// unrelated.
     pub const fn restored_at(&self) -> u64 {
         self.base
     }
 
-    /// The answer to a request that was applied before, for a client that sends it again, perhaps
-    /// by way of another agent. Requests are remembered for five minutes.
+    /// Returns the reply to a request that was already applied, for a client that retries, possibly
+    /// through another agent. Replies are cached for five minutes.
     pub fn reply_to(&self, request: RequestId) -> Option<&Reply> {
         self.replies.of(request)
     }

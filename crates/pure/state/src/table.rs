@@ -1,5 +1,5 @@
-//! A table: rows in key order, the tombstones of deleted rows, and the floor that reaping
-//! tombstones leaves behind.
+//! A table: rows in key order, tombstones of deleted rows, and the index floor left by reaped
+//! tombstones.
 
 mod blocks;
 
@@ -15,14 +15,13 @@ use blocks::{Blocks, FULL};
 
 use crate::{Key, tables::tables};
 
-/// Number of tombstones that are looked at one by one before blocks are asked; small in tests, like
-/// theirs.
+/// Maximum number of tombstones scanned before falling back to the block index. Small in tests.
 const FEW: usize = if cfg!(test) { 4 } else { 64 };
 
 macro_rules! table_ids {
     ($($(#[$key:meta])* $table:ident: $id:ident of $row:ty,)*) => {
-        /// Names a table in dependencies, snapshots and watches. Each is documented by the key of
-        /// its rows.
+        /// Identifies a table in dependencies, snapshots and watches. Each variant documents the
+        /// key of its rows.
         #[derive(
             Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
         )]
@@ -41,34 +40,35 @@ pub(crate) struct Row<V> {
     pub(crate) value: Arc<V>,
 }
 
-// By hand: a derived Clone would ask for V: Clone.
+// Not derived, which would require `V: Clone`.
 impl<V> Clone for Row<V> {
     fn clone(&self) -> Self {
         Self { index: self.index, value: self.value.clone() }
     }
 }
 
-/// Rows of one kind. A clone shares everything with its original, and costs one pointer: a store
-/// has some fifty tables, and is cloned for most commands.
+/// Rows of one type. Cloning copies a single pointer, because a store has about fifty tables and is
+/// cloned for most commands.
 #[derive(Debug)]
 pub(crate) struct Table<V>(Arc<Contents<V>>);
 
-/// What is in a table.
+/// The shared data of a [`Table`].
 #[derive(Debug)]
 pub(crate) struct Contents<V> {
     pub(crate) id: TableId,
     pub(crate) rows: OrdMap<Key, Row<V>>,
-    /// Deleted keys and when: an index must not fall when the newest row of a range goes. Where
-    /// many keys went together, their common beginning stands for them ([`Self::remove_below`]).
+    /// Deleted keys with their deletion index, so that a range's index does not decrease when its
+    /// newest row is deleted. Keys deleted together share one tombstone at their prefix
+    /// ([`Self::remove_below`]).
     pub(crate) tombstones: OrdMap<Key, u64>,
     /// The highest index of any reaped tombstone.
     pub(crate) floor: u64,
-    /// The newest changes of rows and tombstones.
+    /// Highest change index per block of keys, for rows and tombstones.
     blocks: Blocks,
 }
 
 impl<V> Table<V> {
-    /// Whether neither has been written since one was cloned from the other.
+    /// Returns `true` if neither table was written since one was cloned from the other.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
@@ -111,7 +111,6 @@ impl<V> Table<V> {
         Self::with(id, OrdMap::new(), OrdMap::new(), 0)
     }
 
-    /// A table with these rows, tombstones and floor.
     pub(crate) fn with(
         id: TableId,
         rows: OrdMap<Key, Row<V>>,
@@ -125,18 +124,18 @@ impl<V> Table<V> {
 }
 
 impl<V> Contents<V> {
-    /// Whether there has never been a row.
+    /// Returns `true` if the table has never had a row.
     pub(crate) fn is_new(&self) -> bool {
         self.rows.is_empty() && self.tombstones.is_empty() && self.floor == 0
     }
 
-    /// The index of the newest change of any row.
+    /// Returns the index of the latest change to any row.
     pub(crate) fn newest(&self) -> u64 {
         self.newest_below(&Key::of(&[]))
     }
 
-    /// The highest index at which something below `prefix` was written or deleted, or the floor.
-    /// Costs what two blocks hold, however many rows there are.
+    /// Returns the highest index of a write or deletion under `prefix`, or the floor. Scans the
+    /// rows of at most two blocks.
     pub(crate) fn newest_below(&self, prefix: &Key) -> u64 {
         let mut newest = self.deleted_with(prefix).unwrap_or(0).max(self.floor);
         let (mut first, mut last) = (None, None);
@@ -156,7 +155,7 @@ impl<V> Contents<V> {
         newest
     }
 
-    /// The rows and then the tombstones from the key `from` to `until` (exclusive).
+    /// Yields the rows, then the tombstones, in the key range `from..until`.
     fn changes(&self, from: &Key, until: Option<&Key>) -> impl Iterator<Item = (&Key, u64)> {
         let range = (Bound::Included(from), until.map_or(Bound::Unbounded, Bound::Excluded));
         let rows = self.rows.range::<_, Key>(range).map(|(key, row)| (key, row.index));
@@ -164,7 +163,7 @@ impl<V> Contents<V> {
         rows.chain(tombstones).inspect(|_| visits::count())
     }
 
-    /// Keeps the blocks after a row or a tombstone was written.
+    /// Updates the blocks after a row or tombstone was written.
     fn note(&mut self, key: &Key, index: u64) {
         if let Some((from, until)) = self.blocks.note(key, index) {
             let mut blocks = std::mem::take(&mut self.blocks);
@@ -175,7 +174,7 @@ impl<V> Contents<V> {
         }
     }
 
-    /// Divides all keys into blocks anew.
+    /// Rebuilds the blocks from all keys.
     fn divide(&mut self) {
         self.blocks = Blocks::of(self.rows.iter().map(|(key, row)| (key, row.index)));
         for (key, index) in self.tombstones.clone() {
@@ -195,7 +194,7 @@ impl<V> Contents<V> {
         self.range_from(prefix, prefix.clone())
     }
 
-    /// Those of them from the key `from` on.
+    /// Like [`Self::range`], starting at the key `from`.
     pub(crate) fn range_from<'a, 'p>(
         &'a self,
         prefix: &'p Key,
@@ -205,14 +204,14 @@ impl<V> Contents<V> {
         rows.take_while(move |(key, _)| key.starts_with(prefix))
     }
 
-    /// The last row whose key is `key` or stands before it.
+    /// Returns the last row whose key is at most `key`.
     pub(crate) fn last_until(&self, key: &Key) -> Option<(&Key, &Arc<V>)> {
         visits::count();
         self.rows.get_prev(key).map(|(key, row)| (key, &row.value))
     }
 
-    /// The first key of each group below `prefix`: a group has the same first `parts` parts. Costs
-    /// what there are groups, however many rows they have.
+    /// Yields the first key of each group under `prefix`, where a group shares its first `parts`
+    /// key parts. The cost is proportional to the number of groups, not rows.
     pub(crate) fn groups<'a, 'p>(
         &'a self,
         prefix: &'p Key,
@@ -226,8 +225,8 @@ impl<V> Contents<V> {
         })
     }
 
-    /// The highest index at which something below `prefix` was deleted, or the floor. Where much
-    /// was deleted, it may be that of a row below `prefix`.
+    /// Returns the highest index of a deletion under `prefix`, or the floor. With many tombstones,
+    /// it may return the higher index of a live row.
     pub(crate) fn deleted_below(&self, prefix: &Key) -> u64 {
         let above = self.deleted_with(prefix).unwrap_or(0).max(self.floor);
         let mut below = self.tombstones_below(prefix).map(|(_, index)| *index);
@@ -243,7 +242,7 @@ impl<V> Contents<V> {
         from.take_while(move |(key, _)| key.starts_with(prefix))
     }
 
-    /// The highest index at which `key`, or everything with some beginning of it, was deleted.
+    /// Returns the highest index at which `key`, or any prefix of it, was deleted.
     fn deleted_with(&self, key: &Key) -> Option<u64> {
         if self.id != TableId::Kv {
             return self.tombstones.get(key).copied();
@@ -251,7 +250,7 @@ impl<V> Contents<V> {
         let mut newest = None;
         let mut next = Some(key.clone());
         while let Some((found, index)) = next.take().and_then(|at| self.tombstones.get_prev(&at)) {
-            // Whatever else is a beginning of `key` is no longer than what both have in common.
+            // Any other prefix of `key` is no longer than the common prefix.
             let common = key.common_beginning(found);
             if common == *found {
                 newest = newest.max(Some(*index));
@@ -263,8 +262,8 @@ impl<V> Contents<V> {
         newest
     }
 
-    /// The index of a key's row, of its tombstone, or the floor. It does not fall: a new row's
-    /// index is above every floor.
+    /// Returns the index of a key's row or tombstone, or the floor. It never decreases, because a
+    /// new row's index is above every floor.
     pub(crate) fn index_of(&self, key: &Key) -> u64 {
         let row = self.rows.get(key).map(|row| row.index);
         row.or_else(|| self.deleted_with(key)).unwrap_or(0).max(self.floor)
@@ -285,15 +284,15 @@ impl<V> Contents<V> {
         Some(row.value)
     }
 
-    /// Removes a row, and remembers that in one tombstone for all rows below `group`: for indexes
-    /// that are only read by whole groups.
+    /// Removes a row and records one tombstone for the whole `group`. For secondary indexes that
+    /// are only read by group.
     pub(crate) fn remove_from_group(&mut self, index: u64, key: &Key, group: &Key) {
         if self.rows.remove(key).is_some() {
             self.bury(index, group);
         }
     }
 
-    /// Removes a row without remembering when: for tables that no question reads.
+    /// Removes a row without a tombstone. For tables that no query reads.
     pub(crate) fn forget(&mut self, key: &Key) {
         // `remove` clones the path to the key even when the key is absent.
         if self.rows.contains_key(key) {
@@ -301,8 +300,7 @@ impl<V> Contents<V> {
         }
     }
 
-    /// Removes all rows whose keys begin with `prefix`. Several are remembered as one. Returns
-    /// their keys.
+    /// Removes all rows under `prefix` and returns their keys. Several rows share one tombstone.
     pub(crate) fn remove_below(&mut self, index: u64, prefix: &Key) -> Vec<Key> {
         let keys: Vec<Key> = self.range(prefix).map(|(key, _)| key.clone()).collect();
         if let [key] = &keys[..] {
@@ -329,15 +327,15 @@ impl<V> Contents<V> {
     }
 }
 
-/// What all tables have in common, whatever their rows are.
+/// Table operations that are independent of the row type.
 pub(crate) trait AnyTable {
-    /// How many deleted rows are remembered.
+    /// Returns the number of tombstones.
     fn tombstones(&self) -> usize;
 
-    /// Whether [`Self::reap`] would forget anything.
+    /// Returns `true` if [`Self::reap`] would remove anything.
     fn has_tombstones_up_to(&self, index: u64) -> bool;
 
-    /// Forgets tombstones up to `index` and raises the floor to the highest of them.
+    /// Removes tombstones up to `index` and raises the floor to the highest of them.
     fn reap(&mut self, index: u64);
 }
 
@@ -361,14 +359,14 @@ impl<V> AnyTable for Table<V> {
             self.tombstones.remove(&key);
             self.floor = self.floor.max(at);
         }
-        // Where keys come and go for ever, as in a queue, blocks are left without any.
+        // Constant key churn, as in a queue, leaves empty blocks behind.
         if self.blocks.len() > 8 + 8 * (self.rows.len() + self.tombstones.len()) / FULL {
             self.divide();
         }
     }
 }
 
-/// Counts the rows that ranges visit, so that tests see how the cost of something grows.
+/// Counts the rows that range scans visit, so that tests can check how costs scale.
 pub(crate) mod visits {
     #[cfg(test)]
     thread_local! {

@@ -1,11 +1,10 @@
-//! The tables of the store, each declared once. Whatever must know all of them is made from this
-//! list.
+//! The single declaration of the store's tables. All code that enumerates tables is generated from
+//! this list.
 
-/// Calls the macro `$make` with all tables, in the order in which snapshots hold them.
+/// Invokes the macro `$make` with all tables, in snapshot order.
 ///
-/// A row is the key of the table's rows, its field in `Store` and in snapshots, its `TableId`, and
-/// what a row holds. A new table needs one row here and nothing else; its name is stored, so it
-/// stays.
+/// Each entry gives the key layout, the field name in `Store` and in snapshots, the `TableId`, and
+/// the row type. A new table needs only an entry here. Names are persisted and must not change.
 macro_rules! tables {
     ($make:ident) => {
         $make! {
@@ -48,12 +47,12 @@ macro_rules! tables {
             import_bytes: ImportBytes of u64,
             /// () → the only row
             ca: Ca of model::connect::CaState,
-            /// (peering id) of peerings that were deleted here
+            /// (peering id) → tombstone of a peering that was deleted locally
             farewells: Farewells of model::peering::Farewell,
             /// (partition, peer, status, node, namespace, check id)
             checks_by_status: ChecksByStatus of (),
-            /// (partition, "", namespace, lower-case service name) of our services with a typical
-            /// instance → the name as it is spelled
+            /// (partition, "", namespace, lower-case service name) of local services with a typical
+            /// instance → the name in its original case
             service_names: ServiceNames of model::QualifiedName,
             /// (partition, peer, lower-case node ID, node) of nodes with a UUID
             nodes_by_id: NodesById of (),
@@ -69,13 +68,13 @@ macro_rules! tables {
             acl_tokens: AclTokens of model::acl::Token,
             /// (fingerprint of an accessor or a secret) → key in `acl_tokens`
             acl_token_ids: AclTokenIds of crate::Key,
-            /// (when a token ends, accessor) → key in `acl_tokens`
+            /// (expiration time, accessor) → key in `acl_tokens`
             acl_token_ends: AclTokenEnds of crate::Key,
             /// (partition, namespace, lower-case name)
             acl_auth_methods: AclAuthMethods of model::acl::AuthMethod,
             /// (partition, namespace, id)
             acl_binding_rules: AclBindingRules of model::acl::BindingRule,
-            /// () → index of the last bootstrap of access control
+            /// () → index of the last ACL bootstrap
             acl_bootstrap: AclBootstrap of u64,
             /// (partition, namespace, session id)
             sessions: Sessions of model::Session,
@@ -85,8 +84,8 @@ macro_rules! tables {
             sessions_by_check: SessionsByCheck of (),
             /// (partition, namespace, session id, key) of keys that are locked
             locks: Locks of (),
-            /// (partition, namespace, key) of keys whose holder was lost → until when nobody may
-            /// lock them, by the leader's clock, in milliseconds
+            /// (partition, namespace, key) → end of the lock delay, in milliseconds of the leader's
+            /// clock
             lock_delays: LockDelays of u64,
             /// (partition, id)
             prepared_queries: PreparedQueries of model::PreparedQuery,
@@ -94,24 +93,24 @@ macro_rules! tables {
             prepared_query_names: PreparedQueryNames of model::Str,
             /// (partition, lower-case name, which may be empty) of templates → id
             prepared_query_templates: PreparedQueryTemplates of model::Str,
-            /// (partition, session id, id) of queries that end with a session
+            /// (partition, session id, id) of queries that are bound to a session
             prepared_queries_by_session: PreparedQueriesBySession of (),
-            /// (partition, "", node, segment) of nodes of which it is known where they are
+            /// (partition, "", node, segment)
             coordinates: Coordinates of model::NodeCoordinate,
-            /// (restore, number) of each part of an archive that is on its way here
+            /// (restore, number) → one part of an archive that is being restored
             restores: Restores of model::Secret<serde_bytes::ByteBuf>,
             /// (partition, peer, namespace, lower-case service name)
             virtual_addresses: VirtualAddresses of model::catalog::VirtualAddress,
-            /// (number of ten digits) of virtual addresses whose services are gone
+            /// (ten-digit number) of released virtual IPs
             free_virtual_addresses: FreeVirtualAddresses of (),
-            /// () → the highest number of a virtual address that was ever drawn
+            /// () → the highest virtual IP number ever allocated
             last_virtual_address: LastVirtualAddress of u32,
             /// (partition, namespace, lower-case name)
             service_exports: ServiceExports of model::ServiceExport,
             /// () → the only row
             autopilot: Autopilot of model::AutopilotConfig,
-            /// (partition, "", node) of restored nodes whose agents have not joined yet → until
-            /// when they are kept, by the leader's clock, in milliseconds
+            /// (partition, "", node) of restored nodes whose agents have not joined yet → expiry,
+            /// in milliseconds of the leader's clock
             awaited_nodes: AwaitedNodes of u64,
         }
     };

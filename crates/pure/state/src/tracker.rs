@@ -1,5 +1,5 @@
-//! What a query read: the `Tracker` inside a [`Reader`] records each row and range that was
-//! touched. Nobody lists dependencies by hand.
+//! Dependency tracking for queries. The `Tracker` inside a [`Reader`] records every row and range
+//! that is read, so dependencies are never listed by hand.
 
 use std::{cell::RefCell, sync::Arc};
 
@@ -16,29 +16,26 @@ use crate::{
 /// Number of dependencies above which a query watches whole tables instead.
 const MAX_DEPENDENCIES: usize = 1_000;
 
-/// Something that a query read. It fires when a touched key equals `key` (`exact`) or begins with
-/// it.
+/// A row or range that a query read. It is triggered by a changed key that equals `key` (if
+/// `exact`) or starts with it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Dependency {
-    /// Which table.
     pub table: TableId,
-    /// A row's key, or the beginning of a range's keys.
+    /// A row's key, or the prefix of a range.
     pub key: Key,
-    /// One row, or all rows that begin with `key`.
+    /// `true` for a single row, `false` for all rows under `key`.
     pub exact: bool,
 }
 
 /// A row that a command wrote or deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Touched {
-    /// Which table.
     pub table: TableId,
-    /// Which row.
     pub key: Key,
 }
 
 impl Dependency {
-    /// Whether a change of `touched` may change the answer.
+    /// Returns `true` if a change to `touched` may change the query's result.
     pub fn fires(&self, touched: &Touched) -> bool {
         self.table == touched.table
             && if self.exact { self.key == touched.key } else { touched.key.starts_with(&self.key) }
@@ -47,7 +44,7 @@ impl Dependency {
 
 #[derive(Debug, Default)]
 struct Tracker {
-    /// Whether something was left out that the caller may not see.
+    /// Set if ACLs removed anything from the result.
     is_cut: bool,
     index: u64,
     dependencies: Vec<Dependency>,
@@ -59,44 +56,43 @@ struct Tracker {
 #[derive(Debug)]
 pub struct Reader<'s> {
     pub(crate) store: &'s Store,
-    /// The rights of those for whom it is read; `None` for all.
+    /// The caller's permissions; `None` if unrestricted.
     pub(crate) rights: Option<&'s Authorizer>,
     tracker: RefCell<Tracker>,
 }
 
 impl<'s> Reader<'s> {
-    /// Begins to read.
+    /// Creates an unrestricted reader.
     pub fn new(store: &'s Store) -> Self {
         Self { store, rights: None, tracker: RefCell::default() }
     }
 
-    /// Begins to read for somebody with these rights: answers leave out all else.
+    /// Creates a reader whose results are filtered by these permissions.
     pub fn with_rights(store: &'s Store, rights: &'s Authorizer) -> Self {
         Self { rights: Some(rights), ..Self::new(store) }
     }
 
-    /// Whether an answer left something out.
+    /// Returns `true` if ACLs removed anything from a result.
     pub fn is_cut(&self) -> bool {
         self.tracker.borrow().is_cut
     }
 
-    /// Notes whether an answer left something out.
+    /// Records whether ACLs removed anything from a result.
     pub(crate) fn cut(&self, is_cut: bool) {
         self.tracker.borrow_mut().is_cut |= is_cut;
     }
 
-    /// What those for whom it is read lack for something; `None` if they may do it.
+    /// Returns the permission that the caller lacks for `required`, if any.
     pub fn lack(&self, required: &Required) -> Option<Lack> {
         let rights = self.rights?;
         required.check(&Caller::ANONYMOUS, &|right| rights.allows(right)).err()
     }
 
-    /// The version that is read.
+    /// Returns the version being read.
     pub const fn store(&self) -> &'s Store {
         self.store
     }
 
-    /// One row.
     pub(crate) fn get<V>(&self, table: &'s Table<V>, key: &Key) -> Option<&'s Arc<V>> {
         self.record(table.id, key, true, table.index_of(key));
         table.get(key)
@@ -110,7 +106,7 @@ impl<'s> Reader<'s> {
         rows.into_iter().map(|(key, row)| (key, &row.value)).collect()
     }
 
-    /// Depends on all rows whose keys begin with `prefix`, without looking at each.
+    /// Depends on all rows under `prefix` without scanning them.
     pub(crate) fn watch<V>(&self, table: &Table<V>, prefix: &Key) {
         self.record(table.id, prefix, false, table.newest_below(prefix));
     }
@@ -124,9 +120,9 @@ impl<'s> Reader<'s> {
         tracker.dependencies.push(Dependency { table, key: key.clone(), exact });
         if tracker.dependencies.len() > MAX_DEPENDENCIES {
             let tracker = &mut *tracker;
-            // They may be a few rows that were read again and again, as the defaults of proxies.
+            // They may be a few rows that were read repeatedly, such as `proxy-defaults`.
             unite(&mut tracker.dependencies);
-            // Otherwise each row that follows would have all of them compared again.
+            // Otherwise every further row would trigger another sort.
             if tracker.dependencies.len() > MAX_DEPENDENCIES / 2 {
                 widen(&mut tracker.dependencies);
                 tracker.whole =
@@ -135,12 +131,11 @@ impl<'s> Reader<'s> {
         }
     }
 
-    /// The answer's index (never 0) and what it depends on.
+    /// Returns the result's index (never 0) and its dependencies.
     pub fn finish(self) -> (u64, Vec<Dependency>) {
         let mut tracker = self.tracker.into_inner();
         unite(&mut tracker.dependencies);
-        // A fresh table answers with the restored base, so that clients of the old cluster are not
-        // left waiting.
+        // Report at least the restore index, so that blocking queries from before a restore return.
         (tracker.index.max(self.store.base).max(1), tracker.dependencies)
     }
 }
@@ -165,7 +160,7 @@ fn widen(dependencies: &mut Vec<Dependency>) {
 mod tests {
     use super::*;
 
-    /// What an answer depends on for which this many rows were read, each of them so many times.
+    /// Returns the dependencies after reading `rows` rows `times` times each.
     fn dependencies(rows: usize, times: usize) -> Vec<Dependency> {
         let store = Store::default();
         let reader = Reader::new(&store);
@@ -176,14 +171,14 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_are_read_again_and_again_are_watched_by_themselves() {
+    fn repeatedly_read_rows_are_watched_individually() {
         assert_eq!(dependencies(3, 5_000).len(), 3);
         assert_eq!(dependencies(400, 50).len(), 400);
     }
 
     #[test]
-    fn instead_of_very_many_rows_their_table_is_watched() {
-        let [whole] = &dependencies(5_000, 1)[..] else { panic!("there is more than one") };
+    fn too_many_rows_widen_to_table_watch() {
+        let [whole] = &dependencies(5_000, 1)[..] else { panic!("expected exactly one dependency") };
         let touched = Touched { table: TableId::Kv, key: Key::of(&["never read"]) };
         assert!(whole.fires(&touched));
     }

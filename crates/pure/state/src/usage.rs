@@ -1,4 +1,4 @@
-//! How much there is of everything that is this cluster's own, for metrics.
+//! Counts of the cluster's local objects, for metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use model::catalog::CONSUL;
 
 use crate::Store;
 
-/// The kinds of mesh instances that are counted one by one, as metrics and clients name them.
+/// The kinds of mesh instances that are counted separately, as named in metrics and the API.
 const MESH_KINDS: [&str; 6] = [
     "api-gateway",
     NATIVE,
@@ -17,31 +17,26 @@ const MESH_KINDS: [&str; 6] = [
 ];
 const NATIVE: &str = "connect-native";
 
-/// Numbers of rows; imported ones do not count.
+/// Row counts, excluding imported rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Nodes.
     pub nodes: usize,
-    /// Names of services.
+    /// Distinct service names.
     pub services: usize,
-    /// Their instances.
     pub service_instances: usize,
-    /// Those that are neither of the mesh nor servers.
+    /// Instances other than proxies, gateways and the `consul` service.
     pub billable_service_instances: usize,
-    /// Those of the mesh by kind; each kind is there.
+    /// Mesh instances by kind. Every kind has an entry.
     pub mesh_instances: BTreeMap<&'static str, usize>,
-    /// Health checks.
     pub checks: usize,
-    /// Keys.
     pub kv_entries: usize,
-    /// Configuration entries by kind; those of which there are none are not in it.
+    /// Config entries by kind. Kinds without entries are omitted.
     pub config_entries: BTreeMap<&'static str, usize>,
-    /// Peerings.
     pub peerings: usize,
 }
 
 impl Store {
-    /// Counts everything. This looks at every instance.
+    /// Computes the counts. Scans every instance.
     pub fn usage(&self) -> Usage {
         let mut usage = Usage {
             kv_entries: self.kv.rows.len(),

@@ -1,6 +1,6 @@
-//! Instants as Go prints and reads them: RFC 3339 with nanoseconds, and `time.Time`'s own text
-//! form. The `time` crate supplies the calendar. Its parser is not used, because it accepts text
-//! that Go rejects, such as leap seconds and a lowercase `t`.
+//! Go-compatible timestamp formatting and parsing: RFC 3339 with nanoseconds, and the `time.Time`
+//! string form. The `time` crate supplies the calendar. Its parser is not used, because it accepts
+//! text that Go rejects, such as leap seconds and a lowercase `t`.
 
 mod calendar;
 mod rfc3339;

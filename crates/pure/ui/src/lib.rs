@@ -1,40 +1,29 @@
-//! The web UI: the facts of a page, read from the store, become HTML. With it come the style sheet
-//! and one small script.
+//! The web UI: renders page data from the store as HTML, and bundles the style sheet and one small
+//! script.
 //!
-//! **Pure**: time is an argument, nothing is read at run time. Pages only read: each action is a
-//! call of the public `/v1` API, sent by the script, so that no form can be posted here from
-//! another site.
+//! The crate is pure: time is an argument, and it does no I/O. Pages are read-only. Every action is
+//! a call to the public `/v1` API made by the script, so there is no form that another site could
+//! post to.
 //!
-//! # Serving it
+//! # Serving the UI
 //!
-//! ```no_run
-//! # fn all() -> Option<()> {
-//! # let (store, leaders_rows, now) = (state::Store::default(), Vec::new(), model::Timestamp(0));
-//! # let (path, query) = ("dc1/peers", "");
-//! let shell = ui::Shell::new("dc1", "0.4.0");
-//! // GET {shell.base}{path}?{query}, the path still escaped. `None` is a 404.
-//! let page = ui::Page::parse(path, query)?;
-//! if page.place.datacenter != shell.datacenter {
-//!     return None;
-//! }
-//! // `live` is the leader's answer to `PeeringList`, for it alone knows how streams stand.
-//! let live = ui::Live::new(leaders_rows);
-//! let reader = state::Reader::new(&store);
-//! let facts = page.facts(&reader, &live, now);
-//! // What to wait for before the page can say anything else, besides a change of `live`.
-//! let (index, dependencies) = reader.finish();
-//! // 200, or 404 unless `facts.is_found()`; with the header of `ui::CONTENT_SECURITY_POLICY`.
-//! let html = facts.html(&shell);
-//! # None }
-//! ```
+//! 1. [`Page::parse`] parses the still-escaped path and query. `None`, or another datacenter, is a
+//!    404.
+//! 2. [`Live`] holds the leader's result for `PeeringList`, since only the leader has stream state.
+//! 3. [`Page::facts`] reads the page's data through a `state::Reader`, whose dependencies, together
+//!    with changes of [`Live`], determine when the page must be refreshed.
+//! 4. [`Facts`] renders as HTML inside a [`Shell`]. The status is 200, or 404 unless
+//!    [`Facts::is_found`]; the response must carry [`CONTENT_SECURITY_POLICY`].
 //!
-//! * `GET {base}` leads to [`Page::home`].
-//! * `GET {base}assets/NAME` is [`asset`].
+//! Other routes:
+//!
+//! * `GET {base}` redirects to [`Page::home`].
+//! * `GET {base}assets/NAME` serves an [`asset`].
 //! * `GET {base}live?page=PATH&mark=MARK` is a `text/event-stream`. PATH, unescaped once, is a
-//!   page's path and query. The server keeps the [`Parts`] that it sent last. At first those are
-//!   the page's own if their [`Parts::mark`] is MARK, and none otherwise. After each change it
-//!   sends [`Part::event`] for each of [`Parts::since`]; every ten seconds, and at once in the
-//!   beginning, [`beat`].
+//!   page's path and query. The server keeps the [`Parts`] that it sent last: initially the page's
+//!   own if their [`Parts::mark`] is MARK, and none otherwise. After each change it sends
+//!   [`Part::event`] for each of [`Parts::since`]. It sends [`beat`] at the start and every ten
+//!   seconds.
 
 mod url;
 

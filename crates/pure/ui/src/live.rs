@@ -11,7 +11,7 @@ pub struct Live {
 }
 
 impl Live {
-    /// Takes the leader's answer to [`state::query::PeeringList`].
+    /// Builds the state from the leader's result for [`state::query::PeeringList`].
     pub fn new(peerings: impl IntoIterator<Item = Arc<StoredPeering>>) -> Self {
         let by_id = peerings.into_iter().map(|row| (row.peering.id.clone(), row));
         Self { by_id: by_id.collect() }

@@ -1,4 +1,8 @@
-//! A running agent: one handle to its server, its local services and its configuration.
+//! The running agent: a shared handle to its server, local state and configuration.
+//!
+//! [`Agent::start`] binds the listeners, locks the data directory, opens the server and spawns the
+//! background tasks. [`Agent::reload`] applies reloadable settings, one reload at a time.
+//! [`Agent::shutdown`] joins every task before it stops the server and releases the data directory.
 
 mod coordinate;
 pub(crate) mod https;
@@ -43,7 +47,7 @@ use crate::{
     },
 };
 
-/// A running agent. Clones share it.
+/// Handle to a running agent. Clones share state.
 #[derive(Clone, Debug)]
 pub struct Agent {
     shared: Arc<Shared>,
@@ -51,20 +55,20 @@ pub struct Agent {
 
 #[derive(Debug)]
 struct Shared {
-    /// What the agent was started with.
+    /// Configuration at startup.
     first_config: Arc<AgentConfig>,
     /// The configuration as of the last reload.
     config: watch::Sender<Arc<AgentConfig>>,
-    /// Stops the task that writes the files' configuration entries.
+    /// Cancels the task that writes the bootstrap config entries.
     entries: Mutex<CancellationToken>,
-    /// Held during a reload, so that there is one at a time.
+    /// Serializes reloads.
     reloading: AsyncMutex<()>,
-    /// The command line, for reading the configuration again.
+    /// Command-line arguments, needed to reload the configuration.
     args: AgentArgs,
     node_id: String,
-    /// The lock on the data directory, until everything that writes there has ended.
+    /// Data directory lock, held until all writers have stopped.
     data_dir: Mutex<Option<DataDir>>,
-    /// The files of the API's sockets, until it ends.
+    /// Unix socket files of the API, removed on shutdown.
     socket_files: Mutex<Option<SocketFiles>>,
     server: Server,
     cluster: ClusterClient,
@@ -74,15 +78,13 @@ struct Shared {
     own_tokens: OwnTokens,
     dns: Dns,
     tls: Arc<ListenerTls>,
-    /// The operator's certificates, for warnings before they end.
+    /// Operator-supplied certificates, tracked for expiry warnings.
     certificates: Certificates,
     tasks: TaskTracker,
     stopping: CancellationToken,
-    /// Cancelled when somebody asks the agent to leave.
+    /// Cancelled when a graceful leave is requested.
     leaving: CancellationToken,
-    /// The connections of the HTTP API, on all its sockets.
     connections: Connections,
-    /// What users have fired lately.
     events: Events,
     keyrings: Keyrings,
     rate_limiter: RateLimiter,
@@ -92,11 +94,11 @@ struct Shared {
 }
 
 impl Agent {
-    /// Binds every port, opens the store and starts everything but the HTTP API, whose sockets are
-    /// returned.
+    /// Binds all ports, opens the store and starts everything except the HTTP API, whose listeners
+    /// are returned.
     ///
     /// # Errors
-    /// See [`StartError`]; nothing is left half started.
+    /// See [`StartError`]. Nothing is left running on failure.
     pub async fn start(
         args: AgentArgs,
         config: AgentConfig,
@@ -104,7 +106,7 @@ impl Agent {
         if !config.server {
             return Err(StartError::ClientMode);
         }
-        // Before the TLS files are read, so that no change of them is missed.
+        // Created before the TLS files are read, so that no change is missed.
         let watcher = config.auto_reload.then(|| FileWatcher::new(&args, &config.tls));
         let definitions = FileDefinitions::read(&config)?;
         let tls = TlsFiles::read(&config.tls)?;
@@ -147,7 +149,7 @@ impl Agent {
         }
     }
 
-    /// Starts everything that needs the server.
+    /// Starts the components that depend on the server.
     async fn start_around(
         server: &Server,
         args: AgentArgs,
@@ -232,7 +234,7 @@ impl Agent {
         Ok((agent, services))
     }
 
-    /// Registers what files define, then runs checks and keeps the catalog in step.
+    /// Registers the definitions from configuration files, then starts checks and anti-entropy.
     async fn run_local(&self, definitions: FileDefinitions) -> Result<(), StartError> {
         let FileDefinitions { services, checks, config_entries, warnings } = definitions;
         for warning in warnings {
@@ -255,8 +257,8 @@ impl Agent {
         Ok(())
     }
 
-    /// Writes the files' configuration entries that the store does not have. Entries from before a
-    /// reload that still wait are given up.
+    /// Writes the bootstrap config entries that are missing from the store. Cancels writes still
+    /// pending from before a reload.
     fn write_entries(&self, entries: Vec<ConfigEntry>) {
         let stop = self.stopping().child_token();
         let mut earlier = self.shared.entries.lock();
@@ -269,17 +271,17 @@ impl Agent {
         });
     }
 
-    /// Takes this node out of the partitions that it was in before.
+    /// Deregisters this node from its previous partitions.
     fn leave_former(&self, former: Former) {
         let agent = self.clone();
         self.spawn(async move {
             let leaving = Box::pin(former.leave(agent.local().node(), agent.cluster()));
-            // Partitions that are not left before the agent stops are left after the next start.
+            // Cleanup that is interrupted by shutdown resumes after the next start.
             agent.stopping().run_until_cancelled(leaving).await;
         });
     }
 
-    /// Warns at intervals of the operator's certificates that end soon.
+    /// Warns periodically about operator-supplied certificates that expire soon.
     fn watch_certificates(&self) {
         let agent = self.clone();
         self.spawn(async move {
@@ -305,7 +307,7 @@ impl Agent {
         });
     }
 
-    /// Renews the certificates of services.
+    /// Spawns the leaf certificate renewal task.
     fn renew_leaves(&self) {
         let agent = self.clone();
         self.spawn(async move {
@@ -313,7 +315,8 @@ impl Agent {
         });
     }
 
-    /// Tells the cluster where this node is in the network, unless it does without coordinates.
+    /// Spawns the task that publishes this node's network coordinate, unless coordinates are
+    /// disabled.
     fn tell_coordinate(&self) {
         if !self.first_config().coordinates {
             return;
@@ -325,73 +328,71 @@ impl Agent {
         });
     }
 
-    /// The way into the cluster: for questions, commands and operations.
+    /// Returns the client for cluster queries, commands and operations.
     pub fn cluster(&self) -> &ClusterClient {
         &self.shared.cluster
     }
 
-    /// The server inside this agent, for facts about itself. Whoever wants something of the cluster
-    /// goes through [`Self::cluster`].
+    /// Returns the embedded server, for inspecting its local state. Cluster requests go through
+    /// [`Self::cluster`].
     pub fn server(&self) -> &Server {
         &self.shared.server
     }
 
-    /// The registry of counters and samples, shared with the server.
+    /// Returns the metrics registry, which is shared with the server.
     pub fn metrics(&self) -> &Metrics {
         &self.shared.metrics
     }
 
-    /// This node's services and checks.
+    /// Returns this node's services and checks.
     pub fn local(&self) -> &Local {
         &self.shared.local
     }
 
-    /// The certificates of the services beside this agent.
+    /// Returns the leaf certificate cache.
     pub fn leaves(&self) -> &Leaves {
         &self.shared.leaves
     }
 
-    /// The tokens that this agent has for itself, and for callers without one.
+    /// Returns the agent tokens, including the default token.
     pub fn own_tokens(&self) -> &OwnTokens {
         &self.shared.own_tokens
     }
 
-    /// The TLS of the listeners.
+    /// Returns the listeners' TLS configuration.
     pub(crate) fn tls(&self) -> &ListenerTls {
         &self.shared.tls
     }
 
-    /// The configuration that the agent was started with. Settings that a reload cannot change are
-    /// in force as they stand here.
+    /// Returns the startup configuration, which is authoritative for non-reloadable settings.
     pub fn first_config(&self) -> &AgentConfig {
         &self.shared.first_config
     }
 
-    /// The configuration as of the last reload.
+    /// Returns the configuration as of the last reload.
     pub fn config(&self) -> Arc<AgentConfig> {
         self.shared.config.borrow().clone()
     }
 
-    /// The configuration, and every one that a reload brings.
+    /// Subscribes to configuration reloads.
     pub fn configs(&self) -> watch::Receiver<Arc<AgentConfig>> {
         self.shared.config.subscribe()
     }
 
-    /// The node's UUID.
     pub fn node_id(&self) -> &str {
         &self.shared.node_id
     }
 
-    /// Reads the configuration again and applies the settings that may change at run time. When it
-    /// returns, the services and checks of the files are registered.
+    /// Rereads the configuration and applies the reloadable settings. Services and checks from
+    /// files are registered before this returns.
     ///
     /// # Errors
-    /// When the new configuration cannot be used; the old one stays.
+    /// Fails if the new configuration is invalid; the old one stays in effect.
     pub async fn reload(&self) -> Result<(), LoadError> {
-        // One reload at a time, or older files might win over newer ones.
+        // Serialize reloads, or older files could overwrite newer ones.
         let _turn = self.shared.reloading.lock().await;
         let args = self.shared.args.clone();
-        // Files are read, which may take a while.
+        // Reading files blocks.
         let loaded = tokio::task::spawn_blocking(move || {
             let (next, warnings) = load(&args)?;
             let tls = TlsFiles::read(&next.tls)?;
@@ -401,8 +402,8 @@ impl Agent {
         let certificate = self.server().certificate();
         let configs =
             tls.configs(certificate).map_err(|error| LoadError::Tls(error.to_string()))?;
-        // A change of partition needs a restart: services are registered in the old one, and reads
-        // have to agree with that.
+        // Changing the partition requires a restart: services are registered in the old one, and
+        // reads must match.
         next.node.partition.clone_from(&self.config().node.partition);
         let definitions = FileDefinitions::read(&next)?;
         let FileDefinitions { services, checks, config_entries, .. } = definitions;
@@ -425,7 +426,7 @@ impl Agent {
         self.shared.rate_limiter.reload(next.limits.requests);
         self.shared.config.send_replace(Arc::new(next));
         let local = self.local().clone();
-        // In a task, so that it is completed even if the client that asked for the reload hangs up.
+        // Spawned so that it completes even if the requesting client disconnects.
         let registering = self.shared.tasks.spawn(async move {
             for problem in local.load_files(services, checks).await {
                 tracing::error!("{problem}");
@@ -437,64 +438,62 @@ impl Agent {
         Ok(())
     }
 
-    /// The connections of the HTTP API, on all its sockets together.
+    /// Returns the HTTP API's connection tracker, shared by all listeners.
     pub fn connections(&self) -> &Connections {
         &self.shared.connections
     }
 
-    /// The events that users have fired lately.
+    /// Returns the buffer of recent user events.
     pub fn events(&self) -> &Events {
         &self.shared.events
     }
 
-    /// Enforces `limits.request_limits`.
+    /// Returns the limiter that enforces `limits.request_limits`.
     pub fn rate_limiter(&self) -> &RateLimiter {
         &self.shared.rate_limiter
     }
 
-    /// The keys of gossip.
+    /// Returns the gossip keyrings.
     pub fn keyrings(&self) -> &Keyrings {
         &self.shared.keyrings
     }
 
-    /// Where requests are written down.
+    /// Returns the audit log.
     pub fn audit(&self) -> &AuditLog {
         &self.shared.audit
     }
 
-    /// When the first of the operator's certificates ends; `None` without any.
+    /// Returns the earliest expiry of the operator-supplied certificates, if there are any.
     pub(crate) fn first_end_of_certificates(&self) -> Option<Timestamp> {
         self.shared.certificates.first_end()
     }
 
-    /// How long the agent has been running.
     pub fn uptime(&self) -> Duration {
         self.shared.started.elapsed()
     }
 
-    /// Sets where the process publishes its log. Only the first call counts.
+    /// Sets the process's log feed. Only the first call has an effect.
     pub fn publishes_log_to(&self, feed: LogFeed) {
-        // An error means that this was set before. A process has one log, so there is nothing to
-        // change.
+        // Fails only if already set. A process has a single log, so that is harmless.
         let _ = self.shared.log.set(feed);
     }
 
-    /// The process's log, when it is published.
+    /// Returns the process's log feed, if set.
     pub fn log(&self) -> Option<&LogFeed> {
         self.shared.log.get()
     }
 
-    /// Asks the process to leave the cluster and end.
+    /// Requests a graceful leave and shutdown.
     pub fn leave(&self) {
         self.shared.leaving.cancel();
     }
 
-    /// Resolves when somebody asked for [`Self::leave`].
+    /// Resolves once [`Self::leave`] has been called.
     pub async fn left(&self) {
         self.shared.leaving.cancelled().await;
     }
 
-    /// Cancelled when the agent stops; listeners of others end with it.
+    /// Returns the token that is cancelled on shutdown. Listeners in other crates stop with it.
     pub fn stopping(&self) -> &CancellationToken {
         &self.shared.stopping
     }
@@ -504,9 +503,9 @@ impl Agent {
         self.shared.tasks.spawn(task);
     }
 
-    /// Ends listeners, checks and the server, in this order.
+    /// Stops listeners, checks and the server, in that order.
     pub async fn shutdown(&self) {
-        // First: as long as somebody listens, the files are not another agent's.
+        // Remove these first: while we still listen, the files cannot belong to another agent.
         drop(self.shared.socket_files.lock().take());
         self.shared.stopping.cancel();
         self.shared.server.stop_streams();
@@ -550,7 +549,7 @@ fn server_options(config: &AgentConfig, node_id: &str, metrics: Arc<Metrics>) ->
     }
 }
 
-/// The sockets on which peers can reach this server. The plain port takes TLS too.
+/// Returns the addresses at which peers can reach this server. The plaintext port also accepts TLS.
 fn peering_listeners(config: &AgentConfig) -> Vec<SocketAddr> {
     let config::Listeners { grpc, grpc_tls, .. } = &config.listeners;
     let socket = |listener: &ListenAddr| match listener {

@@ -1,5 +1,5 @@
-//! The tokens that this agent has: configured, or set through the API. With
-//! `acl.enable_token_persistence`, the latter are kept in the data directory and win over the
+//! Agent tokens, from the configuration or set through the API. With
+//! `acl.enable_token_persistence`, the latter are persisted in the data directory and override the
 //! configuration.
 
 mod file;
@@ -26,7 +26,7 @@ pub struct OwnTokens {
 
 #[derive(Debug)]
 struct Shared {
-    /// Where those of the API are kept; `None` if they end with the agent.
+    /// File for tokens set through the API; `None` if persistence is disabled.
     file: Option<PathBuf>,
     tokens: RwLock<Tokens>,
 }
@@ -34,7 +34,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Tokens {
     configured: BTreeMap<OwnToken, Secret<String>>,
-    /// Set through the API. An empty one hides the configured one.
+    /// Tokens set through the API. An empty one masks the configured token.
     set: BTreeMap<OwnToken, Secret<String>>,
 }
 
@@ -46,7 +46,7 @@ impl Tokens {
 }
 
 impl OwnTokens {
-    /// The configured tokens, and those that were kept.
+    /// Loads the configured and the persisted tokens.
     pub(crate) fn open(
         configured: &Configured,
         data_dir: Option<&Path>,
@@ -61,8 +61,8 @@ impl OwnTokens {
         Ok(Self { shared: Arc::new(Shared { file, tokens: RwLock::new(tokens) }) })
     }
 
-    /// Takes over the tokens of another configuration. Those that the API has set stay only if they
-    /// are kept: the file says what is to hold.
+    /// Applies a reloaded configuration. Tokens set through the API survive only if persistence is
+    /// enabled.
     pub(crate) fn reload(&self, configured: &Configured) {
         let mut tokens = self.shared.tokens.write();
         tokens.configured.clone_from(&configured.secrets);
@@ -72,10 +72,10 @@ impl OwnTokens {
         tokens.warn();
     }
 
-    /// Sets a token through the API; an empty one takes it away.
+    /// Sets a token through the API. An empty secret clears it.
     ///
     /// # Errors
-    /// When it cannot be written to disk. Then nothing has changed.
+    /// Fails, without changing anything, if the token cannot be persisted.
     pub fn set(&self, token: OwnToken, secret: Secret<String>) -> Result<(), StartError> {
         let mut tokens = self.shared.tokens.write();
         let mut set = tokens.set.clone();
@@ -91,8 +91,7 @@ impl OwnTokens {
         self.shared.tokens.read()
     }
 
-    /// Who sends a request with this token, or without one: then the agent's own default token
-    /// stands in for it.
+    /// Returns the caller for a request's token, falling back to the default token.
     pub fn caller(&self, sent: Option<Secret<String>>) -> Caller {
         let tokens = self.tokens();
         let is_recovery = |secret: &Secret<String>| {
@@ -105,14 +104,15 @@ impl OwnTokens {
         }
     }
 
-    /// Who the agent is where it acts for others, so that it can do no more than its token says.
+    /// Returns the caller used when the agent acts on behalf of others, which limits it to the
+    /// agent token's permissions.
     pub(crate) fn agent_caller(&self) -> Caller {
         let tokens = self.tokens();
         let own = tokens.get(OwnToken::Agent).or_else(|| tokens.get(OwnToken::Default));
         Caller::Client(own.cloned())
     }
 
-    /// Who asks by DNS.
+    /// Returns the caller for DNS queries.
     pub fn dns_caller(&self) -> Caller {
         let tokens = self.tokens();
         let own = tokens.get(OwnToken::Dns).or_else(|| tokens.get(OwnToken::Default));
@@ -150,7 +150,7 @@ mod tests {
 
     /// acl/A-30, acl/A-31, acl/A-49
     #[test]
-    fn the_default_token_stands_in_for_callers_without_one() {
+    fn falls_back_to_default_token() {
         let tokens = [(OwnToken::Default, "d"), (OwnToken::AgentRecovery, "r")];
         let own = OwnTokens::open(&configured(false, &tokens), None).unwrap();
         assert_eq!(secret(&own.caller(None)), Some("d"));
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_of_the_api_are_kept_where_that_is_wanted() {
+    fn persists_api_tokens_when_enabled() {
         let directory = tempfile::tempdir().unwrap();
         let open = |are_kept| {
             let configured = configured(are_kept, &[(OwnToken::Default, "d")]);

@@ -1,8 +1,8 @@
-//! Running health checks. What a check means is decided by pure functions (`ttl`, `alias`,
-//! `thresholds`, `reap`) that get the time as an argument; the probes (`http`, `tcp`, `grpc`,
-//! `script`, …) find out, and [`Runners`] repeats them.
+//! Health check execution. Pure functions (`ttl`, `alias`, `thresholds`, `reap`) take the time as
+//! an argument and determine the status. Probes (`http`, `tcp`, `grpc`, `script`, …) perform the
+//! I/O, and [`Runners`] schedules them.
 //!
-//! This module knows nothing of where results go: they are handed to a [`Sink`].
+//! Results are delivered to a [`Sink`].
 
 mod outcome;
 mod output;

@@ -1,21 +1,20 @@
-//! Why an agent does not start. Each is one line: what, where, and how to mend it.
+//! Agent startup errors. Each message gives the cause and the fix in one line.
 
 use std::{io, net::IpAddr, path::PathBuf};
 
-/// Number of addresses that an error names; a machine with containers has hundreds.
+/// Maximum number of addresses listed in an error. A container host can have hundreds.
 const MOST: usize = 8;
 
-/// The agent did not start; nothing was left half done.
+/// Error starting the agent. Nothing is left running.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// An address that this machine does not have.
-    #[error("{setting} {ip} is no address of this machine; it has {}", listed(has))]
+    /// A configured address is not assigned to this host.
+    #[error("{setting} {ip} is not an address of this machine; available addresses: {}", listed(has))]
     NotHere {
         /// The setting that names the address.
         setting: &'static str,
-        /// The address.
         ip: IpAddr,
-        /// Those that it could be instead.
+        /// Host addresses that could be used instead.
         has: Vec<IpAddr>,
     },
     /// A port or socket that cannot be bound.
@@ -23,11 +22,8 @@ pub enum StartError {
     Bind {
         /// The protocol of the listener.
         name: &'static str,
-        /// The setting that chooses the port.
         setting: &'static str,
-        /// The address that could not be bound.
         address: String,
-        /// What the system says.
         cause: io::Error,
     },
     /// A DNS port that cannot be bound; the cause names transport and address.
@@ -35,41 +31,36 @@ pub enum StartError {
         "failed to listen for DNS: {cause}; choose another port with ports.dns, or -1 for none"
     )]
     BindDns {
-        /// What the system says.
         cause: io::Error,
     },
     /// The DNS listener cannot be started.
     #[error("failed to start DNS: {0}")]
     Dns(io::Error),
-    /// A Unix socket for gRPC.
+    /// gRPC is configured on a Unix socket, which is unsupported.
     #[error("gRPC cannot listen on {address}: only IP addresses are supported here")]
     UnixGrpc {
-        /// As configured.
         address: String,
     },
     /// `data_dir` names a file.
     #[error("data_dir {path:?} is not a directory")]
     NotDirectory {
-        /// As configured.
         path: PathBuf,
     },
-    /// Another agent runs on the data directory.
+    /// Another agent has locked the data directory.
     #[error(
         "data directory \"{}\" is in use by another agent{process}; stop that agent or give this one another data directory",
         path.display()
     )]
     InUse {
-        /// As configured.
         path: PathBuf,
-        /// The number of its process, in brackets after a space; empty if it is not known.
+        /// The holder's PID in parentheses with a leading space, or empty if unknown.
         process: String,
     },
-    /// The same agent was started before.
+    /// This agent is already running.
     #[error("this agent already runs{process}: it has the ports and the data directory \"{}\"", path.display())]
     RunsAlready {
-        /// As configured.
         path: PathBuf,
-        /// The number of its process, in brackets after a space; empty if it is not known.
+        /// The holder's PID in parentheses with a leading space, or empty if unknown.
         process: String,
     },
     /// The data directory cannot be used.
@@ -78,9 +69,7 @@ pub enum StartError {
         path.display()
     )]
     Data {
-        /// The file or directory.
         path: PathBuf,
-        /// What the system says.
         cause: io::Error,
     },
     /// The file `node-id` is damaged.
@@ -88,46 +77,41 @@ pub enum StartError {
         "{path:?} does not contain a UUID; restore it from a backup, set node_id to the old ID, or remove it and deregister the old node after the start"
     )]
     NodeId {
-        /// The file.
         path: PathBuf,
     },
-    /// A file of gossip keys that cannot be used.
-    #[error("keyring {}: {cause}; put back the file as it was, or remove it to begin with encrypt", path.display())]
+    /// A gossip keyring file is invalid.
+    #[error("keyring {}: {cause}; restore the file, or remove it to start over from the encrypt setting", path.display())]
     Keyring {
-        /// The file.
         path: PathBuf,
-        /// What is wrong with it; no key is repeated.
+        /// Description of the problem. Never contains a key.
         cause: String,
     },
-    /// A file of the audit log that cannot be written.
+    /// An audit log file cannot be opened.
     #[error("audit.sink {name:?}: {}: {cause}", path.display())]
     Audit {
-        /// The sink's name.
         name: String,
-        /// Its file.
         path: PathBuf,
-        /// What the system says.
         cause: io::Error,
     },
     /// The store cannot be opened.
     #[error(transparent)]
     Open(#[from] server::OpenError),
-    /// A certificate, key or authority that cannot be used.
+    /// A certificate, key or CA file is invalid.
     #[error(transparent)]
     TlsFile(#[from] crate::TlsFileError),
     /// The TLS of the listeners cannot be set up.
     #[error("failed to set up TLS: {0}")]
     Tls(String),
-    /// A service, a check or an entry of a configuration file that cannot be registered.
+    /// A service, check or config entry in a configuration file is invalid.
     #[error(transparent)]
     Config(#[from] config::ConfigError),
-    /// A service or a check that does not go together with what is registered already.
+    /// A service or check from a configuration file cannot be registered.
     #[error(transparent)]
     Registration(#[from] crate::local::FileProblem),
-    /// Services and checks of an earlier run cannot be read back.
+    /// Persisted services and checks cannot be restored.
     #[error(transparent)]
     Local(#[from] crate::local::OpenError),
-    /// An agent that is no server.
+    /// Client mode is unsupported.
     #[error(
         "client agents are not supported by this version: start with -server or set server = true"
     )]

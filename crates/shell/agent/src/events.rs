@@ -1,4 +1,4 @@
-//! The events that users have fired lately, as far as they are for this agent. They end with it.
+//! In-memory buffer of recent user events that match this agent.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -6,10 +6,10 @@ use model::event::{REMEMBERED, UserEvent};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// What an event's number begins with. The first one is that of the leader, who announces itself.
+/// Lamport time of the first user event. Time 1 is the leader's announcement.
 const FIRST: u64 = 2;
 
-/// The last events. Clones share them.
+/// Recent user events. Clones share the buffer.
 #[derive(Clone, Debug)]
 pub struct Events {
     shared: Arc<Shared>,
@@ -18,7 +18,7 @@ pub struct Events {
 #[derive(Debug)]
 struct Shared {
     recent: Mutex<VecDeque<Arc<UserEvent>>>,
-    /// The number of the next event.
+    /// Lamport time of the next event.
     clock: watch::Sender<u64>,
 }
 
@@ -30,18 +30,18 @@ impl Default for Events {
 }
 
 impl Events {
-    /// The last events, the newest at the end.
+    /// Returns the recent events, oldest first.
     pub fn recent(&self) -> Vec<Arc<UserEvent>> {
         let recent = self.shared.recent.lock();
         recent.iter().cloned().collect()
     }
 
-    /// Changes with each event that is fired, whether it is for this agent or not.
+    /// Returns a receiver that is notified of every event, including those for other agents.
     pub fn subscribe(&self) -> watch::Receiver<u64> {
         self.shared.clock.subscribe()
     }
 
-    /// Gives an event its number, and remembers it if it `is_ours`.
+    /// Advances the Lamport clock and buffers the event if `is_ours`.
     pub(crate) fn take(&self, event: UserEvent, is_ours: bool) {
         let mut recent = self.shared.recent.lock();
         self.shared.clock.send_modify(|clock| {
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_ones_are_remembered_in_their_order() {
+    fn retains_most_recent_events_in_order() {
         let events = Events::default();
         let fire = |name: String| {
             events.take(UserEvent::new("".into(), name.into(), Vec::new()), true);

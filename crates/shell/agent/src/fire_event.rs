@@ -1,4 +1,4 @@
-//! Firing an event: who may, and what becomes of it here.
+//! Authorization and local delivery of user events.
 
 use model::{Caller, Str, UserEvent, event::REMOTE_EXEC, tenancy::ALL_NAMESPACES};
 use server::RpcError;
@@ -7,14 +7,14 @@ use uuid::Uuid;
 use crate::{Act, Agent, remote_exec};
 
 impl Agent {
-    /// Fires an event. It gets its id here.
+    /// Assigns the event an ID and fires it.
     ///
     /// # Errors
-    /// [`RpcError::InvalidRequest`] when there cannot be such an event, and
-    /// [`RpcError::PermissionDenied`] when the caller lacks the right to its name.
+    /// [`RpcError::InvalidRequest`] if the event is invalid, and [`RpcError::PermissionDenied`] if
+    /// the caller lacks `event:write` on its name.
     pub fn fire(&self, caller: &Caller, event: UserEvent) -> Result<UserEvent, RpcError> {
         let event = UserEvent { id: Uuid::new_v4().to_string().into(), ..event };
-        // First, so that only a caller with permission has patterns compiled.
+        // Authorize first, so that unauthorized callers cannot trigger regex compilation.
         self.permit(caller, Act::Fire(&event.name))?;
         let audience =
             event.audience().map_err(|error| RpcError::InvalidRequest(error.to_string()))?;
@@ -34,7 +34,7 @@ impl Agent {
         Ok(event)
     }
 
-    /// Does what `consul exec` asks for, if that is allowed here.
+    /// Handles a `consul exec` event, unless remote exec is disabled.
     fn run_remotely(&self, payload: &[u8], id: &Str) {
         if self.first_config().disable_remote_exec {
             tracing::info!(%id, "ignoring remote exec event, disabled.");
@@ -43,7 +43,7 @@ impl Agent {
         let (agent, payload) = (self.clone(), payload.to_vec());
         self.spawn(async move {
             let work = Box::pin(remote_exec::run(&agent, &payload));
-            // A program that runs when the agent stops is ended with it.
+            // Shutdown kills a running command.
             if let Some(Err(error)) = agent.stopping().run_until_cancelled(work).await {
                 tracing::error!(%error, "remote exec failed");
             }

@@ -1,6 +1,6 @@
-//! The certificates of services that stand beside this agent. Each is asked for when somebody first
-//! wants it, and renewed by [`renewal`] before anybody has to ask again. Keys never leave the agent
-//! but to those who may speak for the service.
+//! Cache of leaf certificates for local services. A certificate is issued on first use and renewed
+//! in the background by [`renewal`]. Private keys are returned only to callers with
+//! `service:write`.
 
 mod leaf;
 mod renewal;
@@ -31,7 +31,7 @@ pub(crate) use renewal::keep;
 
 use crate::system::wall_clock::now;
 
-/// The certificates. Clones share them.
+/// Cache of leaf certificates by service. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Leaves {
     shared: Arc<Shared>,
@@ -44,12 +44,12 @@ struct Shared {
     slots: Mutex<BTreeMap<Service, Arc<Slot>>>,
 }
 
-/// The certificate of one service.
+/// Cache entry for one service.
 #[derive(Debug)]
 struct Slot {
     service: Service,
     newest: watch::Sender<Option<Arc<Leaf>>>,
-    /// Held while one is asked for, so that all who want it wait for the same.
+    /// Held during signing, so that concurrent callers share one request.
     asking: AsyncMutex<()>,
     used: Mutex<Instant>,
 }
@@ -59,11 +59,10 @@ impl Leaves {
         Self { shared: Arc::new(Shared { cluster, datacenter, slots: Mutex::default() }) }
     }
 
-    /// The certificate of a service, signed by the active root.
+    /// Returns the service's certificate, signed by the active root.
     ///
     /// # Errors
-    /// [`RpcError::PermissionDenied`] when the caller may not speak for the service, and those of
-    /// [`SignLeaf`].
+    /// [`RpcError::PermissionDenied`] without `service:write`, and the errors of [`SignLeaf`].
     pub async fn get(&self, caller: &Caller, service: &Service) -> Result<Arc<Leaf>, RpcError> {
         self.require(caller, service)?;
         let slot = self.slot(service);
@@ -73,18 +72,15 @@ impl Leaves {
             return Ok(leaf);
         }
         let _turn = slot.asking.lock().await;
-        // Another caller may have got it meanwhile.
+        // Another caller may have renewed it while we waited for the lock.
         match slot.newest() {
             Some(leaf) if is_good(&leaf) => Ok(leaf),
             _ => self.renew(&slot, &roots).await,
         }
     }
 
-    /// The certificate, as soon as it is another than the one with this index, or when the time is
-    /// up.
-    ///
-    /// # Errors
-    /// Those of [`Self::get`].
+    /// Like [`Self::get`], but blocks until the certificate's index differs from `index` or `wait`
+    /// elapses.
     pub async fn get_after(
         &self,
         caller: &Caller,
@@ -98,7 +94,7 @@ impl Leaves {
         let is_other = |leaf: &Option<Arc<Leaf>>| leaf.as_ref().is_none_or(|l| l.index != index);
         let identity = self.shared.cluster.identify(caller)?;
         tokio::select! {
-            // An error means that the time is up.
+            // On timeout, the current certificate is returned.
             _ = timeout(wait, newest.wait_for(is_other)) => {}
             () = identity.changed() => {}
         }
@@ -106,7 +102,7 @@ impl Leaves {
         let found = newest.borrow().clone();
         match found {
             Some(leaf) => Ok(leaf),
-            // The index is that of an earlier run of this agent.
+            // The index dates from before an agent restart.
             None => self.get(caller, service).await,
         }
     }
@@ -120,7 +116,7 @@ impl Leaves {
         self.shared.cluster.require(caller, &right)
     }
 
-    /// Makes a key, and has the leader sign it.
+    /// Generates a key and has the leader sign its CSR.
     async fn renew(&self, slot: &Slot, roots: &CaRoots) -> Result<Arc<Leaf>, RpcError> {
         let Service { name, tenancy } = slot.service.clone();
         let uri = service_uri(&ServiceId {
@@ -179,7 +175,7 @@ impl Slot {
         self.newest.borrow().clone()
     }
 
-    /// Time since somebody last wanted it. Whoever waits for a change wants it now.
+    /// Returns the time since last use, or zero while a blocking query is waiting.
     fn idle(&self) -> Duration {
         match self.newest.receiver_count() {
             0 => self.used.lock().elapsed(),

@@ -1,5 +1,20 @@
-//! A node: its configuration, its listeners, its local services and checks, and the server inside
-//! it.
+//! The agent: one node's configuration, listeners, local services and checks, and its embedded
+//! server.
+//!
+//! [`load`] builds the configuration and [`Agent::start`] starts the node. The HTTP API is served
+//! by another crate, on the returned [`ApiListeners`]. Cluster state is accessed through
+//! [`Agent::cluster`].
+//!
+//! - [`local`] persists this node's services and checks and syncs them to the catalog
+//!   (anti-entropy).
+//! - [`checks`] runs health checks and reports their results to the local registry.
+//! - [`watches`] runs the configured watches.
+//! - `net` binds the sockets, serves DNS and gRPC, and enforces connection and rate limits.
+//! - `leaf_certs` caches and renews service mesh certificates.
+//! - `storage` manages the data directory, and `logging` the log files and the audit log.
+//!
+//! All ports are bound before the data directory is modified. [`Agent::shutdown`] joins the
+//! background tasks before it releases the data directory.
 
 mod agent;
 mod agent_tokens;

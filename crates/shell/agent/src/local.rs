@@ -1,9 +1,9 @@
-//! This node's services and checks: what was registered here, kept on disk, and brought into the
+//! The local registry: this node's services and checks, persisted on disk and synced to the
 //! catalog.
 //!
-//! [`Local`] is the handle. One lock guards the rows (`registry`), one the files
-//! (`registry_files`); a change is on disk before it is acknowledged, and in the catalog soon after
-//! (`diff` finds the difference, `sync` sends it).
+//! [`Local`] is the handle. One lock guards the in-memory rows (`registry`) and another the files
+//! (`registry_files`). A change is persisted before it is acknowledged and reaches the catalog
+//! asynchronously: `diff` computes the commands and `sync` applies them.
 
 pub(crate) mod cluster_catalog;
 mod error;

@@ -1,5 +1,5 @@
-//! The metrics that web pages read through the agent: `ui_config.metrics_proxy` says where they are
-//! and which of them may be seen. No request leads anywhere else.
+//! The UI metrics proxy. `ui_config.metrics_proxy` sets the backend and the allowed paths; requests
+//! cannot reach any other destination.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use tokio::time::timeout;
 
 use crate::checks::{Errand, url::COMPONENT};
 
-/// How long the backend may take to begin an answer.
+/// Timeout for the backend's response headers.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Headers that are about one connection, or about the agent alone.
+/// Hop-by-hop and credential headers, which are not forwarded.
 const OWN_HEADERS: [HeaderName; 11] = [
     header::AUTHORIZATION,
     header::CONNECTION,
@@ -33,28 +33,25 @@ const OWN_HEADERS: [HeaderName; 11] = [
     HeaderName::from_static("x-consul-token"),
 ];
 
-/// Why there is no answer.
+/// Error proxying a metrics request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoMetrics {
     /// No backend is configured.
     #[error("Metrics proxy is not enabled")]
     Off,
-    /// A path that leads upwards.
+    /// The path contains an empty, `.` or `..` segment.
     #[error("Invalid path.")]
     Path,
-    /// A path that is not on the list.
+    /// The path is not in the allowlist.
     #[error("the path {0:?} is not in ui_config.metrics_proxy.path_allowlist")]
     Forbidden(String),
-    /// The backend does not answer, or its address cannot be used.
-    #[error("the metrics backend cannot be asked: {0}")]
+    /// The backend is unreachable or misconfigured.
+    #[error("metrics backend request failed: {0}")]
     Failed(String),
 }
 
-/// Asks the backend for what is at `path` below its address. `headers` are those of the page's
+/// Forwards a GET for `path`, relative to the backend's base URL. `headers` come from the client's
 /// request.
-///
-/// # Errors
-/// See [`NoMetrics`].
 pub async fn ask<'q>(
     proxy: &MetricsProxy,
     path: &str,
@@ -68,7 +65,7 @@ pub async fn ask<'q>(
     for (name, value) in proxy.add_headers.expose() {
         let name = HeaderName::from_bytes(name.as_bytes());
         let (Ok(name), Ok(value)) = (name, HeaderValue::from_str(value)) else {
-            let text = "a name or value in ui_config.metrics_proxy.add_headers is none of a header";
+            let text = "ui_config.metrics_proxy.add_headers contains an invalid header name or value";
             return Err(NoMetrics::Failed(text.to_owned()));
         };
         headers.insert(name, value);
@@ -80,7 +77,7 @@ pub async fn ask<'q>(
     }
 }
 
-/// The headers that are also about another connection.
+/// Returns the headers that may be forwarded.
 pub fn passed_on(headers: &HeaderMap) -> HeaderMap {
     let mut headers = headers.clone();
     for name in OWN_HEADERS {
@@ -106,7 +103,7 @@ const PATH: &AsciiSet = &COMPONENT
     .remove(b';')
     .remove(b'=');
 
-/// An address below `base`. Only the path and the query string come from the request.
+/// Builds a URL under `base`. Only the path and the query string come from the request.
 fn address<'q>(
     base: &Uri,
     path: &str,
@@ -144,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_go_below_the_configured_address() {
+    fn requests_stay_under_base_url() {
         let query = "?query=up%7Ba%3D%22b%20c%22%7D&time=1%262";
         for (base, path, found) in [
             ("http://prom:9090", "api/v1/query", "http://prom:9090/api/v1/query"),
@@ -160,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_paths_is_complete() {
+    fn allowlist_requires_exact_match() {
         let allowed = ["/api/v1/query"];
         assert!(to("http://prom", "api/v1/query", &allowed).is_ok());
         for path in ["api/v1/query/", "api/v1", "admin"] {
@@ -170,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_stay_here() {
+    fn strips_credential_headers() {
         let mut headers = HeaderMap::new();
         for name in ["authorization", "x-consul-token", "cookie", "accept", "connection"] {
             headers.insert(name, HeaderValue::from_static("x"));

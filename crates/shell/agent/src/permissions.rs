@@ -1,5 +1,5 @@
-//! What a caller needs for what the agent answers and does itself. All else is decided at the door
-//! to the cluster.
+//! ACL checks for the endpoints that the agent serves locally. All other requests are authorized by
+//! the cluster client.
 
 use model::{
     Caller, HealthCheck, Str, Tenancy,
@@ -14,36 +14,36 @@ use server::RpcError;
 
 use crate::{Agent, local::has_server_id};
 
-/// Something that a caller wants of the agent itself.
+/// An agent-local action that requires a permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act<'a> {
-    /// Look at it: its settings, its metrics, its log.
+    /// Read the agent's configuration, metrics or log.
     Observe,
-    /// Steer it: reload, join, leave, give it tokens.
+    /// Reload, join, leave or set agent tokens.
     Steer,
-    /// Look at the machine, or at the cluster's servers.
+    /// Read host information or the cluster's servers.
     ObserveMachine,
-    /// Expel a member.
+    /// Force a member to leave.
     Expel,
-    /// Change the node: its maintenance, its own checks.
+    /// Change node maintenance or node-level checks.
     ChangeNode,
-    /// Look at a service, by its namespace and name.
+    /// Read a service, by namespace and name.
     SeeService(&'a str, &'a str),
     /// Change a service, its checks and its certificate, by its namespace and name.
     ChangeService(&'a str, &'a str),
     /// Fire an event of this name.
     Fire(&'a str),
-    /// See the keys of gossip.
+    /// List the gossip keys.
     SeeKeys,
-    /// Change the keys of gossip.
+    /// Modify the gossip keys.
     ChangeKeys,
 }
 
 impl Agent {
-    /// Refuses a caller that lacks the right for something.
+    /// Checks that the caller may perform `act`.
     ///
     /// # Errors
-    /// [`RpcError::PermissionDenied`], which names the right.
+    /// Returns [`RpcError::PermissionDenied`], naming the missing permission.
     pub fn permit(&self, caller: &Caller, act: Act<'_>) -> Result<(), RpcError> {
         let node = self.local().node();
         self.cluster().require(caller, &act.requires(&node.partition, &node.node))
@@ -63,13 +63,9 @@ pub struct RegistrationAcl<'a> {
 }
 
 impl RegistrationAcl<'_> {
-    /// Refuses a caller that may not register a service: that takes the right to its name,
-    /// to the name that its id has now, as a proxy to the service behind it, and to the checks
-    /// whose ids its own have. A sidecar that brings its own token is registered with the rights of
-    /// that.
-    ///
-    /// # Errors
-    /// As [`Agent::permit`].
+    /// Authorizes a service registration. Requires write access to its name, to any service it
+    /// replaces, to a proxy's destination, and to any checks it replaces. A sidecar with its own
+    /// token is authorized with that token.
     pub fn permit_service(
         &self,
         caller: &Caller,
@@ -99,7 +95,7 @@ impl RegistrationAcl<'_> {
                 self.agent.permit(caller, Act::ChangeService(&row.namespace, name))?;
             }
         }
-        // The server's instance is in the catalog only, so it is not among the known ones.
+        // The `consul` instance exists only in the catalog, not in the local registry.
         if has_server_id(&row, &local.node().partition) {
             self.agent.permit(caller, Act::ChangeService(&row.namespace, CONSUL))?;
         }
@@ -108,11 +104,8 @@ impl RegistrationAcl<'_> {
         ids.try_for_each(|id| self.permit_id(caller, &id, &row.id))
     }
 
-    /// Refuses a caller that may not register a check: that takes the right to its service or
-    /// the node, and to the check that has its id now.
-    ///
-    /// # Errors
-    /// As [`Agent::permit`].
+    /// Authorizes a check registration. Requires write access to its service or node, and to any
+    /// check it replaces.
     pub fn permit_new_check(
         &self,
         caller: &Caller,
@@ -123,8 +116,8 @@ impl RegistrationAcl<'_> {
         self.permit_instance_called(caller, &service.namespace, &service.id)
     }
 
-    /// Refuses a caller that may not take this id away from the check that has it, or for which it
-    /// is reserved. `service_id` is the instance of the new check.
+    /// Authorizes the use of a check ID that is taken or reserved. `service_id` is the new check's
+    /// service instance.
     fn permit_id(&self, caller: &Caller, id: &RowId, service_id: &str) -> Result<(), RpcError> {
         if ReservedCheckId::is_foreign(&id.id, service_id) {
             self.agent.permit(caller, Act::ChangeNode)?;
@@ -133,11 +126,8 @@ impl RegistrationAcl<'_> {
         known.iter().try_for_each(|check| self.permit_check(caller, check))
     }
 
-    /// Refuses a caller that may not change a check: that takes the right to its service,
-    /// or if it has none to the node.
-    ///
-    /// # Errors
-    /// As [`Agent::permit`].
+    /// Authorizes a change to a check. Requires write access to its service, or to the node if it
+    /// has none.
     pub fn permit_check(&self, caller: &Caller, check: &HealthCheck) -> Result<(), RpcError> {
         self.agent.permit(
             caller,
@@ -148,10 +138,7 @@ impl RegistrationAcl<'_> {
         )
     }
 
-    /// Refuses a caller that may not change an instance, or with an empty id the node.
-    ///
-    /// # Errors
-    /// As [`Agent::permit`].
+    /// Authorizes a change to a service instance, or to the node if `service_id` is empty.
     pub fn permit_instance_called(
         &self,
         caller: &Caller,
@@ -163,7 +150,7 @@ impl RegistrationAcl<'_> {
                 self.agent.permit(caller, Act::ChangeService(namespace, &service.service))
             }
             None if service_id.is_empty() => self.agent.permit(caller, Act::ChangeNode),
-            // There is no such service, which is what the caller will be told.
+            // The caller reports the unknown service.
             None => Ok(()),
         }
     }
@@ -185,7 +172,7 @@ impl Act<'_> {
             Self::ChangeNode => own(Resource::Node, Write),
             Self::SeeService(namespace, name) => service(Read, namespace, name),
             Self::ChangeService(namespace, name) => service(Write, namespace, name),
-            // Officially, the refusal does not name the right.
+            // Consul's error does not name the permission here.
             Self::Fire(name) => {
                 Right::to(Resource::Event, Write, &Tenancy::default(), &name.into()).quietly()
             }

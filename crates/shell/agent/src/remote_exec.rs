@@ -1,6 +1,6 @@
-//! `consul exec` where it is carried out. The command writes a job under a key and fires an event;
-//! each agent that is meant reads the job, runs it, and writes below the key what came of it. All
-//! its keys are locked by the command's session, so that nothing is left when that ends.
+//! Agent side of `consul exec`. The CLI writes a job to the KV store and fires an event; each
+//! targeted agent reads the job, runs it, and writes the results under the job's prefix. All keys
+//! are locked by the CLI's session and are deleted when it ends.
 
 mod job;
 mod output;
@@ -16,44 +16,42 @@ use crate::{Agent, checks::Program};
 use job::{Asked, Job, Work};
 use output::Pieces;
 
-/// The shortest time between two signs of life of a silent program.
+/// Minimum interval between heartbeats of a silent program.
 const SHORTEST_WAIT: Duration = Duration::from_millis(100);
-/// Exit code of what could not be run.
+/// Exit code reported when the program cannot be started.
 const FAILED: i32 = 255;
 
-/// Why a job was not carried out, or its result not told.
+/// Failure to run a job or to report its result.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ExecError {
-    /// The event or the job is not as `consul exec` writes them.
+    /// The event payload or the job is malformed.
     #[error("the {0} cannot be read")]
     Unreadable(&'static str),
     /// There is no job, or the agent's token may not read it.
-    #[error("there is no job under {0:?}; the agent's token needs the right to read it")]
+    #[error("no job found at {0:?}; the agent token needs read permission on that key")]
     NoJob(String),
     /// The key cannot be written, for instance because the agent's token may not.
     #[error("cannot write {key:?}: {cause}")]
     Write {
-        /// Which.
         key: String,
-        /// Why.
         cause: RpcError,
     },
-    /// The command does not wait any longer.
+    /// The CLI's session has ended.
     #[error("the session of the command has ended")]
     Over,
 }
 
-/// Where this agent writes what came of a job.
+/// Writer of this agent's results for one job.
 struct Reply<'a> {
     agent: &'a Agent,
-    /// With the agent's own token: an event alone gives nobody rights.
+    /// The agent's token; an event grants no permissions.
     caller: Caller,
-    /// Ends in the node's name.
+    /// Key prefix, ending in the node name.
     place: String,
     session: Str,
 }
 
-/// Carries out the job that an event is about.
+/// Runs the job that an event refers to.
 pub(crate) async fn run(agent: &Agent, payload: &[u8]) -> Result<(), ExecError> {
     let asked = Asked::read(payload).ok_or(ExecError::Unreadable("event"))?;
     let caller = agent.own_tokens().agent_caller();
@@ -65,13 +63,13 @@ pub(crate) async fn run(agent: &Agent, payload: &[u8]) -> Result<(), ExecError> 
     let place = asked.key(&agent.local().node().node);
     let reply = Reply { agent, caller, place, session: asked.session };
     reply.write("ack", Bytes::new()).await?;
-    tracing::info!(session = &*reply.session, "running what consul exec asks for");
+    tracing::info!(session = &*reply.session, "running remote exec job");
     let code = reply.carry_out(&job).await?;
     reply.write("exit", code.to_string().into()).await
 }
 
 impl Reply<'_> {
-    /// Runs the job to its end, and writes what it prints; its exit code.
+    /// Runs the job, writes its output and returns its exit code.
     async fn carry_out(&self, job: &Job) -> Result<i32, ExecError> {
         let started = job.work().and_then(|work| Ok((Program::start(&work.args)?, work)));
         let (program, work) = match started {
@@ -118,13 +116,13 @@ impl Reply<'_> {
     }
 }
 
-/// A file that is removed with its owner.
+/// A file that is deleted on drop.
 #[derive(Debug)]
 struct ShortLived(PathBuf);
 
 impl Drop for ShortLived {
     fn drop(&mut self) {
-        // If somebody has removed it, all the better.
+        // The file may already have been removed.
         let _ = std::fs::remove_file(&self.0);
     }
 }

@@ -1,5 +1,4 @@
-//! The agent's metrics under their full names, for those who ask for them and for those to whom
-//! they are sent.
+//! Naming and collection of the agent's metrics, for the HTTP API and push sinks.
 
 mod aliases;
 mod datagrams;
@@ -16,33 +15,33 @@ pub use process::{ProcessMetric, process_metrics};
 
 use crate::Agent;
 
-/// How metrics are called here.
+/// Builds full metric names and applies the prefix filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetricNames {
     prefix: String,
-    /// Stands in the names of gauges; empty if it does not.
+    /// Host name inserted in gauge names; empty if disabled.
     host: String,
     filter: config::MetricFilter,
 }
 
 impl MetricNames {
-    /// The names by these settings, on a machine that is called so.
+    /// Creates the naming rules for `config` on `host`.
     pub fn new(config: &TelemetryConfig, host: String) -> Self {
         let host = if config.without_hostname { String::new() } else { host };
         Self { prefix: config.prefix.clone(), host, filter: config.filter.clone() }
     }
 
-    /// The full name of something that is counted or measured; `None` if it is not to count.
+    /// Returns the full name of a counter or sample, or `None` if it is filtered out.
     pub fn of(&self, name: &str) -> Option<String> {
         self.allowed([&self.prefix, name])
     }
 
-    /// The full name of a gauge; `None` if it is not to count.
+    /// Returns the full name of a gauge, or `None` if it is filtered out.
     pub fn of_gauge(&self, name: &str) -> Option<String> {
         self.allowed([&self.prefix, &self.host, name])
     }
 
-    /// The gauges that pass the filter, under their full names.
+    /// Returns the gauges that pass the filter, with full names.
     fn named(&self, gauges: Vec<Gauge>) -> Vec<Gauge> {
         let named = |gauge: Gauge| Some(Gauge { name: self.of_gauge(&gauge.name)?, ..gauge });
         gauges.into_iter().filter_map(named).collect()
@@ -56,15 +55,14 @@ impl MetricNames {
 }
 
 impl Agent {
-    /// How this agent's metrics are called.
+    /// Returns this agent's current metric naming rules.
     pub fn metric_names(&self) -> MetricNames {
         let (first, now) = (&self.first_config().telemetry, &self.config().telemetry);
-        // Of these settings, a reload takes up only the filter.
+        // Only the filter is reloadable.
         MetricNames { filter: now.filter.clone(), ..MetricNames::new(first, host_name()) }
     }
 
-    /// The gauges of `/v1/agent/metrics`: under their full names, and under those of earlier
-    /// releases.
+    /// Returns the gauges for `/v1/agent/metrics`, including aliases from earlier releases.
     pub async fn gauges(&self) -> Vec<Gauge> {
         let (names, gauges) = (self.metric_names(), self.unnamed_gauges().await);
         let mut all = aliases::of(&gauges, &names, &host_name());
@@ -73,7 +71,7 @@ impl Agent {
         all
     }
 
-    /// The gauges without prefix and host name.
+    /// Collects the gauges, without prefix or host name.
     async fn unnamed_gauges(&self) -> Vec<Gauge> {
         let mut gauges = gauges::of_agent(self);
         gauges.extend(peerings::peerings(self.cluster()).await);
@@ -90,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gauges_have_the_name_of_their_machine() {
+    fn gauge_names_include_hostname_unless_disabled() {
         let args = config::parse_args(&["-dev", "-node", "n"]).unwrap();
         let mut config = crate::load(&args).unwrap().0.telemetry;
         let names = MetricNames::new(&config, "box".to_owned());

@@ -1,5 +1,5 @@
-//! The watches of the configuration: the agent asks itself again and again, and tells a program or
-//! an address what has changed.
+//! Configured watches: the agent runs blocking queries against itself and passes changes to a
+//! script or HTTP handler.
 
 mod handler;
 
@@ -11,12 +11,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::Agent;
 
-/// Answers the questions of watches as the HTTP API does.
+/// Executes watch queries with the semantics of the HTTP API.
 pub trait Ask: Clone + Send + Sync + 'static {
-    /// The answer and its index. With `after`, it is waited for until there is something newer.
+    /// Returns the index and result. With `after`, blocks until the index exceeds it.
     ///
     /// # Errors
-    /// Why there is none, in one line.
+    /// Returns a one-line description of the failure.
     fn ask(
         &self,
         watch: &Watch,
@@ -24,8 +24,8 @@ pub trait Ask: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<(u64, Value), String>> + Send;
 }
 
-/// Runs the watches until the agent stops. A reload replaces all of them, so that everybody is told
-/// again how things are.
+/// Runs the watches until the agent stops. A reload restarts all of them, so every handler is
+/// invoked with the current state.
 pub async fn run(agent: Agent, ask: impl Ask) {
     let mut configs = agent.configs();
     loop {
@@ -34,7 +34,8 @@ pub async fn run(agent: Agent, ask: impl Ask) {
         for watch in &config.watches {
             let following = follow(watch.clone(), ask.clone(), replaced.clone());
             let stopping = agent.stopping().clone();
-            // A handler runs to its end when its watch is replaced: it may be what asked for that.
+            // A running handler finishes even if its watch is replaced, as it may have triggered
+            // the reload.
             agent.spawn(async move {
                 stopping.run_until_cancelled(Box::pin(following)).await;
             });

@@ -1,8 +1,7 @@
-//! The commands of the `consul` binary, all but `agent`: flags, an HTTP
-//! client, and what the commands print.
+//! The commands of the `consul` binary except `agent`: flag parsing, the HTTP client, and output.
 //!
-//! A command lives in `src/commands/<noun>/<verb>.rs`; it returns a [`report::Report`],
-//! which only `report.rs` prints.
+//! A command lives in `src/commands/<group>/<verb>.rs` and returns a [`report::Report`], which only
+//! `report.rs` prints.
 
 mod client;
 mod commands;

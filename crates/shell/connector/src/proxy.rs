@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_machine_and_exceptions_are_asked_directly() {
+    fn loopback_and_no_proxy_hosts_bypass_proxy() {
         let proxies = Matcher::builder()
             .http("http://proxy.example:3128")
             .no("10.0.0.0/8,.internal.example")

@@ -1,4 +1,5 @@
-//! Connecting to a name that has several addresses, some of which may be dead (RFC 8305).
+//! Happy Eyeballs (RFC 8305): connects to a name with several addresses, some of which may be
+//! unreachable.
 
 use std::{future::Future, io, net::SocketAddr, time::Duration};
 
@@ -8,13 +9,13 @@ use tokio::{
     time::sleep,
 };
 
-/// How long an address may be silent before the next one is tried beside it.
+/// Delay before the next address is tried concurrently.
 const STAGGER: Duration = Duration::from_millis(250);
 
-/// Connects to the first address that answers.
+/// Connects to the first address that accepts.
 ///
 /// # Errors
-/// That of the first address that failed, when all have; or that the name is not known.
+/// The resolver's error, or the first connection error if all addresses fail.
 pub async fn connect(target: impl ToSocketAddrs) -> io::Result<TcpStream> {
     let addresses = alternating(lookup_host(target).await?.collect());
     first_of(addresses, TcpStream::connect).await
@@ -47,8 +48,8 @@ where
     }
 }
 
-/// The addresses with their families taking turns, since often a whole family leads nowhere. The
-/// family that the system puts first begins.
+/// Interleaves IPv4 and IPv6 addresses, because a whole family is often unreachable. The resolver's
+/// first family goes first.
 fn alternating(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let Some(first) = addresses.first().copied() else { return addresses };
     let (one, two): (Vec<_>, Vec<_>) =
@@ -65,7 +66,8 @@ mod tests {
         texts.iter().map(|text| text.parse().unwrap()).collect()
     }
 
-    /// Ports tell how an address behaves: 1 is silent, 2 refuses, others answer after so many ms.
+    /// Simulates a connection by port: 1 hangs, 2 is refused, and any other connects after that
+    /// many milliseconds.
     async fn reach(address: SocketAddr) -> io::Result<SocketAddr> {
         match address.port() {
             1 => std::future::pending().await,
@@ -84,12 +86,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_dead_address_costs_a_moment() {
+    async fn unresponsive_address_costs_one_attempt_delay() {
         let (reached, waited) = first(&["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:10"]).await;
         assert_eq!((reached.unwrap(), waited), (10, 510));
         let (reached, waited) = first(&["10.0.0.1:2", "10.0.0.2:10"]).await;
         assert_eq!((reached.unwrap(), waited), (10, 10));
-        // A slow one may still win.
+        // A slow attempt can still win.
         assert_eq!(first(&["10.0.0.1:300", "10.0.0.2:400"]).await.0.unwrap(), 300);
         let (refused, _) = first(&["10.0.0.1:2", "10.0.0.2:2"]).await;
         assert_eq!(refused.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
@@ -97,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn families_take_turns() {
+    fn interleaves_address_families() {
         let all = ["[::1]:1", "[::1]:2", "[::1]:3", "1.1.1.1:1"];
         let expected = ["[::1]:1", "1.1.1.1:1", "[::1]:2", "[::1]:3"];
         assert_eq!(alternating(addresses(&all)), addresses(&expected));

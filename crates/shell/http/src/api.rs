@@ -1,4 +1,4 @@
-//! What all requests of one listener share.
+//! The entry point of the HTTP API, and the state shared by all requests of one listener.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::{
     response::{cached::Questions, gzip, reply::ReplyBody},
 };
 
-/// The HTTP API of one agent. Clones share it.
+/// The HTTP API of one agent. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct HttpApi {
     shared: Arc<Shared>,
@@ -30,12 +30,12 @@ struct Shared {
 }
 
 impl HttpApi {
-    /// The API of `agent`. Once the agent stops, blocked reads end with an error.
+    /// Creates the API for a plaintext listener. Blocking queries fail once the agent stops.
     pub fn new(agent: Agent) -> Self {
         Self::over("http", agent)
     }
 
-    /// The same for clients that come over TLS.
+    /// Like [`Self::new`], for a TLS listener.
     pub fn over_tls(agent: Agent) -> Self {
         Self::over("https", agent)
     }
@@ -67,10 +67,10 @@ impl HttpApi {
         }
     }
 
-    /// Answers one request. Never fails: what goes wrong is an answer too.
+    /// Handles one request. Errors become error responses.
     ///
-    /// The future is small, because a blocked reader keeps it for minutes: it holds nothing of the
-    /// request but what is needed for the answer.
+    /// The future is kept small because a blocking query holds it for minutes: it retains only the
+    /// parts of the request that the response needs.
     pub fn answer<B>(
         &self,
         request: Request<B>,
@@ -86,7 +86,7 @@ impl HttpApi {
         let api = self.clone();
         async move {
             let mut reply = dispatched.reply(&api).await;
-            // Without the query string: there may be a token in it.
+            // The query string is omitted because it may contain a token.
             tracing::debug!(%method, path, status = reply.status.as_u16(), "request finished");
             if let Some(mut audited) = audited {
                 audited.end(reply.status.as_u16());
@@ -94,7 +94,7 @@ impl HttpApi {
             for (name, value) in &api.shared.response_headers {
                 reply.headers.insert(name, value.clone());
             }
-            // The operator's headers may have a `Vary` of their own.
+            // Append, because the configured headers may include `Vary`.
             reply.headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
             if compress {
                 gzip::compress(&mut reply);
@@ -107,7 +107,8 @@ impl HttpApi {
         &self.shared.agent
     }
 
-    /// Whether the operator lets pages of other web sites use the API.
+    /// Returns `true` if `Access-Control-Allow-Origin` is configured, which permits cross-origin
+    /// requests.
     pub(crate) fn welcomes_other_sites(&self) -> bool {
         let mut headers = self.shared.response_headers.iter();
         headers.any(|(name, _)| name == http::header::ACCESS_CONTROL_ALLOW_ORIGIN)
@@ -117,17 +118,17 @@ impl HttpApi {
         self.shared.waits
     }
 
-    /// What was asked with `?cached`.
+    /// Returns the record of recent `?cached` queries.
     pub(crate) fn questions(&self) -> &Questions {
         &self.shared.questions
     }
 
-    /// What open pages of the web UI show.
+    /// Returns the live views of open UI pages.
     pub(crate) fn views(&self) -> &Views {
         &self.shared.views
     }
 
-    /// The memory that clients' request bodies hold.
+    /// Returns the per-client memory budgets for request bodies.
     pub(crate) fn body_budgets(&self) -> &BodyBudgets {
         &self.shared.body_budgets
     }
@@ -138,12 +139,13 @@ impl HttpApi {
     }
 }
 
-/// A header of `http_config.response_headers`; one that cannot be sent is left out with a warning.
+/// Parses an entry of `http_config.response_headers`. Logs a warning and returns `None` if it is
+/// invalid.
 fn header(name: &str, value: &str) -> Option<(HeaderName, HeaderValue)> {
     match (name.parse(), value.parse()) {
         (Ok(name), Ok(value)) => Some((name, value)),
         _ => {
-            tracing::warn!(header = name, "http_config.response_headers: no valid HTTP header");
+            tracing::warn!(header = name, "ignoring invalid header in http_config.response_headers");
             None
         }
     }

@@ -1,4 +1,4 @@
-//! One request as its handler sees it.
+//! The request context that is passed to handlers.
 
 mod local;
 pub(crate) mod near;
@@ -34,65 +34,59 @@ use crate::{
     uri::query::Params,
 };
 
-/// A request that found its endpoint, with its body.
+/// A routed request, with its caller and body.
 pub(crate) struct Call {
-    /// What requests share.
     pub(crate) api: HttpApi,
-    /// One of the endpoint's methods.
     pub(crate) method: Method,
-    /// The path after the endpoint's own, decoded.
+    /// The decoded path suffix after the endpoint's path.
     pub(crate) rest: String,
-    /// Where to redirect to if the path has empty, `.` or `..` segments. Only requests for keys get
-    /// this far with such a path.
+    /// The redirect target if the path has empty, `.` or `..` segments. Only KV requests reach a
+    /// handler with such a path.
     pub(crate) clean: Option<String>,
-    /// The query string.
     pub(crate) params: Params,
-    /// What the query string and the headers say of partition and namespace.
+    /// The partition and namespace given in the query string and headers.
     pub(crate) asked: Asked,
-    /// The headers.
     pub(crate) headers: HeaderMap,
-    /// The address from which the connection comes, if it has one.
+    /// The remote IP address of the connection, if any.
     pub(crate) address: Option<IpAddr>,
-    /// Who asks: a client, with its token.
+    /// The client and its ACL token.
     pub(crate) caller: Caller,
-    /// The body; empty for methods without one.
+    /// The buffered body; empty for methods without one.
     pub(crate) body: Received,
-    /// The unread body, in place of `body`, for an endpoint that takes an archive.
+    /// The streaming body, used instead of `body` by endpoints that accept a snapshot archive.
     pub(crate) upload: Option<Box<Upload>>,
 }
 
 impl Call {
-    /// The way into the cluster.
     pub(crate) fn cluster(&self) -> &ClusterClient {
         self.api.agent().cluster()
     }
 
-    /// Refuses the client if it lacks the right for something that the agent does itself.
+    /// Checks that the caller has permission for an agent-local action.
     pub(crate) fn permit(&self, act: Act<'_>) -> Result<(), Failure> {
         Ok(self.api.agent().permit(&self.caller, act)?)
     }
 
-    /// Who the client is, and what it may see.
+    /// Resolves the caller's token to its ACL identity.
     pub(crate) fn identity(&self) -> Result<Arc<Identity>, Failure> {
         Ok(self.cluster().identify(&self.caller)?)
     }
 
-    /// Has a command carried out on behalf of the client.
+    /// Applies a command on behalf of the caller.
     pub(crate) async fn command(&self, command: Command) -> Result<Accepted, RpcError> {
         self.cluster().command(&self.caller, command).await
     }
 
-    /// Has the leader do something on behalf of the client.
+    /// Runs an operation on the leader on behalf of the caller.
     pub(crate) async fn operate<O: Operate>(&self, wanted: O) -> Result<O::Outcome, RpcError> {
         self.cluster().operate(&self.caller, wanted).await
     }
 
-    /// Name of this agent's datacenter.
     pub(crate) fn datacenter(&self) -> &Str {
         &self.api.agent().local().node().datacenter
     }
 
-    /// `?peer=`: whose imported rows are asked for; `""` for our own.
+    /// Returns the value of `?peer=`, which is empty for local data.
     pub(crate) fn peer(&self) -> &str {
         self.params.get("peer")
     }
@@ -117,8 +111,7 @@ impl Call {
         self.scope().tenancy()
     }
 
-    /// The part of the path after the endpoint's own. It must not be empty: `missing` is the error
-    /// then.
+    /// Returns the path suffix, or a 400 error with the message `missing` if it is empty.
     pub(crate) fn named(&self, missing: &str) -> Result<Str, Failure> {
         if self.rest.is_empty() {
             Err(Failure::bad_request(missing))
@@ -127,27 +120,27 @@ impl Call {
         }
     }
 
-    /// Refuses writes and other unwatched requests that are meant for another datacenter.
+    /// Rejects a write or other non-blocking request that addresses another datacenter.
     pub(crate) fn require_datacenter(&self) -> Result<(), Failure> {
         require_datacenter(&self.params, self.datacenter())
     }
 
-    /// 200 with a value, laid out as the request wants it.
+    /// Returns a 200 response with `value` as JSON, honouring `?pretty`.
     pub(crate) fn json<T: Serialize + ?Sized>(&self, value: &T) -> Result<Reply, Failure> {
         Ok(Reply::encoded(self.printed(value)?.into()))
     }
 
-    /// The body of [`Self::json`].
+    /// Serializes the body for [`Self::json`].
     pub(crate) fn printed<T: Serialize + ?Sized>(&self, value: &T) -> Result<Vec<u8>, Failure> {
         reply::printed(value, Layout::of(self.params.has("pretty"), self.is_indented()))
     }
 
-    /// Whether this agent lays out all answers for people.
+    /// Returns `true` if all JSON responses are indented, as in dev mode.
     pub(crate) fn is_indented(&self) -> bool {
         self.api.agent().config().dev
     }
 
-    /// The whole body, or 413 as a JSON endpoint answers it.
+    /// Returns the complete body, or the 413 error of JSON endpoints.
     pub(crate) fn bytes(&self) -> Result<&Bytes, Failure> {
         match &self.body {
             Received::Whole(bytes) => Ok(bytes),
@@ -158,7 +151,7 @@ impl Call {
         }
     }
 
-    /// Reads the one JSON object of the body; `prefix` begins the text of errors.
+    /// Decodes the body as a JSON object. Error messages start with `prefix`.
     pub(crate) fn decode<T>(
         &self,
         prefix: &str,
@@ -168,8 +161,7 @@ impl Call {
         body::decode(self.bytes()?, read).map_err(undecodable)
     }
 
-    /// A parameter that must be a number if it is given. The official build answers a bad one with
-    /// 500, and so do we.
+    /// Parses an optional numeric parameter. An invalid value yields 500, as in Consul.
     pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, Failure> {
         if !self.params.has(name) {
             return Ok(None);
@@ -179,7 +171,7 @@ impl Call {
         text.parse().map(Some).map_err(failed)
     }
 
-    /// A parameter that is a boolean when it has a value, and true when it has none.
+    /// Parses a boolean parameter, which is `true` if present without a value.
     pub(crate) fn flag(&self, name: &str) -> Result<bool, Failure> {
         if self.params.get(name).is_empty() {
             return Ok(self.params.has(name));
@@ -188,20 +180,20 @@ impl Call {
         self.switch(name).ok_or_else(invalid)
     }
 
-    /// A parameter that is one of Go's words for a boolean.
+    /// Parses a parameter like Go's `strconv.ParseBool`.
     pub(crate) fn switch(&self, name: &str) -> Option<bool> {
         parse_bool(self.params.get(name))
     }
 
-    /// The client's address: the first one that proxies in between name, else that of the
-    /// connection.
+    /// Returns the first address in `X-Forwarded-For`, falling back to the connection's remote
+    /// address.
     pub(crate) fn client_address(&self) -> Option<IpAddr> {
         let forwarded = self.header(HeaderName::from_static("x-forwarded-for"));
         let first = forwarded.split(',').next().and_then(|address| address.trim().parse().ok());
         first.or(self.address)
     }
 
-    /// The words of a header.
+    /// Returns a header's value, decoded lossily; empty if absent.
     pub(crate) fn header(&self, name: HeaderName) -> Cow<'_, str> {
         let bytes = self.headers.get(name).map(http::HeaderValue::as_bytes).unwrap_or_default();
         String::from_utf8_lossy(bytes)

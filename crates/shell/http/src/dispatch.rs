@@ -1,4 +1,8 @@
-//! From a request to its handler: redirects, methods, what is checked for every endpoint alike.
+//! Routes a request to its handler.
+//!
+//! UI pages are matched first. For API paths the steps are: redirect non-canonical paths, find the
+//! endpoint, check the method, reject cross-site writes, apply the rate limit, parse the query
+//! string and tenancy, resolve the token, and read the body within its size limit.
 
 pub(crate) mod audit;
 mod csrf;
@@ -36,18 +40,18 @@ const POLICY: &str = "x-consul-default-acl-policy";
 const UNKNOWN_OUTSIDE: &str =
     "Invalid URL path: if attempting to use the HTTP API, ensure the path starts with '/v1/'\n";
 
-/// What becomes of a request.
+/// The outcome of routing a request.
 pub(crate) enum Dispatched {
-    /// It is answered.
+    /// The response is already complete.
     Done(Reply),
-    /// The web UI works on it.
+    /// The web UI is rendering a page.
     Page(Pin<Box<dyn Future<Output = Reply> + Send>>),
-    /// Its endpoint works on it.
+    /// An endpoint's handler is running.
     Working { endpoint: &'static Endpoint, method: Method, began: Instant, work: Answering },
 }
 
 impl Dispatched {
-    /// The answer, without the headers that every answer gets.
+    /// Waits for the response, which still lacks the headers common to all responses.
     pub(crate) async fn reply(self, api: &HttpApi) -> Reply {
         match self {
             Self::Done(reply) => reply,
@@ -66,14 +70,14 @@ impl Dispatched {
     }
 }
 
-/// Adds the header that names the default policy of access control, whether that is on or not.
+/// Adds the `X-Consul-Default-ACL-Policy` header, even if ACLs are disabled.
 fn with_policy(api: &HttpApi, reply: Reply) -> Reply {
     let policy = api.agent().first_config().acl.default_policy;
     reply.with_header(POLICY, if policy == DefaultPolicy::Allow { "allow" } else { "deny" })
 }
 
 impl HttpApi {
-    /// Finds who answers a request, and hands it over.
+    /// Routes a request and creates its handler's future.
     pub(crate) fn dispatch<B>(&self, request: Request<B>) -> Dispatched
     where
         B: Body<Data = Bytes> + Unpin + Send + 'static,
@@ -201,10 +205,9 @@ impl HttpApi {
     }
 }
 
-/// Where a request is redirected to: another path with the same query string.
+/// Builds a redirect target from `path` and the request's query string.
 fn location(path: &str, parts: &Parts) -> String {
-    // Browsers read a backslash as a slash, and a path that begins with two of them as another
-    // host.
+    // Browsers treat a backslash as a slash, and a leading `//` as the start of a host name.
     let path = path.replace('\\', "%5C");
     match parts.uri.query() {
         Some(query) => format!("{path}?{query}"),

@@ -1,4 +1,4 @@
-//! One row of the table of endpoints, and how a path finds its row.
+//! Endpoint definitions and path lookup.
 
 use std::{collections::HashMap, future::Future, pin::Pin};
 
@@ -6,51 +6,48 @@ use http::Method;
 
 use crate::{call::Call, error::Failure, response::reply::Reply};
 
-/// The text about a path below `/v1/` that leads to nothing.
+/// The 404 message for an unknown path under `/v1/`.
 pub(crate) const UNKNOWN: &str = "Invalid URL path: not a recognized HTTP API endpoint\n";
 
-/// A handler's work.
+/// The future returned by a handler.
 pub(crate) type Answering = Pin<Box<dyn Future<Output = Result<Reply, Failure>> + Send>>;
 
-/// A path, what may be done there, and who does it.
+/// A route: its path, methods and handler.
 pub(crate) struct Endpoint {
-    /// Ends in `/` when it stands for everything below it.
+    /// A trailing `/` makes this a prefix match.
     pub(crate) path: &'static str,
-    /// In the order of the official `Allow` header.
+    /// In the order of Consul's `Allow` header.
     pub(crate) methods: &'static [&'static str],
-    /// What it takes for a body.
     pub(crate) takes: Takes,
-    /// Whether callers with an unknown token are answered too: what is here, everybody may know, or
-    /// the endpoint finds out by itself who asks.
+    /// Skips the up-front token check, because the endpoint is public or authenticates the caller
+    /// itself.
     pub(crate) is_open: bool,
-    /// Answers a request.
     pub(crate) handler: fn(Call) -> Answering,
 }
 
-/// What the body of a request is, because that has limits.
+/// The kind of request body, which determines its size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Takes {
     /// One JSON object, or nothing.
     Object,
-    /// The value of a key.
+    /// A KV value.
     Value,
     /// The operations of a transaction.
     Transaction,
-    /// An archive of all that the cluster knows.
+    /// A snapshot archive.
     Archive,
 }
 
-/// What a path leads to.
+/// The result of a path lookup.
 pub(crate) enum Found<'p> {
-    /// An endpoint, and the part of the path after its own.
+    /// An endpoint and the path suffix after its prefix.
     Endpoint(&'static Endpoint, &'p str),
-    /// The path of an endpoint that needs something after its last `/`, but got nothing.
+    /// The path lacks only the trailing `/` of this prefix endpoint.
     Slash(&'static str),
-    /// No endpoint.
     Nothing,
 }
 
-/// A table of endpoints, by their paths.
+/// Endpoints indexed by path.
 pub(crate) struct Table {
     by_path: HashMap<&'static str, &'static Endpoint>,
     /// Length of the longest path.
@@ -65,13 +62,13 @@ impl Table {
         }
     }
 
-    /// Finds the endpoint of a path: the one with exactly this path, or else the longest one above
-    /// it.
+    /// Finds the endpoint by exact match, or else by longest prefix.
     pub(crate) fn find<'p>(&self, path: &'p str) -> Found<'p> {
         if let Some(endpoint) = self.by_path.get(path) {
             return Found::Endpoint(endpoint, "");
         }
-        // Below "/" itself there is nothing. Paths of strangers may have thousands of slashes.
+        // "/" is not a prefix match. Untrusted paths may have thousands of slashes, so bound the
+        // search.
         let ends = path.match_indices('/').map(|(at, _)| at + 1).skip_while(|end| *end == 1);
         let ends: Vec<usize> = ends.take_while(|end| *end <= self.longest).collect();
         for (above, rest) in ends.into_iter().rev().map(|end| path.split_at(end)) {
@@ -85,12 +82,11 @@ impl Table {
 }
 
 impl Endpoint {
-    /// Whether the method is one of the endpoint's.
     pub(crate) fn allows(&self, method: &Method) -> bool {
         self.methods.contains(&method.as_str())
     }
 
-    /// The value of the `Allow` header.
+    /// Returns the value of the `Allow` header.
     pub(crate) fn allow(&self) -> String {
         format!("OPTIONS,{}", self.methods.join(","))
     }
@@ -110,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_path_wins() {
+    fn longest_prefix_wins() {
         assert_eq!(found("/v1/peering/token"), "/v1/peering/token + ");
         assert_eq!(found("/v1/peering/tokens"), "/v1/peering/ + tokens");
         assert_eq!(found("/v1/peering/"), "/v1/peering/ + ");
@@ -122,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn every_path_stands_once_and_has_methods() {
+    fn paths_are_unique_and_have_methods() {
         let mut paths: Vec<_> = ENDPOINTS.iter().map(|endpoint| endpoint.path).collect();
         paths.sort_unstable();
         let all = paths.len();
@@ -132,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn allow_begins_with_options() {
+    fn allow_header_starts_with_options() {
         let Found::Endpoint(endpoint, _) = TABLE.find("/v1/peering/token") else { panic!() };
         assert_eq!(endpoint.allow(), "OPTIONS,POST");
         assert!(endpoint.allows(&Method::POST) && !endpoint.allows(&Method::GET));

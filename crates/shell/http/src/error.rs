@@ -1,4 +1,4 @@
-//! Why a request is not answered as asked, and the one table from errors to statuses and texts.
+//! HTTP errors, and the mapping from internal errors to status codes and messages.
 
 use agent::local::LocalError;
 use http::StatusCode;
@@ -8,47 +8,44 @@ use syntax::filter::FilterError;
 
 use crate::uri::{path::PathError, percent::EscapeError, query::QueryError};
 
-/// An answer that is an error: a status and one text, which the official clients show as it is.
+/// An error response: a status and a plain-text message, which Consul's clients display verbatim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     /// 4xx or 5xx.
     pub(crate) status: StatusCode,
-    /// What was wrong; never a secret.
+    /// The error message. Must not contain a secret.
     pub(crate) text: String,
 }
 
 impl Failure {
-    /// An error with any status.
     pub(crate) fn new(status: StatusCode, text: impl Into<String>) -> Self {
         Self { status, text: text.into() }
     }
 
-    /// 400: the request itself is wrong.
     pub(crate) fn bad_request(text: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, text)
     }
 
-    /// 404: what is asked for does not exist.
     pub(crate) fn not_found(text: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, text)
     }
 
-    /// 503: the agent stops, and cuts what would take long.
+    /// Returns the 503 error for long-running requests that are interrupted by shutdown.
     pub(crate) fn shutting_down() -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "the agent is shutting down")
     }
 
-    /// 500. The official build also uses it for bad values of some parameters.
+    /// Returns a 500 error. Consul also uses this status for some invalid parameters.
     pub(crate) fn internal(text: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, text)
     }
 
-    /// A body that cannot be read, with the words that the endpoint puts before it.
+    /// Returns the 400 error for an undecodable body, with the endpoint's message prefix.
     pub(crate) fn undecodable(prefix: &str, error: &impl std::fmt::Display) -> Self {
         Self::bad_request(format!("{prefix}{error}"))
     }
 
-    /// 413: a body or a value has more bytes than a configured limit allows.
+    /// Returns the 413 error for a body or value that exceeds the limit configured by `setting`.
     pub(crate) fn too_large(size: u64, limit: usize, setting: &str) -> Self {
         const PAGE: &str = "https://developer.hashicorp.com/docs/agent/config/config-files";
         Self::new(
@@ -72,11 +69,9 @@ impl From<RpcError> for Failure {
                 | AclRefusal::NoRights,
             )) => StatusCode::FORBIDDEN,
             RpcError::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
-            // The official build answers so when its rate limit stops writes that only the leader
-            // can take.
+            // Consul returns 503 when it rate limits a write that only the leader can serve.
             RpcError::RateLimited(_) => StatusCode::SERVICE_UNAVAILABLE,
-            // The official build answers 500 when a server refuses what its HTTP layer has let
-            // through.
+            // Consul returns 500 when a server rejects a request that passed HTTP validation.
             RpcError::NoLeader
             | RpcError::Rejected(_)
             | RpcError::InvalidRequest(_)
@@ -142,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn doors_have_the_official_statuses() {
+    fn rpc_errors_map_to_consul_statuses() {
         let status = |error: RpcError| Failure::from(error).status.as_u16();
         assert_eq!(status(RpcError::NoLeader), 500);
         assert_eq!(status(RpcError::InvalidRequest("x".into())), 500);
@@ -155,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_is_the_errors_own() {
+    fn preserves_error_message() {
         assert_eq!(Failure::from(RpcError::NoLeader).text, "No cluster leader");
         let refused = Failure::from(RpcError::from(Refusal::IsDialer("a".into())));
         assert_eq!(

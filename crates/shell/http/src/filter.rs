@@ -1,4 +1,4 @@
-//! Narrowing rows down: `?filter=`, `?node-meta=`, `?passing`.
+//! Result filtering: `?filter=`, `?node-meta=` and `?passing`.
 
 pub(crate) mod fields;
 mod run;
@@ -12,8 +12,8 @@ use syntax::filter::Field;
 use crate::{call::Call, error::Failure};
 
 impl Call {
-    /// Keeps the rows that `?filter=` is true of. The expression sees the JSON form of a row; one
-    /// that cannot be read is an error even when there are no rows.
+    /// Returns the rows that match `?filter=`, which is evaluated on their JSON form. An invalid
+    /// expression is an error even if there are no rows.
     pub(crate) async fn filtered<T: Serialize + Send + 'static>(
         &self,
         rows: Vec<T>,
@@ -23,25 +23,25 @@ impl Call {
         if expression.is_empty() {
             return Ok(rows);
         }
-        // Boxed, so that blocked readers do not hold its state.
+        // Boxed to keep the futures of blocking queries small.
         Box::pin(run::filtered(expression, row, rows)).await
     }
 
-    /// The parameters that narrow an answer down or lay it out, as one text: requests with the same
-    /// text get the same body.
+    /// Returns a cache key made of the filter and format parameters. For the same result, equal
+    /// keys yield equal bodies.
     pub(crate) fn form(&self) -> String {
         let mut form = String::new();
         for name in ["filter", "passing", "node-meta", "pretty"] {
             for value in self.params.all(name) {
-                // A separator inside a value is doubled, so that no value can look like the next
-                // name.
+                // Escape the separator by doubling it, so that a value cannot imitate another
+                // parameter.
                 form.extend(["&", name, "=", &value.replace('&', "&&")]);
             }
         }
         form
     }
 
-    /// The pairs of `?node-meta=key:value`, all of which a node must have.
+    /// Parses the `?node-meta=key:value` parameters.
     pub(crate) fn node_meta(&self) -> NodeMeta<'_> {
         NodeMeta(
             self.params
@@ -52,16 +52,16 @@ impl Call {
     }
 }
 
-/// Pairs that a node must have.
+/// Metadata pairs, all of which a node must have.
 pub(crate) struct NodeMeta<'c>(Vec<(&'c str, &'c str)>);
 
 impl NodeMeta<'_> {
-    /// Whether no pairs are asked for, so that every node matches.
+    /// Returns `true` if there are no pairs, so that every node matches.
     pub(crate) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether a node with this metadata has all the pairs.
+    /// Returns `true` if `meta` contains all pairs.
     pub(crate) fn matches(&self, meta: &BTreeMap<Str, Str>) -> bool {
         self.0.iter().all(|(key, value)| meta.get(*key).is_some_and(|found| &**found == *value))
     }

@@ -4,7 +4,7 @@ use agent::Agent;
 use mesh::DefaultPolicy;
 use model::acl;
 
-/// `default_intention_policy` if it is set, or else what `acl.default_policy` implies.
+/// Returns `default_intention_policy` if set, or else the policy implied by `acl.default_policy`.
 pub(crate) fn of(agent: &Agent) -> DefaultPolicy {
     let (config, acl) = (agent.config(), &agent.first_config().acl);
     let is_closed = acl.enabled && acl.default_policy == acl::DefaultPolicy::Deny;

@@ -1,6 +1,23 @@
-//! The HTTP API: requests become queries, commands and operations, and their answers JSON of the
-//! official shape. It decides nothing: what is allowed, what a name means and what is stored is the
-//! business of others.
+//! The Consul-compatible HTTP API, and the server side of the web UI.
+//!
+//! This crate translates between HTTP and the agent. Requests become queries, commands and leader
+//! operations, and their results become JSON in Consul's format. Authorization rules and storage
+//! live in other crates.
+//!
+//! A request passes through these modules:
+//!
+//! 1. `transport` accepts connections and passes requests to [`HttpApi`].
+//! 2. `dispatch` finds the endpoint and applies the checks common to all of them: method,
+//!    cross-site protection, rate limit, token and body size.
+//! 3. A handler in `routes` parses its input with `request`, and calls the agent or the cluster
+//!    client through `call`.
+//! 4. `filter` applies `?filter=`, `shape` produces Consul's JSON, and `response` adds query
+//!    metadata and compression.
+//!
+//! UI pages are served by `web` and kept up to date through `live_views`.
+//!
+//! Blocking queries can wait for minutes in large numbers, so handler futures are kept small, and
+//! readers of the same result share its serialized body.
 
 mod api;
 mod call;

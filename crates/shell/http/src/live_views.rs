@@ -1,5 +1,5 @@
-//! What an open page shows. All who have the same page open share it: it is drawn once after each
-//! change.
+//! Live views of open UI pages. Clients that show the same page share a view, which is rendered
+//! once per change.
 
 pub(crate) mod stream_quota;
 
@@ -14,17 +14,18 @@ use ui::{Facts, Parts, Shell};
 
 use self::stream_quota::StreamQuota;
 
-/// What the open pages of one listener show.
+/// The live views of one listener.
 #[derive(Debug)]
 pub(crate) struct Views {
-    /// How its clients write addresses: `http` or `https`.
+    /// The listener's URL scheme: `http` or `https`.
     scheme: &'static str,
-    /// By name and by the address of the answer, which differs with the ACL permissions.
+    /// Keyed by page name and by the address of the query result, which differs between ACL
+    /// permissions.
     shown: Mutex<HashMap<(String, usize), Weak<View>>>,
     streams: StreamQuota,
 }
 
-/// One state of a page.
+/// One version of a page's content.
 #[derive(Debug)]
 pub(crate) struct View {
     answer: Arc<CachedResult<Facts>>,
@@ -32,7 +33,6 @@ pub(crate) struct View {
 }
 
 impl Views {
-    /// For a listener whose clients write `http` or `https`.
     pub(crate) fn new(scheme: &'static str) -> Self {
         Self { scheme, shown: Mutex::default(), streams: StreamQuota::default() }
     }
@@ -45,11 +45,10 @@ impl Views {
         &self.streams
     }
 
-    /// The view of an answer. `name` tells pages apart.
+    /// Returns the shared view of a query result for the page `name`.
     pub(crate) fn view(&self, name: &str, answer: &Arc<CachedResult<Facts>>) -> Arc<View> {
-        // A panic while the lock was held leaves the map usable.
         let mut shown = self.shown.lock();
-        // A live view owns its answer, so no other answer can have that address.
+        // A view keeps its result alive, so the address cannot be reused while the view exists.
         let key = (name.to_owned(), Arc::as_ptr(answer).addr());
         if let Some(view) = shown.get(&key).and_then(Weak::upgrade) {
             return view;
@@ -62,12 +61,12 @@ impl Views {
 }
 
 impl View {
-    /// What may change on the page. Drawn by the first who asks; others wait for it.
+    /// Returns the dynamic parts of the page. The first caller renders them while the others wait.
     pub(crate) fn parts(&self, shell: &Shell) -> &Parts {
         self.parts.get_or_init(|| self.answer.value().parts(shell))
     }
 
-    /// Waits until the page may show something else.
+    /// Waits until the page's data may have changed.
     pub(crate) async fn changed(&self) {
         self.answer.changed().await;
     }

@@ -1,7 +1,6 @@
-//! What requests say, read without an agent: the door of fuzz targets and of other tools to this
-//! crate's parsers.
+//! Exposes the request parsers to fuzz targets and other tools, without an agent.
 //!
-//! Errors are the texts that a client would get.
+//! Errors are the messages that a client would receive.
 
 use http::HeaderMap;
 use model::Tenancy;
@@ -17,7 +16,7 @@ use crate::{
     uri::{path, percent, query::Params},
 };
 
-/// The body of an endpoint.
+/// The endpoint whose request body is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BodyKind {
     /// `PUT /v1/catalog/register`
@@ -35,7 +34,6 @@ pub enum BodyKind {
 }
 
 impl BodyKind {
-    /// Each kind once.
     pub const ALL: [Self; 6] = [
         Self::Registration,
         Self::Deregistration,
@@ -46,39 +44,38 @@ impl BodyKind {
     ];
 }
 
-/// Where a request for this path is redirected to; `None` when it is answered.
+/// Returns the redirect target for a non-canonical path, or `None` if the path is canonical.
 pub fn redirected(path: &str) -> Option<String> {
     path::cleaned(path)
 }
 
-/// What stands in a path after the endpoint's own, decoded.
+/// Decodes the path suffix after an endpoint's prefix.
 ///
 /// # Errors
-/// A broken escape, or a character that cannot be printed.
+/// Fails on an invalid escape or a non-printable character.
 pub fn rest(raw: &str) -> Result<String, String> {
     path::rest(raw).map_err(|error| error.to_string())
 }
 
-/// The pairs of a query string in their order.
+/// Parses a query string into its pairs, in order.
 ///
 /// # Errors
-/// A broken escape, or a semicolon.
+/// Fails on an invalid escape or a semicolon.
 pub fn query(raw: &str) -> Result<Vec<(String, String)>, String> {
     let params = Params::parse(raw).map_err(|error| error.to_string())?;
     let pair = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
     Ok(params.pairs().map(pair).collect())
 }
 
-/// Text as [`query`] reads it in a name or a value.
+/// Percent-encodes a name or value; the inverse of the decoding in [`query`].
 pub fn encoded(text: &str) -> String {
     percent::encode_query(text)
 }
 
-/// Reads what query string and headers say of tenancy, of waiting and of consistency, as a server
-/// in `dc1` does.
+/// Parses the tenancy, blocking and consistency options as a server in `dc1` would.
 ///
 /// # Errors
-/// The first option that cannot be used.
+/// Fails on the first invalid option.
 pub fn options(raw: &str, headers: &HeaderMap, waits: Waits) -> Result<Options, String> {
     let params = Params::parse(raw).map_err(|error| error.to_string())?;
     let text = |failure: Failure| failure.text;
@@ -96,33 +93,32 @@ pub fn options(raw: &str, headers: &HeaderMap, waits: Waits) -> Result<Options, 
     })
 }
 
-/// How long a blocking query may wait.
+/// Wait limits for blocking queries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Waits {
-    /// How long a query waits that names no time.
+    /// The wait time if the request has no `?wait`.
     pub default: std::time::Duration,
-    /// The longest wait, before up to a sixteenth is added at random.
+    /// The maximum wait time, before up to 1/16 of jitter is added.
     pub longest: std::time::Duration,
 }
 
-/// What [`options`] found.
+/// The result of [`options`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// The partition that the request names, in lower case.
+    /// The requested partition, in lower case.
     pub partition: Option<String>,
-    /// The namespace that the request names, in lower case.
+    /// The requested namespace, in lower case.
     pub namespace: Option<String>,
-    /// The longest time that the query may wait.
+    /// The wait time, including maximum jitter.
     pub wait: std::time::Duration,
-    /// Whether the request carries an ACL token.
     pub has_token: bool,
 }
 
-/// Reads a body and decides all that can be decided without a store. Returns the Debug text of the
+/// Decodes a body and runs all validation that needs no store. Returns the `Debug` output of the
 /// result.
 ///
 /// # Errors
-/// The error's text, without the endpoint's prefix.
+/// Returns the error message without the endpoint's prefix.
 pub fn body(kind: BodyKind, bytes: &[u8]) -> Result<String, String> {
     let tenancy = |names: &[InBody<'_>]| {
         names.iter().try_fold(Asked::default(), |asked, name| asked.and(*name))?;

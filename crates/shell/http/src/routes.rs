@@ -1,5 +1,5 @@
-//! The table of endpoints. A handler translates a request into queries, commands and operations,
-//! and their answers into JSON.
+//! The route table. Handlers translate requests into queries, commands and operations, and their
+//! results into JSON.
 
 mod acl;
 mod agent;
@@ -51,7 +51,7 @@ use std::sync::LazyLock;
 
 use crate::endpoint::{Endpoint, Found, Table, Takes};
 
-/// All endpoints by their paths.
+/// All endpoints, indexed by path.
 pub(crate) static TABLE: LazyLock<Table> = LazyLock::new(|| Table::new(ENDPOINTS));
 
 /// An endpoint with its handler: `endpoint!("/v1/path", [GET, PUT], handler)`.
@@ -67,21 +67,20 @@ macro_rules! endpoint {
     };
 }
 
-/// An endpoint that also answers callers with an unknown token.
+/// Defines an endpoint that skips the up-front token check.
 macro_rules! open {
     ($($endpoint:tt)+) => {
         Endpoint { is_open: true, ..endpoint!($($endpoint)+) }
     };
 }
 
-/// The path and the methods of every endpoint, for the page that compares them with the official
-/// ones.
+/// Returns the path and methods of every endpoint, for the page on Consul compatibility.
 pub fn endpoints() -> impl Iterator<Item = (&'static str, &'static [&'static str])> {
     ENDPOINTS.iter().map(|endpoint| (endpoint.path, endpoint.methods))
 }
 
-/// The path of an endpoint instead of what was asked for: that may be a secret, and would make two
-/// of every two requests.
+/// Maps a request path to its endpoint's path. The raw path may contain a secret, and has too many
+/// distinct values to group by.
 pub(crate) fn endpoint_of(path: &str) -> &'static str {
     match TABLE.find(path) {
         Found::Endpoint(endpoint, _) => endpoint.path,
@@ -90,10 +89,10 @@ pub(crate) fn endpoint_of(path: &str) -> &'static str {
     }
 }
 
-/// Every endpoint that this agent answers.
+/// All endpoints of the HTTP API.
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
     open!("/", [GET, HEAD], root::page),
-    // Access control
+    // ACLs
     open!("/v1/acl/bootstrap", [PUT], acl::bootstrap),
     open!("/v1/acl/login", [POST], acl::log_in),
     open!("/v1/acl/logout", [POST], acl::log_out),
@@ -192,8 +191,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/connect/intentions/exact", [GET, PUT, DELETE], intention_writes::exact),
     endpoint!("/v1/connect/intentions/match", [GET], intentions::matching),
     endpoint!("/v1/connect/intentions/check", [GET], intentions::check),
-    // Partitions, namespaces, peerings, keys, sessions, prepared queries, coordinates, and what the
-    // UI and operators read
+    // Tenancy, peering, KV, sessions, prepared queries, coordinates, UI and operator endpoints
     endpoint!("/v1/partition", [PUT], tenancy::create_partition),
     endpoint!("/v1/partition/", [GET, PUT, DELETE], tenancy::partition),
     endpoint!("/v1/partitions", [GET], tenancy::partitions),
@@ -243,7 +241,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     // Events
     endpoint!("/v1/event/fire/", [PUT], event::fire),
     endpoint!("/v1/event/list", [GET], event::list),
-    // What the agent does with its time and its memory
+    // Profiling
     open!("/debug/pprof/", [GET, POST], debug::profile),
 ];
 
@@ -254,11 +252,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_request_has_its_row_in_the_table_of_rights() {
+    fn permission_table_covers_every_endpoint() {
         let table = include_str!("../tests/data/rights.txt");
         let lines: Vec<&str> =
             table.lines().filter(|line| !line.starts_with("    first: ")).collect();
-        // A request without outcomes below it only prepares others, and proves nothing.
+        // A request without expected outcomes is only setup, and does not count as coverage.
         let rows =
             lines.windows(2).filter(|two| !two[0].starts_with(' ') && two[1].starts_with(' '));
         let known: BTreeSet<(&str, &str)> = rows

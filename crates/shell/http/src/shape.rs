@@ -1,4 +1,4 @@
-//! JSON that exists only in HTTP; everything else is printed by the nouns themselves.
+//! JSON formats specific to the HTTP API. All other responses serialize the model types directly.
 
 pub(crate) mod acl;
 pub(crate) mod agent_self;
@@ -31,8 +31,8 @@ pub(crate) mod unknown_health;
 pub(crate) mod usage;
 pub(crate) mod version;
 
-/// For `skip_serializing_if` on names of partitions and namespaces. Clients of builds without them
-/// expect no such fields, so only names other than `default` are printed.
+/// Returns `true` for an empty or `default` partition or namespace name. Used with
+/// `skip_serializing_if`, because clients of Consul CE do not expect these fields.
 pub(crate) fn is_default(name: &str) -> bool {
     name.is_empty() || name == model::tenancy::DEFAULT
 }

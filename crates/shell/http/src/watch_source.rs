@@ -1,4 +1,4 @@
-//! The watches of the configuration ask this API as clients do, without a socket in between.
+//! Runs the queries of configured watches against the HTTP API, in process.
 
 use agent::watches::Ask;
 use bytes::Bytes;
@@ -30,14 +30,14 @@ impl Ask for HttpApi {
         };
         let index = parts.headers.get("x-consul-index").and_then(|index| index.to_str().ok());
         let index = index.and_then(|index| index.parse().ok());
-        Ok((index.ok_or("the answer has no index")?, watch.question.value(found)))
+        Ok((index.ok_or("the response has no X-Consul-Index header")?, watch.question.value(found)))
     }
 }
 
-/// Path and query string.
+/// Builds the path and query string of a watch request.
 fn target(watch: &Watch, after: Option<u64>) -> String {
     let question = &watch.question;
-    // A name is one part of the path, whatever it consists of.
+    // Escape the name so that it stays a single path segment.
     let name = encode_query(&question.name).replace('+', "%20").replace('.', "%2E");
     let index = after.map(|index| index.to_string());
     let own = [

@@ -1,4 +1,4 @@
-//! The web UI, below `ui_config.content_path`: its pages, their updates, and the files they need.
+//! Serves the web UI under `ui_config.content_path`: pages, live updates and static assets.
 
 mod file;
 mod live;
@@ -15,34 +15,34 @@ use crate::{
     uri::query::Params,
 };
 
-/// A request for something of the UI.
+/// A request to the web UI.
 pub(crate) struct Visit {
     api: HttpApi,
     method: Method,
-    /// What follows the UI's own path, still escaped.
+    /// Path relative to the content path, still percent-encoded.
     path: String,
-    /// Still escaped.
+    /// Raw query string.
     query: String,
     headers: HeaderMap,
-    /// The host that the client asked, as it wrote it.
+    /// Host and port from the request.
     host: Option<String>,
     /// The client's address; `None` on a Unix socket.
     client: Option<IpAddr>,
 }
 
-/// Whether a path is one of the UI, which may be off.
+/// Returns `true` if `path` is under the UI's content path, even if the UI is disabled.
 pub(crate) fn is_address(api: &HttpApi, path: &str) -> bool {
     path_within(api, path).is_some()
 }
 
 fn path_within<'a>(api: &HttpApi, path: &'a str) -> Option<&'a str> {
     let base = &api.agent().config().ui.content_path;
-    // Without its last slash it is the UI's address all the same: its first page.
+    // The content path without its trailing slash also maps to the home page.
     let is_home = base.strip_suffix('/') == Some(path);
     if is_home { Some("") } else { path.strip_prefix(&**base) }
 }
 
-/// The path of the page that somebody reads or follows; `None` for the UI's files and other paths.
+/// Returns the path of the page being loaded or streamed, or `None` for assets and other paths.
 pub(crate) fn page_read<'a>(api: &HttpApi, path: &'a str, params: &Params) -> Option<Cow<'a, str>> {
     match path_within(api, path)? {
         "live" if params.has("page") => {
@@ -55,7 +55,7 @@ pub(crate) fn page_read<'a>(api: &HttpApi, path: &'a str, params: &Params) -> Op
     }
 }
 
-/// The request, if it is for the UI and that is on.
+/// Returns the UI request, or `None` if the path is outside the UI or the UI is disabled.
 pub(crate) fn visit(api: &HttpApi, parts: &Parts) -> Option<Visit> {
     let path = path_within(api, parts.uri.path())?;
     if !api.agent().config().ui.enabled {
@@ -73,7 +73,7 @@ pub(crate) fn visit(api: &HttpApi, parts: &Parts) -> Option<Visit> {
 }
 
 impl Visit {
-    /// The answer.
+    /// Routes the request to a redirect, an update stream, an asset or a page.
     pub(crate) async fn reply(self) -> Reply {
         if !matches!(self.method, Method::GET | Method::HEAD) {
             let refusal = Reply::bare(StatusCode::METHOD_NOT_ALLOWED);
@@ -84,7 +84,8 @@ impl Visit {
                 let home = format!("{}{}", self.base(), ui::Page::home(self.datacenter()));
                 Reply::bare(StatusCode::TEMPORARY_REDIRECT).with_header("location", &home)
             }
-            // A datacenter may be called like one of these; its pages are found all the same.
+            // Pages of a datacenter named `live` or `assets` still fall through to the page
+            // handler.
             "live" if self.query.contains("page=") => self.follow().await,
             path => match path.strip_prefix("assets/").and_then(|name| self.file(name)) {
                 Some(file) => file,

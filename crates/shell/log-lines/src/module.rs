@@ -26,8 +26,8 @@ const NAMES: &[(&str, &str)] = &[
     ("cli", "proxy"),
 ];
 
-/// The name of a module, given by its path, such as `agent::net::dns::udp`. What is not ours
-/// keeps its own.
+/// Returns the logger name for a module path such as `agent::net::dns::udp`. Third-party modules
+/// keep their path, with dots as separators.
 pub(crate) fn name(path: &str) -> String {
     let fits = |start: &str| {
         let rest = path.strip_prefix(start)?;

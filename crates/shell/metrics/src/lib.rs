@@ -1,8 +1,8 @@
-//! What an agent counts and measures, under the official names. Whoever does something worth a
-//! number says so here; who reads the numbers, and where they are sent, is the business of others.
+//! An agent's metrics registry, using Consul's metric names. Exposition formats and sinks are
+//! implemented elsewhere.
 //!
-//! The agent creates one [`Metrics`] registry and shares it with the server, Raft, HTTP and DNS.
-//! A measurement is added to its [`Series`] under one lock, and offered to each push sink without
+//! The agent creates one [`Metrics`] registry and shares it with the server, Raft, HTTP and DNS. A
+//! measurement is added to its [`Series`] under one lock, and offered to each push sink without
 //! blocking. Every series keeps a total since the start, for Prometheus, and the last complete
 //! ten-second interval, for `/v1/agent/metrics`. Gauges are not stored: they are computed on read.
 
@@ -20,80 +20,74 @@ use tokio::{sync::mpsc, time::Instant};
 
 pub use quantity::Quantity;
 
-/// Length of the time for which numbers are summed up, in milliseconds.
+/// Length of an aggregation interval, in milliseconds.
 const INTERVAL: u64 = 10_000;
 
 const RATE_LIMIT: &str = "rpc.rate_limit.exceeded";
 
-/// Pairs of a name and a value. A pair with an empty name is unused.
+/// Label names and values. A pair with an empty name is unused.
 pub type Labels = [(&'static str, &'static str); 2];
 
-/// What a number is about.
+/// A metric name with its labels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Series {
-    /// Without the first part, which all names of an agent share.
+    /// Metric name without the configured prefix.
     pub name: &'static str,
-    /// What tells it from others of its name.
     pub labels: Option<Labels>,
 }
 
-/// What the numbers of a series are.
+/// The type of a series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// How often something happened.
+    /// A count of events.
     Counter,
-    /// How much of something it was each time; a time is in milliseconds.
+    /// A distribution of values. Durations are in milliseconds.
     Sample,
 }
 
-/// One number, for those who want each of them.
+/// A single measurement, as sent to push sinks.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Measured {
-    /// What it is about.
     pub series: Series,
-    /// What it is.
     pub kind: Kind,
-    /// The number.
     pub value: f64,
 }
 
-/// The numbers of a series.
+/// The aggregated values of a series.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reading {
-    /// What they are about.
     pub series: Series,
-    /// What they are.
     pub kind: Kind,
-    /// All since the agent started.
+    /// Aggregate since the agent started.
     pub total: Quantity,
-    /// Those of the last ten seconds that are over, or in the first ten seconds those so far.
+    /// Aggregate of the last complete interval, or of the current one during the first interval.
     pub lately: Quantity,
 }
 
-/// Everything that is counted and measured.
+/// Registry of all counters and samples.
 #[derive(Debug, Default)]
 pub struct Metrics {
     rows: Mutex<BTreeMap<Series, Row>>,
     sinks: OnceLock<Vec<mpsc::Sender<Measured>>>,
-    /// The interval in which the first number came.
+    /// Index of the interval of the first measurement.
     first: OnceLock<u64>,
 }
 
 #[derive(Debug)]
 struct Row {
     kind: Kind,
-    /// What was measured before the interval of `current`.
+    /// Aggregate of all intervals before the current one.
     past: Quantity,
-    /// The number of the interval that `current` belongs to.
+    /// Index of the interval that `current` belongs to.
     interval: u64,
     current: Quantity,
     before: Quantity,
 }
 
 impl Row {
-    /// Begins a new interval if the time has come.
+    /// Rolls over to `interval` if it is a new one.
     fn advance(&mut self, interval: u64) {
-        // One interval back is a thread that was overtaken; more is a step of the wall clock.
+        // One interval back is a delayed thread; more is a step of the wall clock.
         if interval > self.interval || interval + 1 < self.interval {
             let over = std::mem::take(&mut self.current);
             self.past.join(&over);
@@ -104,18 +98,18 @@ impl Row {
 }
 
 impl Series {
-    /// A request to the HTTP API, by its method and the path of its endpoint.
+    /// Returns the series for HTTP API requests with this method and endpoint path.
     pub const fn of_request(method: &'static str, path: &'static str) -> Self {
         Self { name: "api.http", labels: Some([("method", method), ("path", path)]) }
     }
 
-    /// A request over a rate limit. `limit` holds two labels, `limit_type` and `mode`, separated by
-    /// a space: a series has only two, and all others need no more.
+    /// Returns the series for rate-limited requests. `limit` packs `limit_type` and `mode`,
+    /// separated by a space, because a series has only two labels.
     pub const fn of_rate_limit(limit: &'static str, operation: &'static str) -> Self {
         Self { name: RATE_LIMIT, labels: Some([("limit", limit), ("op", operation)]) }
     }
 
-    /// The labels as they are shown: paths without slashes, as officially.
+    /// Returns the labels for output. Slashes in paths become underscores, as in Consul.
     pub fn shown_labels(&self) -> Vec<(&'static str, String)> {
         if let (RATE_LIMIT, Some([(_, limit), (_, operation)])) = (self.name, self.labels) {
             let (limit, mode) = limit.split_once(' ').unwrap_or_default();
@@ -123,7 +117,7 @@ impl Series {
             return labels.map(|(name, value)| (name, value.to_owned())).into();
         }
         let shown = |(name, value): &(&'static str, &'static str)| match *name {
-            // The last `_` keeps `/v1/kv/` apart from a path of that name without a slash.
+            // The trailing `_` distinguishes `/v1/kv/` from `/v1/kv`.
             "path" => (*name, value.trim_start_matches('/').replace('/', "_")),
             _ => (*name, (*value).to_owned()),
         };
@@ -138,12 +132,12 @@ impl From<&'static str> for Series {
 }
 
 impl Metrics {
-    /// Counts something that happened.
+    /// Increments a counter.
     pub fn count(&self, what: impl Into<Series>) {
         self.record(what.into(), Kind::Counter, 1.0);
     }
 
-    /// Notes how long something took.
+    /// Records a duration.
     pub fn measure(&self, what: impl Into<Series>, took: Duration) {
         self.record(what.into(), Kind::Sample, took.as_secs_f64() * 1_000.0);
     }
@@ -156,7 +150,7 @@ impl Metrics {
     fn record(&self, series: Series, kind: Kind, value: f64) {
         self.record_at(current_interval(), series, kind, value);
         for sink in self.sinks.get().into_iter().flatten() {
-            // A sink that does not keep up misses some: nobody waits for it.
+            // A slow sink loses measurements rather than blocking the caller.
             let _ = sink.try_send(Measured { series, kind, value });
         }
     }
@@ -175,8 +169,8 @@ impl Metrics {
         row.current.add(value);
     }
 
-    /// All series, and when the interval began that `lately` is about, in milliseconds since the
-    /// Unix epoch. A series without numbers in it is there all the same.
+    /// Returns the start of the reported interval, in Unix milliseconds, and all series, including
+    /// those with no values in that interval.
     pub fn read(&self) -> (u64, Vec<Reading>) {
         self.read_at(current_interval())
     }
@@ -195,7 +189,7 @@ impl Metrics {
         (began * INTERVAL, readings.collect())
     }
 
-    /// Sends each number to these as well. Only the first call counts.
+    /// Sets the sinks that receive every measurement. Only the first call has an effect.
     pub fn send_to(&self, sinks: Vec<mpsc::Sender<Measured>>) {
         // An error means that this was set before.
         let _ = self.sinks.set(sinks);
@@ -222,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_is_the_last_interval_that_is_over() {
+    fn reports_last_complete_interval() {
         let metrics = Metrics::default();
         let count = |interval| metrics.record_at(interval, "x".into(), Kind::Counter, 1.0);
         count(7);
@@ -235,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn intervals_go_on_after_the_clock_is_set_back() {
+    fn intervals_advance_after_backward_clock_step() {
         let metrics = Metrics::default();
         let count = |interval| metrics.record_at(interval, "x".into(), Kind::Counter, 1.0);
         for interval in [700, 7, 7, 8] {
@@ -245,14 +239,14 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_shown_without_slashes() {
+    fn path_labels_have_no_slashes() {
         let labels = Series::of_request("GET", "/v1/kv/").shown_labels();
         assert_eq!(labels, [("method", "GET".to_owned()), ("path", "v1_kv_".to_owned())]);
         assert_eq!(Series::from("x").shown_labels(), []);
     }
 
     #[test]
-    fn a_sink_gets_each_number_and_holds_up_nobody() {
+    fn full_sink_drops_measurements_without_blocking() {
         let metrics = Metrics::default();
         let (sink, mut got) = mpsc::channel(1);
         metrics.send_to(vec![sink]);

@@ -1,14 +1,14 @@
-//! Many numbers in little room: their sum, their limits, and about where most of them lie.
+//! A compact histogram with sum, minimum, maximum and approximate quantiles.
 
 use std::collections::BTreeMap;
 
-/// Between a power of two and the next one there are as many classes as this number of bits tells
-/// apart: 64. So a class is at most 1.6 % wide, and whole numbers below 128 have one each.
+/// Mantissa bits that select a bucket, giving 64 buckets per power of two. A bucket is at most 1.6
+/// % wide, and integers below 128 are exact.
 const CLASS_BITS: u32 = 6;
-/// Number of bits after the first one of a [`f64`].
+/// Number of explicit mantissa bits of an [`f64`].
 const FRACTION_BITS: u32 = f64::MANTISSA_DIGITS - 1;
 
-/// Numbers that were measured.
+/// Summary statistics and distribution of a set of values.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Quantity {
     count: u64,
@@ -16,7 +16,7 @@ pub struct Quantity {
     squares: f64,
     min: f64,
     max: f64,
-    /// How many numbers lie in each class.
+    /// Number of values in each bucket.
     classes: BTreeMap<u64, u64>,
 }
 
@@ -31,7 +31,7 @@ impl Quantity {
         *self.classes.entry(class(value)).or_default() += 1;
     }
 
-    /// Adds what was measured elsewhere.
+    /// Merges another histogram into this one.
     pub(super) fn join(&mut self, other: &Self) {
         if other.count == 0 {
             return;
@@ -47,32 +47,30 @@ impl Quantity {
         }
     }
 
-    /// How many there are.
     pub const fn count(&self) -> u64 {
         self.count
     }
 
-    /// Their sum.
     pub const fn sum(&self) -> f64 {
         self.sum
     }
 
-    /// The least; 0 if there is none.
+    /// Returns the minimum; 0 if empty.
     pub const fn min(&self) -> f64 {
         self.min
     }
 
-    /// The greatest; 0 if there is none.
+    /// Returns the maximum; 0 if empty.
     pub const fn max(&self) -> f64 {
         self.max
     }
 
-    /// Their average; 0 if there is none.
+    /// Returns the mean; 0 if empty.
     pub fn mean(&self) -> f64 {
         self.sum / self.number().max(1.0)
     }
 
-    /// Their standard deviation, as of a sample; 0 for a single one.
+    /// Returns the sample standard deviation; 0 for fewer than two values.
     pub fn deviation(&self) -> f64 {
         let count = self.number();
         if count < 2.0 {
@@ -82,8 +80,7 @@ impl Quantity {
         variance.max(0.0).sqrt()
     }
 
-    /// The number below which this share of them lies, within a few percent; `None` if there is
-    /// none.
+    /// Returns the quantile, accurate to a few percent; `None` if empty.
     pub fn quantile(&self, share: f64) -> Option<f64> {
         let wanted = (share * self.number()).ceil().max(1.0) as u64;
         let mut seen = 0;
@@ -94,19 +91,19 @@ impl Quantity {
         found.map(|(class, _)| lowest(*class).clamp(self.min, self.max))
     }
 
-    #[allow(clippy::cast_precision_loss, reason = "nobody measures 2^52 times")]
+    #[allow(clippy::cast_precision_loss, reason = "counts stay below 2^52")]
     const fn number(&self) -> f64 {
         self.count as f64
     }
 }
 
-/// The class of a number: its exponent, and the first bits after it. Those that are not positive
-/// share the lowest one.
+/// Returns a value's bucket: its exponent and leading mantissa bits. Non-positive values share
+/// bucket 0.
 fn class(value: f64) -> u64 {
     if value > 0.0 { value.to_bits() >> (FRACTION_BITS - CLASS_BITS) } else { 0 }
 }
 
-/// The lowest number of a class.
+/// Returns the lower bound of a bucket.
 const fn lowest(class: u64) -> f64 {
     f64::from_bits(class << (FRACTION_BITS - CLASS_BITS))
 }
@@ -122,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_summed_up() {
+    fn computes_summary_statistics() {
         let some = of([1, 3]);
         assert_eq!((some.count(), some.sum(), some.min(), some.max()), (2, 4.0, 1.0, 3.0));
         assert!((some.mean() - 2.0).abs() < 1e-9);
@@ -131,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_were_measured_apart_are_those_that_were_measured_together() {
+    fn merging_equals_recording_together() {
         let mut joined = of([4, 9]);
         joined.join(&of([1, 20]));
         joined.join(&of([]));
@@ -142,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn quantiles_are_right_within_a_few_percent() {
+    fn quantiles_are_accurate_within_three_percent() {
         let some = of(1..=1000);
         for (share, right) in [(0.5, 500.0), (0.9, 900.0), (0.99, 990.0)] {
             let found = some.quantile(share).unwrap();

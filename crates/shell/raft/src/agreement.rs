@@ -1,5 +1,5 @@
-//! Agreeing on the newest commands that every server knows. A server that is alone agrees with
-//! itself.
+//! Negotiation of the apply version: the newest command version that all servers support. A single
+//! server uses its own.
 
 use std::time::Duration;
 
@@ -13,10 +13,9 @@ use crate::{
     rt::{self, channel::watch},
 };
 
-/// Time between two attempts.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// Once this server leads, raises the agreed version of commands to the one that this server knows.
+/// Raises the cluster's apply version to the one this server supports, once it is the leader.
 pub(crate) async fn raise(
     proposer: Proposer,
     machine: Machine,
@@ -32,10 +31,10 @@ pub(crate) async fn raise(
         match proposer.propose(rt::request_id(), raise).await {
             Ok(_) => return,
             Err(error) => {
-                tracing::warn!(%error, known, "cannot agree on newer commands; trying again");
+                tracing::warn!(%error, known, "failed to raise the command version; retrying");
             }
         }
-        // Waits while the disk refuses writes: it may recover without a change of leader.
+        // Wait out a disk failure: the disk may recover without a leader change.
         failure.settled().await;
         if failure.get().is_some() {
             return;

@@ -1,6 +1,6 @@
-//! The server's two times. Steady time measures durations: it is set by the wall clock once, never
-//! runs backwards, and goes on while the machine sleeps. Wall time is steady time plus all steps
-//! that the machine's clock has made since; every time that users see or set is wall time.
+//! The server's two clocks. Steady time measures durations: it is initialized from the wall clock,
+//! is monotonic, and advances during system suspend. Wall time is steady time plus all later steps
+//! of the system clock; all user-visible times are wall time.
 
 use std::{
     sync::atomic::{AtomicI64, Ordering},
@@ -11,30 +11,30 @@ use model::Timestamp;
 
 use crate::rt::{self, Instant};
 
-/// Smaller differences are rounding errors and not steps, in milliseconds.
+/// Maximum difference that is treated as rounding error rather than a clock step, in milliseconds.
 const TOLERANCE: i64 = 10;
-/// Steps of at least this many milliseconds are logged.
+/// Minimum clock step that is logged, in milliseconds.
 const LOGGED_STEP: u64 = 2_000;
-/// Time between two readings of the wall clock while a task waits for it.
+/// Interval at which a waiting task polls the wall clock.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Counts milliseconds since the Unix epoch, from the wall clock's time when it was set.
+/// A monotonic clock in milliseconds since the Unix epoch, anchored to the wall clock at creation.
 #[derive(Debug)]
 pub struct Clock {
     set_at: Instant,
     wall: Duration,
-    /// How long the machine had slept since it was started, when the clock was set.
+    /// Total system suspend time since boot, at creation.
     asleep: Duration,
-    /// The wall clock minus the machine's uptime when the clock was set, in milliseconds.
+    /// Wall clock minus system uptime at creation, in milliseconds.
     boot_time: i64,
-    /// The sum of the wall clock's steps since then, in milliseconds.
+    /// Sum of the wall clock's steps since creation, in milliseconds.
     offset: AtomicI64,
 }
 
 impl Clock {
-    /// Sets the clock by the wall clock.
+    /// Creates a clock anchored to the current wall clock.
     pub fn set() -> Self {
-        // The thread may be preempted between the readings: takes the closest of some attempts.
+        // The thread may be preempted between readings, so use the faster of two attempts.
         let attempt = || {
             let (before, wall) = (rt::uptime(), rt::unix_millis());
             let clock = Self {
@@ -49,25 +49,25 @@ impl Clock {
         std::cmp::min_by_key(attempt(), attempt(), |(took, _)| *took).1
     }
 
-    /// Steady time, in milliseconds since the Unix epoch.
+    /// Returns steady time, in milliseconds since the Unix epoch.
     pub fn millis(&self) -> u64 {
         let now = self.wall + rt::now().duration_since(self.set_at) + self.slept();
         u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// The instant at which [`Self::millis`] reaches `at`.
+    /// Returns the instant at which [`Self::millis`] reaches `at`.
     pub fn instant_of(&self, at: u64) -> Instant {
         let since_set = Duration::from_millis(at).saturating_sub(self.wall);
         self.set_at + since_set.saturating_sub(self.slept())
     }
 
-    /// Wall time.
+    /// Returns the current wall time.
     pub fn wall(&self) -> Timestamp {
         Timestamp::from_millis(self.millis().saturating_add_signed(self.behind()))
     }
 
-    /// Wall time minus steady time, in milliseconds. It changes only when the wall clock is
-    /// stepped, so the order of converted times is kept.
+    /// Returns wall time minus steady time, in milliseconds. It changes only when the wall clock is
+    /// stepped, so converted times keep their order.
     pub fn behind(&self) -> i64 {
         let known = self.offset.load(Ordering::Relaxed);
         let (before, wall, after) = (rt::uptime(), rt::unix_millis(), rt::uptime());
@@ -87,21 +87,21 @@ impl Clock {
         most
     }
 
-    /// Waits until wall time has reached `at`, also if the clock is stepped meanwhile.
+    /// Waits until wall time reaches `at`, even if the clock is stepped in the meantime.
     pub async fn reaches(&self, at: Timestamp) {
         while let Ok(left @ 1..) = u64::try_from(at.0.saturating_sub(self.wall().0)) {
             rt::sleep(Duration::from_nanos(left).min(POLL_INTERVAL)).await;
         }
     }
 
-    /// How long the machine has slept since the clock was set. The runtime's instants stand still
-    /// meanwhile.
+    /// Returns the time spent in system suspend since creation. The runtime's instants do not
+    /// advance during suspend.
     fn slept(&self) -> Duration {
         rt::asleep().saturating_sub(self.asleep)
     }
 }
 
-/// When the machine was started according to one reading of both clocks, in milliseconds.
+/// Returns the boot time implied by one reading of both clocks, in milliseconds.
 fn boot_time(wall: u64, uptime: Duration) -> i64 {
     wall.cast_signed().saturating_sub(i64::try_from(uptime.as_millis()).unwrap_or(i64::MAX))
 }

@@ -1,14 +1,14 @@
-//! Keeps the log small: when the entries that no snapshot holds have enough bytes, writes a
-//! snapshot and removes the entries that it replaces.
+//! Log compaction: once the entries after the last snapshot exceed a size threshold, takes a
+//! snapshot and purges the entries it covers.
 
 use std::time::Duration;
 
 use crate::{log::LogStore, machine::Machine, rt, types::TypeConfig};
 
-/// How long a requested snapshot may take before it is requested again.
+/// Time to wait for a requested snapshot before requesting it again.
 const SNAPSHOT_WITHIN: Duration = Duration::from_secs(60);
 
-/// Runs until Raft ends. A snapshot that the disk refuses is tried again after `retry_after`.
+/// Runs until Raft stops. A snapshot that fails to be written is retried after `retry_after`.
 pub(crate) async fn run(
     raft: openraft::Raft<TypeConfig, Machine>,
     log: LogStore,
@@ -18,15 +18,14 @@ pub(crate) async fn run(
 ) {
     let mut finished = machine.finished_snapshots();
     loop {
-        // Needed at the start too: after a snapshot was written, a crash may have prevented the
-        // removal.
+        // Also needed at startup: a crash may have occurred between a snapshot and its purge.
         if let Some(upto) = machine.purgeable()
             && raft.trigger().purge_log(upto).await.is_err()
         {
             return;
         }
-        // The log may grow as large as the snapshot, so that a large store is not written again for
-        // a small change.
+        // Let the log grow to the snapshot's size, so that small changes do not rewrite a large
+        // store.
         log.grown_by(snapshot_after.max(machine.snapshot_bytes())).await;
         let before = machine.built_snapshots();
         while machine.built_snapshots() == before {
@@ -34,8 +33,8 @@ pub(crate) async fn run(
             if raft.trigger().snapshot().await.is_err() {
                 return;
             }
-            // Raft drops a request that comes while another snapshot ends, so this asks again
-            // instead of waiting for ever.
+            // Raft drops a request that arrives while another snapshot is finishing, so retry on
+            // timeout.
             match rt::timeout_at(rt::now() + SNAPSHOT_WITHIN, finished.changed()).await {
                 Ok(Ok(())) if machine.built_snapshots() == before => rt::sleep(retry_after).await,
                 Ok(Ok(())) | Err(_) => {}

@@ -1,6 +1,5 @@
-//! Consensus: commands become log entries. Once a majority has them on disk they are committed, and
-//! make the next version of the store. Only this module and those below it name the Raft library
-//! and the log's database.
+//! The Raft handle. Commands become log entries, are committed once durable on a quorum, and are
+//! applied to produce the next store version.
 //!
 //! ```text
 //! propose ─► Raft ─► log (own thread, one fsync a batch) ─► apply (own thread) ─┐
@@ -8,8 +7,8 @@
 //!    └─► swap ─► watchers ─► subscribers ─► reply
 //! ```
 //!
-//! A write is acknowledged when a majority has it on disk. A start restores the newest snapshot,
-//! applies the log after it, and holds an election.
+//! A write is acknowledged only after it is committed. Startup restores the latest snapshot,
+//! replays the log after it, and holds an election.
 
 use std::{fmt, sync::Arc};
 
@@ -24,62 +23,61 @@ use crate::{
     watch::Watchers,
 };
 
-/// Counts what consensus did since it was opened.
+/// Activity counters since the log was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Number of transactions of the log, each with one fsync.
+    /// Number of log commits, each with one fsync.
     pub log_commits: u64,
-    /// Number of log entries in these transactions.
+    /// Number of entries in those commits.
     pub log_entries: u64,
-    /// Number of snapshots that were written.
+    /// Number of snapshots written.
     pub snapshots: u64,
 }
 
-/// This server's part in the cluster's consensus. Clones share it; [`Self::shutdown`] ends it for
-/// all.
+/// Handle to this server's Raft node. Clones share the node; [`Self::shutdown`] stops it for all of
+/// them.
 #[derive(Clone)]
 pub struct Consensus {
     pub(crate) inner: Arc<Running>,
 }
 
 impl Consensus {
-    /// Opens or makes the log, restores the newest snapshot and starts. A server that is alone is
-    /// elected at once; [`Self::ready`] waits for that.
+    /// Opens or creates the log, restores the latest snapshot and starts Raft. A single server is
+    /// elected immediately; [`Self::ready`] waits for that.
     ///
     /// # Errors
-    /// [`OpenError`]: the data directory is in use, a file is damaged, or the system refuses one.
+    /// Fails if the data directory is in use, a file is corrupt, or I/O fails.
     pub async fn open(options: Options) -> Result<Self, OpenError> {
         start::start(options).await.map(|inner| Self { inner: Arc::new(inner) })
     }
 
-    /// The newest version of the store that was published here. Never waits.
+    /// Returns the latest published store version. Never blocks.
     pub fn store(&self) -> Arc<Store> {
         self.inner.machine.publisher().version().store.clone()
     }
 
-    /// The clock by which commands are dated.
+    /// Returns the clock that timestamps commands.
     pub fn clock(&self) -> &Clock {
         &self.inner.proposer.time.clock
     }
 
-    /// The log time that a command would get now, in milliseconds.
+    /// Returns the log time that a command proposed now would get, in milliseconds.
     pub fn log_time(&self) -> u64 {
         self.inner.proposer.now().0
     }
 
-    /// Whether this start found no log and created one.
+    /// Returns `true` if the log was created at this startup.
     pub fn has_new_log(&self) -> bool {
         self.inner.has_new_log
     }
 
-    /// Writes. Returns the command's reply when it is committed, on disk and applied; from then on
-    /// [`Self::store`] has it. While leadership changes, the write is tried again with the same
-    /// request id.
+    /// Proposes a command and returns its reply once it is committed and applied, and thus visible
+    /// in [`Self::store`]. Retries with the same request ID across leadership changes.
     ///
     /// # Errors
-    /// [`ProposeError`]; only [`ProposeError::TooLarge`], [`ProposeError::Encode`],
-    /// [`ProposeError::NotLeader`], [`ProposeError::Failed`], [`ProposeError::Busy`] and
-    /// [`ProposeError::TooNew`] say that nothing was written.
+    /// Only [`ProposeError::TooLarge`], [`ProposeError::Encode`], [`ProposeError::NotLeader`],
+    /// [`ProposeError::Failed`], [`ProposeError::Busy`] and [`ProposeError::TooNew`] guarantee that
+    /// nothing was written.
     pub async fn propose(
         &self,
         request: RequestId,
@@ -88,11 +86,12 @@ impl Consensus {
         self.inner.proposer.propose(request, command).await
     }
 
-    /// Returns when this server leads and has applied everything that was committed before it was
-    /// elected: from then on its answers hold every acknowledged write.
+    /// Waits until this server is the leader and has applied all entries committed before its
+    /// election, so that reads reflect every acknowledged write.
     ///
     /// # Errors
-    /// [`NotReady`], at `deadline` or as soon as it is certain.
+    /// Returns [`NotReady`] at `deadline`, or earlier if Raft has stopped or writes are being
+    /// rejected.
     pub async fn ready(&self, deadline: Instant) -> Result<(), NotReady> {
         let mut leadership = self.leadership();
         let leads = tokio::select! {
@@ -114,12 +113,13 @@ impl Consensus {
             .map_or(NotReady::NoLeader, |leader| NotReady::NotLeader { leader }))
     }
 
-    /// Whether this server leads, and has applied every write that was acknowledged before.
+    /// Returns `true` if this server is the leader and has applied all previously acknowledged
+    /// writes.
     pub fn is_ready(&self) -> bool {
         self.inner.leadership.borrow().is_leader
     }
 
-    /// Whether a leader is known: [`Self::leader_address`] has one.
+    /// Returns `true` if [`Self::leader_address`] would return an address.
     pub fn knows_leader(&self) -> bool {
         let metrics = self.inner.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -129,45 +129,43 @@ impl Consensus {
         })
     }
 
-    /// The leader's address for servers, if one is known.
+    /// Returns the leader's server address, if known.
     pub fn leader_address(&self) -> Option<String> {
         let metrics = self.inner.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let leader = metrics.current_leader?;
         if leader == metrics.id {
-            // The address in the log may be an older one of this server.
+            // The address recorded in the log may be outdated.
             return self.leadership().borrow().is_leader.then(|| self.inner.server_address.clone());
         }
         metrics.membership_config.membership().get_node(&leader).map(|node| node.addr.clone())
     }
 
-    /// Whether this server leads, and in which term, from now on. Its sender is gone when consensus
-    /// has ended.
+    /// Subscribes to leadership and term changes. The channel closes when Raft stops.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.inner.leadership.clone()
     }
 
-    /// Every batch of commands that is committed from now on.
+    /// Subscribes to all batches of commands committed from now on.
     pub fn subscribe(&self) -> Subscription {
         self.inner.machine.publisher().subscribe(None)
     }
 
-    /// The batches that change one of these tables, from now on.
+    /// Subscribes to the batches that modify any of `tables`.
     pub fn subscribe_to(&self, tables: &'static [TableId]) -> Subscription {
         self.inner.machine.publisher().subscribe(Some(tables))
     }
 
-    /// The registrations of readers that wait for rows of this store.
+    /// Returns the watch registry for blocking queries.
     pub fn watchers(&self) -> &Watchers {
         self.inner.machine.publisher().watchers()
     }
 
-    /// Whether writes are accepted, from now on, and if not, why.
+    /// Subscribes to changes in write availability.
     pub fn health(&self) -> watch::Receiver<Health> {
         self.inner.failure.subscribe()
     }
 
-    /// Numbers since the start.
     pub fn counters(&self) -> Counters {
         use std::sync::atomic::Ordering::Relaxed;
         let log = self.inner.log.counters();
@@ -178,13 +176,12 @@ impl Consensus {
         }
     }
 
-    /// Ends consensus. Proposals are refused, those under way are decided, and the threads end.
-    /// When this returns, another process may use the data directory. Reads of the last version
-    /// still work.
+    /// Stops Raft: rejects new proposals, resolves pending ones and joins the threads. On return
+    /// the data directory is unlocked. The last store version remains readable.
     pub async fn shutdown(&self) {
-        // A full disk must not hold up the shutdown.
+        // A full disk must not block shutdown.
         self.inner.log.stop_retrying();
-        // The only error says that Raft has ended already.
+        // Fails only if Raft has already stopped.
         let _ = self.inner.raft.shutdown().await;
         self.inner.tasks.iter().for_each(AbortHandle::abort);
         self.inner.machine.close().await;

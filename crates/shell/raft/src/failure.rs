@@ -1,31 +1,28 @@
-//! Whether writing works. If the disk is full or fails, writes are refused until it works again.
-//! Any other failure is for good, and every refusal repeats its reason.
+//! Write availability. While the disk is full or failing, writes are rejected until it recovers.
+//! Any other failure is permanent, and its reason is returned with every rejected write.
 
 use std::{io, sync::Arc};
 
 use crate::rt::channel::watch;
 
-/// Whether this server can write.
+/// Write availability of this server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Health {
-    /// Writes are accepted.
     #[default]
     Well,
-    /// The disk refuses writes and is tried again and again. Until it works, writes are refused,
-    /// while reads go on.
+    /// Disk writes are failing and being retried. New writes are rejected meanwhile; reads still
+    /// work.
     Hindered {
-        /// What is wrong and how to mend it.
         reason: Arc<str>,
     },
-    /// Writes are refused until the agent is started anew, while reads go on.
+    /// Writes are rejected until the agent restarts; reads still work.
     Failed {
-        /// What is wrong and how to mend it.
         reason: Arc<str>,
     },
 }
 
 impl Health {
-    /// Why writes are refused, if they are.
+    /// Returns the reason why writes are rejected, if they are.
     pub fn refusal(&self) -> Option<&Arc<str>> {
         match self {
             Self::Well => None,
@@ -34,7 +31,7 @@ impl Health {
     }
 }
 
-/// Holds the health. Once it is [`Health::Failed`], it stays so. Clones share it.
+/// Shared handle to the current [`Health`]. [`Health::Failed`] is terminal.
 #[derive(Clone, Debug)]
 pub(crate) struct Failure(Arc<watch::Sender<Health>>);
 
@@ -45,7 +42,7 @@ impl Default for Failure {
 }
 
 impl Failure {
-    /// Marks writing as failed for good, and logs the reason. Later reasons are ignored.
+    /// Records and logs a permanent failure. Only the first reason is retained.
     pub(crate) fn set(&self, reason: &str) {
         self.0.send_if_modified(|health| {
             let is_first = !matches!(health, Health::Failed { .. });
@@ -57,13 +54,13 @@ impl Failure {
         });
     }
 
-    /// Marks writing as failed for good because of this error, and returns the error.
+    /// Records `error` as a permanent failure and returns it.
     pub(crate) fn keep(&self, error: io::Error) -> io::Error {
         self.set(&error.to_string());
         error
     }
 
-    /// Marks writing as refused by the disk for now.
+    /// Records a temporary disk failure.
     pub(crate) fn hinder(&self, reason: &str) {
         self.0.send_if_modified(|health| {
             let is_new = match health {
@@ -79,7 +76,7 @@ impl Failure {
         });
     }
 
-    /// Marks writing as possible again.
+    /// Clears a temporary disk failure.
     pub(crate) fn mend(&self) {
         self.0.send_if_modified(|health| {
             let was_hindered = matches!(health, Health::Hindered { .. });
@@ -91,7 +88,7 @@ impl Failure {
         });
     }
 
-    /// The reason if writing has failed for good.
+    /// Returns the reason for a permanent failure, if any.
     pub(crate) fn get(&self) -> Option<Arc<str>> {
         match &*self.0.borrow() {
             Health::Failed { reason } => Some(reason.clone()),
@@ -99,24 +96,24 @@ impl Failure {
         }
     }
 
-    /// The reason if writes are refused, for now or for good.
+    /// Returns the reason for a temporary or permanent failure, if any.
     pub(crate) fn refusal(&self) -> Option<Arc<str>> {
         self.0.borrow().refusal().cloned()
     }
 
-    /// Waits until writes are refused, and returns the reason.
+    /// Waits until writes are rejected and returns the reason.
     pub(crate) async fn refuses(&self) -> Arc<str> {
         let mut health = self.subscribe();
         loop {
             if let Some(reason) = health.borrow_and_update().refusal() {
                 return reason.clone();
             }
-            // An error would mean that the sender is gone, but `self` holds it.
+            // Cannot fail: `self` holds the sender.
             let _ = health.changed().await;
         }
     }
 
-    /// Waits until writes are accepted, or have failed for good.
+    /// Waits until writes are accepted or have failed permanently.
     pub(crate) async fn settled(&self) {
         let mut health = self.subscribe();
         let _ = health.wait_for(|health| !matches!(health, Health::Hindered { .. })).await;
@@ -132,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hindrance_passes_and_a_failure_stays() {
+    fn degraded_state_recovers_but_failure_is_permanent() {
         let failure = Failure::default();
         failure.hinder("full");
         assert_eq!((failure.refusal().as_deref(), failure.get()), (Some("full"), None));

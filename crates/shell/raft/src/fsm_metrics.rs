@@ -1,9 +1,9 @@
-//! Consul's `fsm.*` series: the time of applying a command to the store.
+//! Consul's `fsm.*` metrics, which time the application of commands to the store.
 
 use metrics::Series;
 use state::{AclCommand, Command};
 
-/// The series of a command; `None` if Consul has no equivalent.
+/// Returns the series for a command, or `None` if Consul has no equivalent.
 pub(crate) fn fsm_series_of(command: &Command) -> Option<Series> {
     Some(match command {
         Command::Register(_) => "fsm.register".into(),

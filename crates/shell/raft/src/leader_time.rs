@@ -1,5 +1,5 @@
-//! The log time that commands get. The store measures durations with it, such as lock delays, so it
-//! goes on at the pace of the monotonic clock whichever way the wall clock is stepped.
+//! Log time, the timestamp assigned to commands. The store measures durations such as lock delays
+//! with it, so it follows the monotonic clock regardless of wall clock steps.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,7 +8,7 @@ use crate::clock::Clock;
 #[derive(Debug)]
 pub(crate) struct LeaderTime {
     pub(crate) clock: Clock,
-    /// How far the log time is ahead of steady time, in milliseconds. It never becomes less.
+    /// Offset of log time from steady time, in milliseconds. Never decreases.
     ahead: AtomicU64,
 }
 
@@ -17,8 +17,8 @@ impl LeaderTime {
         Self { clock: Clock::set(), ahead: AtomicU64::new(0) }
     }
 
-    /// The log time and the wall time in milliseconds since 1970, where the newest command had the
-    /// log time `stored`.
+    /// Returns log time and wall time in Unix milliseconds. `stored` is the log time of the latest
+    /// command.
     pub(crate) fn now(&self, stored: u64) -> (u64, u64) {
         let steady = self.clock.millis();
         let ahead = stored.saturating_sub(steady);
@@ -35,7 +35,7 @@ mod tests {
     use crate::rt;
 
     #[tokio::test(start_paused = true)]
-    async fn time_goes_on_when_the_wall_clock_is_set_back() {
+    async fn log_time_advances_after_wall_clock_steps_back() {
         const HOURS: u64 = 3 * 3_600_000;
         let time = LeaderTime::start();
         let stored = rt::unix_millis() + HOURS;

@@ -1,4 +1,5 @@
-//! Whether this server leads, and has applied everything that was committed before its election.
+//! Leadership tracking. A server counts as leader only once it has applied all entries committed
+//! before its election.
 
 use openraft::{
     Raft, ServerState, async_runtime::watch::WatchReceiver, errors::Fatal,
@@ -10,16 +11,14 @@ use crate::{failure::Failure, machine::Machine, rt::channel::watch, types::TypeC
 /// This server's role in the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
-    /// Whether it leads and its store has every write that was acknowledged before. Then the
-    /// leader's duties may begin.
+    /// `true` if this server is the leader and has applied all previously acknowledged writes, so
+    /// leader tasks may start.
     pub is_leader: bool,
-    /// The newest term that this server knows. Every start of a server and every change of leader
-    /// begins a new one.
+    /// Latest known term. Every server start and leader change begins a new one.
     pub term: u64,
 }
 
-/// Keeps `leadership` up to date until Raft ends. Then sets it to "not leading", and records the
-/// reason if Raft failed.
+/// Updates `leadership` until Raft stops, then clears `is_leader` and records any fatal error.
 pub(crate) async fn follow(
     raft: Raft<TypeConfig, Machine>,
     mut applied_term: watch::Receiver<u64>,
@@ -45,14 +44,14 @@ pub(crate) async fn follow(
     }
     match &raft.metrics().borrow_watched().running_state {
         Ok(()) | Err(Fatal::Stopped) => {}
-        // Has no effect if the log or the store has recorded its own reason before.
-        Err(fatal) => failure.set(&format!("consensus has failed: {fatal}; start the agent anew")),
+        // No-op if the log or the state machine already recorded a failure.
+        Err(fatal) => failure.set(&format!("consensus has failed: {fatal}; restart the agent")),
     }
     leadership.send_modify(|leadership| leadership.is_leader = false);
 }
 
-/// A leader begins its term with an entry of its own, after everything that was committed before.
-/// Once it has applied an entry of its term, it has applied all of that too.
+/// Derives leadership from Raft's metrics. A leader appends an entry at the start of its term, so
+/// applying any entry of that term implies that all earlier commits are applied.
 fn of(metrics: &RaftServerMetrics<TypeConfig>, applied_term: u64) -> Leadership {
     let term = metrics.vote.leader_id.term;
     Leadership { is_leader: metrics.state == ServerState::Leader && applied_term == term, term }

@@ -1,5 +1,6 @@
-//! The Raft log: entries, vote and marks in `raft/raft.db` and the files before it ([`disk`]),
-//! written by one thread ([`writer`]) and read from memory where possible ([`tail`]).
+//! The Raft log store. Entries, vote and metadata live in `raft/raft.db` and older segments
+//! ([`disk`]), are written by one thread ([`writer`]), and are read from memory where possible
+//! ([`tail`]).
 
 mod disk;
 mod tail;
@@ -39,21 +40,21 @@ use writer::{Done, Flushed, Job, Writer};
 
 pub(crate) use disk::{About, Disk};
 
-/// A read of several entries stops after this many bytes.
+/// Maximum size of a batched read, in bytes.
 const READ_BYTES: usize = 1 << 20;
 
-/// Number of times that a failed read is repeated while writing works, and the pause before each.
+/// Maximum number of retries of a failed read while writes are healthy.
 const READ_ATTEMPTS: u32 = 5;
 const READ_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
-/// The log of this server. Clones share it.
+/// Shared handle to this server's Raft log.
 #[derive(Clone, Debug)]
 pub(crate) struct LogStore {
     shared: Arc<Shared>,
     writer: Arc<Worker<Job>>,
 }
 
-/// Reads the log. Clones read the same log.
+/// Shared read-only handle to the log.
 #[derive(Clone, Debug)]
 pub(crate) struct LogReader {
     shared: Arc<Shared>,
@@ -66,21 +67,21 @@ struct Shared {
     counters: LogCounters,
     growth: Growth,
     failure: Failure,
-    /// The pause between two attempts to write, which a shutdown cuts short.
+    /// Delay between write retries, interrupted by shutdown.
     retries: Pause,
     metrics: OnceLock<Arc<Metrics>>,
 }
 
-/// Counts what the log did since it was opened.
+/// Activity counters since the log was opened.
 #[derive(Debug, Default)]
 pub(crate) struct LogCounters {
-    /// Number of transactions, each with one fsync.
+    /// Number of commits, each with one fsync.
     pub(crate) commits: AtomicU64,
-    /// Number of entries in these transactions.
+    /// Number of entries in those commits.
     pub(crate) entries: AtomicU64,
 }
 
-/// Number of bytes of entries that no snapshot holds yet.
+/// Size of the entries not yet covered by a snapshot, in bytes.
 #[derive(Debug)]
 struct Growth {
     bytes: AtomicU64,
@@ -98,8 +99,8 @@ impl Growth {
 }
 
 impl LogStore {
-    /// Starts the writer. `unsnapshotted` is the size in bytes of the entries that no snapshot
-    /// holds.
+    /// Starts the writer thread. `unsnapshotted` is the size in bytes of the entries after the
+    /// latest snapshot.
     pub(crate) fn start(disk: Disk, unsnapshotted: u64, failure: Failure) -> io::Result<Self> {
         let growth = Growth {
             bytes: AtomicU64::new(unsnapshotted),
@@ -115,7 +116,7 @@ impl LogStore {
         Ok(Self { shared, writer })
     }
 
-    /// Reports the time of each append from now on. Only the first call counts.
+    /// Enables append latency metrics. Later calls are ignored.
     pub(crate) fn report_to(&self, metrics: &Arc<Metrics>) {
         self.shared.metrics.get_or_init(|| metrics.clone());
     }
@@ -124,8 +125,8 @@ impl LogStore {
         &self.shared.counters
     }
 
-    /// Waits until the entries that no snapshot holds have `limit` bytes, then begins to count
-    /// anew.
+    /// Waits until the entries not covered by a snapshot reach `limit` bytes, then resets the
+    /// count.
     pub(crate) async fn grown_by(&self, limit: u64) {
         let growth = &self.shared.growth;
         growth.limit.store(limit, Ordering::SeqCst);
@@ -135,13 +136,12 @@ impl LogStore {
         growth.bytes.store(0, Ordering::SeqCst);
     }
 
-    /// From now on, a commit that the disk refuses is not tried again, because this server is
-    /// shutting down.
+    /// Disables retries of failed commits, for shutdown.
     pub(crate) fn stop_retrying(&self) {
         self.shared.retries.end();
     }
 
-    /// Writes what is queued, and closes the file.
+    /// Flushes queued writes and closes the file.
     pub(crate) async fn close(&self) {
         self.writer.close().await;
         self.shared.disk.close();
@@ -151,7 +151,7 @@ impl LogStore {
         self.writer.send(job).map_err(|Closed| self.refusal())
     }
 
-    /// Sends a job and waits until it is on disk.
+    /// Submits a job and waits until it is durable.
     async fn written(&self, job: impl FnOnce(Done) -> Job + Send) -> io::Result<()> {
         let (done, answer) = oneshot::channel();
         self.send(job(done))?;
@@ -181,8 +181,8 @@ impl Shared {
         self.tail.lock()
     }
 
-    /// Like [`Self::read`], but waits while the disk fails, because an error returned from here
-    /// ends Raft.
+    /// Reads like [`Self::read`], but retries while the disk is failing, because an error here
+    /// stops Raft.
     async fn read_patiently(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
         let mut attempts = READ_ATTEMPTS;
         loop {
@@ -190,30 +190,29 @@ impl Shared {
                 Err(error) if error.kind() != io::ErrorKind::InvalidData && attempts > 0 => error,
                 result => return result,
             };
-            // The failure is for good: the file will not be opened again.
+            // The failure is permanent, so the file will not be reopened.
             if self.failure.get().is_some() {
                 return Err(error);
             }
-            // Not counted while the disk is known to fail. Otherwise the writer may be about to
-            // report a failure.
+            // Attempts do not count during a known disk failure. Otherwise retry a few times, as
+            // the writer may be about to report one.
             if self.failure.refusal().is_none() {
                 attempts -= 1;
             }
-            tracing::debug!(%error, "reading the raft log is tried again");
+            tracing::debug!(%error, "retrying raft log read");
             rt::sleep(READ_AGAIN_AFTER).await;
             self.failure.settled().await;
         }
     }
 
-    /// Entries from `start` to `end` (exclusive): as many as fit in `limit` bytes, but at least
-    /// one.
+    /// Reads entries in `start..end`, up to `limit` bytes but at least one.
     fn read(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
         let (start, mut newer, boundary, view) = {
             let tail = self.tail();
             let start = tail.purged().map_or(start, |purged| start.max(purged.index + 1));
             let boundary = tail.first_index().unwrap_or(u64::MAX);
-            // Taken under the lock: an entry that leaves the tail afterwards is already in the file
-            // that this view shows.
+            // Take the view under the lock, so that it contains any entry evicted from the tail
+            // afterwards.
             let view = if start < boundary.min(end) { Some(self.disk.view()?) } else { None };
             (start, tail.entries(start, end, limit), boundary, view)
         };
@@ -247,8 +246,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
         self.shared.read_patiently(start, end, READ_BYTES).await
     }
 
-    /// Yields entries in pieces, so that applying a long log needs little memory. Ends early if the
-    /// log does.
+    /// Streams entries in chunks to bound memory use during replay. Stops at the end of the log.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -326,8 +324,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             entries.iter().for_each(|entry| tail.push(entry.clone()));
         }
         self.send(Job::Append { entries, flushed: Flushed::new(callback) })?;
-        // The runtime runs Raft right after each task that proposes, so entries would come one by
-        // one. While the disk works, let the other tasks propose: theirs come as one batch.
+        // The runtime schedules Raft right after each proposer, which would append entries one at a
+        // time. Yield so that other proposals accumulate into a batch during the disk write.
         rt::yield_now().await;
         Ok(())
     }
@@ -336,8 +334,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let from = last.map_or(0, |last| last.index + 1);
         self.shared.tail().remove_from(from);
         self.written(|done| Job::Truncate { from, done }).await?;
-        // Removed again, because an append that was under way may have marked some of these entries
-        // as on disk.
+        // Truncate again: an in-flight append may have marked some of these entries as flushed.
         self.shared.tail().remove_from(from);
         Ok(())
     }
@@ -348,7 +345,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 }
 
-/// The start and the exclusive end of a range of indexes.
+/// Converts a range of indexes to a half-open `(start, end)` pair.
 fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,

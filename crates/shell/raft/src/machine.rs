@@ -1,7 +1,7 @@
-//! Raft's state machine: committed entries become versions of the store. Commands are applied on a
-//! thread of their own, so that a batch holds up no task; a single brief one is applied in passing,
-//! because waking the thread and being woken again costs several times as much. Building a snapshot
-//! holds up neither.
+//! The Raft state machine, which turns committed entries into store versions. Commands are applied
+//! on a dedicated thread so that batches do not block the runtime. A single cheap command is
+//! applied inline, because the thread handoff would cost several times more. Snapshots are built
+//! concurrently.
 
 mod applier;
 mod builder;
@@ -34,16 +34,15 @@ use builder::Builder;
 
 pub(crate) use applier::check_agreed;
 
-/// Size of the entries that are applied as one batch, in bytes, approximately.
+/// Approximate maximum size of an apply batch, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// The state machine. Clones share it.
+/// Shared handle to the state machine.
 #[derive(Clone)]
 pub(crate) struct Machine {
-    /// The thread.
     worker: Arc<Worker<Job>>,
-    /// What the thread works with. Raft never asks for two things at a time, so nobody waits here.
-    /// The standard mutex, because its poisoning stops the machine after a panic in a command.
+    /// Uncontended, since Raft serializes its calls. A `std` mutex, because poisoning stops the
+    /// machine after a panic in a command.
     applier: Arc<Mutex<Applier>>,
     publisher: Arc<Publisher>,
     builder: Builder,
@@ -51,7 +50,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Starts the thread with the version from the newest snapshot.
+    /// Starts the apply thread from the version restored from the latest snapshot.
     pub(crate) fn start(
         version: Version,
         snapshots: Snapshots,
@@ -63,8 +62,8 @@ impl Machine {
         let applier = Arc::new(Mutex::new(applier));
         let at_work = applier.clone();
         let worker = Worker::start("raft-apply", move |jobs| {
-            // After a panic the lock is poisoned, and nothing more may be applied: the jobs are
-            // dropped, which tells those who wait.
+            // A poisoned lock means a command panicked. Apply nothing more; dropping the jobs
+            // notifies their waiters.
             if let Ok(mut applier) = at_work.lock() {
                 applier.work(jobs);
             }
@@ -73,7 +72,7 @@ impl Machine {
         Ok(Self { worker: Arc::new(worker), applier, publisher, builder, failure })
     }
 
-    /// Reports the time of applying each command from now on.
+    /// Enables per-command apply latency metrics.
     pub(crate) fn report_to(&self, metrics: &Arc<metrics::Metrics>) {
         if let Ok(mut applier) = self.applier.lock() {
             applier.report_to(metrics.clone());
@@ -84,24 +83,23 @@ impl Machine {
         &self.publisher
     }
 
-    /// The number of attempts at a snapshot that have ended, successfully or not.
+    /// Subscribes to the count of finished snapshot attempts, including failures.
     pub(crate) fn finished_snapshots(&self) -> watch::Receiver<u64> {
         self.builder.finished()
     }
 
-    /// The number of snapshots that were written since the start.
+    /// Returns the number of snapshots written since startup.
     pub(crate) fn built_snapshots(&self) -> u64 {
         self.builder.built()
     }
 
-    /// The size of the newest snapshot on disk, in bytes.
+    /// Returns the size of the latest snapshot file, in bytes.
     pub(crate) fn snapshot_bytes(&self) -> u64 {
         self.builder.snapshots().newest_bytes()
     }
 
-    /// Writes a last snapshot, after [`Self::close`]. Then the next start need not apply the log
-    /// again. That is faster, and a later release with stricter rules does not judge again what
-    /// this one accepted.
+    /// Writes a final snapshot after [`Self::close`]. The next startup then skips log replay, which
+    /// is faster and stops a stricter later release from revalidating accepted commands.
     pub(crate) async fn keep(&self) {
         let (version, snapshots) = (self.publisher.version(), self.builder.snapshots().clone());
         if snapshots.has(&version) {
@@ -110,18 +108,18 @@ impl Machine {
         match rt::blocking(move || snapshots.keep(&version)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::warn!(%error, "no snapshot was written at the end; the log has everything");
+                tracing::warn!(%error, "failed to write a snapshot at shutdown; no data is lost");
             }
-            Err(_) => tracing::warn!("no snapshot was written at the end; the log has everything"),
+            Err(_) => tracing::warn!("failed to write a snapshot at shutdown; no data is lost"),
         }
     }
 
-    /// The index up to which snapshots replace the log.
+    /// Returns the index up to which the log can be purged.
     pub(crate) fn purgeable(&self) -> Option<u64> {
         self.builder.snapshots().purgeable()
     }
 
-    /// Waits until a running snapshot is written, then ends the thread.
+    /// Stops the apply thread and waits for any snapshot in progress.
     pub(crate) async fn close(&self) {
         self.worker.close().await;
         self.builder.idle().await;

@@ -1,5 +1,5 @@
-//! The network to other servers. There are none yet, so every call answers that the other server
-//! cannot be reached, which Raft takes for a server that is down.
+//! Stub Raft transport for single-server clusters. Every RPC fails as unreachable, which Raft
+//! treats as a server that is down.
 
 use std::future::Future;
 

@@ -1,4 +1,4 @@
-//! How consensus is opened.
+//! Options for opening the Raft log.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -6,45 +6,44 @@ use metrics::Metrics;
 
 use crate::propose::MAX_COMMAND_BYTES;
 
-/// Where the log and the snapshots are kept.
+/// Location of the log and snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Storage {
     /// In memory, with nothing on disk.
     Memory,
-    /// In `raft/` below this data directory, which is made if it is missing.
+    /// In `raft/` under this data directory, which is created if missing.
     Directory(PathBuf),
 }
 
-/// How consensus is opened.
+/// Storage, bootstrap and limit settings for Raft.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Where the log and the snapshots are kept.
     pub storage: Storage,
     /// The `host:port` at which other servers reach this one.
     pub server_address: String,
-    /// If the log is empty, whether to make a new cluster of this server alone. Otherwise an empty
-    /// server waits until it is added to a cluster.
+    /// Bootstraps a single-server cluster if the log is empty. Otherwise an empty server waits to
+    /// be added to a cluster.
     pub bootstrap: bool,
     /// Size of the log entries after which a snapshot is written, in bytes.
     pub snapshot_after_bytes: u64,
-    /// Pause after a snapshot that the disk refused.
+    /// Delay before retrying a failed snapshot.
     pub snapshot_retry_after: Duration,
-    /// Size of the largest encoded command, in bytes.
+    /// Maximum size of an encoded command, in bytes.
     pub max_command_bytes: usize,
-    /// Total size of the commands that may be under way, in bytes. Further proposals wait.
+    /// Maximum total size of in-flight commands, in bytes. Further proposals are queued.
     pub in_flight_bytes: u32,
-    /// Total size of the commands that may wait to begin, in bytes; each counts as 1 KiB at least.
-    /// Further proposals are refused.
+    /// Maximum total size of queued commands, in bytes; each counts as at least 1 KiB. Further
+    /// proposals are rejected.
     pub waiting_bytes: u32,
-    /// The newest version of commands that this server knows ([`state::Command::since`]).
+    /// Highest apply version that this server supports ([`state::Command::since`]).
     pub apply_version: u32,
-    /// Receives the times of writing the log and of applying commands.
+    /// Registry for log write and apply latencies.
     pub metrics: Arc<Metrics>,
 }
 
 impl Options {
-    /// The defaults: make a cluster if there is none, a snapshot every 16 MiB, 64 MiB under way, 64
-    /// MiB waiting.
+    /// Returns the defaults: bootstrap enabled, a snapshot every 16 MiB, 64 MiB in flight and 64
+    /// MiB queued.
     pub fn new(storage: Storage, server_address: impl Into<String>) -> Self {
         Self {
             storage,

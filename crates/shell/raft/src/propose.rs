@@ -1,5 +1,5 @@
-//! Proposing: a command gets the leader's time, waits for room, and goes to Raft until it is
-//! decided.
+//! Proposals: a command is timestamped, waits for in-flight capacity, and is submitted to Raft
+//! until it is applied or rejected.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,36 +22,36 @@ use crate::{
     types::{Outcome, TypeConfig, Write},
 };
 
-/// Size of the largest encoded command, in bytes, unless the options say otherwise: the largest
-/// value of a key (512 KiB), and [room for the rest](ROOM_BESIDE_VALUE).
+/// Default maximum size of an encoded command, in bytes: the maximum KV value (512 KiB) plus
+/// [overhead](ROOM_BESIDE_VALUE).
 pub const MAX_COMMAND_BYTES: usize = (512 << 10) + ROOM_BESIDE_VALUE;
-/// Number of bytes that a command may have beside the value of a key.
+/// Allowance for the parts of a command other than the KV value, in bytes.
 pub const ROOM_BESIDE_VALUE: usize = 64 << 10;
 
-/// Number of bytes for which a waiting proposal counts at least. Even a short one takes memory for
-/// its task and its channel. With 64 MiB, at most 65,536 proposals wait.
+/// Minimum size charged for a queued proposal, covering its task and channel. With 64 MiB, at most
+/// 65,536 proposals are queued.
 const LEAST_WAITING_BYTES: u32 = 1 << 10;
 
-/// How long a proposal waits for somebody to lead.
+/// Maximum time that a proposal waits for a leader.
 const LEADER_WAIT: Duration = Duration::from_secs(2);
-/// Pause between two attempts during that time.
+/// Delay between attempts while waiting for a leader.
 const RETRY_AFTER: Duration = Duration::from_millis(5);
 
-/// The state that all proposals share.
+/// State shared by all proposals.
 #[derive(Clone)]
 pub(crate) struct Proposer {
     raft: Raft<TypeConfig, Machine>,
     machine: Machine,
     failure: Failure,
-    /// Room for commands under way: one permit a byte.
+    /// Capacity for in-flight commands, one permit per byte.
     room: Arc<Semaphore>,
     capacity: u32,
-    /// Size of the largest command, in bytes.
+    /// Maximum command size, in bytes.
     largest: usize,
-    /// Room for commands that wait to begin: one permit a byte.
+    /// Capacity for queued commands, one permit per byte.
     line: Arc<Semaphore>,
     line_capacity: u32,
-    /// The newest version of commands that this server knows.
+    /// Highest apply version that this server supports.
     apply_version: u32,
     pub(crate) time: Arc<LeaderTime>,
 }
@@ -84,7 +84,7 @@ impl Proposer {
         command: Command,
     ) -> Result<Reply, ProposeError> {
         let agreed = self.machine.publisher().version().store.apply_version();
-        // A server must not agree on newer commands than it knows itself, or it would stop.
+        // Raising the version beyond what this server supports would halt it.
         let (needs, agreed) = match command {
             Command::RaiseApplyVersion { version } => (version, self.apply_version),
             _ => (command.since(), agreed),
@@ -101,7 +101,7 @@ impl Proposer {
             return Err(ProposeError::Failed { reason });
         }
         let room = self.room_for(size).await?;
-        // The command takes room until it is decided, even if the caller has gone.
+        // The command holds its permit until it is resolved, even if the caller is cancelled.
         let attempt = rt::Uncancelled::new(self.clone().write(Write(bytes.into()), room));
         tokio::select! {
             biased;
@@ -110,8 +110,7 @@ impl Proposer {
         }
     }
 
-    /// Takes room for `size` bytes. If there is none, waits in line, unless the line is full as
-    /// well.
+    /// Acquires in-flight capacity for `size` bytes, queueing for it unless the queue is also full.
     async fn room_for(&self, size: usize) -> Result<OwnedSemaphorePermit, ProposeError> {
         let size = u32::try_from(size).unwrap_or(u32::MAX);
         let wanted = size.min(self.capacity);
@@ -129,22 +128,22 @@ impl Proposer {
         room.map_err(|_| ProposeError::Stopped)
     }
 
-    /// The log time, and the wall time if it differs and every server can apply it.
+    /// Returns the log time, plus the wall time if it differs and all servers support it.
     pub(crate) fn now(&self) -> (u64, Option<u64>) {
         let store = self.machine.publisher().version().store.clone();
         let (now, wall) = self.time.now(store.now());
         (now, (wall != now && store.apply_version() >= WALL_CLOCK).then_some(wall))
     }
 
-    /// Tries until the command is applied or refused. Trying again is safe, because the store knows
-    /// the request id.
+    /// Retries until the command is applied or rejected. Retries are safe because the store
+    /// deduplicates by request ID.
     async fn write(self, write: Write, room: OwnedSemaphorePermit) -> Result<Reply, ProposeError> {
         let deadline = rt::now() + LEADER_WAIT;
         let result = loop {
             let error = match self.raft.client_write(write.clone()).await {
                 Ok(written) => match written.data {
                     Outcome::Reply(reply) => break Ok(reply),
-                    // Cannot happen: a command is always answered with its reply.
+                    // Unreachable: applying a command always produces a reply.
                     Outcome::Nothing => break Err(ProposeError::Stopped),
                 },
                 Err(error) => error,
@@ -174,8 +173,8 @@ impl Proposer {
         }
     }
 
-    /// A new leader may still name nobody or itself as the leader. Then the write is tried again
-    /// until the deadline.
+    /// Handles a redirect. Right after an election it may name no leader or this server; the write
+    /// is then retried until the deadline.
     fn forwarded(
         &self,
         to: ForwardToLeader<TypeConfig>,
@@ -196,7 +195,7 @@ impl Proposer {
             (Some(reason), _) => ProposeError::Unconfirmed { reason },
             (None, Fatal::Stopped) => ProposeError::Stopped,
             (None, fatal) => {
-                let reason = format!("consensus has failed: {fatal}; start the agent anew");
+                let reason = format!("consensus has failed: {fatal}; restart the agent");
                 self.failure.set(&reason);
                 ProposeError::Unconfirmed { reason: reason.into() }
             }
@@ -204,7 +203,7 @@ impl Proposer {
     }
 }
 
-/// Refuses a command that some server of the cluster does not know yet.
+/// Rejects a command that not all servers support yet.
 const fn check_version(needs: u32, command: &'static str, agreed: u32) -> Result<(), ProposeError> {
     if needs > agreed {
         return Err(ProposeError::TooNew { command, needs, agreed });
@@ -217,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_that_not_every_server_knows_is_refused_in_one_line() {
+    fn rejects_command_newer_than_apply_version() {
         assert!(check_version(2, "KvPut", 2).is_ok());
         let error = check_version(3, "KvPut", 2).unwrap_err().to_string();
         assert_eq!(

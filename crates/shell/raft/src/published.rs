@@ -1,4 +1,4 @@
-//! What readers see: the newest version, and each committed batch of commands.
+//! Publication of the latest store version and of committed batches to readers.
 
 use std::{fmt, sync::Arc};
 
@@ -12,7 +12,7 @@ use crate::{
     watch::Watchers,
 };
 
-/// Number of batches that a subscriber may lag behind. After that it must read everything anew.
+/// Maximum number of batches that a subscriber may lag before it must rescan.
 const BACKLOG: usize = 256;
 
 /// A committed batch of commands.
@@ -20,26 +20,25 @@ const BACKLOG: usize = 256;
 pub struct Published {
     /// The store after the batch.
     pub store: Arc<Store>,
-    /// Every row that the batch wrote or deleted, in order; a row may be named more than once.
+    /// Rows that the batch wrote or deleted, in order and possibly repeated.
     pub touched: Vec<Touched>,
 }
 
-/// What a [`Subscription`] yields.
+/// An event from a [`Subscription`].
 #[derive(Clone, Debug)]
 pub enum Change {
     /// The next batch.
     Batch(Arc<Published>),
-    /// Batches were missed, or the store was replaced as a whole: read everything anew from
-    /// `Consensus::store`.
+    /// Batches were missed or the store was replaced; reload everything from `Consensus::store`.
     Rescan,
 }
 
-/// The committed batches since the moment of subscribing, or those that changed some tables.
+/// Stream of the batches committed after subscribing, optionally filtered by table.
 #[derive(Debug)]
 pub struct Subscription(broadcast::Receiver<Change>);
 
 impl Subscription {
-    /// The next change; `None` once this server's consensus has ended.
+    /// Returns the next change, or `None` once Raft has stopped.
     pub async fn next(&mut self) -> Option<Change> {
         match self.0.recv().await {
             Ok(change) => Some(change),
@@ -49,10 +48,10 @@ impl Subscription {
     }
 }
 
-/// Those who want to hear of the same tables. Others are not woken: for a single write that would
-/// cost more than the write.
+/// Subscribers with the same table filter. Waking uninterested subscribers would cost more than a
+/// single write.
 struct Audience {
-    /// `None`: all tables.
+    /// Table filter; `None` matches all tables.
     tables: Option<&'static [TableId]>,
     changes: broadcast::Sender<Change>,
 }
@@ -64,12 +63,12 @@ impl Audience {
     }
 
     fn tell(&self, change: &Change) {
-        // An error only means that nobody listens any more.
+        // Fails only if there are no receivers.
         let _ = self.changes.send(change.clone());
     }
 }
 
-/// The sending side. It applies writes; everybody else only reads.
+/// The publishing side, written only by the applier.
 pub(crate) struct Publisher {
     version: ArcSwap<Version>,
     watchers: Watchers,
@@ -87,7 +86,6 @@ impl Publisher {
         }
     }
 
-    /// The newest version.
     pub(crate) fn version(&self) -> Arc<Version> {
         self.version.load_full()
     }
@@ -107,13 +105,13 @@ impl Publisher {
         Subscription(subscription)
     }
 
-    /// The term of the last applied entry. Receivers are woken only when the term changes.
+    /// Subscribes to the term of the last applied entry.
     pub(crate) fn applied_term(&self) -> watch::Receiver<u64> {
         self.applied_term.subscribe()
     }
 
-    /// Makes a version visible, then wakes the readers that wait for these rows, then tells the
-    /// subscribers. In this order no wake-up is lost (see [`crate::watch`]).
+    /// Makes a version visible, then wakes blocking queries, then notifies subscribers. This order
+    /// prevents lost wakeups (see [`crate::watch`]).
     pub(crate) fn publish(&self, version: Version, touched: Vec<Touched>) {
         let store = version.store.clone();
         let is_new = !Arc::ptr_eq(&store, &self.version.load().store);

@@ -1,8 +1,8 @@
-//! Giving the room of removed files back to the system, a little at a time.
+//! Throttled release of the disk space of deleted files.
 //!
-//! The system frees a file's blocks and cached pages when it is closed for the last time. After a
-//! snapshot, a whole older one and as much log go. Freed at once, they keep disk and processors
-//! busy while the log's syncs, on which writes wait, are to be quick.
+//! The OS frees a file's blocks and cached pages on its last close. Each snapshot obsoletes an
+//! older snapshot and about as much log. Freeing them at once would delay the log's syncs, and thus
+//! all writes.
 
 use std::{
     fs::{self, File},
@@ -15,25 +15,25 @@ use std::{
 
 use crate::rt::{Pause, Worker};
 
-/// Number of bytes that are cut off a removed file at a time; as many as a segment of the log has.
+/// Bytes truncated from a deleted file per step; the size of a log segment.
 const PIECE: u64 = 8 << 20;
-/// Pause after each piece.
+/// Delay after each step.
 const PAUSE: Duration = Duration::from_millis(10);
-/// Most files of one batch that are freed with pauses. Further ones are closed at once, so that the
-/// disk does not fill up with what is removed.
+/// Maximum number of files per batch that are freed gradually. The rest are closed immediately, so
+/// deleted files cannot fill the disk.
 const MAX_WAITING: usize = 256;
 
-/// What holds a removed file open.
+/// An open handle to a deleted file.
 pub(crate) trait Removed: Sized + Send + 'static {
-    /// Frees a piece of the file. Returns what is left of it.
+    /// Frees part of the file and returns the remainder, if any.
     fn free_piece(self) -> Option<Self>;
 }
 
-/// Frees removed files on a thread that starts with the first one. When this is dropped, the rest
-/// is freed without pauses.
+/// Frees deleted files on a lazily started thread. After drop, the remaining files are freed
+/// without delays.
 #[derive(Debug)]
 pub(crate) struct Reclaimer<T> {
-    /// `None` if the system has refused a thread.
+    /// `None` if the thread could not be spawned.
     worker: OnceLock<Option<Worker<T>>>,
     pause: Arc<Pause>,
 }
@@ -45,7 +45,7 @@ impl<T> Default for Reclaimer<T> {
 }
 
 impl<T: Removed> Reclaimer<T> {
-    /// Does not wait, unless there is no thread to be had: then the file is freed here and now.
+    /// Queues a file for release, or frees it immediately if the thread could not be spawned.
     pub(crate) fn free(&self, removed: T) {
         let start = || {
             let pause = self.pause.clone();
@@ -56,7 +56,7 @@ impl<T: Removed> Reclaimer<T> {
         }
     }
 
-    /// Whether it was given a file.
+    /// Returns `true` if any file has been submitted.
     #[cfg(test)]
     pub(crate) fn has_begun(&self) -> bool {
         self.worker.get().is_some()
@@ -80,15 +80,15 @@ fn free_all<T: Removed>(mut all: Vec<T>, mut pause: impl FnMut()) {
     }
 }
 
-/// A long file without a name, which is cut shorter and shorter.
+/// An unlinked file that is freed by repeated truncation.
 #[derive(Debug)]
 pub(crate) struct Unlinked(File);
 
 impl Unlinked {
-    /// Removes a file. `None` if nothing is left to free: it could not be opened, or it has another
-    /// name too, as in a backup made of hard links.
+    /// Unlinks a file. Returns `None` if there is nothing to free: it could not be opened, or has
+    /// another link, as in a hard-linked backup.
     pub(crate) fn remove(path: &Path) -> io::Result<Option<Self>> {
-        // What a symbolic link leads to keeps its name, and so it is not touched either.
+        // A symlink's target keeps its link, so it is not truncated either.
         let file = File::options().write(true).open(path).ok();
         fs::remove_file(path)?;
         Ok(file.filter(|file| file.metadata().is_ok_and(|about| about.nlink() == 0)).map(Self))
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_file_goes_piece_by_piece_with_a_pause_after_each() {
+    fn frees_large_file_in_throttled_steps() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("snapshot");
         let file = file_of(&path, 2 * PIECE + 5);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_has_another_name_stays_whole() {
+    fn does_not_truncate_linked_files() {
         let folder = tempfile::tempdir().unwrap();
         let [backup, hard, soft] = ["backup", "hard", "soft"].map(|name| folder.path().join(name));
         file_of(&backup, 2 * PIECE);
@@ -140,7 +140,7 @@ mod tests {
         assert_eq!(fs::metadata(&backup).unwrap().len(), 2 * PIECE);
     }
 
-    /// Tells the name of the thread that frees it.
+    /// Reports the name of the thread that frees it.
     struct Telling(mpsc::SyncSender<Option<String>>);
 
     impl Removed for Telling {
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn all_files_are_freed_aside_even_after_the_end() {
+    fn frees_all_files_in_background_even_after_drop() {
         let (tell, told) = mpsc::sync_channel(3);
         let reclaimer = Reclaimer::default();
         (0..3).for_each(|_| reclaimer.free(Telling(tell.clone())));
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn files_do_not_pile_up_behind_the_pauses() {
+    fn throttled_backlog_is_bounded() {
         let (tell, _told) = mpsc::sync_channel(2 * MAX_WAITING);
         let mut pauses = 0;
         free_all((0..2 * MAX_WAITING).map(|_| Telling(tell.clone())).collect(), || pauses += 1);

@@ -1,6 +1,6 @@
-//! The door to the runtime. Only through this module, server code starts tasks and threads, waits,
-//! reads clocks, draws random numbers and opens channels. So a simulator can take the place of
-//! tokio and the machine.
+//! Runtime abstraction. Server code spawns tasks and threads, sleeps, reads clocks, draws random
+//! numbers and creates channels only through this module, so a simulator can replace tokio and the
+//! OS.
 
 mod pause;
 mod uncancelled;
@@ -42,11 +42,10 @@ pub async fn yield_now() {
     tokio::task::yield_now().await;
 }
 
-/// Runs blocking work, such as file access or a long computation, on a thread where it holds up no
-/// task.
+/// Runs blocking work, such as file I/O or a long computation, on the blocking pool.
 ///
 /// # Errors
-/// [`Closed`] when the work panicked or the runtime is ending.
+/// Returns [`Closed`] if the work panicked or the runtime is shutting down.
 pub async fn blocking<T, F>(work: F) -> Result<T, Closed>
 where
     F: FnOnce() -> T + Send + 'static,
@@ -55,12 +54,12 @@ where
     tokio::task::spawn_blocking(work).await.map_err(|_| Closed)
 }
 
-/// How long the machine has slept since it was started. [`now`] does not count this time.
+/// Returns the total system suspend time since boot, which [`now`] excludes.
 pub fn asleep() -> Duration {
     #[cfg(target_os = "linux")]
     {
         use rustix::time::{ClockId, clock_gettime};
-        // Read in this order, so that the time between the two readings does not count as sleep.
+        // Read in this order, so that the gap between the readings does not count as suspend time.
         let since_start = clock_gettime(ClockId::Boottime);
         let awake = clock_gettime(ClockId::Monotonic);
         let span = |at: rustix::time::Timespec| Duration::try_from(at).unwrap_or_default();
@@ -70,7 +69,7 @@ pub fn asleep() -> Duration {
     Duration::ZERO
 }
 
-/// Time since the machine was started, including its sleep. Virtual time does not affect it.
+/// Returns the time since boot, including suspend. Unaffected by virtual time.
 pub fn uptime() -> Duration {
     use rustix::time::{ClockId, clock_gettime};
     #[cfg(target_os = "linux")]
@@ -80,30 +79,25 @@ pub fn uptime() -> Duration {
     Duration::try_from(clock_gettime(clock)).unwrap_or_default()
 }
 
-/// The monotonic clock.
+/// Reads the monotonic clock.
 pub fn now() -> Instant {
     Instant::now()
 }
 
-/// Waits until `deadline`.
 pub async fn sleep_until(deadline: Instant) {
     tokio::time::sleep_until(deadline).await;
 }
 
-/// Waits for `span`.
 pub async fn sleep(span: Duration) {
     tokio::time::sleep(span).await;
 }
 
-/// The future's output, if it comes before `deadline`.
-///
-/// # Errors
-/// [`Elapsed`] if it does not.
+/// Awaits `future` until `deadline`.
 pub async fn timeout_at<F: Future>(deadline: Instant, future: F) -> Result<F::Output, Elapsed> {
     tokio::time::timeout_at(deadline, future).await
 }
 
-/// The system clock, milliseconds since the Unix epoch; 0 before it.
+/// Returns the system time in milliseconds since the Unix epoch, or 0 if it is earlier.
 pub fn unix_millis() -> u64 {
     let millis = SystemTime::now()
         .duration_since(SystemTime::UNIX_EPOCH)
@@ -115,16 +109,16 @@ pub fn unix_millis() -> u64 {
 
 #[cfg(any(test, feature = "test-util"))]
 thread_local! {
-    /// Milliseconds that a test adds to the system clock, as its own thread sees it.
+    /// Per-thread offset that tests add to the system clock, in milliseconds.
     pub static CLOCK_ERROR: std::cell::Cell<i64> = const { std::cell::Cell::new(0) };
 }
 
-/// 64 random bits.
+/// Returns 64 random bits.
 pub fn random() -> u64 {
     rand::random()
 }
 
-/// A new id for a request that enters the cluster here.
+/// Generates an ID for a request that enters the cluster at this server.
 pub fn request_id() -> RequestId {
     RequestId(random(), random())
 }

@@ -1,8 +1,9 @@
-//! Snapshots: a version of the store in one file, `raft/snapshot-<index>`, which replaces the log
-//! up to that index.
+//! Snapshot management. `raft/snapshot-<index>` holds one store version and replaces the log up to
+//! that index.
 //!
-//! The newest two are kept, and the log since the older one. If the newest is damaged, moving it
-//! away loses nothing. A server in memory keeps the version itself as the snapshot.
+//! The latest two snapshots and the log since the older one are retained, so a corrupt latest
+//! snapshot can be removed without data loss. An in-memory server uses the version itself as its
+//! snapshot.
 
 use std::{
     fs, io,
@@ -30,7 +31,7 @@ pub(crate) enum SnapshotData {
     Memory(Arc<Store>),
 }
 
-/// The snapshots of this server. Clones share them.
+/// Shared handle to this server's snapshots.
 #[derive(Clone, Debug)]
 pub(crate) struct Snapshots {
     /// `None` if everything is in memory.
@@ -47,7 +48,7 @@ struct Kept {
 }
 
 impl Snapshots {
-    /// An empty set that will never write to disk.
+    /// Creates an empty set that never writes to disk.
     pub(crate) fn in_memory() -> Self {
         Self { directory: None, kept: Arc::default(), reclaimer: Arc::default() }
     }
@@ -76,7 +77,7 @@ impl Snapshots {
         Ok((Self { directory: Some(directory.into()), kept, reclaimer: Arc::default() }, version))
     }
 
-    /// Writes a version as the newest snapshot, and removes all but the newest two. Blocks.
+    /// Saves `version` as the latest snapshot and removes all but the latest two. Blocking.
     pub(crate) fn keep(&self, version: &Version) -> io::Result<()> {
         let Some(LogId { index, .. }) = version.applied else { return Ok(()) };
         let data = match &self.directory {
@@ -101,12 +102,11 @@ impl Snapshots {
         Ok(())
     }
 
-    /// The newest snapshot.
     pub(crate) fn newest(&self) -> Option<(SnapshotMeta, SnapshotData)> {
         self.lock().newest.clone()
     }
 
-    /// The size of the newest snapshot on disk, in bytes.
+    /// Returns the size of the latest snapshot file, in bytes.
     pub(crate) fn newest_bytes(&self) -> u64 {
         match self.newest() {
             Some((_, SnapshotData::File(path))) => fs::metadata(path).map_or(0, |file| file.len()),
@@ -114,13 +114,13 @@ impl Snapshots {
         }
     }
 
-    /// Whether the newest snapshot is of this version.
+    /// Returns `true` if the latest snapshot is at the index of `version`.
     pub(crate) fn has(&self, version: &Version) -> bool {
         let newest = self.newest().and_then(|(meta, _)| meta.last_log_id);
         newest.map(|id| id.index) == version.applied.map(|id| id.index)
     }
 
-    /// The index up to which the log is not needed any more.
+    /// Returns the index up to which the log can be purged.
     pub(crate) fn purgeable(&self) -> Option<u64> {
         let kept = self.lock();
         match &self.directory {
@@ -134,7 +134,7 @@ impl Snapshots {
     }
 }
 
-/// Reads the version in a snapshot of this server or another one. Blocks.
+/// Loads the version from a local or received snapshot. Blocking.
 pub(crate) fn load(meta: &SnapshotMeta, data: SnapshotData) -> io::Result<Version> {
     let store = match data {
         SnapshotData::Memory(store) => store,
@@ -146,8 +146,8 @@ pub(crate) fn load(meta: &SnapshotMeta, data: SnapshotData) -> io::Result<Versio
     Ok(Version { store, applied: meta.last_log_id, servers: meta.last_membership.clone() })
 }
 
-/// Removes all snapshots but these two. A file that cannot be removed only takes room, so it does
-/// not make the new snapshot fail.
+/// Removes all snapshots except `newest` and `older`. Failures only waste disk space and do not
+/// fail the new snapshot.
 fn remove_others(
     directory: &Path,
     newest: u64,
@@ -162,7 +162,7 @@ fn remove_others(
             Ok(Some(file)) => reclaimer.free(file),
             Ok(None) => {}
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "an old snapshot is left; remove it");
+                tracing::warn!(path = %path.display(), %error, "failed to remove an old snapshot; delete it manually");
             }
         }
     }

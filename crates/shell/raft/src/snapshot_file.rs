@@ -1,6 +1,6 @@
-//! The file of a snapshot: a header that reveals damage, a part about the log, and the store. It is
-//! written under another name, synced and renamed, so a file with a snapshot's name is complete.
-//! Neither writing nor reading has it in memory as a whole.
+//! The snapshot file format: a checksummed header, Raft metadata and the store. A file is written
+//! under a temporary name, synced and renamed, so a snapshot is always complete. Reads and writes
+//! are streamed.
 
 use std::{
     ffi::OsString,
@@ -21,23 +21,23 @@ use crate::{
 };
 
 const MAGIC: [u8; 8] = *b"PCNSNAP\n";
-/// Version of the file's format. It rises when older releases could not read the file.
+/// Format version. Incremented when older releases cannot read the file.
 const FORMAT: u32 = 1;
-/// Size of the header, in bytes: magic, format, length of the body, length of the part about the
-/// log, and the CRC-32 of all that and the body.
+/// Header size in bytes: magic, format version, body length, metadata length, and a CRC-32 of those
+/// fields and the body.
 const HEADER: usize = 8 + 4 + 8 + 4 + CHECKSUM;
 const CHECKSUM: usize = 4;
-/// Number of bytes after which the disk is given what was written.
+/// Number of bytes written between syncs.
 const PIECE: usize = 1 << 20;
 /// Suffix of a file that is still being written.
 pub(crate) const UNFINISHED: &str = ".tmp";
 
-/// Why a file cannot be used as a snapshot.
+/// Failure to read a snapshot file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReadError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("it is no snapshot of this program")]
+    #[error("it is not a snapshot written by this program")]
     Foreign,
     #[error(
         "it has snapshot format {0}, this release reads up to {FORMAT}; start the newer release again"
@@ -47,7 +47,7 @@ pub(crate) enum ReadError {
     Length { expected: u64, found: u64 },
     #[error("its checksum is wrong, it is damaged")]
     Checksum,
-    #[error("what it says of the log: {0}")]
+    #[error("invalid Raft metadata: {0}")]
     Meta(#[from] StoredError),
     #[error("{0}")]
     Store(#[from] SnapshotError),
@@ -55,7 +55,7 @@ pub(crate) enum ReadError {
     Misnamed,
 }
 
-/// Writes a version to `path`. The file is complete and synced, or not there at all.
+/// Atomically and durably writes a version to `path`.
 pub(crate) fn write(path: &Path, version: &Version) -> io::Result<()> {
     let mut name = OsString::from(path);
     name.push(UNFINISHED);
@@ -64,8 +64,7 @@ pub(crate) fn write(path: &Path, version: &Version) -> io::Result<()> {
         .and_then(|()| fs::rename(&unfinished, path))
         .and_then(|()| sync_directory(path));
     if written.is_err() {
-        // Frees the room for the next attempt. If that fails too, the first error is the one to
-        // report.
+        // Free the space for the next attempt. The original error is the one to report.
         let _ = fs::remove_file(&unfinished);
     }
     written.map_err(|error| {
@@ -74,21 +73,21 @@ pub(crate) fn write(path: &Path, version: &Version) -> io::Result<()> {
 }
 
 fn write_file(path: &Path, version: &Version) -> io::Result<()> {
-    // Only this user may read the file, because it holds secrets.
+    // Owner-only permissions, because the file contains secrets.
     let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
     let mut pieces = InPieces { file, waiting: 0 };
     write_to(&mut pieces, version)?;
     pieces.file.sync_all()
 }
 
-/// The content of a file that [`parse`] reads.
+/// Encodes a version in the format that [`parse`] reads.
 pub(crate) fn to_bytes(version: &Version) -> io::Result<Vec<u8>> {
     let mut bytes = io::Cursor::new(Vec::new());
     write_to(&mut bytes, version)?;
     Ok(bytes.into_inner())
 }
 
-/// Writes everything, the header last, because it tells the length and the checksum.
+/// Writes the body and then the header, which holds its length and checksum.
 fn write_to(to: &mut (impl Write + Seek), version: &Version) -> io::Result<()> {
     to.seek(SeekFrom::Start(HEADER as u64))?;
     let meta = stored::encode(&StoredMeta::from(&version.meta()));
@@ -162,14 +161,14 @@ pub(crate) fn parse(from: &mut (impl Read + Seek)) -> Result<Version, ReadError>
     Ok(Version { store, applied: meta.last_log_id, servers: meta.last_membership })
 }
 
-/// Takes the next four bytes of a header, whose length was checked before.
+/// Consumes four bytes of a header whose length was already checked.
 fn take_u32(numbers: &mut &[u8]) -> u32 {
     let Some((number, rest)) = numbers.split_first_chunk() else { return 0 };
     *numbers = rest;
     u32::from_be_bytes(*number)
 }
 
-/// Passes bytes on, counts them and sums them up.
+/// A writer that tracks the length and checksum of its output.
 struct Summed<W> {
     to: W,
     sum: Hasher,
@@ -195,8 +194,8 @@ impl<W: Write> Write for Summed<W> {
     }
 }
 
-/// A file that is synced piece by piece. Otherwise the log's next sync, on which writes wait, would
-/// wait for all of it.
+/// A file that is synced incrementally, so that the log's next sync does not wait for the whole
+/// snapshot.
 struct InPieces {
     file: File,
     /// Number of bytes since the last sync.

@@ -1,4 +1,4 @@
-//! Starting: first the files, then Raft, then the tasks beside it.
+//! Startup: opens the files, starts Raft, then spawns the background tasks.
 
 use std::{
     collections::BTreeMap,
@@ -27,7 +27,7 @@ use crate::{
     version::Version,
 };
 
-/// All parts of a running server's consensus.
+/// The components of a running Raft node.
 pub(crate) struct Running {
     pub(crate) raft: Raft<TypeConfig, Machine>,
     pub(crate) log: LogStore,
@@ -41,14 +41,14 @@ pub(crate) struct Running {
 }
 
 impl Drop for Running {
-    /// Ends the tasks and the writer even without [`super::Consensus::shutdown`].
+    /// Stops the tasks and the writer even without [`super::Consensus::shutdown`].
     fn drop(&mut self) {
         self.tasks.iter().for_each(AbortHandle::abort);
         self.log.stop_retrying();
     }
 }
 
-/// Opens the files and starts.
+/// Opens the storage and starts Raft.
 pub(crate) async fn start(options: Options) -> Result<Running, OpenError> {
     let storage = options.storage.clone();
     let opened = rt::blocking(move || open(&storage)).await;
@@ -56,7 +56,7 @@ pub(crate) async fn start(options: Options) -> Result<Running, OpenError> {
     run(opened, options).await
 }
 
-/// Starts with files that are open already.
+/// Starts Raft on already opened storage.
 pub(crate) async fn run(opened: Opened, options: Options) -> Result<Running, OpenError> {
     check_agreed(&opened.version.store, options.apply_version).map_err(OpenError::Start)?;
     let (failure, has_new_log) = (Failure::default(), opened.disk.is_new());
@@ -113,7 +113,7 @@ pub(crate) async fn run(opened: Opened, options: Options) -> Result<Running, Ope
     Ok(running)
 }
 
-/// Open files that fit each other.
+/// An opened log and snapshots that are consistent with each other.
 pub(crate) struct Opened {
     disk: Disk,
     snapshots: Snapshots,
@@ -123,7 +123,7 @@ pub(crate) struct Opened {
 }
 
 impl Opened {
-    /// Checks that the files fit each other. Blocks.
+    /// Checks that the log and snapshots are consistent. Blocking.
     pub(crate) fn new(
         disk: Disk,
         snapshots: Snapshots,
@@ -131,7 +131,7 @@ impl Opened {
     ) -> Result<Self, OpenError> {
         let applied = version.applied.map(|id| id.index);
         let log = disk.recover(applied)?;
-        // Another server's snapshot may be ahead of the log for a moment.
+        // A snapshot received from another server may briefly be ahead of the log.
         if version.servers.membership().voter_ids().eq([log.server]) {
             disk.reaches(applied)?;
         }
@@ -139,7 +139,7 @@ impl Opened {
     }
 }
 
-/// Opens the files, or makes them, and checks that they fit each other. Blocks.
+/// Opens or creates the files and checks their consistency. Blocking.
 fn open(storage: &Storage) -> Result<Opened, OpenError> {
     let (disk, snapshots, version) = match storage {
         Storage::Memory => (Disk::in_memory()?, Snapshots::in_memory(), Version::default()),
@@ -164,19 +164,20 @@ fn open(storage: &Storage) -> Result<Opened, OpenError> {
     Opened::new(disk, snapshots, version)
 }
 
-/// Makes a directory that only this user may read, because the store holds secrets.
+/// Creates an owner-only directory, because the store contains secrets.
 fn make_directory(directory: &Path) -> Result<(), OpenError> {
     let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
     made.map_err(|source| OpenError::Io { action: "create", path: directory.into(), source })
 }
 
-/// Refuses a directory with the Raft files of another program. A new cluster would begin there,
-/// while its user expects the old one.
+/// Rejects a directory with another program's Raft files, where a new cluster would silently
+/// replace the expected one.
 fn refuse_foreign(directory: &Path) -> Result<(), OpenError> {
     let failed = |source| OpenError::Io { action: "list", path: directory.into(), source };
-    // Official servers have it whatever they keep their log in, which may be called raft.db too.
+    // Consul servers write `peers.info` with every log backend, and their log may also be named
+    // `raft.db`.
     if directory.join("peers.info").try_exists().map_err(failed)? {
-        let reason = "it has the data of an official server; move them away or give the agent another data directory, and bring back what that server knew from a snapshot: see docs/start/migrating.md";
+        let reason = "it contains the data of a HashiCorp Consul server; move it away or use another data directory, and restore that server's state from a snapshot: see docs/start/migrating.md";
         return Err(OpenError::Damaged { path: directory.into(), reason: reason.to_owned() });
     }
     if directory.join("raft.db").try_exists().map_err(failed)? {
@@ -198,16 +199,16 @@ fn refuse_foreign(directory: &Path) -> Result<(), OpenError> {
 fn config() -> Result<Arc<Config>, OpenError> {
     let config = Config {
         cluster_name: "consul".into(),
-        // Times for several servers. A single one needs no heartbeats, and each would cost
-        // processor time; its election does not wait for these times either.
+        // Timeouts for multi-server clusters. Heartbeats only waste CPU on a single server, whose
+        // election does not wait for these timeouts.
         heartbeat_interval: 5_000,
         election_timeout_min: 15_000,
         election_timeout_max: 30_000,
         enable_pre_vote: Some(true),
-        // Every start begins a new term. Applying the first entry of that term proves that
-        // everything before it is applied.
+        // Start a new term at every startup. Applying its first entry proves that all earlier
+        // entries are applied.
         enable_leader_restore: Some(false),
-        // Both are triggered by size instead: see `compaction`.
+        // Snapshots and purges are triggered by size instead; see `compaction`.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         ..Config::default()
@@ -215,8 +216,8 @@ fn config() -> Result<Arc<Config>, OpenError> {
     config.validate().map(Arc::new).map_err(|error| OpenError::Start(error.to_string()))
 }
 
-/// Makes a new cluster if the options say so. If this server is the only voter, elects it at once
-/// and returns true.
+/// Bootstraps a cluster if configured. If this server is the only voter, triggers its election and
+/// returns `true`.
 async fn lead_if_alone(
     Running { raft, failure, .. }: &Running,
     options: &Options,

@@ -1,5 +1,5 @@
-//! How Raft's own data is stored in the log and in snapshots: one byte for the format, then msgpack
-//! with named fields. Fields are only added, each with a default. The format changes when older
+//! Encoding of Raft's own records in the log and snapshots: a format byte followed by msgpack with
+//! named fields. Fields may only be added, each with a default. The format changes when older
 //! releases could not read the data.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,28 +10,27 @@ use serde_bytes::Bytes;
 
 use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, Vote, Write, log_id};
 
-/// The first byte that [`encode`] writes: the format.
+/// Format version, the first byte that [`encode`] writes.
 const FORMAT: u8 = 1;
 
-/// How deep arrays and maps may nest. Ours nest five deep; the limit keeps damaged data from
-/// exhausting the stack.
+/// Maximum nesting depth, so that corrupt data cannot overflow the stack. Valid records nest five
+/// deep.
 const MAX_DEPTH: usize = 100;
 
-/// Bytes that this release cannot read. The error does not quote them, because they may be secret.
+/// A decoding failure. It never quotes the input, which may contain secrets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum StoredError {
     /// The bytes are damaged or foreign.
     #[error("it is damaged or was not written by this program")]
     Damaged,
-    /// A newer release has written them, in this format.
+    /// Written by a newer release, in this format version.
     #[error("it has format {0}, this release reads up to {FORMAT}; start the newer release again")]
     Newer(u8),
 }
 
-/// Encodes a value.
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = vec![FORMAT];
-    // Plain structs can always be written to memory.
+    // Serializing plain structs to memory cannot fail.
     let written = rmp_serde::encode::write_named(&mut bytes, value);
     debug_assert!(written.is_ok(), "plain structs serialise");
     bytes
@@ -69,7 +68,7 @@ impl From<StoredLogId> for LogId {
     }
 }
 
-/// The vote that this server gave last.
+/// This server's latest vote.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct StoredVote {
     term: u64,
@@ -94,12 +93,12 @@ impl From<StoredVote> for Vote {
     }
 }
 
-/// The servers of the cluster.
+/// The cluster membership.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct StoredServers {
-    /// The voters: one set, or two while they are being changed.
+    /// Voter sets: one, or two during joint consensus.
     voters: Vec<BTreeSet<u64>>,
-    /// Every server, voter or not, with the address at which other servers reach it.
+    /// Addresses of all servers, including non-voters.
     servers: BTreeMap<u64, String>,
 }
 
@@ -160,7 +159,7 @@ pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, StoredError> {
     Ok(Entry { log_id: id.into(), payload })
 }
 
-/// The part of a snapshot that is about the log.
+/// A snapshot's Raft metadata.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct StoredMeta {
     last: Option<StoredLogId>,
@@ -218,12 +217,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn entries_come_back(entry in entries()) {
+        fn entries_round_trip(entry in entries()) {
             prop_assert_eq!(decode_entry(&encode_entry(&entry)), Ok(entry));
         }
 
         #[test]
-        fn damage_is_an_error_and_no_panic(entry in entries(), at in any::<prop::sample::Index>(), bits in 1..=255_u8) {
+        fn corrupt_entries_do_not_panic(entry in entries(), at in any::<prop::sample::Index>(), bits in 1..=255_u8) {
             let mut bytes = encode_entry(&entry);
             let at = at.index(bytes.len());
             bytes[at] ^= bits;
@@ -232,7 +231,7 @@ mod tests {
         }
 
         #[test]
-        fn foreign_bytes_are_an_error_and_no_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let _ = decode_entry(&bytes);
             let _ = decode::<StoredMeta>(&bytes);
             let _ = decode::<StoredVote>(&bytes);
@@ -240,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn votes_and_metas_come_back() {
+    fn votes_and_metadata_round_trip() {
         for vote in [Vote::new(3, 7), Vote::new_committed(4, u64::MAX)] {
             assert_eq!(
                 Vote::from(decode::<StoredVote>(&encode(&StoredVote::from(&vote))).unwrap()),
@@ -261,9 +260,9 @@ mod tests {
         }
     }
 
-    /// These bytes are from the first release. They must stay readable for ever.
+    /// These bytes were written by the first release and must remain readable.
     #[test]
-    fn recorded_bytes_are_read() {
+    fn decodes_first_release_encoding() {
         let recorded =
             b"\x01\x82\xa2id\x82\xa4term\x03\xa5index\x2a\xa7payload\x81\xa7Command\xc4\x02hi";
         let entry =
@@ -273,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_format_is_told_apart_from_damage() {
+    fn distinguishes_newer_format_from_corruption() {
         assert_eq!(decode_entry(&[FORMAT + 1, 0]), Err(StoredError::Newer(FORMAT + 1)));
         assert_eq!(decode_entry(&[]), Err(StoredError::Damaged));
         assert_eq!(decode_entry(&[0, 0]), Err(StoredError::Damaged));

@@ -1,4 +1,4 @@
-//! The Raft library's own test suite for logs and state machines, in memory and with files.
+//! Runs openraft's storage test suite, in memory and on disk.
 
 mod full_disk;
 
@@ -43,8 +43,8 @@ impl StoreBuilder<TypeConfig, LogStore, Machine, TempDir> for OnDisk {
     }
 }
 
-/// Runs the whole suite but `last_applied_state`, which applies entry 5 right after entry 3. Our
-/// state machine refuses that.
+/// Runs the suite except `last_applied_state`, which skips from entry 3 to 5. Our state machine
+/// rejects gaps.
 async fn suite<B, G>(builder: &B)
 where
     B: StoreBuilder<TypeConfig, LogStore, Machine, G>,
@@ -76,11 +76,11 @@ where
 }
 
 #[tokio::test]
-async fn the_librarys_suite_passes_in_memory() {
+async fn openraft_suite_passes_in_memory() {
     suite(&InMemory).await;
 }
 
 #[tokio::test]
-async fn the_librarys_suite_passes_on_disk() {
+async fn openraft_suite_passes_on_disk() {
     suite(&OnDisk).await;
 }

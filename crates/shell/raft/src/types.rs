@@ -1,5 +1,4 @@
-//! The Raft library's types with our own filled in. Outside of `consensus` nothing names the
-//! library.
+//! The openraft type configuration. These types are not exposed outside the crate.
 
 use std::{fmt, sync::Arc};
 
@@ -8,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use state::Reply;
 
 openraft::declare_raft_types!(
-    /// Each term has one leader. Servers are numbers with an address, and commands are bytes.
+    /// One leader per term, numeric node IDs with an address, and commands as bytes.
     pub(crate) TypeConfig:
         D = Write,
         R = Outcome,
@@ -24,13 +23,13 @@ pub(crate) type Vote = alias::VoteOf<TypeConfig>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 
-/// The id of the entry at `index`, written by the leader of `term`.
+/// Returns the ID of the entry at `index` written in `term`.
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(alias::CommittedLeaderIdOf::<TypeConfig>::new(term), index)
 }
 
-/// An encoded [`state::Envelope`], shared between the log, the state machine and readers. Its Debug
-/// text is only its length, because commands hold secrets.
+/// An encoded [`state::Envelope`], shared by the log, the state machine and readers. `Debug` shows
+/// only its length, because commands contain secrets.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Write(pub(super) Arc<[u8]>);
 
@@ -51,6 +50,6 @@ impl fmt::Display for Write {
 pub(crate) enum Outcome {
     /// The reply to a command.
     Reply(Reply),
-    /// Nothing, for an entry of Raft itself.
+    /// No reply, for blank and membership entries.
     Nothing,
 }

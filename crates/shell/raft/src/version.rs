@@ -1,4 +1,4 @@
-//! What is published as a unit: a version of the store with its place in the log.
+//! The unit of publication: a store version with its log position.
 
 use std::sync::Arc;
 
@@ -6,18 +6,18 @@ use state::Store;
 
 use crate::types::{LogId, SnapshotMeta, StoredMembership};
 
-/// One version.
+/// An immutable store with its log position and membership.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Version {
     pub(crate) store: Arc<Store>,
     /// The last entry that was applied to it.
     pub(crate) applied: Option<LogId>,
-    /// The servers of the cluster at that entry.
+    /// Cluster membership as of that entry.
     pub(crate) servers: StoredMembership,
 }
 
 impl Version {
-    /// The part of a snapshot of this version that is about the log.
+    /// Returns the Raft metadata for a snapshot of this version.
     pub(crate) fn meta(&self) -> SnapshotMeta {
         SnapshotMeta { last_log_id: self.applied, last_membership: self.servers.clone() }
     }

@@ -1,10 +1,9 @@
-//! Who waits for which rows. A blocked reader wakes only if a row changes on which its answer
-//! depends.
+//! Watch registry for blocking queries. A query wakes only when a row that its result depends on
+//! changes.
 //!
-//! To lose no wake-up, a reader registers, then looks at the newest version of the store once more,
-//! and only then waits. A writer publishes the version first and fires afterwards
-//! ([`crate::Consensus`]). So a change is either in the version that the reader looked at, or it
-//! fires the registration.
+//! To avoid lost wakeups, a reader registers, rechecks the latest store version, and only then
+//! waits. A writer publishes the version before firing ([`crate::Consensus`]). A change is
+//! therefore either visible in the recheck or fires the registration.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -20,7 +19,7 @@ use state::{Dependency, TableId, Touched};
 
 use crate::rt::channel::Notify;
 
-/// All registrations of this server. Clones share them.
+/// Shared handle to this server's watch registrations.
 #[derive(Clone, Default)]
 pub struct Watchers {
     inner: Arc<Inner>,
@@ -32,8 +31,8 @@ struct Inner {
     next_id: AtomicU64,
 }
 
-/// The watched rows and ranges of one table, by key. A change of a row costs one look-up in `rows`,
-/// and one for each *length* of a watched prefix, however many registrations there are.
+/// Watched rows and prefixes of one table. A row change costs one lookup in `rows` and one per
+/// distinct prefix *length*, regardless of the number of registrations.
 #[derive(Default)]
 struct Watched {
     rows: HashMap<Box<[u8]>, Waiting>,
@@ -77,8 +76,8 @@ impl Watchers {
         Registration { id, signal, dependencies: dependencies.into(), watchers: self.clone() }
     }
 
-    /// Wakes everybody who depends on one of these rows. Call this only after the version with the
-    /// change was published.
+    /// Wakes the registrations that depend on any of these rows. Must be called after the version
+    /// is published.
     pub fn fire(&self, touched: &[Touched]) {
         let mut tables = self.lock();
         let mut woken: Vec<Waiting> = Vec::new();
@@ -91,7 +90,7 @@ impl Watchers {
         wake(woken);
     }
 
-    /// Wakes everybody, because the whole store was replaced.
+    /// Wakes all registrations, after the store was replaced.
     pub fn fire_all(&self) {
         let tables = mem::take(&mut *self.lock());
         let woken = tables.into_values().flat_map(|watched| {
@@ -101,7 +100,7 @@ impl Watchers {
         wake(woken);
     }
 
-    /// Number of different rows and ranges that are watched.
+    /// Returns the number of distinct watched rows and ranges.
     pub fn watched_keys(&self) -> usize {
         let count = |watched: &Watched| {
             watched.rows.len() + watched.prefixes.values().map(HashMap::len).sum::<usize>()
@@ -176,8 +175,7 @@ pub struct Registration {
 }
 
 impl Registration {
-    /// Returns when something that was registered has changed, or at once if it has already. The
-    /// future may be dropped and another one awaited without missing a change.
+    /// Waits until a watched row has changed. Cancel-safe.
     pub async fn changed(&self) {
         // `notify_waiters` also wakes a `Notified` that was created but not awaited yet.
         let woken = self.signal.wake.notified();
@@ -186,17 +184,17 @@ impl Registration {
         }
     }
 
-    /// Acts as if something that was registered had changed.
+    /// Fires the registration as if a watched row had changed.
     pub fn fire(&self) {
         self.signal.fire();
     }
 
-    /// Number of rows and ranges that it watches.
+    /// Returns the number of watched rows and ranges.
     pub fn watched(&self) -> usize {
         self.dependencies.len()
     }
 
-    /// Whether something that was registered has changed.
+    /// Returns `true` if a watched row has changed.
     pub fn has_changed(&self) -> bool {
         self.signal.fired.load(Ordering::Acquire)
     }

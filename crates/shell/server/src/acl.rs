@@ -34,8 +34,8 @@ pub(crate) use resolver::AclResolver;
 pub(crate) use tokens::TokenWriter;
 pub use tokens::{BootstrapAcl, SetToken};
 
-/// The ID of an object, and whether it is new: then its ID is made of that of the request, so that
-/// a request that is sent again finds what it has made.
+/// Returns the object's ID and `true` if the object is new. A new ID is derived from the request
+/// ID, so that a retry finds the object that it created.
 fn drawn(id: &Str, request: RequestId, refusal: &str) -> Result<(Str, bool), RpcError> {
     if id.is_empty() {
         return Ok((uuid_of(request), true));

@@ -1,10 +1,10 @@
-//! Writes the settings of autopilot that the agent was started with, where there are none yet.
+//! Leader task that seeds the autopilot configuration from the agent's settings if none is stored.
 
 use state::{Command, TableId, query};
 
 use crate::{replica::Replica, tasks::Term};
 
-/// Runs for as long as this server leads.
+/// Runs until this server loses leadership.
 pub(crate) async fn keep_autopilot(replica: &Replica, term: &Term) {
     let mut changes = replica.consensus().subscribe_to(&[TableId::Autopilot]);
     loop {
@@ -19,7 +19,7 @@ pub(crate) fn has_autopilot(replica: &Replica) -> bool {
     replica.store().query(&query::AutopilotGet).is_some()
 }
 
-/// Writes the configured settings unless there are some. False if that failed.
+/// Writes the configured settings unless some are stored. Returns `false` on failure.
 pub(crate) async fn write_autopilot(replica: &Replica) -> bool {
     if has_autopilot(replica) {
         return true;
@@ -27,7 +27,7 @@ pub(crate) async fn write_autopilot(replica: &Replica) -> bool {
     let config = replica.options().autopilot.clone();
     let written = replica.command(Command::AutopilotPut { config, cas: Some(0) }).await;
     if let Err(error) = &written {
-        tracing::warn!(%error, "failed to write the settings of autopilot; it is tried again");
+        tracing::warn!(%error, "failed to write the autopilot configuration; retrying");
     }
     written.is_ok()
 }

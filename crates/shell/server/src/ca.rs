@@ -1,5 +1,5 @@
-//! Makes the cluster's CA at its first start, renews the server's own certificate long before it
-//! ends, and removes old roots.
+//! The Connect CA: initialization, leaf signing, root rotation and renewal of the server
+//! certificate.
 //!
 //! Roots and the signing key are replicated in the store, so any leader can sign. [`CaManager`]
 //! itself holds only this server's certificate and the rate limiter for leaf signing. Keys are
@@ -29,10 +29,10 @@ use signing_limiter::Pace;
 pub use leaf::{SignLeaf, SignedLeaf};
 pub use rotation::SetCa;
 
-/// Time between two looks at the certificate. The wall clock decides when it is due, and that may
-/// jump: after a suspend, or when it is set.
+/// Interval between renewal checks. Polling is needed because renewal follows the wall clock, which
+/// can jump after a suspend or an adjustment.
 const LOOK: Duration = Duration::from_secs(60);
-/// The operator is warned when the active root has less than this left, in nanoseconds.
+/// Remaining validity of the active root below which a warning is logged, in nanoseconds.
 const LAST_DAYS: i64 = 30 * 86_400 * 1_000_000_000;
 
 /// The Connect CA of this cluster, and the certificate that this server presents to peers.
@@ -48,7 +48,7 @@ impl CaManager {
         Self { certificate: Arc::new(PeeringCertificate::new()), signing: Pace::default(), replica }
     }
 
-    /// Makes the CA's root if there is none, and then this server's first certificate.
+    /// Creates the CA root if there is none, then issues this server's certificate.
     pub(crate) async fn initialise_ca(&self) -> Result<(), RpcError> {
         match self.replica.store().ca_state() {
             Some(ca) => self.warn_of_another_key(&ca),
@@ -56,7 +56,7 @@ impl CaManager {
                 let ca = self.first_ca().await?;
                 let root = ca.active().map(|root| root.id.clone()).unwrap_or_default();
                 self.replica.command(Command::CaInitialise(ca)).await?;
-                tracing::info!("the CA was made; its root is {root}");
+                tracing::info!("initialized the CA with root {root}");
             }
         }
         self.renew_certificate()
@@ -68,7 +68,7 @@ impl CaManager {
         let (settings, id) = (self.replica.options().ca.clone(), cluster_id.clone());
         let now = rt::unix_millis() / 1_000;
         let config = settings.config.clone();
-        // On a thread for blocking work, because making a root's key may take seconds.
+        // Key generation can take seconds, so it runs on a blocking thread.
         let root = rt::blocking(move || pki::new_root(&id, &settings, now)).await;
         let root = root.map_err(|error| RpcError::internal(&error))?;
         let root = root.map_err(|error| RpcError::internal(&error))?;
@@ -93,8 +93,8 @@ impl CaManager {
         }
     }
 
-    /// Makes this server's certificate, signed by the active root and valid for `LeafCertTTL`. It
-    /// is presented from now on.
+    /// Issues and installs this server's certificate, signed by the active root and valid for
+    /// `LeafCertTTL`.
     fn renew_certificate(&self) -> Result<(), RpcError> {
         let ca = self.replica.store().ca_state();
         let ca =
@@ -105,7 +105,8 @@ impl CaManager {
         if active.not_after.0.saturating_sub(Timestamp::from_millis(now).0) < LAST_DAYS {
             tracing::warn!(
                 until = %active.not_after,
-                "the CA's root ends soon, and with it all that it signed: give the CA another one"
+                "the CA root expires soon, and with it every certificate that it signed: rotate \
+                 the root"
             );
         }
         let leaf = pki::issue_server(
@@ -120,8 +121,8 @@ impl CaManager {
         self.certificate().replace(&leaf).map_err(|error| RpcError::internal(&error))
     }
 
-    /// As long as this server leads, renews the certificate in time and after a change of the root,
-    /// and removes old roots.
+    /// Leader task: renews the server certificate before it expires and after a rotation, and
+    /// prunes old roots.
     pub(crate) async fn keep_certificate(&self, term: &Term) {
         let mut changes = self.replica.consensus().subscribe_to(&[TableId::Ca]);
         loop {
@@ -131,7 +132,7 @@ impl CaManager {
                 None => Ok(()),
             };
             if let Err(error) = &kept {
-                tracing::error!(%error, "failed to renew the server certificate, or to forget old roots; it is tried again");
+                tracing::error!(%error, "failed to renew the server certificate or prune old roots; retrying");
             }
             tokio::select! {
                 goes_on = term.next_change(&mut changes, kept.is_err()) => {
@@ -167,8 +168,7 @@ impl CaManager {
         self.replica.command(command).await.map(drop)
     }
 
-    /// The CA. A new cluster makes it a moment after it has a leader: waits for it, but not longer
-    /// than the configured `hold`.
+    /// Returns the CA, waiting up to `hold` for a new cluster's leader to initialize it.
     pub(crate) async fn ca_soon(&self) -> Result<Arc<CaState>, RpcError> {
         let mut changes = self.replica.consensus().subscribe_to(&[TableId::Ca]);
         let made = async {
@@ -181,12 +181,11 @@ impl CaManager {
         self.replica.store().ca_state().ok_or_else(none)
     }
 
-    /// Changes the CA's settings. If they ask for another root, that one signs from now on. The old
-    /// root signs the new one, so that clients trust it before they know it.
+    /// Updates the CA configuration, rotating the root if required. The old root cross-signs the
+    /// new one, so that clients trust it before they receive it.
     ///
     /// # Errors
-    /// When the new root, or the old one's signature on it, cannot be made. Then nothing is
-    /// changed.
+    /// Fails without changing anything if the new root cannot be created or cross-signed.
     pub(crate) async fn set_ca(&self, request: RequestId, wanted: SetCa) -> Result<(), RpcError> {
         self.replica.ready_soon().await?;
         if self.replica.has_done(request)? {
@@ -198,7 +197,7 @@ impl CaManager {
         let ca = ca.ok_or_else(|| RpcError::Conflict("the CA was removed meanwhile".into()))?;
         let is_stale = wanted.index.is_some_and(|expected| expected != index);
         let now = rt::unix_millis();
-        // On a thread for blocking work, because making a root's key may take seconds.
+        // Key generation can take seconds, so it runs on a blocking thread.
         let changed = rt::blocking(move || changed(&ca, wanted, now)).await;
         let Some(ca) = changed.map_err(|error| RpcError::internal(&error))?? else { return Ok(()) };
         // Checked only now: if the CA is as requested already, a repeated request succeeds though
@@ -215,7 +214,7 @@ impl CaManager {
         match written.map_err(|error| with_advice(error, roots))?.is_done() {
             true => {
                 if let Some(root) = root.filter(|root| before.as_ref() != Some(root)) {
-                    tracing::info!(target: "server", "the CA has a new root, {root}; peers are told of it");
+                    tracing::info!(target: "server", "rotated the CA root to {root}; notifying peers");
                 }
                 Ok(())
             }
@@ -223,11 +222,11 @@ impl CaManager {
         }
     }
 
-    /// Signs with the active root, for `LeafCertTTL`.
+    /// Signs a leaf certificate with the active root, valid for `LeafCertTTL`.
     ///
     /// # Errors
-    /// When the request is for a service of another cluster, or cannot be read, and while too many
-    /// are signed.
+    /// Fails if the CSR is malformed or for another cluster, or if the signing rate limit is
+    /// exceeded.
     pub(crate) async fn sign_leaf(&self, wanted: SignLeaf) -> Result<SignedLeaf, RpcError> {
         let invalid = |error: &dyn std::fmt::Display| RpcError::InvalidRequest(error.to_string());
         let request = ServiceRequest::read(&wanted.csr_pem).map_err(|error| invalid(&error))?;
@@ -237,7 +236,7 @@ impl CaManager {
         let _turn = self.signing.turn(ca.settings().signing_limit()).await?;
         let (datacenter, now) =
             (self.replica.options().datacenter.clone(), rt::unix_millis() / 1_000);
-        // On a thread for blocking work, because a signature with an RSA key takes a while.
+        // RSA signing is slow, so it runs on a blocking thread.
         let signed = rt::blocking(move || {
             let root = ca.active().ok_or_else(|| "no CA root is active".to_owned())?;
             let ttl = ca.settings().leaf_cert_ttl.to_std().unwrap_or_default();
@@ -257,7 +256,8 @@ impl CaManager {
         })
     }
 
-    /// The certificate that the gRPC listener presents. It is empty until there is a CA.
+    /// Returns the certificate that the gRPC listener presents. It is empty until the CA is
+    /// initialized.
     pub(crate) const fn certificate(&self) -> &Arc<PeeringCertificate> {
         &self.certificate
     }
@@ -267,7 +267,7 @@ fn leaf_ttl(ca: &CaState) -> Duration {
     ca.settings().leaf_cert_ttl.to_std().unwrap_or_default()
 }
 
-/// The CA without the roots that stopped signing more than two lifetimes of a leaf certificate ago.
+/// Returns the CA without the roots that were retired more than two leaf lifetimes ago.
 fn without_old_roots(ca: &CaState, now: Timestamp) -> CaState {
     let mut kept = ca.clone();
     let overlap = ca.settings().overlap();
@@ -282,7 +282,7 @@ mod tests {
 
     use super::*;
 
-    /// A CA whose first root stopped signing at the start of Unix time.
+    /// Returns a CA whose first root was retired at the Unix epoch.
     fn rotated() -> CaState {
         let root = || pki::new_root("5090d317", &CaSettings::default(), 1_000).unwrap().root;
         let (mut old, new) = (root(), root());
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_root_goes_when_its_last_leaf_has_been_gone_for_as_long_as_it_lived() {
+    fn prunes_root_two_leaf_lifetimes_after_rotation() {
         let ca = rotated();
         let after = |hours: u64| without_old_roots(&ca, Timestamp::from_millis(hours * 3_600_000));
         assert_eq!(after(144), ca);

@@ -39,7 +39,6 @@ use crate::{
 
 pub use transact::Transacted;
 
-/// A store without rows.
 static NO_ROWS: LazyLock<Store> = LazyLock::new(Store::default);
 
 /// A handle for authorized requests to the cluster. Clones share the backend.
@@ -71,16 +70,16 @@ impl ClusterClient {
         Self { local: Arc::new(backend) }
     }
 
-    /// Whether it matters who asks. Without access control, all clients may do the same, and
-    /// nothing need be found out about them.
+    /// Returns `true` if ACLs are enabled. Otherwise all clients have the same permissions, and
+    /// tokens need not be resolved.
     pub fn has_access_control(&self) -> bool {
         self.local.replica.options().acl.enabled
     }
 
-    /// Who a caller is, with all rights at this moment.
+    /// Resolves a caller to its current identity.
     ///
     /// # Errors
-    /// [`RpcError::TokenNotFound`] when there is no such token.
+    /// [`RpcError::TokenNotFound`] if the token is unknown.
     pub fn identify(&self, caller: &Caller) -> Result<Arc<Identity>, RpcError> {
         self.local.acl.resolve(caller)
     }
@@ -158,83 +157,80 @@ impl ClusterClient {
         Ok(self.local.queries.read_stale(execution, identity.rights()))
     }
 
-    /// Carries out a command. When it returns, the change is on disk.
+    /// Authorizes and commits a command. The change is durable on return.
     ///
     /// # Errors
-    /// [`RpcError::PermissionDenied`] when the caller lacks a right, [`RpcError::Rejected`] when
-    /// the store refuses the command, and others when the log could not take it.
+    /// [`RpcError::PermissionDenied`] if the caller lacks a permission, [`RpcError::Rejected`] if
+    /// the store rejects the command, or another variant if the commit fails.
     pub async fn command(&self, caller: &Caller, command: Command) -> Result<Accepted, RpcError> {
-        // Before that the store may be an older one, with other names in it.
+        // Required permissions depend on stored rows, which may be stale until the leader is ready.
         self.local.replica.ready_soon().await?;
         if self.has_access_control() {
             self.require(caller, &command.requires(&self.local.replica.store()))?;
         } else {
-            // What is for agents and servers does not depend on rows.
+            // Agent-only and server-only restrictions do not depend on rows.
             permit_all(caller, &command.requires(&NO_ROWS))?;
         }
         gateway_certificate::check(&command)?;
         self.local.replica.commit(rt::request_id(), command).await
     }
 
-    /// Carries out an operation on the leader, which takes more than one command: see
-    /// [`crate::Operation`].
+    /// Authorizes a [`crate::Operation`] and runs it on the leader.
     ///
     /// # Errors
-    /// [`RpcError::PermissionDenied`] when the caller lacks a right, and the errors of the
-    /// operation.
+    /// [`RpcError::PermissionDenied`] if the caller lacks a permission, or the operation's error.
     pub async fn operate<O: Operate>(
         &self,
         caller: &Caller,
         operation: O,
     ) -> Result<O::Outcome, RpcError> {
         let operation = operation.into();
-        // As for a command.
+        // Required permissions depend on stored rows, which may be stale until the leader is ready.
         self.local.replica.ready_soon().await?;
         self.require(caller, &operation.requires(&self.local.replica.store()))?;
         let outcome = self.local.operations.operate(rt::request_id(), operation).await?;
         let mismatch =
-            || RpcError::Internal("the leader did something else; please report it".into());
+            || RpcError::Internal("the leader returned the result of another operation; please report this bug".into());
         O::outcome(outcome).ok_or_else(mismatch)
     }
 
-    /// Refuses a caller that lacks a right, for what the agent itself keeps.
+    /// Checks the caller's permissions, for access to agent-local state.
     ///
     /// # Errors
-    /// [`RpcError::PermissionDenied`] when the caller lacks a right.
+    /// [`RpcError::PermissionDenied`] if the caller lacks a permission.
     pub fn require(&self, caller: &Caller, required: &Required) -> Result<(), RpcError> {
         self.local.acl.resolve(caller)?.permit(caller, required)
     }
 
-    /// The time by which answers are dated ([`crate::QueryResult::now`]).
+    /// Returns the current time on the clock used for [`crate::QueryResult::now`].
     pub fn now(&self) -> Timestamp {
         self.local.replica.now()
     }
 
-    /// The state of the cluster: who leads, and which servers there are.
+    /// Returns the cluster's leader and servers.
     pub fn status(&self) -> ClusterStatus {
         self.local.status.status()
     }
 
-    /// How much there is of everything, for metrics. This looks at every instance.
+    /// Returns object counts for metrics. Scans every service instance.
     pub fn usage(&self) -> Usage {
         self.local.replica.store().usage()
     }
 
-    /// Like [`Self::status`], for those who may know the cluster's servers.
+    /// Like [`Self::status`], but authorized.
     ///
     /// # Errors
-    /// [`RpcError::PermissionDenied`] when the caller is no operator.
+    /// [`RpcError::PermissionDenied`] without `operator:read`.
     pub fn configuration(&self, caller: &Caller) -> Result<ClusterStatus, RpcError> {
         let right = Right::to_all(Resource::Operator, Access::Read, &Tenancy::default());
         self.require(caller, &right)?;
         Ok(self.status())
     }
 
-    /// How the cluster's servers are, for those who may know them.
+    /// Returns the health of the cluster's servers.
     ///
     /// # Errors
-    /// [`RpcError::PermissionDenied`] when the caller is no operator. [`RpcError::NoLeader`] when
-    /// there is no leader for some seconds.
+    /// [`RpcError::PermissionDenied`] without `operator:read`, or [`RpcError::NoLeader`].
     pub async fn health(&self, caller: &Caller) -> Result<Vec<ServerHealth>, RpcError> {
         let right = Right::to_all(Resource::Operator, Access::Read, &Tenancy::default());
         self.require(caller, &right)?;
@@ -242,13 +238,13 @@ impl ClusterClient {
         Ok(self.local.status.health())
     }
 
-    /// Whether there is a partition of this name, marked for deletion or not. Every agent knows all
-    /// partitions and namespaces, since they are few.
+    /// Returns `true` if the partition exists, even if marked for deletion. Partitions and
+    /// namespaces are few, so every agent has all of them.
     pub fn has_partition(&self, partition: &str) -> bool {
         self.local.replica.store().has_partition(partition)
     }
 
-    /// Whether there is a namespace of this name, marked for deletion or not.
+    /// Returns `true` if the namespace exists, even if marked for deletion.
     pub fn has_namespace(&self, tenancy: &Tenancy) -> bool {
         self.local.replica.store().has_namespace(tenancy)
     }
@@ -256,15 +252,15 @@ impl ClusterClient {
     /// Checks that a partition accepts writes.
     ///
     /// # Errors
-    /// The reason if it does not: there is none of this name, or it is being deleted.
+    /// Fails if the partition does not exist or is being deleted.
     pub fn require_partition(&self, partition: &str) -> Result<(), Refusal> {
         self.local.replica.store().require_partition(partition)
     }
 
-    /// Refuses a request about peering if peering is off.
+    /// Checks that peering is enabled.
     ///
     /// # Errors
-    /// The official text, and the setting that turns peering on.
+    /// Consul's message, followed by the setting that enables peering.
     pub fn require_peering(&self) -> Result<(), RpcError> {
         self.local.peerings.require_peering()
     }
@@ -277,10 +273,10 @@ impl ClusterClient {
         self.local.replica.ready_soon().await
     }
 
-    /// Carries out all operations or none. The inner error says what was wrong with which.
+    /// Runs a transaction atomically. The inner error lists the operations that failed.
     ///
     /// # Errors
-    /// [`RpcError::NoLeader`], and others when the log could not take it.
+    /// [`RpcError::NoLeader`], or another variant if the commit fails.
     pub async fn transact(
         &self,
         caller: &Caller,
@@ -291,11 +287,11 @@ impl ClusterClient {
             .await
     }
 
-    /// Takes an archive of all that the cluster knows.
+    /// Saves a snapshot archive.
     ///
     /// # Errors
-    /// [`RpcError::PermissionDenied`] without `acl:write`. [`RpcError::NoLeader`] when the leader
-    /// is asked for and there is none.
+    /// [`RpcError::PermissionDenied`] without `acl:write`, or [`RpcError::NoLeader`] unless the
+    /// request is stale.
     pub async fn save_archive(
         &self,
         caller: &Caller,
@@ -318,12 +314,12 @@ impl ClusterClient {
         Ok(self.local.restorer.begin_upload().await)
     }
 
-    /// Replaces all that the cluster knows by the uploaded archive. Returns what was left out or
-    /// changed, a line each. The restore runs to its end even if this future is dropped.
+    /// Replaces the cluster's state with the uploaded archive, and returns one-line warnings about
+    /// what was omitted or changed. The restore completes even if this future is dropped.
     ///
     /// # Errors
-    /// When the caller has lost `acl:write`, the archive cannot be used, or the log did not take
-    /// all of it. Then nothing is changed.
+    /// Fails without changing anything if the caller has lost `acl:write`, or the archive is
+    /// invalid or cannot be committed in full.
     pub async fn finish_restore(
         &self,
         caller: &Caller,
@@ -336,7 +332,8 @@ impl ClusterClient {
         rt::Uncancelled::new(Arc::clone(&self.local.restorer).restore_archive(upload, wanted)).await
     }
 
-    /// An archive has every secret, and whoever restores one may put any token into it.
+    /// Requires `acl:write`, because an archive contains every secret and a restore can inject any
+    /// token.
     fn permit_archives(&self, caller: &Caller) -> Result<(), RpcError> {
         self.require(caller, &Right::to_all(Resource::Acl, Access::Write, &Tenancy::default()))
     }
@@ -455,7 +452,7 @@ impl<Q: Query> AccessRules for Q {
     }
 }
 
-/// Refuses what is for agents and servers alone.
+/// Enforces only the agent-only and server-only restrictions, for use when ACLs are disabled.
 fn permit_all(caller: &Caller, required: &Required) -> Result<(), RpcError> {
     let checked = required.check(caller, &|_| true);
     checked.map_err(|lack| RpcError::PermissionDenied(lack.refusal("")))

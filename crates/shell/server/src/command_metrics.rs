@@ -1,8 +1,8 @@
-//! Under which official name the time of a command counts.
+//! Maps commands to the names of Consul's timing metrics.
 
 use state::{AclCommand, Command};
 
-/// The name; `None` for commands that official builds do not measure.
+/// Returns the metric name; `None` for commands that Consul does not time.
 pub(crate) const fn name_of(command: &Command) -> Option<&'static str> {
     Some(match command {
         Command::KvPut { .. }

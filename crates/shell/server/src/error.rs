@@ -67,8 +67,8 @@ const NOT_BOOTSTRAPPED: &str =
     "ACL system must be bootstrapped before making any requests that require authorization: ";
 
 impl RpcError {
-    /// True if the request was not committed and its cause is transient, so that it can be sent
-    /// again unchanged, even under a new request ID.
+    /// Returns `true` if the request was not committed and the cause is transient, so that it can
+    /// be resent unchanged, even under a new request ID.
     pub const fn is_retry_safe(&self) -> bool {
         match self {
             Self::NoLeader
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_token_has_consuls_messages() {
+    fn unknown_token_uses_consul_messages() {
         let message = |is_bootstrapped| RpcError::TokenNotFound { is_bootstrapped }.to_string();
         assert_eq!(message(true), "ACL not found");
         assert_eq!(
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proposal_keeps_its_message_and_is_retried_only_if_nothing_was_written() {
+    fn propose_error_is_retry_safe_only_if_unwritten() {
         let reason = || "disk full".into();
         for (error, is_safe) in [
             (ProposeError::NotLeader { leader: "10.0.0.1:8300".into() }, true),

@@ -25,9 +25,9 @@ use self::proxy::ChooseProxy;
 
 pub(crate) use self::retry::Retry;
 
-/// How long an answer may take.
+/// Timeout of one attempt, including redirects.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// Length of the longest answer that is read, in bytes.
+/// Maximum size of a response body, in bytes.
 const LONGEST: usize = 1 << 20;
 /// Maximum number of redirects that one request follows.
 const MAX_REDIRECTS: usize = 10;
@@ -51,7 +51,7 @@ const CONNECTION_HEADERS: [&str; 9] = [
 pub(crate) struct Fetch<'f> {
     pub(crate) method: Method,
     pub(crate) url: &'f str,
-    /// PEM certificates that the server is trusted by; the machine's if empty.
+    /// Trusted CA certificates in PEM; the system roots if empty.
     pub(crate) ca: &'f str,
     pub(crate) headers: Vec<(String, String)>,
     pub(crate) body: String,
@@ -65,7 +65,7 @@ pub(crate) struct Fetched {
 }
 
 impl Fetched {
-    /// Whether `Content-Type` is this media type, with or without parameters.
+    /// Returns `true` if `Content-Type` is this media type, ignoring parameters.
     pub(crate) fn is_of_type(&self, media_type: &str) -> bool {
         let value = self.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
         let found = value.and_then(|value| value.split(';').next());
@@ -73,7 +73,7 @@ impl Fetched {
     }
 }
 
-/// A URL for errors and logs: without user, password and query, which may hold secrets.
+/// Formats a URL for errors and logs, without user, password and query, which may hold secrets.
 pub(crate) fn shown_url(url: &str) -> String {
     let url = url.split(['?', '#']).next().unwrap_or_default();
     let Some((scheme, rest)) = url.split_once("://") else { return model::escaped(url) };
@@ -83,15 +83,14 @@ pub(crate) fn shown_url(url: &str) -> String {
 }
 
 impl<'f> Fetch<'f> {
-    /// A request to read something.
     pub(crate) fn get(url: &'f str, ca: &'f str) -> Self {
         Self { method: Method::GET, url, ca, headers: Vec::new(), body: String::new() }
     }
 
-    /// Sends it, and again as often as `retry` allows. Any status is a response.
+    /// Sends the request, retrying as `retry` allows. Any HTTP status is `Ok`.
     ///
     /// # Errors
-    /// Why the last attempt got no response.
+    /// The reason why the last attempt got no response.
     pub(crate) async fn send(&self, retry: Retry) -> Result<Fetched, String> {
         let (start, mut retries) = (rt::now(), 0);
         loop {
@@ -130,12 +129,12 @@ impl<'f> Fetch<'f> {
         headers: &[(String, String)],
         proxy_for: ChooseProxy<'_>,
     ) -> Result<Fetched, String> {
-        let uri: Uri = url.parse().map_err(|_| "this is no URL".to_owned())?;
+        let uri: Uri = url.parse().map_err(|_| "invalid URL".to_owned())?;
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let is_tls = match uri.scheme_str() {
             Some("https") => true,
             Some("http") => false,
-            _ => return Err("a URL begins with http:// or https://".to_owned()),
+            _ => return Err("the URL must start with http:// or https://".to_owned()),
         };
         let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
         let proxy = proxy_for(&uri);
@@ -179,8 +178,8 @@ impl<'f> Fetch<'f> {
         }
         for (name, value) in headers {
             if !CONNECTION_HEADERS.iter().any(|own| name.eq_ignore_ascii_case(own)) {
-                let invalid = |_| format!("{name} can be no header");
-                let header: HeaderName = name.parse().map_err(|_| "a header has no name")?;
+                let invalid = |_| format!("invalid value for header {name}");
+                let header: HeaderName = name.parse().map_err(|_| "invalid header name")?;
                 request = request.header(header, HeaderValue::from_str(value).map_err(invalid)?);
             }
         }
@@ -194,11 +193,11 @@ where
 {
     let text = |error: hyper::Error| error.to_string();
     let (mut sender, connection) = http1::handshake(stream).await.map_err(text)?;
-    // The sender goes with the exchange, and the connection with the sender.
+    // Moving the sender into the future drops it on completion, which closes the connection.
     let exchange = async move {
         let (head, body) = sender.send_request(request).await.map_err(text)?.into_parts();
         let body = Limited::new(body, LONGEST).collect().await;
-        let body = body.map_err(|error| format!("the answer breaks off: {error}"))?;
+        let body = body.map_err(|error| format!("failed to read the response body: {error}"))?;
         Ok(Fetched { status: head.status, headers: head.headers, body: body.to_bytes() })
     };
     tokio::join!(exchange, connection).0

@@ -1,14 +1,14 @@
-//! Whether the certificate of an `inline-certificate` and its key belong together. The store cannot
-//! see that, since it takes cryptography; so it is looked at before the entry is written.
+//! Checks that the certificate and key of an `inline-certificate` entry match. The store does no
+//! cryptography, so this runs before the entry is committed.
 
 use model::ConfigEntry;
 use pki::{OperatorChain, OperatorError};
 use state::{Command, Refusal};
 
-/// Refuses such an entry if a gateway could not use it. All other commands pass.
+/// Rejects an `inline-certificate` entry that a gateway could not use. All other commands pass.
 ///
 /// # Errors
-/// The reason, in the official words where there are any.
+/// The reason, in Consul's wording where there is one.
 pub(crate) fn check(command: &Command) -> Result<(), Refusal> {
     let Command::ConfigPut { entry: ConfigEntry::InlineCertificate(entry), .. } = command else {
         return Ok(());

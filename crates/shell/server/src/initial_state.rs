@@ -1,5 +1,5 @@
-//! What every cluster has before its leader is reported. Scripts and service managers take a leader
-//! to mean that the management token, the autopilot settings and the CA can be used.
+//! State that must exist before a leader is reported. Scripts and service managers take a leader to
+//! mean that the management token, the autopilot configuration and the CA are usable.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub(crate) struct InitialState {
     replica: Replica,
     membership: Membership,
     ca: Arc<CaManager>,
-    /// Cancelled once the first leader has tried to write what every cluster has.
+    /// Cancelled once the first leader has attempted to write the initial state.
     initialised: CancellationToken,
 }
 
@@ -34,10 +34,10 @@ impl InitialState {
         self.initialised.cancelled().await;
     }
 
-    /// Whether the leader may be reported. After a failed attempt it may: an unusable CA
-    /// configuration must not make the rest of the server look unavailable.
+    /// Returns `true` if the leader may be reported. This includes after a failed attempt: an
+    /// unusable CA configuration must not make the rest of the server look unavailable.
     pub(crate) fn is_initialised(&self) -> bool {
-        // The store is asked too, so that a client that has seen the CA also sees a leader.
+        // The store is checked too, so that a client that has seen the CA also sees a leader.
         self.initialised.is_cancelled() || self.has_initial_state()
     }
 
@@ -69,13 +69,13 @@ impl InitialState {
             && self.membership.is_registered()
     }
 
-    /// Registers this server and makes the CA. True if both worked.
+    /// Registers this server and initializes the CA. Returns `true` if both succeed.
     pub(crate) async fn settle(&self) -> bool {
-        // Before the CA: once there are roots, a client may ask for a token, which names this
-        // server's registered address.
+        // Register first: once roots exist, a client may generate a peering token, which contains
+        // this server's registered address.
         let registered = self.membership.register_self().await;
         if let Err(error) = &registered {
-            tracing::error!(%error, "failed to register this server in the catalog; it is tried again");
+            tracing::error!(%error, "failed to register this server in the catalog; retrying");
         }
         if !self.replica.options().connect {
             return registered.is_ok();

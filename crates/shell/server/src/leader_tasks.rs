@@ -1,6 +1,6 @@
-//! What the leader does by itself: it keeps the CA and the server's certificate, registers the
-//! server in the catalog, ends sessions that nobody renews, dials peers, and removes what deleted
-//! peerings, partitions and namespaces left behind, and restored nodes whose agents do not join.
+//! Background tasks of the leader: CA and certificate maintenance, self-registration, session
+//! expiry, dialing peers, and cleanup of deleted peerings, partitions, namespaces and restored
+//! nodes whose agents do not rejoin.
 //!
 //! [`LeaderTasks`] follows Raft's leadership signal. When this server has won an election and
 //! applied all earlier entries, it writes the initial state and starts every task with a new
@@ -118,7 +118,7 @@ impl LeaderTasks {
         let (this, term) = (Arc::clone(self), term.clone());
         self.tasks.spawn(async move {
             while rt::spawn(task(Arc::clone(&this), term.clone())).await.is_err() {
-                tracing::error!("a duty of the leader broke; it is started again. This is a bug");
+                tracing::error!("a leader task panicked; restarting it. This is a bug");
                 if !term.sleep(RETRY).await {
                     return;
                 }

@@ -1,6 +1,6 @@
-//! The server's own rows: its node, the service `consul`, and the check `serfHealth`. Official
-//! clients expect them, and tokens take the server's address from them. They are in the default
-//! partition; an agent of another partition has its node and that check there, too.
+//! This server's catalog entries: its node, the `consul` service and the `serfHealth` check. Consul
+//! clients expect them, and peering tokens take the server's address from them. They are in the
+//! default partition; an agent in another partition also has its node and check there.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,7 +13,7 @@ use state::{Command, TableId, query};
 
 use crate::{RpcError, replica::Replica, tasks::Term};
 
-/// Time between two looks whether the rows are still there.
+/// Interval between checks that the server is still registered.
 const EVERY: Duration = Duration::from_secs(60);
 
 /// Keeps this server's node, service and health check in the catalog.
@@ -58,7 +58,7 @@ impl Membership {
         }
     }
 
-    /// This server's rows in the catalog.
+    /// Returns this server's catalog registration.
     pub(crate) fn own_registration(&self) -> Registration {
         Registration {
             scope: Scope::default(),
@@ -69,15 +69,15 @@ impl Membership {
         }
     }
 
-    /// Registers the server again if somebody removes it from the catalog. Otherwise tokens would
-    /// name no address.
+    /// Re-registers the server if it is removed from the catalog. Otherwise peering tokens would
+    /// have no address.
     pub(crate) async fn keep_registered(&self, term: &Term) {
         self.warn_of_duplicate_node_ids();
         while term.sleep(EVERY).await {
             if !self.is_registered()
                 && let Err(error) = self.register_self().await
             {
-                tracing::warn!(%error, "failed to bring this server back into the catalog; it is tried again");
+                tracing::warn!(%error, "failed to re-register this server in the catalog; retrying");
             }
         }
     }
@@ -98,8 +98,8 @@ impl Membership {
             && checks.iter().any(|check| &*check.check_id == SERF_HEALTH)
     }
 
-    /// Registers the node in the agent's partition, unless that is the default one, each time the
-    /// partition comes into being. Runs as long as this server leads.
+    /// Leader task: registers the node in the agent's non-default partition whenever that partition
+    /// is created.
     pub(crate) async fn keep_node_in_partition(&self, term: &Term) {
         let partition = &self.replica.options().partition;
         if **partition == *DEFAULT {
@@ -111,7 +111,7 @@ impl Membership {
             if self.replica.store().require_partition(partition).is_ok()
                 && let Err(error) = self.register_node_in(partition).await
             {
-                tracing::warn!(%error, %partition, "failed to register this node in its partition; it is tried again");
+                tracing::warn!(%error, %partition, "failed to register this node in its partition; retrying");
                 has_failed = true;
             }
             if !term.next_change(&mut changes, has_failed).await {
@@ -133,7 +133,7 @@ impl Membership {
         self.remove_former_names(Scope::local(partition)).await
     }
 
-    /// This server's node as the catalog has it.
+    /// Returns this server's catalog node.
     pub(crate) fn own_node(&self) -> Node {
         let options = self.replica.options();
         let mut meta = options.node_meta.clone();

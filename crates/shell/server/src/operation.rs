@@ -1,9 +1,9 @@
-//! Operations are done once, on the leader. They may use randomness, keys and the network, and end
-//! in a command. An operation is a value, so that an agent can pass it on to the leader.
+//! Operations: requests that run once, on the leader. They may use randomness, keys and the
+//! network, and typically end in a command. An operation is serializable, so that an agent can
+//! forward it.
 //!
-//! The command that ends an operation has the id of its request, which is drawn at the door.
-//! Whoever sends the same request again on the way to the leader, because the answer was lost, is
-//! told that it has been done.
+//! The final command carries the request ID assigned by the cluster client, so a request that is
+//! resent after a lost response is applied only once.
 
 mod intention;
 mod prepared_query;
@@ -61,7 +61,7 @@ pub trait Operate: Into<Operation> {
 
 macro_rules! operations {
     ($($(#[$doc:meta])* $name:ident => $outcome:ty,)*) => {
-        /// An operation that the leader can carry out.
+        /// An operation that runs on the leader.
         #[derive(Clone, Debug, Serialize, Deserialize)]
         pub enum Operation {
             $($(#[$doc])* $name($name),)*
@@ -95,49 +95,48 @@ macro_rules! operations {
 }
 
 operations! {
-    /// Make a peering token.
+    /// Generates a peering token.
     GenerateToken => GeneratedToken,
-    /// Join another cluster with its token.
+    /// Establishes a peering from another cluster's token.
     Establish => (),
-    /// Ask a peer to prove that the data imported from it is current. Yields the number of the
-    /// question.
+    /// Requests a freshness proof from a peer. Returns the request's sequence number.
     AskForProof => u64,
-    /// Find out why peerings are not well.
+    /// Diagnoses peerings.
     ExaminePeerings => Vec<Diagnosis>,
-    /// Dial a peer now. Yields whether there is such a peering.
+    /// Dials a peer immediately. Returns `false` if the peering does not exist.
     RetryPeering => bool,
-    /// Delete a peering.
+    /// Deletes a peering.
     DeletePeering => (),
-    /// Change who may call a service.
+    /// Creates, updates or deletes an intention.
     ChangeIntention => (),
-    /// Change the CA's settings, which may include its root.
+    /// Updates the CA configuration, which may rotate the root.
     SetCa => (),
-    /// Begin a session. Yields its id.
+    /// Creates a session and returns its ID.
     CreateSession => Str,
-    /// Give a session its whole time to live again. Yields it, if it is there.
+    /// Resets a session's TTL and returns the session, if it exists.
     RenewSession => Option<Arc<Session>>,
-    /// Write a prepared query. Yields its id.
+    /// Writes a prepared query and returns its ID.
     SetPreparedQuery => Str,
-    /// Sign the certificate of a service.
+    /// Signs a service's leaf certificate.
     SignLeaf => SignedLeaf,
-    /// Write a policy, a role, an auth method or a binding rule.
+    /// Writes a policy, role, auth method or binding rule.
     SetAclObject => AclObject,
-    /// Make, change or copy a token.
+    /// Creates, updates or clones a token.
     SetToken => Arc<Token>,
-    /// Make the first token with all rights.
+    /// Creates the first management token.
     BootstrapAcl => Arc<Token>,
-    /// Make a token for somebody whom others vouch for.
+    /// Exchanges an auth method's credential for a token.
     LogIn => Arc<Token>,
-    /// Find out where a browser can log in. Yields the URL.
+    /// Starts an OIDC login and returns the authorization URL.
     BeginOidc => String,
-    /// Take a server out of the cluster.
+    /// Removes a server from the Raft configuration.
     RemoveServer => (),
-    /// Have another server lead.
+    /// Transfers leadership to another server.
     TransferLeadership => (),
 }
 
 impl Operation {
-    /// The rights that the caller needs where the cluster stands as in `store`.
+    /// Returns the permissions that the operation requires, given the state in `store`.
     pub fn requires(&self, store: &Store) -> Required {
         let to_peering = |access, partition: &Str| {
             Right::to_all(Resource::Peering, access, &Tenancy::of_partition(partition))
@@ -145,7 +144,7 @@ impl Operation {
         match self {
             Self::GenerateToken(request) => to_peering(Write, &request.partition),
             Self::Establish(request) => to_peering(Write, &request.partition),
-            // Whoever may read a peering may also ask how fresh its data is.
+            // Read access to a peering includes the freshness of its data.
             Self::AskForProof(request) => to_peering(Read, &request.partition),
             Self::ExaminePeerings(request) => request.requires(),
             Self::RetryPeering(request) => to_peering(Write, &request.partition),
@@ -157,7 +156,7 @@ impl Operation {
             Self::SignLeaf(request) => request.requires(),
             Self::SetAclObject(request) => request.requires(),
             Self::SetToken(request) => request.requires(),
-            // It works once, and a login brings its own proof.
+            // Bootstrap succeeds only once, and a login carries its own credential.
             Self::BootstrapAcl(_) | Self::LogIn(_) | Self::BeginOidc(_) => Required::Nothing,
             Self::SetCa(_) | Self::RemoveServer(_) | Self::TransferLeadership(_) => {
                 Right::to_all(Resource::Operator, Write, &Tenancy::default())
@@ -180,8 +179,8 @@ pub(crate) struct OperationRouter {
 }
 
 impl OperationRouter {
-    /// Carries out an operation. Boxed and not inlined, or each calling crate would get a copy of
-    /// the code of all operations.
+    /// Runs an operation. Boxed and not inlined, or each calling crate would get a copy of the code
+    /// of all operations.
     #[inline(never)]
     pub(crate) fn operate(
         &self,

@@ -67,7 +67,7 @@ impl PeeringManager {
         Self { replica, ca, tasks, streams: Arc::default() }
     }
 
-    /// A read-only view of stream status, for queries.
+    /// Returns a read-only view of stream status, for queries.
     pub(crate) fn overlay(&self) -> StreamOverlay {
         StreamOverlay::new(self.replica.clone(), Arc::clone(&self.streams))
     }
@@ -94,7 +94,8 @@ impl PeeringManager {
         }
     }
 
-    /// Whether peering is on: as configured or, without a setting, if the store has peerings.
+    /// Returns `true` if peering is enabled, or if the setting is absent and the store has
+    /// peerings.
     pub(crate) fn peering_enabled(&self) -> bool {
         match self.replica.options().peering {
             PeeringSwitch::On => true,
@@ -103,10 +104,10 @@ impl PeeringManager {
         }
     }
 
-    /// Refuses a request about peering if peering is off.
+    /// Checks that peering is enabled.
     ///
     /// # Errors
-    /// The official text, and the setting that turns peering on.
+    /// Consul's message, followed by the setting that enables peering.
     pub(crate) fn require_peering(&self) -> Result<(), RpcError> {
         if self.peering_enabled() {
             return Ok(());
@@ -117,7 +118,7 @@ impl PeeringManager {
         ))
     }
 
-    /// Checks that every request about a peering must pass first.
+    /// Validates the partition, name and metadata of a peering request.
     fn check_peering_request(
         &self,
         partition: &str,
@@ -125,7 +126,8 @@ impl PeeringManager {
         meta: &BTreeMap<Str, Str>,
     ) -> Result<(), RpcError> {
         self.require_peering()?;
-        // The command checks this again, but by then a token may be used up or a certificate made.
+        // The command checks this again, but by then a token may have been consumed or a
+        // certificate issued.
         self.replica.store().require_partition(partition).map_err(RpcError::Rejected)?;
         validate_name(name).map_err(|error| RpcError::InvalidRequest(error.to_string()))?;
         validate_meta(meta).map_err(|error| {
@@ -137,7 +139,7 @@ impl PeeringManager {
         self.replica.store().peering_with_id(id).is_some_and(|row| row.peering.state.is_live())
     }
 
-    /// Removes what a peering that is over has left.
+    /// Removes the data imported by a deleted or terminated peering.
     async fn remove_imported(&self, id: &Str) -> Result<(), RpcError> {
         while self.replica.command(Command::PeeringCleanup { id: id.clone() }).await?
             == Accepted::Bool(true)
@@ -145,7 +147,7 @@ impl PeeringManager {
         Ok(())
     }
 
-    /// The newest version of the store as a peer may see it.
+    /// Returns the part of the current store that is exported to a peer.
     fn exports_to<'s>(&'s self, partition: &'s str, peer_name: &'s str) -> StoreExports<'s> {
         let options = self.replica.options();
         StoreExports {
@@ -159,7 +161,8 @@ impl PeeringManager {
         }
     }
 
-    /// Asks the store for the epoch of a new stream's imports; a dialer says whom it dialed.
+    /// Commits a new import epoch for a stream and returns it. A dialer passes the ID of the peer
+    /// that it dialed.
     async fn begin_import(&self, id: &Str, peer_id: Option<&Str>) -> Result<u64, RpcError> {
         let command = Command::ImportBegin { id: id.clone(), peer_id: peer_id.cloned() };
         match self.replica.command(command).await? {
@@ -169,7 +172,7 @@ impl PeeringManager {
     }
 }
 
-/// Tests hold replication back here (`peering-export=return`).
+/// Failpoint with which tests pause replication (`peering-export=return`).
 fn held_back() -> bool {
     fail::fail_point!("peering-export", |_| true);
     false

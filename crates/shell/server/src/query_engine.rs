@@ -90,7 +90,7 @@ impl QueryEngine {
         Self { replica, leader, cache: ResultCache::default(), blocked_readers: AtomicU64::new(0) }
     }
 
-    /// Number of blocking queries that are waiting now.
+    /// Returns the number of blocking queries that are waiting.
     pub(crate) fn blocked_readers(&self) -> u64 {
         self.blocked_readers.load(Ordering::Relaxed)
     }
@@ -100,7 +100,7 @@ impl QueryEngine {
         self.replica.consensus().watchers().watched_keys()
     }
 
-    /// The current, unfiltered result, shared with all readers of an equal query.
+    /// Returns the current, unfiltered result, shared with all readers of an equal query.
     pub(crate) fn cached<Q: Query>(&self, query: &Q) -> Arc<CachedResult<Q::Output>> {
         self.cache.get(query, || {
             let streams = Q::READS_STREAMS.then(|| self.leader.seen());
@@ -135,7 +135,8 @@ impl QueryEngine {
         Ok(())
     }
 
-    /// The current, unfiltered result. `polled` is the last one seen by [`Self::wait`], if any.
+    /// Returns the current, unfiltered result. `polled` is the last one seen by [`Self::wait`], if
+    /// any.
     pub(crate) fn read<Q: Query>(
         &self,
         query: &Q,
@@ -167,7 +168,8 @@ impl QueryEngine {
         }
     }
 
-    /// The output for a caller with these permissions, without an index; `None` is unrestricted.
+    /// Returns the output for a caller with these permissions, without an index; `None` is
+    /// unrestricted.
     pub(crate) fn read_stale<Q: Query>(
         &self,
         query: &Q,

@@ -36,7 +36,8 @@ pub(crate) struct Replica {
 struct Shared {
     options: ServerOptions,
     consensus: Consensus,
-    /// Since when this server leads; 0 before it has.
+    /// Time of this server's last election, in milliseconds on the replica's clock; 0 before the
+    /// first.
     leads_since: AtomicU64,
 }
 
@@ -49,7 +50,8 @@ impl Replica {
         };
         let address = options.server_address();
         let mut consensus = raft::Options::new(storage, address);
-        // A command is more than a value, and values are not all that is written.
+        // Allow for a command's overhead, and never lower the default limit, which other commands
+        // need.
         let largest = options.max_value_bytes.saturating_add(raft::ROOM_BESIDE_VALUE);
         consensus.max_command_bytes = consensus.max_command_bytes.max(largest);
         consensus.metrics = Arc::clone(&options.metrics);
@@ -59,17 +61,17 @@ impl Replica {
         })
     }
 
-    /// Carries out a command on this server's own behalf, for a duty or a stream with a peer.
+    /// Commits a command under a new request ID, for leader tasks and peering streams.
     pub(crate) async fn command(&self, command: Command) -> Result<Accepted, RpcError> {
         self.commit(rt::request_id(), command).await
     }
 
-    /// Carries out one command through the log. When it returns, the change is on disk. If the same
-    /// request was carried out before, it only returns the earlier answer.
+    /// Commits a command. The change is durable on return. A repeated request ID returns the
+    /// earlier reply.
     ///
     /// # Errors
-    /// [`RpcError::Rejected`] when the store refuses the command, and others when the log could not
-    /// take it.
+    /// [`RpcError::Rejected`] if the store rejects the command, or another variant if the commit
+    /// fails.
     pub(crate) async fn commit(
         &self,
         request: RequestId,
@@ -80,7 +82,7 @@ impl Replica {
             Box::pin(self.agreed_soon(command.since())).await;
         }
         let (name, began) = (name_of(&command), rt::now());
-        // Boxed, because a command is large, and every duty and every door has this inside.
+        // Boxed because a command is large, and this future is embedded in every caller's.
         let reply = Box::pin(self.consensus().propose(request, command)).await;
         let took = rt::now().saturating_duration_since(began);
         if reply.is_ok() {
@@ -93,24 +95,23 @@ impl Replica {
         Ok(reply?.accepted()?)
     }
 
-    /// Waits until the cluster has agreed on commands of this version, but not longer than the
-    /// configured `hold`. A new cluster does so a moment after it has a leader.
+    /// Waits up to `hold` for the cluster to agree on this apply version, which a new cluster does
+    /// shortly after its first election.
     async fn agreed_soon(&self, version: u32) {
         let mut changes = self.consensus().subscribe();
         let agreed = async {
             while self.store().apply_version() < version && changes.next().await.is_some() {}
         };
-        // Without an agreement the command is refused, with both versions.
+        // On a timeout the proposal fails with an error that names both versions.
         drop(rt::timeout_at(rt::now() + self.options().hold, agreed).await);
     }
 
-    /// Waits until this server leads and has applied every write that was acknowledged before.
+    /// Waits until this server is the leader and has applied every acknowledged write.
     async fn ready(&self, deadline: Instant) -> Result<(), RpcError> {
         Ok(self.consensus().ready(deadline).await?)
     }
 
-    /// Waits until this server leads and has applied every write that was acknowledged before, but
-    /// not longer than the configured `hold`.
+    /// Waits until this server is the leader and has applied every acknowledged write.
     ///
     /// # Errors
     /// [`RpcError::NoLeader`] after [`crate::ServerOptions::hold`].
@@ -122,7 +123,7 @@ impl Replica {
         Box::pin(self.ready(rt::now() + self.options().hold)).await
     }
 
-    /// The newest published version of the store.
+    /// Returns the latest published version of the store.
     pub(crate) fn store(&self) -> Arc<Store> {
         self.consensus().store()
     }
@@ -135,34 +136,31 @@ impl Replica {
         self.consensus().clock()
     }
 
-    /// Wall time: it follows the machine's clock, also backwards.
+    /// Returns the wall-clock time, which can move backwards.
     pub(crate) fn now(&self) -> Timestamp {
         self.clock().wall()
     }
 
-    /// The options with which the server was started.
     pub(crate) fn options(&self) -> &ServerOptions {
         &self.shared.options
     }
 
-    /// What this agent counts and measures.
     pub(crate) fn metrics(&self) -> &Metrics {
         &self.options().metrics
     }
 
-    /// Whether this server leads.
     pub(crate) fn is_leader(&self) -> bool {
         self.consensus().leadership().borrow().is_leader
     }
 
-    /// Remembers the time as that of this server's election.
+    /// Records that this server has just been elected leader.
     pub(crate) fn leads_from_now(&self) {
         self.metrics().count("raft.state.candidate");
         self.metrics().count("raft.state.leader");
         self.shared.leads_since.store(self.clock().millis(), Ordering::Relaxed);
     }
 
-    /// When this server was elected last.
+    /// Returns the time of this server's last election.
     pub(crate) fn leads_since(&self) -> Timestamp {
         match self.shared.leads_since.load(Ordering::Relaxed) {
             0 => Timestamp(0),
@@ -170,10 +168,10 @@ impl Replica {
         }
     }
 
-    /// Whether the command that ends this request has been applied.
+    /// Returns `true` if this request's command has been applied.
     ///
     /// # Errors
-    /// The refusal, if the store refused the command.
+    /// The store's error, if it rejected the command.
     pub(crate) fn has_done(&self, request: RequestId) -> Result<bool, RpcError> {
         match self.store().reply_to(request).cloned().map(Reply::accepted) {
             None => Ok(false),
@@ -181,11 +179,11 @@ impl Replica {
         }
     }
 
-    /// Reads from the store, and watches the rows that were read. Returns their index too.
+    /// Runs `read` and watches the rows that it read. Returns the value, its index and the watch.
     ///
-    /// A change between the two would go unnoticed, so it reads again if the store has changed
-    /// meanwhile. If that takes other rows, the registration comes back fired: trying until the
-    /// store stands still would not end on a busy server.
+    /// To catch a change between the read and the registration, it reads again if the store has
+    /// changed. If the second read touches other rows, the registration is returned already fired,
+    /// because retrying until the store is stable might never end on a busy server.
     pub(crate) fn watched<T>(&self, read: impl Fn(&Reader<'_>) -> T) -> (T, u64, Registration) {
         let store = self.store();
         let (found, index, dependencies) = tracked(&store, &read);
@@ -203,7 +201,7 @@ impl Replica {
     }
 }
 
-/// What `read` finds, its index, and the rows on which it depends.
+/// Runs `read` and returns its value, index and dependencies.
 pub(crate) fn tracked<T>(
     store: &Store,
     read: impl Fn(&Reader<'_>) -> T,
@@ -214,7 +212,7 @@ pub(crate) fn tracked<T>(
     (found, index, dependencies)
 }
 
-/// A UUID that is as random as the request's ID.
+/// Derives a version 4 UUID from a request ID.
 pub(crate) fn uuid_of(RequestId(high, low): RequestId) -> Str {
     let bytes = ((u128::from(high) << 64) | u128::from(low)).to_be_bytes();
     uuid::Builder::from_random_bytes(bytes).into_uuid().to_string().into()

@@ -45,10 +45,10 @@ pub struct Server {
 }
 
 impl Server {
-    /// Opens the store and starts the leader tasks. Returns before the first election is over.
+    /// Opens the store and starts the leader tasks. Returns before the first election completes.
     ///
     /// # Errors
-    /// When the data directory is in use, damaged, or cannot be written.
+    /// Fails if the data directory is in use, corrupt or not writable.
     pub async fn open(options: ServerOptions) -> Result<Self, OpenError> {
         let replica = Replica::open(options).await?;
         let tasks = Tasks::default();
@@ -118,32 +118,32 @@ impl Server {
         })
     }
 
-    /// A client that sends its requests to this server.
+    /// Returns a client that sends its requests to this server.
     pub fn cluster(&self) -> ClusterClient {
         self.client.clone()
     }
 
-    /// The services for the gRPC ports. The listener may be plain or TLS.
+    /// Returns the services for the gRPC ports. The listener may be plaintext or TLS.
     pub fn grpc_routes(&self) -> Routes {
         grpc::routes(&self.peerings)
     }
 
-    /// The certificate that the gRPC listener presents. It is empty until there is a CA.
+    /// Returns the certificate that the gRPC listener presents. It is empty until the CA is
+    /// initialized.
     pub fn certificate(&self) -> &Arc<PeeringCertificate> {
         self.ca.certificate()
     }
 
-    /// The options with which the server was started.
     pub fn options(&self) -> &ServerOptions {
         self.replica.options()
     }
 
-    /// This server's node as the catalog has it.
+    /// Returns this server's catalog node.
     pub fn own_node(&self) -> Node {
         self.membership.own_node()
     }
 
-    /// The newest published version of the store.
+    /// Returns the latest published version of the store.
     pub fn store(&self) -> Arc<Store> {
         self.replica.store()
     }

@@ -1,5 +1,5 @@
-//! Begin a session, and renew one. Both need the leader: it knows the shortest time to live, and
-//! its clock says when a session ends.
+//! Session creation, renewal and expiry. All run on the leader, which enforces the minimum TTL and
+//! owns the timers.
 //!
 //! Sessions are replicated, but their TTL timers live only in the leader's memory, so a renewal
 //! writes nothing to the log. The leader task follows the session table, and commits the expiry of
@@ -25,20 +25,18 @@ use crate::{
 };
 use timers::SessionTimers;
 
-/// Number of sessions that one command ends, so that other writes find their way between them even
-/// if thousands end together.
+/// Maximum number of sessions expired by one command, so that a mass expiry does not block other
+/// writes.
 const BATCH: usize = 64;
 
-/// A request to begin a session. Its id and its indexes are ignored.
+/// A request to create a session. Its ID and indexes are ignored.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CreateSession(pub Session);
 
-/// A request to give a session its whole time to live again.
+/// A request to reset a session's TTL.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RenewSession {
-    /// Where it is.
     pub tenancy: Tenancy,
-    /// Its id.
     pub id: Str,
 }
 
@@ -50,7 +48,7 @@ impl CreateSession {
 }
 
 impl RenewSession {
-    /// Everybody may hear that there is no such session.
+    /// Requires `session:write` on the session's node, or nothing if the session does not exist.
     pub(crate) fn requires(&self, store: &Store) -> Required {
         store.session(&self.tenancy, &self.id).map_or(Required::Nothing, |session| {
             Right::to(Resource::Session, Write, &self.tenancy, &session.node)
@@ -70,11 +68,10 @@ impl SessionManager {
         Self { timers: SessionTimers::default(), replica }
     }
 
-    /// Begins a session; its id.
+    /// Creates a session and returns its ID.
     ///
     /// # Errors
-    /// When its node or one of its checks is not there or not well, or its time to live is out of
-    /// bounds.
+    /// Fails if its node or one of its checks is missing or unhealthy, or its TTL is out of range.
     pub(crate) async fn create_session(
         &self,
         request: RequestId,
@@ -94,7 +91,7 @@ impl SessionManager {
         Ok(id)
     }
 
-    /// Renews a session; `None` if it is not there, or is just ending.
+    /// Renews a session; `None` if it does not exist or is being expired.
     ///
     /// # Errors
     /// [`RpcError::NoLeader`].
@@ -112,7 +109,7 @@ impl SessionManager {
         Ok(renewed)
     }
 
-    /// Runs for as long as this server leads.
+    /// Leader task: expires sessions whose TTL has elapsed.
     pub(crate) async fn expire_sessions(&self, term: &Term) {
         let mut changes = self.replica.consensus().subscribe_to(&[TableId::Sessions]);
         self.timers.restart(&self.replica.store(), rt::now());
@@ -152,19 +149,19 @@ impl SessionManager {
         let again = match ended {
             Ok(()) => {
                 if let Some(first) = first {
-                    tracing::info!(count, %first, "sessions have ended: nobody renewed them");
+                    tracing::info!(count, %first, "sessions expired without renewal");
                 }
                 None
             }
             Err(error) => {
-                tracing::warn!(%error, "ending sessions that nobody renewed failed; it is tried again");
+                tracing::warn!(%error, "failed to expire sessions; retrying");
                 Some(rt::now() + RETRY)
             }
         };
         self.timers.ended(&over, again);
     }
 
-    /// How many sessions end if nobody renews them.
+    /// Returns the number of sessions with a running TTL timer.
     pub(crate) fn sessions_with_an_end(&self) -> usize {
         self.timers.count()
     }

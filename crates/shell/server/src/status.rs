@@ -1,4 +1,4 @@
-//! The state of the cluster, as the answering server sees it.
+//! Cluster status and server health, as seen by the responding server.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -9,48 +9,42 @@ use crate::{
     initial_state::InitialState, membership::Membership, peers::PeeringManager, replica::Replica,
 };
 
-/// The cluster as a whole.
+/// The leader and servers of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterStatus {
     /// The `ip:port` of the leader, if there is one.
     pub leader: Option<String>,
-    /// The servers of the cluster.
     pub servers: Vec<ServerStatus>,
-    /// Whether peering is on.
     pub peering: bool,
-    /// The index of the last command that the answering server has applied.
+    /// Index of the last command applied by the responding server.
     pub index: u64,
 }
 
-/// One server of the cluster.
+/// Identity and Raft role of a server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerStatus {
     /// The node's UUID.
     pub id: Str,
-    /// The node's name.
     pub node: Str,
     /// The `ip:port` at which other servers reach it.
     pub address: String,
-    /// Whether it leads.
     pub is_leader: bool,
-    /// Whether its vote counts.
     pub is_voter: bool,
 }
 
-/// One server of the cluster.
+/// Autopilot health of a server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerHealth {
-    /// Who it is, and what it is to the others.
     pub server: ServerStatus,
-    /// The official release that it is compatible with.
+    /// Compatible Consul version.
     pub version: Str,
     /// The metadata of its node.
     pub meta: BTreeMap<Str, Str>,
-    /// Whether the leader has heard from it lately, and it is not far behind.
+    /// Set if the server has had recent contact with the leader and its log is not far behind.
     pub is_healthy: bool,
-    /// Since when that is so.
+    /// Time of the last change of health.
     pub stable_since: Timestamp,
-    /// How long ago it and the leader have heard from each other.
+    /// Time since the last contact with the leader.
     pub last_contact: Duration,
     /// The term of the last entry of its log.
     pub last_term: u64,
@@ -77,7 +71,7 @@ impl StatusReporter {
         Self { replica, initial_state, membership, peerings }
     }
 
-    /// The state of the cluster, which consists of one server.
+    /// Returns the status of the single-server cluster.
     pub(crate) fn status(&self) -> ClusterStatus {
         let (options, store) = (self.replica.options(), self.replica.store());
         let leader = self
@@ -100,7 +94,7 @@ impl StatusReporter {
         }
     }
 
-    /// The health of all servers. The only one is well as long as it answers and leads.
+    /// Returns the health of all servers. The sole server is healthy while it is the leader.
     pub(crate) fn health(&self) -> Vec<ServerHealth> {
         let status = self.status();
         let (meta, stable_since) = (self.membership.own_node().meta, self.replica.leads_since());

@@ -8,7 +8,7 @@ use tokio_util::{
     task::TaskTracker,
 };
 
-/// Pause after a failed duty, unless a change calls for it earlier.
+/// Delay before a failed leader task retries, unless a change wakes it earlier.
 pub(crate) const RETRY: Duration = Duration::from_secs(15);
 
 /// The background tasks of a server, and the signal that stops them. Clones share both.

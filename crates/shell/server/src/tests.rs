@@ -85,7 +85,7 @@ async fn run(server: &Server, command: Value) -> Accepted {
         .unwrap()
 }
 
-/// The time `millis` from now by the machine's clock.
+/// Returns the wall-clock time `millis` from now.
 fn from_now(millis: i64) -> Timestamp {
     Timestamp::from_millis(rt::unix_millis().saturating_add_signed(millis))
 }
@@ -118,7 +118,7 @@ fn assert_usable(server: &Server) {
 }
 
 #[tokio::test]
-async fn the_leader_is_named_only_when_token_autopilot_and_ca_exist() {
+async fn reports_leader_only_after_initial_state() {
     let server = Server::open(options(None)).await.unwrap();
     until("a leader is named", || server.cluster().status().leader.is_some()).await;
     assert_usable(&server);
@@ -126,14 +126,14 @@ async fn the_leader_is_named_only_when_token_autopilot_and_ca_exist() {
 }
 
 #[tokio::test]
-async fn readiness_is_reported_only_when_token_autopilot_and_ca_exist() {
+async fn reports_readiness_only_after_initial_state() {
     let server = started(None).await;
     assert_usable(&server);
     server.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_ca_that_cannot_be_created_does_not_hide_the_leader() {
+async fn reports_leader_despite_ca_failure() {
     let ca = CaSettings { private_key: Some(Secret::new("x".to_owned())), ..CaSettings::default() };
     let server = Server::open(ServerOptions { ca, ..options(None) }).await.unwrap();
     server.initialised().await;
@@ -142,7 +142,7 @@ async fn a_ca_that_cannot_be_created_does_not_hide_the_leader() {
 }
 
 #[tokio::test]
-async fn tokens_follow_a_clock_that_is_stepped_forward() {
+async fn token_expiry_follows_forward_clock_step() {
     let server = started(None).await;
     let old = token(&server, HOUR).await;
     assert!(works(&server, &old));
@@ -156,7 +156,7 @@ async fn tokens_follow_a_clock_that_is_stepped_forward() {
 }
 
 #[tokio::test]
-async fn a_log_time_that_is_ahead_removes_no_valid_token() {
+async fn future_log_time_does_not_expire_valid_tokens() {
     let directory = tempfile::tempdir().unwrap();
     rt::CLOCK_ERROR.set(48 * HOUR);
     started(Some(directory.path())).await.shutdown().await;
@@ -189,7 +189,7 @@ async fn a_log_time_that_is_ahead_removes_no_valid_token() {
 }
 
 #[tokio::test]
-async fn an_expiration_time_is_accepted_after_the_clock_was_set_back() {
+async fn accepts_expiration_time_after_backward_clock_step() {
     rt::CLOCK_ERROR.set(2 * HOUR);
     let server = started(None).await;
     rt::CLOCK_ERROR.set(0);
@@ -221,7 +221,7 @@ async fn acquire(server: &Server) -> (model::Str, bool) {
 }
 
 #[tokio::test]
-async fn a_lock_delay_is_a_duration_whatever_the_wall_clock_does() {
+async fn lock_delay_ignores_wall_clock_steps() {
     let server = started(None).await;
     lose_lock(&server).await;
     rt::CLOCK_ERROR.set(48 * HOUR);
@@ -233,7 +233,7 @@ async fn a_lock_delay_is_a_duration_whatever_the_wall_clock_does() {
 }
 
 #[tokio::test]
-async fn a_lock_delay_of_a_snapshot_from_the_future_ends_within_a_minute() {
+async fn lock_delay_from_future_snapshot_ends_within_a_minute() {
     rt::CLOCK_ERROR.set(48 * HOUR);
     let source = started(None).await;
     lose_lock(&source).await;

@@ -108,7 +108,7 @@ pub(super) const KEYS: &[Key] = &[
     key("auto_reload_config", Bool, "Reloads the configuration when a configuration file or TLS file changes.")
         .default("false")
         .flags(&["auto-reload-config"]),
-    key("enable_debug", Bool, "Serve profiles under `/debug/pprof`: see docs/operations/profiling.md.")
+    key("enable_debug", Bool, "Serves profiles under `/debug/pprof`. See docs/operations/profiling.md.")
         .default("false")
         .dev("true")
         .reloadable(),
@@ -162,7 +162,7 @@ pub(super) const KEYS: &[Key] = &[
         .enterprise("segment"),
     key("segments", crate::key::Kind::Blocks, "Network segment definitions; `null` is equivalent to none.")
         .enterprise("segments"),
-    key("audit.enabled", Bool, "Write down who asks for what: see docs/operations/audit.md.").default("false"),
+    key("audit.enabled", Bool, "Enables the audit log of API requests. See docs/operations/audit.md.").default("false"),
     key("audit.rpc_enabled", Bool, "Includes RPCs between agents in the audit log.")
         .later("multi-server clusters"),
     key("audit.sink", Any, "Audit log destinations, one block per file."),

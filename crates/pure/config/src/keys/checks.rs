@@ -56,7 +56,8 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "watches",
         Blocks,
-        "Programs or addresses to call when something changes: see docs/guides/watches.md.",
+        "Watches that run a program or call an HTTP endpoint when data changes. See \
+         docs/guides/watches.md.",
     )
     .reloadable(),
 ];

@@ -1,5 +1,5 @@
-//! Reading what the cursor of [`syntax::decoder`] has no word for: maps with free keys, opaque
-//! objects, numbers that may be absent.
+//! Decoding of values that the [`syntax::decoder`] cursor does not support: maps with user-defined
+//! keys, opaque objects and optional numbers.
 
 use std::{collections::BTreeMap, str::FromStr};
 

@@ -1,4 +1,4 @@
-//! Objects that an earlier release accepted are still applied from its log, and are named.
+//! ACL objects accepted by an earlier release still apply on log replay, and produce warnings.
 
 use model::Namespace;
 use serde_json::{Value, from_value, json};
@@ -19,7 +19,7 @@ fn rule(id: &str, selector: &str, name: &str) -> Command {
 }
 
 #[test]
-fn methods_rules_and_namespaces_that_are_now_rejected_are_named() {
+fn warns_about_invalid_methods_rules_and_namespaces() {
     let jwt = json!({"JWTValidationPubKeys": ["k"], "ClaimMappings": {"a": "a"}});
     let aws = json!({
         "BoundIAMPrincipalARNs": ["arn:aws:iam::123456789012:role/*/web"],

@@ -1,4 +1,4 @@
-//! Access control's objects: what they must say together, and what goes with what.
+//! Applies ACL commands, enforcing unique names, valid links and cascading deletes.
 
 mod links;
 mod login_methods;
@@ -100,7 +100,7 @@ pub(super) fn role_delete(tx: &mut Transaction<'_>, key: &Key) -> Result<(), Ref
     Ok(())
 }
 
-/// Gives a name to the row `id`, and takes its old one away.
+/// Assigns `name` to the row `id` and releases its previous name.
 fn take_name(
     tx: &mut Transaction<'_>,
     kind: &Name,
@@ -124,10 +124,10 @@ fn take_name(
     Ok(())
 }
 
-/// Who has which name.
+/// Name-to-ID index of policies or roles.
 struct Name {
     table: fn(&mut Store) -> &mut Table<Str>,
     noun: &'static str,
-    /// The name that the row has now, if it is there.
+    /// Current name of the row, if it exists.
     stored: Option<Str>,
 }

@@ -1,5 +1,5 @@
-//! The rows of an official archive become rows here. They keep their indexes, so that clients of
-//! the old cluster go on without noticing.
+//! Converts a Consul snapshot into a store. Rows keep their Raft indexes, so that clients of the
+//! old cluster continue uninterrupted.
 
 mod acl;
 mod autopilot;
@@ -24,20 +24,20 @@ use crate::{
     table::Table,
 };
 
-/// An archive on its way.
+/// State of a Consul snapshot import in progress.
 #[derive(Default)]
 struct Adoption<'b> {
     store: Store,
-    /// The index of the newest row.
+    /// Index of the newest row.
     last: u64,
     ca: ca::Parts<'b>,
-    /// How much there is of what has no place here.
+    /// Number of skipped records, by description.
     left_out: BTreeMap<&'static str, usize>,
     remarks: Vec<String>,
 }
 
-/// Reads `state.bin` of an archive that was taken at `index`. It takes two passes, so that the
-/// catalog, keys and tokens are never held in their encoded form.
+/// Imports the `state.bin` of an archive taken at `index`. Uses two passes, so that the catalog, KV
+/// entries and tokens are never buffered in encoded form.
 pub(crate) fn adopt(index: u64, state: &dyn ArchiveSource) -> Result<Restored, ArchiveError> {
     let mut held: Vec<(u8, Vec<u8>)> = Vec::new();
     let mut records = Records::open(state)?;
@@ -80,7 +80,8 @@ pub(crate) fn adopt(index: u64, state: &dyn ArchiveSource) -> Result<Restored, A
 /// The rank of records that no other record depends on.
 const LAST_RANK: u8 = 4;
 
-/// What others point to comes before them; in the file tokens stand before their policies.
+/// Returns the import order of a record type. Referenced records come first; in the file, tokens
+/// precede their policies.
 const fn rank(kind: u8) -> u8 {
     match kind {
         kinds::REGISTER => 0,
@@ -126,8 +127,8 @@ impl Adoption<'_> {
                 self.index(value);
                 return Ok(());
             }
-            // What official servers keep for themselves: deletions, halves of writes, gateways of
-            // other datacenters, their own token, and numbers for addresses.
+            // Internal to Consul servers: tombstones, chunked writes, federation states, system
+            // metadata and free virtual IPs.
             5 | 29 | 30 | 31 | 33 => return Ok(()),
             12 => "intentions in the form before 1.9",
             42 => "resources of the v2 API",
@@ -138,7 +139,7 @@ impl Adoption<'_> {
         Ok(())
     }
 
-    /// Notes what there is to say, in one line that a header can carry.
+    /// Records a warning as one ASCII line, suitable for an HTTP header.
     fn remark(&mut self, text: &str) {
         let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
         let shown = line.chars().flat_map(|letter| match letter {
@@ -148,20 +149,20 @@ impl Adoption<'_> {
         self.remarks.push(shown.collect());
     }
 
-    /// Writes as if it were `modify`.
+    /// Runs `write` in a transaction at index `modify`.
     fn at<T>(&mut self, modify: u64, write: impl FnOnce(&mut Transaction<'_>) -> T) -> T {
         self.store.index = modify.max(1);
         write(&mut Transaction::new(&mut self.store))
     }
 }
 
-/// A row of ours from one that has the same fields. No reason repeats a value.
+/// Deserializes a row from a record with the same fields. Errors never include field values.
 fn row<T: DeserializeOwned>(json: serde_json::Value) -> Result<T, String> {
     serde_json::from_value(json).map_err(|error| {
         let text = error.to_string();
         match text.starts_with("missing field") {
             true => text,
-            false => "a field is not what it should be".to_owned(),
+            false => "a field has an invalid value".to_owned(),
         }
     })
 }
@@ -170,13 +171,13 @@ fn json(value: &Value<'_>) -> serde_json::Value {
     value.json().unwrap_or_default()
 }
 
-/// The fields of a row. What stands in a stranger's file may be anything else.
+/// Returns the record as a JSON object. The archive is untrusted, so it may hold any other type.
 fn fields(value: &Value<'_>) -> Result<serde_json::Value, String> {
     let fields = json(value);
     if fields.is_object() { Ok(fields) } else { Err("it has no fields".into()) }
 }
 
-/// Gives a row that was just written the index of its creation.
+/// Restores the original `CreateIndex` of a row that was just written.
 fn keep_creation<V: Indexed>(table: &mut Table<V>, key: &Key, create: u64) {
     if let Some(row) = table.rows.get_mut(key) {
         let mut value = V::clone(&row.value);

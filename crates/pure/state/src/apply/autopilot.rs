@@ -1,4 +1,4 @@
-//! Writing the settings of autopilot.
+//! Writes the autopilot configuration.
 
 use model::AutopilotConfig;
 

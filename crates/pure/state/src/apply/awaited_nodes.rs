@@ -1,5 +1,5 @@
-//! Nodes that came with an archive, and whose agents have not joined this cluster yet. They are
-//! kept for a while with all that is on them: services, checks, sessions and locks.
+//! Restored nodes whose agents have not yet joined this cluster. They are kept for a grace period
+//! with their services, checks, sessions and locks.
 
 use model::{
     Scope, Str,
@@ -14,12 +14,12 @@ use crate::{
     table::Table,
 };
 
-/// Number of nodes that one command removes, so that other writes find their way in between.
+/// Maximum number of nodes removed by one command, so that other writes can interleave.
 const BATCH: usize = 16;
 
-/// Gives the agents of restored nodes `grace` milliseconds from now.
+/// Starts a grace period of `grace` milliseconds for the agents of restored nodes.
 pub(super) fn await_agents(tx: &mut Transaction<'_>, grace: u64) {
-    // An archive of a cluster that waited itself has rows, which count from another day.
+    // Discard stale deadlines from an archive that was itself taken during a grace period.
     tx.store.awaited_nodes = Table::new(TableId::AwaitedNodes);
     let until = tx.store.now.saturating_add(grace);
     for node in nodes_of_absent_agents(tx.store) {
@@ -27,7 +27,7 @@ pub(super) fn await_agents(tx: &mut Transaction<'_>, grace: u64) {
     }
 }
 
-/// Removes nodes whose agents did not come in time. Replies `Bool(true)` while there are more.
+/// Removes a batch of nodes whose grace period has ended. Replies `Bool(true)` if more remain.
 pub(super) fn expire(tx: &mut Transaction<'_>) -> Reply {
     let now = tx.store.now;
     let rows = tx.store.awaited_nodes.rows.iter();
@@ -43,7 +43,7 @@ pub(super) fn expire(tx: &mut Transaction<'_>) -> Reply {
     Reply::Bool(has_more)
 }
 
-/// Removes a node that waits for its agent; `Bool(false)` if there is none of this name.
+/// Removes an awaited node. Replies `Bool(false)` if the node is not awaited.
 pub(super) fn force_leave(tx: &mut Transaction<'_>, partition: &str, node: &str) -> Reply {
     let scope = Scope::local(partition);
     let is_awaited = tx.store.awaited_nodes.get(&node_key(&scope, node)).is_some();
@@ -53,19 +53,18 @@ pub(super) fn force_leave(tx: &mut Transaction<'_>, partition: &str, node: &str)
     Reply::Bool(is_awaited)
 }
 
-/// When the first of the nodes goes whose agents are awaited, by the leader's clock, in
-/// milliseconds.
+/// Returns the earliest deadline of an awaited node, in milliseconds on the leader's clock.
 pub fn next_node_end(store: &Store) -> Option<u64> {
     store.awaited_nodes.rows.values().map(|row| *row.value).min()
 }
 
-/// The nodes whose agents did not join until `now`, by the leader's clock, in milliseconds.
+/// Returns the nodes whose agents have not joined by `now`, in milliseconds on the leader's clock.
 pub fn overdue_nodes(store: &Store, now: u64) -> Vec<Str> {
     let rows = store.awaited_nodes.rows.iter().filter(|(_, row)| *row.value <= now);
     rows.filter_map(|(key, _)| Some(store.nodes.get(key)?.node.clone())).collect()
 }
 
-/// Nodes with an agent, none of which is a server.
+/// Returns the local non-server nodes that have a `serfHealth` check.
 pub(super) fn nodes_of_absent_agents(store: &Store) -> Vec<Key> {
     let servers = servers(store);
     let has_agent = |key: &Key| {
@@ -77,7 +76,7 @@ pub(super) fn nodes_of_absent_agents(store: &Store) -> Vec<Key> {
     store.nodes.rows.keys().filter(|key| has_agent(key)).cloned().collect()
 }
 
-/// The names of the nodes that are servers, in lower case.
+/// Returns the lowercase names of the server nodes.
 pub(super) fn servers(store: &Store) -> Vec<String> {
     let instances = name_prefix(&Scope::default(), DEFAULT, CONSUL);
     let rows = store.services_by_name.range(&instances);

@@ -1,4 +1,4 @@
-//! The certificate authority: one row with all of its roots.
+//! Writes the CA state: one row that holds all roots.
 
 use model::connect::CaState;
 
@@ -19,7 +19,7 @@ pub(super) fn replace(tx: &mut Transaction<'_>, ca: &CaState, index: u64) -> Rep
     }
 }
 
-/// A root keeps its indexes as long as nothing about it changes.
+/// Writes the CA. Unchanged roots keep their indexes.
 fn put(tx: &mut Transaction<'_>, ca: &CaState) -> Reply {
     let index = tx.index();
     let stored = tx.store.ca_state();

@@ -1,4 +1,4 @@
-//! Nodes, service instances and checks, ours and imported.
+//! Writes nodes, service instances and checks, both local and imported.
 
 use std::sync::Arc;
 
@@ -56,7 +56,7 @@ pub(super) fn register(
     Ok(Reply::Bool(true))
 }
 
-/// A check of an instance comes with it or after it.
+/// Rejects service checks whose instance is neither stored nor part of this registration.
 fn refuse_unknown_services(
     store: &Store,
     scope: &Scope,
@@ -89,7 +89,7 @@ pub(super) fn deregister(
     Ok(Reply::Bool(true))
 }
 
-/// A name belongs to one node id for as long as that node is alive.
+/// Rejects a registration whose node name is held by a live node with another ID.
 pub(super) fn refuse_taken_name(store: &Store, scope: &Scope, node: &Node) -> Result<(), Refusal> {
     let Some(stored) = store.nodes.get(&node_key(scope, &node.node)) else {
         return Ok(());
@@ -100,7 +100,7 @@ pub(super) fn refuse_taken_name(store: &Store, scope: &Scope, node: &Node) -> Re
         return Ok(());
     }
     let serf_health = check_key(scope, &node.node, model::tenancy::DEFAULT, SERF_HEALTH);
-    // Whoever had the name before the restore is not here.
+    // The restored node's agent never joined, so its name is free.
     if store.awaited_nodes.get(&node_key(scope, &node.node)).is_some() {
         return Ok(());
     }
@@ -151,14 +151,14 @@ pub(super) fn put_service(
         before.service != service.service || destination(before) != destination(&service)
     });
     if let Some(before) = before {
-        // Only what no longer holds is removed: an index row that stays keeps its index.
+        // Remove only obsolete index rows, so that the others keep their Raft index.
         remove_service_indexes(tx, &index_keys(scope, node, &before), Some(&keys));
         if before.service != service.service || before.tags != service.tags {
             relabel_checks(tx, scope, node, &service);
         }
         if is_respelled(&before.service, &service.service) {
-            // The key knows no case, but lists show the name as it is spelled: who reads or
-            // exports them must hear of it.
+            // The key is case-insensitive, but listings and exports show the original casing, so
+            // their watchers must wake.
             tx.put(|store| &mut store.services_by_name, keys.by_name.clone(), ());
         }
     }
@@ -203,7 +203,7 @@ fn remove_service_indexes(tx: &mut Transaction<'_>, old: &IndexKeys, next: Optio
     }
 }
 
-/// Checks repeat their service's name and tags.
+/// Updates the service name and tags that are denormalized into an instance's checks.
 fn relabel_checks(tx: &mut Transaction<'_>, scope: &Scope, node: &str, service: &NodeService) {
     for key in check_keys_of(tx.store, scope, node, &service.namespace, &service.id) {
         let Some(check) = tx.store.checks.get(&key) else { continue };
@@ -267,17 +267,16 @@ pub(super) fn remove_node(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
     node_ids::index_node_id(tx, scope, removed.as_deref(), None);
 }
 
-/// Whether a name is the same but for its case.
 fn is_respelled(old: &str, new: &str) -> bool {
     old != new && old.to_lowercase() == new.to_lowercase()
 }
 
-/// The instances on a node.
+/// Returns the service instances on a node.
 pub(crate) fn services_on(store: &Store, scope: &Scope, node: &str) -> Vec<Arc<NodeService>> {
     store.services.range(&node_key(scope, node)).map(|(_, row)| row.value.clone()).collect()
 }
 
-/// The keys of an instance's checks, or with an empty id of the node's own.
+/// Returns the keys of an instance's checks, or of the node-level checks if `service_id` is empty.
 pub(crate) fn check_keys_of(
     store: &Store,
     scope: &Scope,

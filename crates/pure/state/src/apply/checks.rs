@@ -22,7 +22,7 @@ pub(super) fn write(
     mut check: HealthCheck,
 ) -> Result<Option<Arc<HealthCheck>>, Refusal> {
     if check.service_id.is_empty() {
-        // Nodes, and what is checked of them, belong to no namespace.
+        // Node-level checks are always in the default namespace.
         check.namespace = default_name();
     }
     if &*check.check_id == SERF_HEALTH && !is_critical(&check) {
@@ -67,12 +67,12 @@ pub(super) fn delete(
     Some(check)
 }
 
-/// The node has its agent again, or is without one for good: from now on it is like any other.
+/// Ends a restored node's grace period, because its agent rejoined or its `serfHealth` check was
+/// removed.
 fn end_wait(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
     tx.remove(|store| &mut store.awaited_nodes, &node_key(scope, node));
 }
 
-/// Whether a check fails, which ends the sessions that depend on it.
 pub(super) fn is_critical(check: &HealthCheck) -> bool {
     &*check.status == CheckStatus::Critical.as_str()
 }

@@ -1,4 +1,5 @@
-//! What config entries say together: a change that another entry does not allow is refused whole.
+//! Validates config entries against each other. A change that conflicts with another entry is
+//! rejected entirely.
 
 use model::{
     ConfigEntry, Str, Tenancy,
@@ -17,7 +18,7 @@ use crate::{
     table::Table,
 };
 
-/// Checks the change of one entry from what it was in `before`.
+/// Validates the change of one entry, given the table `before` the change.
 pub(super) fn check_config_change(
     store: &Store,
     before: &Table<ConfigEntry>,
@@ -33,14 +34,14 @@ pub(super) fn check_config_change(
     if store.apply_version >= GATEWAYS {
         checked = checked.and_then(|()| check_ingress(before, after, tenancy, kind, name));
     }
-    // The checks take a chain that was not compiled for one that was broken already.
+    // Check the budget first: validation treats a chain it could not compile as already broken.
     spent.check().and(checked).map_err(|InvalidEntry(problem)| Refusal::ConfigEntry(problem))
 }
 
-/// The config entries as a command sees them.
+/// Read-only view of the config entries, for validation.
 pub(super) struct ConfigView<'s> {
     table: &'s Table<ConfigEntry>,
-    /// `None` if it is out of date; then the table is scanned.
+    /// `None` if the index is stale, in which case the table is scanned.
     index: Option<&'s ConfigIndex>,
     apply_version: u32,
     budget: Option<&'s ChainBudget>,
@@ -87,7 +88,7 @@ impl Entries for Table<ConfigEntry> {
 
     fn entries(&self, kind: &str) -> Vec<&ConfigEntry> {
         let everywhere = Key::of(&[]);
-        // Kinds stand behind the namespace: one look for each namespace.
+        // The kind follows the namespace in the key, so scan once per namespace.
         let namespaces = self.groups(&everywhere, 2).filter_map(|key| key.parts_exact::<4>());
         let mut found = Vec::new();
         for [partition, namespace, ..] in namespaces {
@@ -126,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_another_entry_does_not_allow_changes_nothing() {
+    fn conflicting_write_changes_nothing() {
         let mut store = Store::default();
         let subset = json!({"Service": "b", "ServiceSubset": "v1"});
         let redirect = json!({"Kind": "service-resolver", "Name": "a", "Redirect": subset});

@@ -26,8 +26,7 @@ pub(super) fn write(
     if let Some(stored) = stored {
         entry.keep_status_of(stored);
     }
-    // Before the index is looked at, as officially: whoever repeats a request after a lost
-    // reply has succeeded.
+    // As in Consul, this precedes the CAS check, so that a retry after a lost reply succeeds.
     if stored.is_some_and(|stored| stored.same_content(&entry)) {
         return Ok(Reply::Bool(true));
     }
@@ -71,8 +70,8 @@ fn settle_gateways_after(tx: &mut Transaction<'_>, changed: &ConfigEntry) {
     }
 }
 
-/// Writes what became of API gateways and their routes after a change of an entry that
-/// [concerns](ConfigEntry::concerns_gateways) them.
+/// Updates the status of API gateways and their routes after a change to an entry that
+/// [affects](ConfigEntry::concerns_gateways) them.
 pub(super) fn settle_gateways(tx: &mut Transaction<'_>) {
     if tx.store.apply_version < GATEWAYS {
         return;

@@ -1,4 +1,4 @@
-//! Where nodes are in the network.
+//! Writes the network coordinates of nodes.
 
 use model::{NodeCoordinate, Scope};
 
@@ -8,8 +8,8 @@ use crate::{
     keys::{coordinate_key, node_key},
 };
 
-/// A coordinate goes with its node, so that one of an unknown node would stay for ever. Nobody
-/// is told: an agent may measure before it is registered, and sends the next one soon.
+/// Writes coordinates, silently skipping unknown nodes, whose rows would never be deleted. An agent
+/// may report before it is registered, and reports again soon.
 pub(super) fn put(tx: &mut Transaction<'_>, rows: &[NodeCoordinate]) -> Reply {
     for row in rows {
         let scope = Scope::local(&row.partition);

@@ -1,4 +1,4 @@
-//! Peerings that were deleted here while the other side may have been away.
+//! Tombstones of deleted peerings whose peer may not have been notified yet.
 
 use model::{
     Timestamp,
@@ -8,14 +8,14 @@ use model::{
 use super::transaction::Transaction;
 use crate::{Key, Store, apply_version::FAREWELLS};
 
-/// Longest time for which a deletion is remembered, in nanoseconds: 30 days.
+/// Maximum age of a tombstone, in nanoseconds: 30 days.
 const KEPT: i64 = 30 * 24 * 60 * 60 * 1_000_000_000;
-/// Number of deletions that are remembered; the oldest goes first.
+/// Maximum number of tombstones. The oldest is evicted first.
 const MAX_FAREWELLS: usize = 1_024;
 
-/// Remembers a peering that is about to go. An acceptor remembers its id even if the peer knows
-/// of the end: an earlier dialer, whose place another cluster took with a later token, may
-/// still come and ask.
+/// Records a tombstone for a peering that is about to be removed. An acceptor records one even if
+/// the peer terminated the peering: an earlier dialer, since replaced by another cluster with a
+/// newer token, may still connect.
 pub(super) fn leave_farewell(tx: &mut Transaction<'_>, row: &StoredPeering) {
     if tx.store.apply_version < FAREWELLS {
         return;
@@ -46,7 +46,7 @@ pub(super) fn leave_farewell(tx: &mut Transaction<'_>, row: &StoredPeering) {
     tx.put(|store| &mut store.farewells, id, Farewell { row, secret });
 }
 
-/// Forgets what is too old, and the oldest if there are too many.
+/// Removes expired tombstones, and the oldest ones while the table is full.
 fn make_room(tx: &mut Transaction<'_>) {
     loop {
         let rows = &tx.store.farewells.rows;
@@ -59,13 +59,13 @@ fn make_room(tx: &mut Transaction<'_>) {
     }
 }
 
-/// The other side knows; whether there was anything that it had to hear.
+/// Removes a tombstone once the peer has been notified. Returns `true` if there was one.
 pub(super) fn forget_farewell(tx: &mut Transaction<'_>, id: &str) -> bool {
     tx.remove(|store| &mut store.farewells, &Key::of(&[id])).is_some()
 }
 
-/// This cluster dials the peering with this id of the peer again: what was to be said of its
-/// end would end the new one.
+/// Removes the dialer tombstones for `peer_id` when that peering is re-established. Their
+/// termination notice would end the new peering.
 pub(super) fn forget_farewells_to(tx: &mut Transaction<'_>, peer_id: &str) {
     let rows = tx.store.farewells.rows.iter();
     let ids: Vec<Key> = rows
@@ -78,12 +78,12 @@ pub(super) fn forget_farewells_to(tx: &mut Transaction<'_>, peer_id: &str) {
     }
 }
 
-/// Deletions of which the other side may not have heard.
+/// Returns all unexpired tombstones.
 pub fn all(store: &Store) -> impl Iterator<Item = &Farewell> {
     store.farewells.rows.values().map(|row| &*row.value).filter(|row| remembers(store, row))
 }
 
-/// The same for the peering that had this id here.
+/// Returns the unexpired tombstone of the peering with local ID `id`.
 pub fn get<'s>(store: &'s Store, id: &str) -> Option<&'s Farewell> {
     store.farewells.get(&Key::of(&[id])).map(|row| &**row).filter(|row| remembers(store, row))
 }

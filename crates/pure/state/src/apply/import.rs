@@ -1,6 +1,5 @@
-//! What peers export to us. The difference between the message and the stored rows is found here,
-//! so that a full sync is one entry for many services. Every write is under the peer's scope: local
-//! rows are out of reach.
+//! Applies services imported from peers. The diff against stored rows is computed here, so that one
+//! log entry can sync many services. All writes use the peer's scope and cannot affect local rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +14,7 @@ use crate::{
     keys::{instance_key, name_prefix, node_key},
 };
 
-/// The proposer cuts imports so that an entry stays below this, in encoded bytes.
+/// Maximum encoded size of an import log entry, in bytes. The proposer splits larger imports.
 pub const MAX_IMPORT_BYTES: usize = 512 * 1024;
 
 pub(super) fn begin(
@@ -72,8 +71,8 @@ pub(super) fn retain_imported(
     Ok(Reply::Done)
 }
 
-/// Writes before it removes, so that a node whose only instance changed its id stays the same
-/// row.
+/// Replaces a service's instances. Writes precede removals, so that a node keeps its row when its
+/// only instance changes ID.
 fn replace_service(
     tx: &mut Transaction<'_>,
     scope: &Scope,
@@ -97,8 +96,8 @@ fn replace_service(
     Ok(())
 }
 
-/// Checks of nodes come with every instance that is on them: a check that
-/// is no longer sent was removed at the peer.
+/// Removes node-level checks that the peer no longer sends. They accompany every instance on the
+/// node, so absence means deletion.
 fn remove_lost_node_checks(tx: &mut Transaction<'_>, scope: &Scope, service: &ImportedService) {
     let mut sent: BTreeMap<&Str, BTreeSet<String>> = BTreeMap::new();
     for instance in &service.instances {
@@ -165,8 +164,8 @@ fn remove_instance(tx: &mut Transaction<'_>, scope: &Scope, instance: &StoredIns
     }
 }
 
-/// The stored instances that a service, or a part of one, speaks of. A service may have ten
-/// thousand, and a part of it a hundred: only those are looked at.
+/// Returns the stored instances in the range that `service` covers. Scans only that range, which
+/// may be a small part of a large service.
 fn spoken_of(store: &Store, scope: &Scope, service: &ImportedService) -> Vec<StoredInstance> {
     let ImportedService { namespace, name, from, until, .. } = service;
     let prefix = name_prefix(scope, namespace, name);
@@ -185,7 +184,7 @@ fn stored_instances(store: &Store, prefix: &Key) -> Vec<StoredInstance> {
     rows.filter_map(|(key, _)| StoredInstance::of(key)).collect()
 }
 
-/// An instance as index rows name it: all but the namespace in lower case.
+/// Identity of an instance as stored in index keys. The node and ID are lowercase.
 struct StoredInstance {
     namespace: String,
     node: String,

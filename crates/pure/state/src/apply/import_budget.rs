@@ -1,19 +1,19 @@
-//! A limit on what is stored of one peer, in bytes, so that no peer can fill our memory and disk.
+//! Limits the bytes stored per peer, so that no peer can exhaust memory or disk.
 
 use model::CheckServiceNode;
 
 use super::transaction::Transaction;
 use crate::{ImportedService, Key, Refusal, Store, import_state::ImportState};
 
-/// Limit on the rows that are stored of one peer, in approximate bytes.
+/// Maximum approximate size of the rows imported from one peer, in bytes.
 pub const MAX_PEER_BYTES: u64 = 512 * 1024 * 1024;
 
-/// The bytes that are booked for a peering, for a stream that begins.
+/// Returns the total bytes charged to a peering. Used when a stream starts.
 pub(super) fn imported_bytes(store: &Store, id: &str) -> u64 {
     store.import_bytes.range(&Key::of(&[id])).map(|(_, row)| *row.value).sum()
 }
 
-/// Books a service, or a part of one, in place of what was booked for it before.
+/// Charges a service, or one part of it, to the peer's budget, replacing its previous charge.
 pub(super) fn book_import(
     tx: &mut Transaction<'_>,
     id: &str,
@@ -22,7 +22,7 @@ pub(super) fn book_import(
     let part = service.from.as_ref().map_or(("", ""), |(node, id)| (&**node, &**id));
     let name = service.name.to_lowercase();
     let key = Key::of(&[id, &service.namespace, &name, part.0, part.1]);
-    // The first part, or the whole, takes the place of all that was there.
+    // The first part, or a whole service, replaces the charges of all parts.
     let replaced = match service.from {
         None => Key::of(&[id, &service.namespace, &name]),
         Some(_) => key.clone(),
@@ -44,14 +44,14 @@ pub(super) fn book_import(
     Ok(())
 }
 
-/// Forgets a service whose rows go.
+/// Releases the charges of a removed service.
 pub(super) fn unbook_import(tx: &mut Transaction<'_>, id: &str, namespace: &str, name: &str) {
     let booked = booked(tx.store, &Key::of(&[id, namespace, name]));
     let freed = unbook(tx, booked);
     change_booked(tx, id, freed, 0);
 }
 
-/// Forgets all of a peering.
+/// Releases all charges of a peering.
 pub(super) fn unbook_imports(tx: &mut Transaction<'_>, id: &str) {
     let booked = booked(tx.store, &Key::of(&[id]));
     unbook(tx, booked);
@@ -62,7 +62,7 @@ fn booked(store: &Store, prefix: &Key) -> Vec<(Key, u64)> {
     rows.map(|(key, row)| (key.clone(), *row.value)).collect()
 }
 
-/// Removes booked rows. Returns the bytes that became free.
+/// Removes charge rows and returns the bytes freed.
 fn unbook(tx: &mut Transaction<'_>, rows: Vec<(Key, u64)>) -> u64 {
     for (key, _) in &rows {
         tx.remove(|store| &mut store.import_bytes, key);
@@ -70,7 +70,7 @@ fn unbook(tx: &mut Transaction<'_>, rows: Vec<(Key, u64)>) -> u64 {
     rows.iter().map(|(_, bytes)| bytes).sum()
 }
 
-/// Changes the sum of a peering's bytes. Returns the new sum.
+/// Adjusts a peering's total bytes and returns the new total.
 fn change_booked(tx: &mut Transaction<'_>, id: &str, less: u64, more: u64) -> u64 {
     let key = Key::of(&[id]);
     let Some(import) = tx.store.imports.get(&key) else { return more };

@@ -1,4 +1,4 @@
-//! Keys and values, and who holds their locks.
+//! Writes KV entries and manages their locks.
 
 use std::sync::Arc;
 
@@ -25,15 +25,15 @@ pub(super) fn put(
     if !cas_holds(cas, stored.map(|row| row.modify_index)) {
         return Ok(Reply::Bool(false));
     }
-    // Whoever has locked the key keeps the lock.
+    // A plain write preserves the lock.
     let (lock_index, session) =
         stored.map(|row| (row.lock_index, row.session.clone())).unwrap_or_default();
     put_entry(tx, KvEntry { lock_index, session, ..entry.clone() });
     Ok(Reply::Bool(true))
 }
 
-/// Writes a key and locks it for the session that the entry names. `Reply::Bool(false)` if
-/// another one holds it, or held it until a moment ago.
+/// Writes a key and locks it for the entry's session. Replies `Bool(false)` if another session
+/// holds the lock or a lock delay is in effect.
 pub(super) fn acquire(tx: &mut Transaction<'_>, entry: &KvEntry) -> Result<Reply, Refusal> {
     let tenancy = entry.tenancy();
     tenancy::require_tenancy(tx.store, &tenancy)?;
@@ -58,8 +58,8 @@ pub(super) fn acquire(tx: &mut Transaction<'_>, entry: &KvEntry) -> Result<Reply
     Ok(Reply::Bool(true))
 }
 
-/// Writes a key and unlocks it. `Reply::Bool(false)` if the session that the entry names does
-/// not hold it.
+/// Writes a key and unlocks it. Replies `Bool(false)` if the entry's session does not hold the
+/// lock.
 pub(super) fn release(tx: &mut Transaction<'_>, entry: &KvEntry) -> Result<Reply, Refusal> {
     let tenancy = entry.tenancy();
     tenancy::require_tenancy(tx.store, &tenancy)?;
@@ -95,12 +95,12 @@ pub(super) fn delete(
     Ok(Reply::Bool(true))
 }
 
-/// Whether the key's last holder was lost so recently that it may not know yet.
+/// Returns `true` if a lock delay is in effect for the key.
 pub(super) fn is_delayed(store: &Store, key: &Key) -> bool {
     store.lock_delays.get(key).is_some_and(|until| **until > store.now)
 }
 
-/// Writes an entry with the session that it has.
+/// Writes an entry, including its session, and updates the lock index.
 pub(super) fn put_entry(tx: &mut Transaction<'_>, entry: KvEntry) {
     let key = kv_key(&entry.tenancy(), &entry.key);
     let written = tx.put_row(|store| &mut store.kv, key, entry);

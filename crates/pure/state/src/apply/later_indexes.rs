@@ -1,5 +1,5 @@
-//! Indexes that the first releases did not have, so that questions cost what their answers are
-//! long: checks by status, and the names of services. Snapshots of those releases do not hold them.
+//! Maintains the indexes of checks by status and of service names, which keep query cost
+//! proportional to result size. Snapshots of early releases lack them.
 
 use model::{HealthCheck, NodeService, Scope};
 
@@ -9,7 +9,7 @@ use crate::{
     keys::{name_prefix, status_key},
 };
 
-/// Keeps `checks_by_status` when a check becomes `now` (absent: it is removed).
+/// Updates `checks_by_status` when a check changes from `before` to `now`; `None` means absent.
 pub(super) fn list_status(
     tx: &mut Transaction<'_>,
     scope: &Scope,
@@ -21,21 +21,21 @@ pub(super) fn list_status(
     if let Some(old) = old.filter(|old| Some(old) != new.as_ref()) {
         tx.remove(|store| &mut store.checks_by_status, &old);
     }
-    // Also if the status stays: the row's index is that of its check.
+    // Written even if the status is unchanged, so that the row's Raft index tracks the check's.
     if let Some(new) = new {
         tx.put(|store| &mut store.checks_by_status, new, ());
     }
 }
 
-/// Keeps `service_names` after a change of an instance, which may have been the first or the
-/// last of its name.
+/// Updates `service_names` after a change to an instance, which may be the first or last of its
+/// service.
 pub(super) fn list_service_name(tx: &mut Transaction<'_>, scope: &Scope, changed: &NodeService) {
     if !scope.peer.is_empty() {
         return;
     }
     let key = name_prefix(scope, &changed.namespace, &changed.service);
     let listed = tx.store.service_names.get(&key);
-    // A proxy that comes or goes says nothing about the others, which may be many.
+    // A proxy or gateway cannot add a name, so skip scanning the other instances.
     if listed.is_none() && !changed.kind.is_empty() {
         return;
     }

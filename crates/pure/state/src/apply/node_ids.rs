@@ -34,7 +34,7 @@ pub(super) fn index_node_id(
     }
 }
 
-/// The nodes that writing `node` removes at this point of the log.
+/// Returns the nodes that writing `node` removes under the current apply version.
 pub(super) fn renamed_by(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc<Node>> {
     if store.apply_version < NODE_RENAMES {
         return Vec::new();
@@ -42,7 +42,7 @@ pub(super) fn renamed_by(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc<N
     replaced_by(store, scope, node)
 }
 
-/// The nodes that have the ID of `node` under another name.
+/// Returns the nodes that have the ID of `node` under another name.
 pub fn other_nodes_with_id(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc<Node>> {
     if node_id_key(scope, &node.id, &node.node).is_none() {
         return Vec::new();
@@ -52,7 +52,7 @@ pub fn other_nodes_with_id(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc
     keys.filter(|key| *key != own).filter_map(|key| store.nodes.get(&key).cloned()).collect()
 }
 
-/// The nodes that `node` replaces: those with its ID, unless its name has that ID already.
+/// Returns the nodes that `node` replaces: those with its ID, unless its name already has that ID.
 pub(crate) fn replaced_by(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc<Node>> {
     let stored = store.nodes.get(&node_key(scope, &node.node));
     if stored.is_some_and(|stored| fold(&stored.id) == fold(&node.id)) {
@@ -61,7 +61,7 @@ pub(crate) fn replaced_by(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc<
     other_nodes_with_id(store, scope, node)
 }
 
-/// The names of local nodes that share an ID, by partition and ID.
+/// Returns the names of local nodes that share an ID, by partition and ID.
 pub fn duplicate_node_ids(store: &Store) -> BTreeMap<(Str, Str), Vec<Str>> {
     let mut names: BTreeMap<(Str, Str), Vec<Str>> = BTreeMap::new();
     let nodes = store.nodes.rows.values().map(|row| &row.value);

@@ -1,4 +1,4 @@
-//! Peerings and their secrets: which change is legal in which state.
+//! Applies peering commands: state transitions, secrets and cleanup.
 
 use model::{
     Indexed, PeeringState, Scope, Secret, Str,
@@ -12,7 +12,7 @@ use crate::{
     keys::{peering_key, scope_prefix},
 };
 
-/// Number of nodes that one cleanup command removes.
+/// Maximum number of nodes removed by one cleanup command.
 const CLEANUP_NODES: usize = 128;
 
 pub(super) fn by_id(store: &Store, id: &Str) -> Result<StoredPeering, Refusal> {
@@ -24,7 +24,7 @@ pub(super) fn by_id(store: &Store, id: &Str) -> Result<StoredPeering, Refusal> {
         .ok_or_else(|| Refusal::UnknownPeering(id.clone()))
 }
 
-/// The peering, if imports of this epoch are still welcome.
+/// Returns the peering if it is live and `epoch` is its current import epoch.
 pub(super) fn importing(store: &Store, id: &Str, epoch: u64) -> Result<StoredPeering, Refusal> {
     let peering = by_id(store, id)?;
     let current = store.imports.get(&Key::of(&[id])).map(|import| import.epoch);
@@ -39,8 +39,8 @@ fn secrets(store: &Store, id: &str) -> PeeringSecrets {
     stored.map(|secrets| PeeringSecrets::clone(secrets)).unwrap_or_default()
 }
 
-/// Writes a peering. It counts as changed though its row says the same: it may have another
-/// secret.
+/// Writes a peering. Always raises its index, because its secret may have changed even if the row
+/// did not.
 pub(super) fn put_peering(tx: &mut Transaction<'_>, mut row: StoredPeering) {
     let key = peering_key(&row.peering.partition, &row.peering.name);
     let index = tx.index();
@@ -128,7 +128,7 @@ pub(super) fn establish(
     } else if let Some(stored) = stored {
         next.peering.id = stored.peering.id.clone();
         if stored.peering.peer_id != next.peering.peer_id {
-            // A stream to the previous cluster may import nothing any more.
+            // Invalidate the import epoch of any stream to the previous cluster.
             let import = Key::of(&[&next.peering.id]);
             tx.remove(|store| &mut store.imports, &import);
         }
@@ -144,7 +144,7 @@ pub(super) fn establish(
     Ok(Reply::Done)
 }
 
-/// Makes room for another peering under the name of one that the peer has ended.
+/// Removes a terminated peering so that its name can be reused.
 fn forget_ended(tx: &mut Transaction<'_>, row: Option<&StoredPeering>) {
     let Some(row) = row else { return };
     farewell::leave_farewell(tx, row);
@@ -156,8 +156,8 @@ fn forget_ended(tx: &mut Transaction<'_>, row: Option<&StoredPeering>) {
     tx.remove(|store| &mut store.peerings_by_id, &Key::of(&[&row.peering.id]));
 }
 
-/// Marks the row as being deleted. Its name, addresses and `Remote` stay, for the operator who
-/// reads it until the data is gone.
+/// Marks the peering as `DELETING`. Its name, addresses and `Remote` stay visible until cleanup
+/// finishes.
 pub(super) fn delete(tx: &mut Transaction<'_>, partition: &str, name: &str) -> Reply {
     let key = peering_key(partition, name);
     let Some(stored) = tx.store.peerings.get(&key).cloned() else {
@@ -185,9 +185,8 @@ pub(super) fn delete(tx: &mut Transaction<'_>, partition: &str, name: &str) -> R
     Reply::Bool(true)
 }
 
-/// The peer deleted its side. A deletion of ours goes on: if the row became `TERMINATED`
-/// instead, it would have to be deleted again. Of a peering that is gone from here, it says
-/// that the peer knows.
+/// Handles the peer's deletion of the peering. If it was already deleted locally, drops the
+/// tombstone. A `DELETING` row keeps its state; as `TERMINATED` it would have to be deleted again.
 pub(super) fn terminate(tx: &mut Transaction<'_>, id: &Str, epoch: Option<u64>) -> Reply {
     if epoch.is_none() && farewell::forget_farewell(tx, id) {
         return Reply::Bool(true);
@@ -203,7 +202,7 @@ pub(super) fn terminate(tx: &mut Transaction<'_>, id: &Str, epoch: Option<u64>) 
     Reply::Bool(true)
 }
 
-/// No stream may open, and no import of a running one is accepted any more.
+/// Removes the secrets and import epoch, so that no stream can open or import.
 fn forget_stream(tx: &mut Transaction<'_>, id: &Str) {
     tx.remove(|store| &mut store.secrets, &Key::of(&[id]));
     tx.remove(|store| &mut store.imports, &Key::of(&[id]));
@@ -215,8 +214,8 @@ pub(super) fn cleanup(tx: &mut Transaction<'_>, id: &Str) -> Reply {
     if peering.state.is_live() {
         return Reply::Bool(false);
     }
-    // The bytes are forgotten first: a dialer may join again before the last step, and must
-    // count only what its new stream brings.
+    // Release the budget first: a dialer may reconnect before the last step, and must be charged
+    // only for its new stream.
     import_budget::unbook_imports(tx, id);
     let scope = Scope::peer(&peering.partition, &peering.name);
     let prefix = scope_prefix(&scope);
@@ -258,8 +257,8 @@ pub(super) fn trust_bundle_put(
     next.peer_name = row.peering.name.clone();
     next.partition = row.peering.partition.clone();
     tx.put_row(|store| &mut store.trust_bundles, key, next);
-    // Both roles keep the roots in the row: a dialer checks the acceptor against them, so it
-    // must know rotated ones.
+    // Both roles keep the roots in the row. A dialer verifies the acceptor against them, so they
+    // must follow rotation.
     let pems: Vec<String> =
         bundle.root_pems.iter().map(|pem| format!("{}\n", pem.trim_end())).collect();
     if row.peering.peer_ca_pems != pems {
@@ -287,10 +286,7 @@ pub(super) fn put_addresses(
     Ok(Reply::Done)
 }
 
-/// Whether a token can be made for a peering of this name.
-///
-/// # Errors
-/// What is in the way.
+/// Checks that a token can be generated for this peering name.
 fn may_generate(store: &Store, partition: &str, name: &str) -> Result<(), Refusal> {
     let Some(stored) = store.peerings.get(&peering_key(partition, name)) else { return Ok(()) };
     match stored.peering.state {
@@ -302,10 +298,10 @@ fn may_generate(store: &Store, partition: &str, name: &str) -> Result<(), Refusa
     }
 }
 
-/// Whether another cluster's token can be used for a peering of this name.
+/// Checks that a peering of this name can be established from another cluster's token.
 ///
 /// # Errors
-/// What is in the way.
+/// Fails if the name belongs to an acceptor or to a peering that is being deleted.
 pub fn may_establish(store: &Store, partition: &str, name: &str) -> Result<(), Refusal> {
     let Some(stored) = store.peerings.get(&peering_key(partition, name)) else { return Ok(()) };
     match stored.peering.state {
@@ -316,23 +312,23 @@ pub fn may_establish(store: &Store, partition: &str, name: &str) -> Result<(), R
     }
 }
 
-/// Whether the certificates of a peer are still there though it ended the peering.
+/// Returns `true` if a terminated peering still holds CA certificates that cleanup should remove.
 fn keeps_roots_of_ended(store: &Store, row: &StoredPeering) -> bool {
     store.apply_version >= FAREWELLS && !row.peering.peer_ca_pems.is_empty()
 }
 
-/// Whether anything ever came from this peer: then it is missed while there is no stream, also
-/// by a server that has just started.
+/// Returns `true` if this peer ever connected. A missing stream then counts as a failure, even on a
+/// server that has just started.
 pub fn had_stream(store: &Store, peering: &Peering) -> bool {
     let key = peering_key(&peering.partition, &peering.name);
-    // The roots that a dialer has may be those of a cluster that it dialed before. An
-    // acceptor's are enough: an official archive has no other trace of a stream.
+    // A dialer's trust bundle may come from a cluster it dialed earlier. For an acceptor the bundle
+    // suffices: a Consul archive has no other trace of a stream.
     let accepts = peering.state == PeeringState::Pending;
     (accepts || store.imports.get(&Key::of(&[&peering.id])).is_some())
         && store.trust_bundles.get(&key).is_some()
 }
 
-/// Whether a [`crate::Command::PeeringCleanup`] of this peering has anything to do.
+/// Returns `true` if a [`crate::Command::PeeringCleanup`] has work to do for this peering.
 pub fn needs_cleanup(store: &Store, row: &StoredPeering) -> bool {
     let peering = &row.peering;
     let nodes = scope_prefix(&Scope::peer(&peering.partition, &peering.name));

@@ -1,4 +1,4 @@
-//! Prepared queries are written, deleted, and end with their sessions.
+//! Writes and deletes prepared queries. A query bound to a session is deleted with it.
 
 use model::{PreparedQuery, Session, Tenancy, acl::is_uuid};
 
@@ -28,7 +28,7 @@ pub(super) fn put(
     Ok(Reply::Done)
 }
 
-/// Nobody takes a query over by giving its name, or its id for a name, to another one.
+/// Rejects a name that would shadow another query's name or ID.
 fn refuse_taken_query_name(
     store: &Store,
     query: &PreparedQuery,
@@ -53,7 +53,7 @@ fn refuse_taken_query_name(
     Ok(())
 }
 
-/// Writes a query, whatever others there are.
+/// Writes a query and its index rows without checking for conflicts.
 pub(super) fn put_prepared_query(tx: &mut Transaction<'_>, query: &PreparedQuery) {
     let keys = QueryKeys::of(query);
     let own = keys.own.clone();
@@ -84,7 +84,7 @@ pub(super) fn delete(
     }
 }
 
-/// Removes a query with its index rows; whether there was one.
+/// Removes a query and its index rows. Returns `true` if it existed.
 pub(super) fn remove_prepared_query(tx: &mut Transaction<'_>, key: &Key) -> bool {
     let removed = tx.remove(|store| &mut store.prepared_queries, key);
     if let Some(query) = &removed {

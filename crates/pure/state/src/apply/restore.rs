@@ -1,5 +1,5 @@
-//! Restoring an archive: its parts come through the log one by one, and the last command puts what
-//! they make in the place of everything, on every server alike.
+//! Restores an archive. Its parts are replicated through the log, and a final command replaces the
+//! whole store on every server.
 
 use model::{
     Scope, Secret, Str, Tenancy,
@@ -19,8 +19,8 @@ use crate::{
     table::Table,
 };
 
-/// The highest index that an archive may have. JSON cannot tell larger numbers apart, and no
-/// cluster gets there.
+/// Exclusive upper bound on an archive's index. JSON numbers lose precision above it, and no real
+/// cluster reaches it.
 const HIGHEST: u64 = 1 << 53;
 
 pub(super) fn put_part(
@@ -63,14 +63,13 @@ pub(super) fn restore(
     Ok(Reply::Index(tx.index()))
 }
 
-/// Nothing reads the parts but [`restore`], so nobody is told.
+/// Drops the staged parts. Only [`restore`] reads them, so no watcher is woken.
 fn forget_parts(tx: &mut Transaction<'_>) {
     tx.store.restores = Table::new(TableId::Restores);
 }
 
-/// Takes over all rows. The clock, the replies, and what the servers have agreed on stay. The
-/// index rises above all that either cluster has answered, so that everybody who waits is
-/// woken, wherever he began.
+/// Replaces all rows, keeping the clock, the reply cache and the apply version. The index rises
+/// above any that either cluster has returned, so that every blocking query wakes.
 fn replace_with(tx: &mut Transaction<'_>, restored: Store) -> Result<(), Refusal> {
     if restored.index >= HIGHEST {
         return Err(Refusal::Restore(format!("its index {} cannot be", restored.index)));
@@ -90,7 +89,7 @@ fn replace_with(tx: &mut Transaction<'_>, restored: Store) -> Result<(), Refusal
     forget_parts(tx);
     restored_delays::limit_lock_delays(tx);
     if let Some(kept) = autopilot {
-        // An archive that has settings of its own wins.
+        // CAS index 0: the archive's own configuration takes precedence.
         autopilot::put(tx, &kept, Some(0));
     }
     config_rows::settle_gateways(tx);
@@ -98,7 +97,7 @@ fn replace_with(tx: &mut Transaction<'_>, restored: Store) -> Result<(), Refusal
     Ok(())
 }
 
-/// Whether parts of an archive are here, though it may be that nobody sends the rest.
+/// Returns `true` if archive parts are staged. The restore may have been abandoned.
 pub fn is_being_restored(store: &Store) -> bool {
     !store.restores.rows.is_empty()
 }
@@ -108,7 +107,7 @@ pub fn discard_ca(store: &mut Store) {
     store.ca = Table::new(TableId::Ca);
 }
 
-/// The nodes that are registered as servers, except `own`.
+/// Returns the nodes registered as servers, except `local_node`.
 pub fn servers_other_than(store: &Store, own: &str) -> Vec<String> {
     awaited_nodes::servers(store)
         .into_iter()
@@ -116,9 +115,8 @@ pub fn servers_other_than(store: &Store, own: &str) -> Vec<String> {
         .collect()
 }
 
-/// Puts this server in the place of those of the cluster that the rows come from. Their nodes
-/// go, unless there is something else on them. Returns how many nodes have agents that are not
-/// here: they are kept for a while after the restore.
+/// Replaces the source cluster's servers with this one. Their nodes are removed unless otherwise in
+/// use. Returns the number of nodes with absent agents, which get a grace period after the restore.
 pub fn replace_servers(store: &mut Store, mut own: Registration) -> usize {
     store.index = store.index.saturating_add(1);
     let scope = Scope::default();
@@ -129,7 +127,7 @@ pub fn replace_servers(store: &mut Store, mut own: Registration) -> usize {
             catalog::remove_node(tx, &scope, &node);
         }
     }
-    // Complete already, but for the fields that follow from others.
+    // Only fills in derived fields; the registration is already valid.
     drop(own.normalise());
     let name = own.node.node.clone();
     catalog::put_node(tx, &scope, own.node);
@@ -137,13 +135,13 @@ pub fn replace_servers(store: &mut Store, mut own: Registration) -> usize {
         catalog::put_service(tx, &scope, &name, service);
     }
     for check in own.checks {
-        // Cannot be refused: it belongs to the node.
+        // Cannot fail for a node-level check.
         let _ = catalog::put_check(tx, &scope, &name, check);
     }
     awaited_nodes::nodes_of_absent_agents(store).len()
 }
 
-/// Whether a node has services, sessions, or checks other than that of its agent.
+/// Returns `true` if the node has services, sessions, or checks other than `serfHealth`.
 fn is_used(store: &Store, scope: &Scope, node: &str) -> bool {
     let of_node = node_key(scope, node);
     let sessions = sessions_of_node(&Tenancy::everywhere(&scope.partition), node);

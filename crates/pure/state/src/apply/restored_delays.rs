@@ -1,4 +1,4 @@
-//! Lock delays that a restore brings were measured by another cluster's clock.
+//! Caps restored lock delays, which were measured on another cluster's clock.
 
 use super::transaction::Transaction;
 use crate::{Key, apply_version::WALL_CLOCK};

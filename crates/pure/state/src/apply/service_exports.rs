@@ -1,4 +1,4 @@
-//! The exports of the v2 API, and the `exported-services` entry that follows from them.
+//! Writes v2 API service exports and the `exported-services` entry derived from them.
 
 use std::sync::Arc;
 
@@ -57,7 +57,8 @@ pub(super) fn delete(
     Ok(Reply::Bool(true))
 }
 
-/// Makes the partition's `exported-services` entry of its exports, unless people wrote it.
+/// Derives the partition's `exported-services` entry from its v2 exports, unless the entry is
+/// user-managed.
 fn settle_exports(tx: &mut Transaction<'_>, partition: &Str) -> Result<(), Refusal> {
     let tenancy = Tenancy::of_partition(partition);
     let kind = ExportedServices::KIND;
@@ -81,8 +82,8 @@ fn settle_exports(tx: &mut Transaction<'_>, partition: &Str) -> Result<(), Refus
     Ok(())
 }
 
-/// Takes the services of a deleted namespace out of an entry that is made of exports: another
-/// namespace of this name shall not be exported unasked. No law can stop a deletion.
+/// Removes a deleted namespace's services from a derived entry, so that a new namespace of that
+/// name is not exported by accident. Skips validation, which must not block a deletion.
 pub(super) fn end_exports_of(tx: &mut Transaction<'_>, partition: &str, namespace: &str) {
     let tenancy = Tenancy::of_partition(partition);
     let key = config_key(&tenancy, ExportedServices::KIND, partition);
@@ -101,8 +102,7 @@ pub(super) fn end_exports_of(tx: &mut Transaction<'_>, partition: &str, namespac
     }
 }
 
-/// Follows a write by people: an entry that they delete, or leave to the exports, is made of
-/// these from now on.
+/// Re-derives the entry after a user deletes it or marks it as controller-managed.
 pub(super) fn hand_over_exports(
     tx: &mut Transaction<'_>,
     tenancy: &Tenancy,

@@ -1,5 +1,5 @@
-//! Sessions begin, and end with whatever they depend on: in the same command, so that nobody sees a
-//! lock whose holder is gone.
+//! Creates and invalidates sessions. Invalidation happens in the same command as its cause, so a
+//! lock is never observed without its holder.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// The kind of checks that tell whether there is a session of some name.
+/// Type of check whose status reflects whether a named session exists.
 const OF_SESSION: &str = "session";
 
 pub(super) fn create(tx: &mut Transaction<'_>, session: &Session) -> Result<Reply, Refusal> {
@@ -30,7 +30,7 @@ pub(super) fn create(tx: &mut Transaction<'_>, session: &Session) -> Result<Repl
     for (namespace, id) in session.all_checks() {
         let check = tx.store.checks.get(&check_key(&scope, &session.node, &namespace, id));
         let check = check.ok_or_else(|| Refusal::MissingCheck(id.clone()))?;
-        // A check that waits for this session does not stand in its way.
+        // A critical session check must not block the session that would make it pass.
         if is_critical(check) && &*check.kind != OF_SESSION {
             return Err(Refusal::CriticalCheck(id.clone()));
         }
@@ -39,7 +39,7 @@ pub(super) fn create(tx: &mut Transaction<'_>, session: &Session) -> Result<Repl
     Ok(Reply::Done)
 }
 
-/// Writes a session, whatever it depends on.
+/// Writes a session without validating its node or checks.
 pub(super) fn begin_session(tx: &mut Transaction<'_>, session: &Session) {
     let index = tx.index();
     let SessionKeys { own, of_node, of_checks } = session_keys(session);
@@ -94,8 +94,8 @@ fn detach_from_check(
         let rows = tx.store.sessions_by_check.range(&of_check);
         let rows: Vec<Key> = rows.map(|(key, _)| key.clone()).collect();
         for row in rows {
-            // Without its row, a session waits for its end once, however often the check fails
-            // until then.
+            // Removing the row queues the session only once, however often the check fails
+            // meanwhile.
             tx.store.sessions_by_check.forget(&row);
             if let Some(session) = session_of_check_index(&row) {
                 end(tx, &session);
@@ -104,9 +104,8 @@ fn detach_from_check(
     }
 }
 
-/// Ends a session and all that end with it. They stand in a queue, because a chain of them may
-/// be longer than the stack is deep: the end of a session can make a check fail on which others
-/// depend.
+/// Invalidates a session and its dependents. Invalidation can fail a check that other sessions
+/// depend on, so a queue is used to keep long chains from overflowing the stack.
 pub(super) fn end_session(tx: &mut Transaction<'_>, key: &Key) {
     let mut queue = VecDeque::from([key.clone()]);
     while let Some(next) = queue.pop_front() {
@@ -114,7 +113,7 @@ pub(super) fn end_session(tx: &mut Transaction<'_>, key: &Key) {
     }
 }
 
-/// Removes a session, unless it is gone already, and gives up its locks.
+/// Removes a session, if it still exists, and releases its locks.
 fn end_one_session(tx: &mut Transaction<'_>, key: &Key, queue: &mut VecDeque<Key>) {
     let Some(session) = tx.remove(|store| &mut store.sessions, key) else { return };
     let SessionKeys { of_node, of_checks, .. } = session_keys(&session);
@@ -151,7 +150,7 @@ fn give_up(tx: &mut Transaction<'_>, key: &Key, session: &Session) {
     }
 }
 
-/// Forgets until when keys could not be locked, where that is over.
+/// Removes expired lock delays.
 pub(super) fn forget_lock_delays(tx: &mut Transaction<'_>) {
     let now = tx.store.now;
     let rows = tx.store.lock_delays.rows.iter();
@@ -160,9 +159,8 @@ pub(super) fn forget_lock_delays(tx: &mut Transaction<'_>) {
     over.iter().for_each(|key| tx.store.lock_delays.forget(key));
 }
 
-/// Sets the checks of the node that tell whether there is a session of this name.
-///
-/// Returns the checks that changed.
+/// Sets the status of the node's session checks that refer to this session's name. Returns the
+/// checks that changed.
 fn tell_checks(
     tx: &mut Transaction<'_>,
     session: &Session,
@@ -185,29 +183,27 @@ fn tell_checks(
             output: format!("Session '{}' {state}", session.id).into(),
             ..HealthCheck::clone(&check)
         };
-        // Cannot be refused: the instance of a check is there as long as the check.
+        // Cannot fail: a check never outlives its service instance.
         changed.extend(checks::write(tx, &scope, &session.node, check).ok().flatten());
     }
     changed
 }
 
 impl Store {
-    /// A session by its id.
     pub fn session(&self, tenancy: &Tenancy, id: &str) -> Option<&Arc<Session>> {
         self.session_at(&session_key(tenancy, id))
     }
 
-    /// The key of a session's row.
     pub fn session_key(tenancy: &Tenancy, id: &str) -> Key {
         session_key(tenancy, id)
     }
 
-    /// The session of this key, which commands tell when they touch it.
+    /// Returns the session stored at `key`, such as a key from [`Touched`].
     pub fn session_at(&self, key: &Key) -> Option<&Arc<Session>> {
         self.sessions.get(key)
     }
 
-    /// All sessions, with their keys.
+    /// Returns all sessions with their keys.
     pub fn sessions(&self) -> impl Iterator<Item = (&Key, &Arc<Session>)> {
         self.sessions.rows.iter().map(|(key, row)| (key, &row.value))
     }

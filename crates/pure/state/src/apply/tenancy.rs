@@ -1,5 +1,5 @@
-//! Partitions and namespaces: made, changed, and marked for deletion. Every write needs one that is
-//! there.
+//! Creates, updates and marks for deletion partitions and namespaces. Every write requires its
+//! tenancy to exist.
 
 use std::sync::Arc;
 
@@ -77,16 +77,16 @@ fn mark_tenancy<R: TenancyRow>(
     Ok(Reply::Bool(true))
 }
 
-/// What partitions and namespaces have in common.
+/// Common interface of partition and namespace rows.
 trait TenancyRow: Indexed {
-    /// The word for it in refusals.
+    /// Name of the type in error messages.
     const NOUN: &str;
     const TABLE: fn(&mut Store) -> &mut Table<Self>;
 
     fn key(&self) -> Key;
     fn name(&self) -> &str;
     fn deleted_at(&self) -> Option<Timestamp>;
-    /// The same, being deleted since `now`.
+    /// Returns a copy marked for deletion at `now`.
     fn marked(&self, now: Timestamp) -> Self;
 }
 
@@ -132,7 +132,7 @@ impl TenancyRow for Namespace {
     }
 }
 
-/// A write must be into a namespace that is there and stays. The partition is not looked at.
+/// Checks that the namespace exists and is not being deleted. Does not check the partition.
 pub(super) fn require_namespace(
     store: &Store,
     partition: &str,
@@ -151,14 +151,14 @@ pub(super) fn require_namespace(
     }
 }
 
-/// The partitions that are being deleted.
+/// Returns the partitions marked for deletion.
 pub fn marked_partitions(store: &Store) -> Vec<Str> {
     let marked = |row: &&Arc<Partition>| row.deleted_at.is_some();
     let rows = store.partitions.rows.values().map(|row| &row.value);
     rows.filter(marked).map(|row| row.name.clone()).collect()
 }
 
-/// The namespaces that are being deleted.
+/// Returns the namespaces marked for deletion.
 pub fn marked_namespaces(store: &Store) -> Vec<Tenancy> {
     let marked = |row: &&Arc<Namespace>| row.deleted_at.is_some();
     let tenancy = |row: &Arc<Namespace>| Tenancy {
@@ -170,10 +170,10 @@ pub fn marked_namespaces(store: &Store) -> Vec<Tenancy> {
 }
 
 impl Store {
-    /// A write must be into a partition that is there and stays.
+    /// Checks that the partition accepts writes.
     ///
     /// # Errors
-    /// [`Refusal::UnknownPartition`] and [`Refusal::TenancyDeleting`].
+    /// [`Refusal::UnknownPartition`] or [`Refusal::TenancyDeleting`].
     pub fn require_partition(&self, partition: &str) -> Result<(), Refusal> {
         if partition == DEFAULT {
             return Ok(());
@@ -185,19 +185,20 @@ impl Store {
         }
     }
 
-    /// Whether reads may ask for this partition.
+    /// Returns `true` if the partition exists, even if marked for deletion.
     pub fn has_partition(&self, partition: &str) -> bool {
         partition == DEFAULT || self.partitions.get(&Key::of(&[partition])).is_some()
     }
 
-    /// Whether reads may ask for this namespace.
+    /// Returns `true` if the namespace exists, even if marked for deletion.
     pub fn has_namespace(&self, tenancy: &Tenancy) -> bool {
         let key = Key::of(&[&tenancy.partition, &tenancy.namespace]);
         &*tenancy.namespace == DEFAULT || self.namespaces.get(&key).is_some()
     }
 }
 
-/// `is_marked`: whether the stored row is being deleted, `None` if there is no row.
+/// Checks that a row may be written. `is_marked` is `Some(true)` if the stored row is being
+/// deleted, and `None` if there is no row.
 fn may_put(noun: &str, name: &str, is_marked: Option<bool>, create: bool) -> Result<(), Refusal> {
     match is_marked {
         _ if name == DEFAULT && create => Err(exists(noun, name)),

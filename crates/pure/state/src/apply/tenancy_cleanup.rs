@@ -1,4 +1,4 @@
-//! Emptying partitions and namespaces that are marked for deletion, step by step.
+//! Incrementally empties partitions and namespaces that are marked for deletion.
 
 use model::{Scope, Str};
 
@@ -12,10 +12,10 @@ use crate::{
     table::Table,
 };
 
-/// Number of rows that one cleanup command removes from each table.
+/// Maximum number of rows that one cleanup command removes from each table.
 const CLEANUP_ROWS: usize = 256;
 
-/// One step. What is not marked is left alone, so a late command does no harm.
+/// Runs one cleanup step. Unmarked tenancies are ignored, so a late command is harmless.
 pub(super) fn step(tx: &mut Transaction<'_>, partition: &str, namespace: Option<&str>) -> Reply {
     let more = match namespace {
         Some(namespace) => namespace_cleanup(tx, partition, namespace),
@@ -54,15 +54,14 @@ fn partition_cleanup(tx: &mut Transaction<'_>, partition: &str) -> bool {
         catalog::remove_node(tx, &scope, node);
     }
     let more = remove_rows(tx, &key) | remove_prepared_queries(tx, &key);
-    // A peering ends as if an operator had deleted it; its row goes when what it brought is
-    // gone.
+    // Delete peerings as an operator would; each row is removed once its imported data is gone.
     let peerings: Vec<Str> =
         tx.store.peerings.range(&key).map(|(_, row)| row.value.peering.name.clone()).collect();
     for name in &peerings {
         peering::delete(tx, partition, name);
     }
     if more || !nodes.is_empty() || !peerings.is_empty() {
-        // Peerings take their own time: the next step follows when one of them has gone.
+        // Peerings are cleaned up separately; removing one triggers the next step.
         return more || !nodes.is_empty();
     }
     let namespaces: Vec<Key> =
@@ -74,8 +73,8 @@ fn partition_cleanup(tx: &mut Transaction<'_>, partition: &str) -> bool {
     false
 }
 
-/// Removes all that is below `prefix` in tables whose rows are in namespaces; whether there may
-/// be more.
+/// Removes a batch of rows under `prefix` from the namespaced tables. Returns `true` if more may
+/// remain.
 fn remove_rows(tx: &mut Transaction<'_>, prefix: &Key) -> bool {
     let keys = some_keys(&tx.store.kv, prefix);
     for key in &keys {
@@ -103,8 +102,7 @@ fn remove_rows(tx: &mut Transaction<'_>, prefix: &Key) -> bool {
     more || [keys, entries, exports, sessions].iter().any(|removed| !removed.is_empty())
 }
 
-/// Removes some of what a deleted namespace or partition has of access control; whether there
-/// may be more.
+/// Removes a batch of ACL objects under `prefix`. Returns `true` if more may remain.
 fn remove_acl_rows(tx: &mut Transaction<'_>, prefix: &Key) -> bool {
     let tokens = some_keys(&tx.store.acl_tokens, prefix);
     let policies = some_keys(&tx.store.acl_policies, prefix);
@@ -115,7 +113,7 @@ fn remove_acl_rows(tx: &mut Transaction<'_>, prefix: &Key) -> bool {
         acl::tokens::remove(tx, key);
     }
     for key in &policies {
-        // It was there a moment ago.
+        // Cannot fail: the key was just listed.
         let _ = acl::policy_delete(tx, key);
     }
     for key in &roles {
@@ -130,7 +128,7 @@ fn remove_acl_rows(tx: &mut Transaction<'_>, prefix: &Key) -> bool {
     [tokens, policies, roles, methods, rules].iter().any(|keys| !keys.is_empty())
 }
 
-/// Removes prepared queries, which a whole partition shares; whether there may be more.
+/// Removes a batch of the partition's prepared queries. Returns `true` if more may remain.
 fn remove_prepared_queries(tx: &mut Transaction<'_>, partition: &Key) -> bool {
     let queries = some_keys(&tx.store.prepared_queries, partition);
     for key in &queries {
@@ -139,7 +137,8 @@ fn remove_prepared_queries(tx: &mut Transaction<'_>, partition: &Key) -> bool {
     !queries.is_empty()
 }
 
-/// Removes instances and checks of a namespace; whether there may be more.
+/// Removes a batch of the namespace's instances and their checks. Returns `true` if more may
+/// remain.
 fn remove_instances(tx: &mut Transaction<'_>, partition: &str, namespace: &str) -> bool {
     let scope = Scope::local(partition);
     let services: Vec<(String, String)> = tx
@@ -158,7 +157,7 @@ fn remove_instances(tx: &mut Transaction<'_>, partition: &str, namespace: &str) 
     !services.is_empty()
 }
 
-/// The keys of the rows that one step removes from a table.
+/// Returns the keys that one step removes from `table`.
 fn some_keys<V>(table: &Table<V>, prefix: &Key) -> Vec<Key> {
     table.range(prefix).take(CLEANUP_ROWS).map(|(key, _)| key.clone()).collect()
 }

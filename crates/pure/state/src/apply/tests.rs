@@ -1,4 +1,4 @@
-//! What each command does, and what it leaves alone.
+//! Tests of command application, and shared fixtures.
 
 mod acl;
 mod autopilot;
@@ -35,8 +35,7 @@ fn envelope(at: u64, command: Command) -> Envelope {
     Envelope { format: crate::FORMAT, now: at * 1_000, request_id: RequestId(at, 1), command }
 }
 
-/// A log begins with entries that are no commands: no command has index 1, which answers of an
-/// empty store have.
+/// Returns the next log index. Commands start at 2, because an empty store reports index 1.
 fn next_index(store: &Store) -> u64 {
     store.index().max(1) + 1
 }
@@ -96,7 +95,7 @@ fn generate(store: &mut Store, name: &str, id: &str, token: &str) -> Reply {
     apply(store, command).reply
 }
 
-/// A peering with a running stream; its epoch is returned.
+/// Creates a peering with a running stream and returns its epoch.
 fn peered(store: &mut Store, name: &str, id: &str) -> u64 {
     generate(store, name, id, "token");
     match apply(store, Command::ImportBegin { id: id.into(), peer_id: None }).reply {
@@ -141,7 +140,7 @@ fn a_retried_request_is_applied_once() {
 }
 
 #[test]
-fn a_refused_command_leaves_nothing_behind() {
+fn rejected_command_changes_nothing() {
     let mut store = Store::default();
     let Command::Register(mut registration) = register("n", "web", "web-1", "passing") else {
         panic!("not a registration")
@@ -184,7 +183,7 @@ fn secrets_are_used_once_and_superseded() {
 
 /// peering/T-11
 #[test]
-fn roles_do_not_mix_and_a_terminated_acceptor_gives_no_token() {
+fn rejects_role_change_and_token_for_terminated_acceptor() {
     let mut store = Store::default();
     let mut dialer = peering("beta", "id-2");
     dialer.peering.peer_server_addresses = vec!["127.0.0.1:8503".into()];
@@ -207,7 +206,7 @@ fn roles_do_not_mix_and_a_terminated_acceptor_gives_no_token() {
 
 /// peering/T-38
 #[test]
-fn an_import_is_diffed_and_never_meets_local_rows() {
+fn import_is_diffed_and_isolated_from_local_rows() {
     let mut store = Store::default();
     apply(&mut store, register("n1", "web", "web-1", "passing"));
     let epoch = peered(&mut store, "beta", "id-1");
@@ -234,10 +233,10 @@ fn an_import_is_diffed_and_never_meets_local_rows() {
     assert_eq!(instances(&store, Scope::default(), "web").len(), 1);
 }
 
-/// Older official builds do not join the checks of an instance into one: they send the checks of a
-/// node with each of its instances.
+/// Older Consul releases do not flatten an instance's checks; they send node checks with each
+/// instance.
 #[test]
-fn a_check_of_an_imported_node_goes_when_it_is_sent_no_more() {
+fn removes_imported_node_check_no_longer_sent() {
     let mut store = Store::default();
     let epoch = peered(&mut store, "beta", "id-1");
     let with_disk = |checked: bool| {
@@ -257,7 +256,7 @@ fn a_check_of_an_imported_node_goes_when_it_is_sent_no_more() {
 }
 
 #[test]
-fn parts_of_a_service_speak_of_their_range_only() {
+fn partial_import_replaces_only_its_range() {
     let mut store = Store::default();
     let epoch = peered(&mut store, "beta", "id-1");
     let rows = |ids: &[&str]| ids.iter().map(|id| instance("n", "web", id, "passing")).collect();
@@ -285,7 +284,7 @@ fn parts_of_a_service_speak_of_their_range_only() {
 }
 
 #[test]
-fn a_check_of_another_node_is_refused() {
+fn rejects_check_for_another_node() {
     let mut store = Store::default();
     let Command::Register(mut registration) = register("n1", "web", "web-1", "passing") else {
         panic!("not a registration")
@@ -296,7 +295,7 @@ fn a_check_of_another_node_is_refused() {
 }
 
 #[test]
-fn a_stream_to_a_cluster_that_the_row_no_longer_names_cannot_begin_or_import() {
+fn rejects_stream_to_previous_peer_cluster() {
     let mut store = Store::default();
     let row = |peer_id: &str| {
         let mut row = peering("beta", "id-2");
@@ -312,14 +311,14 @@ fn a_stream_to_a_cluster_that_the_row_no_longer_names_cannot_begin_or_import() {
     let stale = Reply::Refused(Refusal::StaleEpoch);
     assert_eq!(apply(&mut store, begin("one")).reply, stale);
     assert_eq!(apply(&mut store, import("id-2", epoch, "web", Vec::new())).reply, stale);
-    // What the first cluster says of its end does not end the peering with the second.
+    // A termination from the first cluster must not end the peering with the second.
     let late = Command::PeeringTerminate { id: "id-2".into(), epoch: Some(epoch) };
     assert_eq!(apply(&mut store, late).reply, Reply::Bool(false));
     assert!(matches!(apply(&mut store, begin("two")).reply, Reply::Index(_)));
 }
 
 #[test]
-fn an_older_stream_cannot_import_and_a_deleted_peering_takes_its_data_along() {
+fn rejects_stale_epoch_and_deletes_imports_with_peering() {
     let mut store = Store::default();
     let old = peered(&mut store, "beta", "id-1");
     let epoch = peered(&mut store, "beta", "id-1");
@@ -349,10 +348,10 @@ fn an_older_stream_cannot_import_and_a_deleted_peering_takes_its_data_along() {
     assert_eq!(generate(&mut store, "beta", "id-9", "t"), Reply::Done, "the name is free again");
 }
 
-/// Names of peerings have no upper case, but names in entries may: such a consumer is no peer.
-/// peering/T-21
+/// Peering names are lowercase, so a consumer with uppercase letters matches no peer
+/// (peering/T-21).
 #[test]
-fn a_consumer_is_spelled_as_its_peering() {
+fn export_consumer_match_is_case_sensitive() {
     let mut store = Store::default();
     peered(&mut store, "beta", "id-1");
     apply(&mut store, register("n1", "web", "web-1", "passing"));
@@ -370,7 +369,7 @@ fn a_consumer_is_spelled_as_its_peering() {
 }
 
 #[test]
-fn a_peer_holds_no_more_than_its_share() {
+fn enforces_per_peer_import_budget() {
     let mut store = Store::default();
     let epoch = peered(&mut store, "beta", "id-1");
     let heavy = |name: &str, bytes: usize| {
@@ -380,7 +379,7 @@ fn a_peer_holds_no_more_than_its_share() {
         row.service = Arc::new(service);
         import("id-1", epoch, name, vec![row])
     };
-    // The counted size of one of these is some 40 MiB.
+    // Each of these imports is charged about 40 MiB.
     let bytes = 20 * 1024 * 1024;
     let refused = |reply: &Reply| matches!(reply, Reply::Refused(Refusal::PeerTooLarge { .. }));
     let mut names = (0..100).map(|number| format!("s{number}"));
@@ -391,13 +390,13 @@ fn a_peer_holds_no_more_than_its_share() {
     assert!((5..20).contains(&taken.len()), "{}", taken.len());
     let count = |store: &Store| instances(store, Scope::peer("default", "beta"), &taken[0]).len();
     assert_eq!(count(&store), 1);
-    // The same again is no more than before, and what goes makes room.
+    // Re-importing costs nothing extra, and removal frees budget.
     assert!(!refused(&apply(&mut store, heavy(&taken[0], bytes)).reply));
     let services = taken[1..].iter().map(|name| model::QualifiedName::plain(name)).collect();
     apply(&mut store, Command::RetainImported { id: "id-1".into(), epoch, services });
     assert_eq!(count(&store), 0);
     assert!(!refused(&apply(&mut store, heavy("late", bytes)).reply));
-    // A new stream of the same peering begins with what is there.
+    // A new stream inherits the peering's existing charges.
     let epoch = match apply(&mut store, Command::ImportBegin { id: "id-1".into(), peer_id: None }) {
         Applied { reply: Reply::Index(epoch), .. } => epoch,
         other => panic!("{other:?}"),
@@ -407,10 +406,10 @@ fn a_peer_holds_no_more_than_its_share() {
     assert!(refused(&apply(&mut store, again).reply));
 }
 
-/// The clean-up of a terminated peering goes step by step, and its dialer may join anew before the
-/// last one.
+/// Cleanup of a terminated peering is incremental, and the dialer may reconnect before the last
+/// step.
 #[test]
-fn what_a_clean_up_that_was_overtaken_removed_counts_no_more() {
+fn interrupted_cleanup_releases_import_budget() {
     let mut store = Store::default();
     let establish = |store: &mut Store| {
         let mut row = peering("beta", "id-1");
@@ -440,7 +439,7 @@ fn what_a_clean_up_that_was_overtaken_removed_counts_no_more() {
     assert_eq!(store.nodes.rows.len(), 0);
     assert_eq!(store.import_bytes.rows.len(), 0);
 
-    // The second life ends like the first.
+    // The re-established peering is cleaned up the same way.
     apply(&mut store, import("id-1", epoch, "web", vec![instance("n", "web", "id", "passing")]));
     assert!(!needs_cleanup(&store));
     apply(&mut store, Command::PeeringTerminate { id: "id-1".into(), epoch: None });
@@ -450,7 +449,7 @@ fn what_a_clean_up_that_was_overtaken_removed_counts_no_more() {
 }
 
 #[test]
-fn a_ca_is_replaced_only_as_it_was_read() {
+fn ca_replace_is_check_and_set() {
     let (mut store, id) = (Store::default(), "5090d317-eb97-c17c-debe-b4d8243f97f6");
     let ca = |leaf_ttl: &str| CaState {
         cluster_id: id.to_owned(),

@@ -1,5 +1,4 @@
-//! Tombstones: what is remembered of deleted rows, so that no index falls, and when it is
-//! forgotten.
+//! Reaps tombstones, which keep query indexes from decreasing after a deletion.
 
 use super::{session, transaction::Transaction};
 use crate::{Reply, Store};
@@ -10,12 +9,12 @@ pub(super) fn reap(tx: &mut Transaction<'_>, index: u64) -> Reply {
     Reply::Done
 }
 
-/// Whether a [`crate::Command::ReapTombstones`] with this index would forget anything.
+/// Returns `true` if a [`crate::Command::ReapTombstones`] with this index would remove anything.
 pub fn has_tombstones_up_to(store: &Store, index: u64) -> bool {
     store.each_table().any(|table| table.has_tombstones_up_to(index))
 }
 
-/// How many deleted rows are remembered.
+/// Returns the number of tombstones in all tables.
 pub fn count(store: &Store) -> usize {
     store.each_table().map(|table| table.tombstones()).sum()
 }
@@ -28,7 +27,7 @@ mod tests {
     #[test]
     fn tombstones_are_found_and_reaped_up_to_an_index() {
         let mut store = Store::default();
-        // The first and the last table, and one without rows of its own.
+        // Covers the first table, the last table and an index table.
         let node: model::Node = serde_json::from_str(r#"{"Node": "a"}"#).unwrap();
         store.nodes.put(1, Key::of(&["a"]), node);
         store.services_by_kind.put(1, Key::of(&["b"]), ());

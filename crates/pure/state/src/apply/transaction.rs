@@ -28,7 +28,8 @@ impl<'s> Transaction<'s> {
         self.store.index
     }
 
-    /// The leader's wall clock. It can go back: durations are measured by `store.now`.
+    /// Returns the leader's wall clock. It can step backwards, so measure durations with
+    /// `store.now`.
     pub(super) fn now(&self) -> Timestamp {
         Timestamp::from_millis(self.wall_clock.unwrap_or(self.store.now))
     }
@@ -57,8 +58,8 @@ impl<'s> Transaction<'s> {
         Some(removed)
     }
 
-    /// Writes a row unless the same is stored; whatever indexes it comes with are ignored. `None`
-    /// if nothing changed.
+    /// Writes a row, ignoring the indexes it carries. Returns `None` if an identical row is already
+    /// stored.
     pub(super) fn put_row<V: Indexed>(
         &mut self,
         table: fn(&mut Store) -> &mut Table<V>,
@@ -75,14 +76,14 @@ impl<'s> Transaction<'s> {
     }
 }
 
-/// What [`Transaction::put_row`] wrote.
+/// Previous and new value of a row written by [`Transaction::put_row`].
 pub(super) struct Written<V> {
     pub(super) before: Option<Arc<V>>,
     pub(super) now: Arc<V>,
 }
 
-/// Gives `row` the indexes that it has when the command at `index` writes it over `stored`. False
-/// if its content stays the same: then there is nothing to write.
+/// Sets the create and modify indexes of `row` for a write at `index` over `stored`. Returns
+/// `false` if the content is unchanged.
 pub(super) fn stamp<V: Indexed>(row: &mut V, stored: Option<&V>, index: u64) -> bool {
     let Some(stored) = stored else {
         row.set_indexes(index, index);
@@ -97,7 +98,8 @@ pub(super) fn stamp<V: Indexed>(row: &mut V, stored: Option<&V>, index: u64) -> 
     changes
 }
 
-/// Whether a check-and-set may go on: `cas` is the expected `ModifyIndex`, 0 for "not there".
+/// Returns `true` if a check-and-set may proceed. `cas` is the expected `ModifyIndex`, or 0 if the
+/// row must not exist.
 pub(super) fn cas_holds(cas: Option<u64>, stored: Option<u64>) -> bool {
     cas.is_none_or(|expected| expected == stored.unwrap_or(0))
 }
@@ -112,8 +114,8 @@ mod tests {
         Partition { description: description.into(), ..Partition::builtin() }
     }
 
-    /// Writes a partition by the command at `index`: the indexes of the stored row, and whether
-    /// readers wake.
+    /// Writes a partition at `index`. Returns the stored row's indexes, and `true` if watchers are
+    /// woken.
     fn put(store: &mut Store, index: u64, description: &str) -> ((u64, u64), bool) {
         store.index = index;
         let key = Key::of(&["p"]);
@@ -133,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_keeps_the_first_index_and_raises_the_second() {
+    fn update_keeps_create_index_and_raises_modify_index() {
         let mut store = Store::default();
         put(&mut store, 5, "a");
         assert_eq!(put(&mut store, 7, "b"), ((5, 7), true));
@@ -141,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_content_changes_no_index_and_wakes_nobody() {
+    fn identical_write_is_a_no_op() {
         let mut store = Store::default();
         put(&mut store, 5, "a");
         put(&mut store, 7, "b");
@@ -149,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_was_deleted_is_new_again() {
+    fn recreated_row_gets_new_create_index() {
         let mut store = Store::default();
         put(&mut store, 5, "a");
         store.partitions.remove(6, &Key::of(&["p"]));

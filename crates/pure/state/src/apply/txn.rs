@@ -1,4 +1,4 @@
-//! Transactions: all of their operations or none.
+//! Applies `/v1/txn` transactions atomically.
 
 pub(crate) mod catalog;
 mod kv;
@@ -8,18 +8,16 @@ use model::{TxnError, TxnOperation, TxnResult};
 use super::{session, transaction::Transaction};
 use crate::{Refusal, Reply, Store, remembered::row_bytes};
 
-/// Limit on what a transaction yields beside its largest operation, in approximate bytes. One
-/// operation may read as much as a request of its own; but a hundred could read the same tree of
-/// keys.
+/// Maximum approximate size of a transaction's results, excluding its largest operation, in bytes.
+/// One operation may read as much as a standalone request, but many must not multiply that.
 const MAX_MORE_BYTES: usize = 16 << 20;
 const TOO_MUCH: &str = "the transaction would yield more than 16 MiB beside its largest operation; \
                         read large trees of keys one by one";
 
-/// What an operation yields, or what was wrong with it.
+/// Result rows of one operation, or its error message.
 type Done = Result<Vec<TxnResult>, String>;
 
-/// Also after an operation that fails the others are tried, so that the answer names all that
-/// is wrong.
+/// Applies all operations, continuing after a failure so that every error is reported.
 pub(super) fn apply(
     tx: &mut Transaction<'_>,
     operations: &[TxnOperation],
@@ -59,17 +57,17 @@ fn apply_operation(tx: &mut Transaction<'_>, operation: &TxnOperation) -> Done {
 }
 
 impl Store {
-    /// Answers a transaction that only reads. Others change nothing and get an error.
+    /// Evaluates a read-only transaction on a copy of the store.
     ///
     /// # Errors
-    /// What was wrong, by operation.
+    /// Returns one error per failed operation.
     pub fn read_txn(&self, operations: &[TxnOperation]) -> Result<Vec<TxnResult>, Vec<TxnError>> {
         let mut copy = self.clone();
         let tx = &mut Transaction::new(&mut copy);
         match apply(tx, operations) {
             Ok(Reply::Results(results)) => Ok(results),
             Err(Refusal::Txn(errors)) => Err(errors),
-            // A transaction has no other replies.
+            // Unreachable: `apply` returns only the two cases above.
             _ => Err(Vec::new()),
         }
     }

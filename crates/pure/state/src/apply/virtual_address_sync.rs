@@ -18,7 +18,7 @@ use crate::{
     keys::{destination, instance_of_name_index, name_prefix},
 };
 
-/// Follows a change of a config entry: absent before, it is new; absent now, it is deleted.
+/// Updates virtual IPs after a config entry changes from `before` to `now`; `None` means absent.
 pub(super) fn follow_entry(
     tx: &mut Transaction<'_>,
     before: Option<&ConfigEntry>,
@@ -41,7 +41,7 @@ pub(super) fn follow_entry(
     }
 }
 
-/// Writes the instances of a service again, with the tagged addresses that they are to have.
+/// Rewrites a service's instances to refresh their tagged addresses.
 fn retag(tx: &mut Transaction<'_>, scope: &Scope, ServiceId { tenancy, name }: &ServiceId) {
     let prefix = name_prefix(scope, &tenancy.namespace, name);
     let instances = tx.store.services_by_name.range(&prefix);
@@ -62,7 +62,7 @@ fn write_again(tx: &mut Transaction<'_>, rows: Vec<(Key, Arc<NodeService>)>) {
     }
 }
 
-/// Gives addresses to all that should have one, as after an upgrade or a restore.
+/// Allocates all missing virtual IPs, after an upgrade or a restore.
 pub(super) fn draw_all_virtual_addresses(tx: &mut Transaction<'_>) {
     if tx.store.apply_version < VIRTUAL_ADDRESSES {
         return;

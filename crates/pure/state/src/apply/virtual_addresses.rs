@@ -1,5 +1,5 @@
-//! Virtual addresses. A service gets one when it joins the mesh, or when a config entry speaks
-//! about it, and gives it back when nothing of that is left.
+//! Virtual IP allocation. A service gets an address when it joins the mesh or a config entry
+//! references it, and releases it when neither applies.
 
 use std::net::Ipv4Addr;
 
@@ -24,7 +24,7 @@ use crate::{
     keys::{config_key, destination, name_prefix},
 };
 
-/// The kinds of entries about where calls to a service of their name go.
+/// Config entry kinds that allocate a virtual IP for the service they are named after.
 const KINDS: [&str; 5] = [
     "service-defaults",
     "service-intentions",
@@ -33,7 +33,8 @@ const KINDS: [&str; 5] = [
     "service-splitter",
 ];
 
-/// The address of a service, which gets one if it has none. `None` if all are taken.
+/// Returns a service's virtual IP, allocating one if needed. Returns `None` if the range is
+/// exhausted.
 fn virtual_address(
     tx: &mut Transaction<'_>,
     scope: &Scope,
@@ -61,7 +62,7 @@ fn virtual_address(
     Some(address)
 }
 
-/// A number that nobody has; one that was given back comes first.
+/// Allocates an unused address number, preferring freed ones.
 fn free_number(tx: &mut Transaction<'_>) -> Option<u32> {
     let all = Key::of(&[]);
     let free = tx.store.free_virtual_addresses.range(&all).next();
@@ -75,8 +76,8 @@ fn free_number(tx: &mut Transaction<'_>) -> Option<u32> {
     Some(next)
 }
 
-/// Notes at an instance the address of the service for which it accepts calls, and at a gateway
-/// to services outside the mesh those of all that are behind it.
+/// Tags a mesh instance with its destination's virtual IP, and a terminating gateway with those of
+/// its linked services.
 pub(super) fn tag_virtual_addresses(
     tx: &mut Transaction<'_>,
     scope: &Scope,
@@ -115,8 +116,8 @@ pub(super) fn address_of_ours(
     virtual_address(tx, &Scope::local(&tenancy.partition), &tenancy.namespace, name)
 }
 
-/// Takes over the address that a service had in another cluster, from an archive of it. One
-/// that cannot be is left out: the service gets another.
+/// Imports a virtual IP from another cluster's archive. An out-of-range address is skipped, and the
+/// service gets a new one.
 pub(super) fn keep_virtual_address(tx: &mut Transaction<'_>, row: VirtualAddress) {
     let PeeredName { service_name: ServiceName { name, namespace, partition }, peer } =
         &row.service;
@@ -130,7 +131,7 @@ pub(super) fn keep_virtual_address(tx: &mut Transaction<'_>, row: VirtualAddress
     }
 }
 
-/// Gives back what a service had by an instance that is gone, or does something else now.
+/// Frees the virtual IPs that were needed only by a removed or changed instance.
 pub(super) fn free_virtual_addresses_of(
     tx: &mut Transaction<'_>,
     scope: &Scope,
@@ -142,7 +143,7 @@ pub(super) fn free_virtual_addresses_of(
     }
 }
 
-/// Gives back the address of a service, unless there is still a use for it.
+/// Frees a service's virtual IP unless it is still needed.
 pub(super) fn free_virtual_address(
     tx: &mut Transaction<'_>,
     scope: &Scope,
@@ -190,8 +191,7 @@ pub(super) fn put_manual(
     Ok(Reply::Reassigned(Some(lost)))
 }
 
-/// Whether there is an instance or a proxy of the service, or a config entry that speaks about
-/// it.
+/// Returns `true` if the service has an instance, a proxy, or a config entry that references it.
 fn needs_virtual_address(store: &Store, scope: &Scope, namespace: &Str, name: &Str) -> bool {
     let key = name_prefix(scope, namespace, name);
     if store.services_by_name.range(&key).next().is_some()
@@ -218,7 +218,7 @@ pub(super) fn id_of(entry: &ConfigEntry) -> ServiceId {
     ServiceId { tenancy: Tenancy { partition, namespace }, name: entry.name().clone() }
 }
 
-/// The services that have an address because of this entry.
+/// Returns the services that need a virtual IP because of this entry.
 pub(super) fn spoken_of(entry: &ConfigEntry) -> Vec<ServiceId> {
     let id = id_of(entry);
     let is_one = &*id.name != ANY_SERVICE && &*id.tenancy.namespace != ALL_NAMESPACES;
@@ -228,7 +228,7 @@ pub(super) fn spoken_of(entry: &ConfigEntry) -> Vec<ServiceId> {
     }
 }
 
-/// The services that the entry of a terminating gateway names one by one.
+/// Returns the non-wildcard services of a terminating gateway entry.
 fn linked(entry: &ConfigEntry) -> Vec<ServiceId> {
     let mut linked = behind_gateway(entry);
     linked.retain(|to| entry.kind() == TERMINATING_GATEWAY && &*to.name != ANY_SERVICE);

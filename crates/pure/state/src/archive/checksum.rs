@@ -1,10 +1,10 @@
-//! The size and SHA-256 checksum of an archive's member, computed as its bytes pass.
+//! Streaming size and SHA-256 checksum of an archive member.
 
 use std::io::{self, Write};
 
 use sha2::{Digest, Sha256};
 
-/// Counts and hashes what is written to it.
+/// A writer that counts and hashes its input.
 #[derive(Default)]
 pub(super) struct Checksum {
     /// In bytes.
@@ -17,7 +17,7 @@ impl Checksum {
         Self { size: bytes.len() as u64, hash: Sha256::new_with_prefix(bytes) }
     }
 
-    /// As `sha256sum` prints it.
+    /// Returns the digest in the format of `sha256sum`.
     pub(super) fn hex(self) -> String {
         hex::encode(self.hash.finalize())
     }

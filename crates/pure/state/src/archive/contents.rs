@@ -1,4 +1,4 @@
-//! What is in an archive, row by row, for people who look into one.
+//! Lists an archive's rows, for inspection.
 
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -14,13 +14,13 @@ use crate::{
 /// A row of an archive.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Record {
-    /// The name of its table.
+    /// Table or record type name.
     pub kind: &'static str,
-    /// Its size in bytes.
+    /// Encoded size, in bytes.
     pub size: u64,
-    /// Its name, if it is a key of the key-value store.
+    /// Key name, for KV entries.
     pub key: Option<String>,
-    /// The row itself. A row that has a secret is left out.
+    /// Row contents. Rows that hold a secret are redacted.
     pub data: Value,
 }
 
@@ -28,7 +28,7 @@ impl Record {
     fn of<V: Serialize>(kind: &'static str, key: &Key, row: &Row<V>) -> Self {
         let stored = crate::msgpack::write(Vec::new(), &(key, row.index, &row.value));
         let parts = key.parts();
-        // Secrets refuse to be written for people.
+        // Secrets fail to serialize to human-readable formats.
         let shown = serde_json::to_value(&row.value).unwrap_or_else(|_| json!("has a secret"));
         Self {
             kind,
@@ -53,7 +53,7 @@ macro_rules! records {
 
 tables!(records);
 
-/// An official record for people.
+/// Converts a Consul record to JSON, redacting secrets.
 fn shown(kind: u8, value: &official::Value<'_>) -> Value {
     let message = || official::Message::read(value.bytes()?).ok();
     match kind {
@@ -68,10 +68,7 @@ fn shown(kind: u8, value: &official::Value<'_>) -> Value {
 }
 
 impl Archive {
-    /// Shows each row, in memory that does not grow with the archive.
-    ///
-    /// # Errors
-    /// See [`ArchiveError`].
+    /// Calls `visit` for each row, in constant memory.
     pub fn each_record(&self, mut see: impl FnMut(Record)) -> Result<(), ArchiveError> {
         match self.meta.version {
             OFFICIAL => self.each_consul_record(&mut see),
@@ -81,7 +78,7 @@ impl Archive {
 
     fn each_consul_record(&self, see: &mut dyn FnMut(Record)) -> Result<(), ArchiveError> {
         let mut records = Records::open(&*self.state)?;
-        // Official builds count the header with the first row.
+        // Consul counts the header toward the first row's size.
         let mut header = records.header_size;
         while let Some((kind, encoded)) = records.read_next()? {
             let value = official::decode(encoded)?;

@@ -1,5 +1,5 @@
-//! The size limits of a restore. They are absolute: how well an archive is compressed says nothing
-//! about its content.
+//! Size limits of a restore. They are absolute, because a high compression ratio does not imply a
+//! malicious archive.
 
 /// Maximum size of `state.bin`, in bytes. A server needs about as much memory for the rows.
 pub const MAX_STATE_BYTES: u64 = 8 << 30;
@@ -22,6 +22,6 @@ pub(super) struct Limits {
 
 impl Limits {
     pub(super) const RESTORE: Self = Self { state: MAX_STATE_BYTES, unpacked: MAX_ARCHIVE_BYTES };
-    /// Verifying and inspecting need no memory that grows with the archive.
+    /// No limits, for verification and inspection, which run in constant memory.
     pub(super) const NONE: Self = Self { state: u64::MAX, unpacked: u64::MAX };
 }

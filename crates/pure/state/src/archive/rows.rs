@@ -1,4 +1,4 @@
-//! Reads the rows of our own `state.bin` in batches, without building the whole store.
+//! Reads the rows of a Proconsul `state.bin` in batches, without building the whole store.
 
 use std::io;
 
@@ -19,7 +19,7 @@ macro_rules! table_names {
 
 tables!(table_names);
 
-/// Shows each row of `state`, in the order of the file.
+/// Calls `visit` for each row of `state`, in file order.
 pub(super) fn each_record(
     state: &dyn ArchiveSource,
     see: &mut dyn FnMut(Record),

@@ -8,18 +8,18 @@ use std::io::{self, Read, Write};
 
 use tar::{EntryType, Header};
 
-/// The unit of the format, in bytes.
+/// Size of a tar block, in bytes.
 const BLOCK: usize = 512;
 
-/// What stands before a member.
+/// Parsed header of a tar member.
 pub(super) struct Head {
     pub(super) name: String,
     pub(super) size: u64,
-    /// Else a folder, or a remark of the program that packed it.
+    /// `false` for directories and extended headers.
     pub(super) is_file: bool,
 }
 
-/// The head of the next member; none at the end.
+/// Reads the next member's header. Returns `None` at the end marker.
 pub(super) fn next(from: &mut impl Read) -> io::Result<Option<Head>> {
     let mut block = [0; BLOCK];
     from.read_exact(&mut block)?;
@@ -29,7 +29,7 @@ pub(super) fn next(from: &mut impl Read) -> io::Result<Option<Head>> {
     let header = Header::from_byte_slice(&block);
     let name = header.as_old().name.split(|byte| *byte == 0).next().unwrap_or_default();
     Ok(Some(Head {
-        // Those who pack one by hand get a member for the folder, and names that begin with it.
+        // Hand-made archives often prefix names with `./`.
         name: String::from_utf8_lossy(name).trim().trim_start_matches("./").to_owned(),
         size: header.entry_size().map_err(|_| io::Error::from(io::ErrorKind::InvalidData))?,
         is_file: header.entry_type().is_file(),
@@ -42,7 +42,7 @@ pub(super) fn copy(from: &mut impl Read, size: u64, to: &mut dyn Write) -> io::R
     copy_exactly(from, padding(size) as u64, &mut io::sink())
 }
 
-/// Passes over the content of a member.
+/// Skips the content of a member.
 pub(super) fn skip(from: &mut impl Read, size: u64) -> io::Result<()> {
     copy(from, size, &mut io::sink())
 }
@@ -61,7 +61,7 @@ pub(super) fn write(to: &mut impl Write, name: &str, content: &[u8]) -> io::Resu
     end(to, content.len() as u64)
 }
 
-/// Writes the head of a member. Its content follows, and then [`end`].
+/// Writes a member's header. The caller then writes the content and calls [`end`].
 pub(super) fn begin(to: &mut impl Write, name: &str, size: u64) -> io::Result<()> {
     let mut header = Header::new_ustar();
     // `set_path` would normalize the name.

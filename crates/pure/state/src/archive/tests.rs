@@ -1,4 +1,4 @@
-//! Archives are written, read and restored; bad ones are refused.
+//! Writing, reading and restoring archives, and rejecting invalid ones.
 
 use std::io::{Read, Write};
 
@@ -54,20 +54,20 @@ fn restore(store: &mut Store, index: u64, from: &Store, size: usize) -> Reply {
     apply(store, index + u64::from(parts), last)
 }
 
-/// Packs files as somebody does by hand.
+/// Packs files as the `tar` command would.
 fn packed(files: &[(&str, &[u8])]) -> Vec<u8> {
     let mut to = GzEncoder::new(Vec::new(), Compression::default());
     for (name, content) in files {
         tar::write(&mut to, name, content).unwrap();
     }
     tar::finish(&mut to).unwrap();
-    // Most programs pad more than they have to.
+    // Most tar implementations add extra padding.
     to.write_all(&[0; 8_192]).unwrap();
     to.finish().unwrap()
 }
 
 #[test]
-fn what_was_saved_is_read_again() {
+fn archive_round_trips() {
     let saved = store(9, "a");
     let read = Archive::read(&archive(&saved)).unwrap();
     let meta = read.meta();
@@ -76,7 +76,7 @@ fn what_was_saved_is_read_again() {
 }
 
 #[test]
-fn a_restore_replaces_everything_and_no_index_falls() {
+fn restore_replaces_state_and_never_lowers_index() {
     for (old, new) in [(100, 9), (9, 100)] {
         let mut here = store(old, "old");
         let before = keys(&here).1;
@@ -86,7 +86,7 @@ fn a_restore_replaces_everything_and_no_index_falls() {
         assert_eq!(reply, Reply::Index(index));
         assert!(index > before.max(new), "{index}");
         assert_eq!(here.restored_at(), index);
-        // The log goes on counting where it was.
+        // Log indexes continue from their pre-restore value.
         apply(&mut here, old + 99, put("next", ""));
         assert_eq!(keys(&here).0, ["new", "next"]);
         assert!(keys(&here).1 > index);
@@ -96,7 +96,7 @@ fn a_restore_replaces_everything_and_no_index_falls() {
 }
 
 #[test]
-fn a_restore_of_which_parts_are_missing_changes_nothing() {
+fn restore_with_missing_parts_changes_nothing() {
     let mut here = store(5, "old");
     let before = keys(&here);
     let command = Command::Restore { restore: "r".into(), parts: 3, node_grace: 0 };
@@ -106,24 +106,24 @@ fn a_restore_of_which_parts_are_missing_changes_nothing() {
 }
 
 #[test]
-fn what_is_no_archive_is_named_in_one_line() {
+fn invalid_archives_give_one_line_errors() {
     let said = |bytes: &[u8]| Archive::read(bytes).unwrap_err().to_string();
     let whole = archive(&store(1, "a"));
-    assert_eq!(said(b""), "this is no snapshot archive: it is empty");
-    assert_eq!(said(b"nope"), "this is no snapshot archive: it is not compressed with gzip");
+    assert_eq!(said(b""), "not a snapshot archive: it is empty");
+    assert_eq!(said(b"nope"), "not a snapshot archive: it is not compressed with gzip");
     let truncated = "the archive is truncated: copy or save it again";
     assert_eq!(said(&whole[..whole.len() - 1]), truncated);
     assert_eq!(said(&whole[..40]), truncated);
-    let foreign = "this is no snapshot archive: unexpected file \"etc/passwd\" in it";
+    let foreign = "not a snapshot archive: unexpected file \"etc/passwd\" in it";
     assert_eq!(said(&packed(&[("etc/passwd", b"x")])), foreign);
     let wrong = [("meta.json", &b"{}"[..]), ("state.bin", b""), ("SHA256SUMS", b"0  meta.json\n")];
     let damaged = "the archive is damaged: meta.json does not match its sum; copy or save it again";
     assert_eq!(said(&packed(&wrong)), damaged);
-    assert_eq!(said(&packed(&wrong[..0])), "this is no snapshot archive: it has no meta.json");
+    assert_eq!(said(&packed(&wrong[..0])), "not a snapshot archive: it has no meta.json");
 }
 
 #[test]
-fn an_archive_that_was_packed_by_hand_is_fine() {
+fn accepts_manually_repacked_archive() {
     let mut plain = Vec::new();
     GzDecoder::new(&archive(&store(1, "a"))[..]).read_to_end(&mut plain).unwrap();
     let mut rest = &plain[..];
@@ -139,7 +139,7 @@ fn an_archive_that_was_packed_by_hand_is_fine() {
 }
 
 #[test]
-fn an_archive_above_the_limit_is_rejected_by_its_header_but_can_be_verified() {
+fn oversized_archive_is_rejected_for_restore_only() {
     let announcing = |size| {
         let mut to = GzEncoder::new(Vec::new(), Compression::best());
         tar::begin(&mut to, STATE, size).unwrap();
@@ -182,7 +182,7 @@ fn highly_compressible_data_are_restored() {
 }
 
 #[test]
-fn rows_are_shown_while_the_archive_is_read() {
+fn inspection_streams_rows() {
     /// Counts the bytes that have been read in the current pass.
     struct Counted(Vec<u8>, std::rc::Rc<std::cell::Cell<usize>>);
     impl Read for &Counted {
@@ -213,7 +213,7 @@ fn rows_are_shown_while_the_archive_is_read() {
 }
 
 #[test]
-fn the_rows_of_every_table_are_shown_as_the_store_has_them() {
+fn inspection_matches_store_for_every_table() {
     let consul = include_bytes!("../../tests/archives/1.22-accepts.snap");
     let store = Archive::read(consul).unwrap().restored().unwrap().store;
     let (mut shown, mut expected) = (Vec::new(), Vec::new());
@@ -223,7 +223,7 @@ fn the_rows_of_every_table_are_shown_as_the_store_has_them() {
 }
 
 #[test]
-fn an_archive_of_a_newer_release_is_neither_restored_nor_shown() {
+fn rejects_archive_from_newer_release() {
     let mut store = store(1, "a");
     store.apply_version = APPLY_VERSION + 1;
     let read = Archive::read(&archive(&store)).unwrap();
@@ -238,7 +238,7 @@ fn an_archive_of_a_newer_release_is_neither_restored_nor_shown() {
 }
 
 #[test]
-fn rows_are_shown_and_secrets_are_not() {
+fn inspection_redacts_secrets() {
     let mut store = store(1, "a/b");
     apply(
         &mut store,
@@ -256,7 +256,7 @@ fn rows_are_shown_and_secrets_are_not() {
     assert_eq!(shown[1].data["Row"], "has a secret");
     let mut saved = Vec::new();
     Archive::read(&archive(&store)).unwrap().each_record(|record| saved.push(record.kind)).unwrap();
-    assert_eq!(saved, ["kv"], "what is on its way here is nobody's backup");
+    assert_eq!(saved, ["kv"], "staged restore parts must not be archived");
 }
 
 proptest! {

@@ -17,7 +17,7 @@ use crate::ArchiveError;
 
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
-/// What is kept of the members of an archive.
+/// Data collected from an archive's members during verification.
 #[derive(Default)]
 struct Members {
     checksums: BTreeMap<&'static str, Checksum>,
@@ -38,7 +38,8 @@ pub(super) fn verify(packed: &mut dyn Read, limits: Limits) -> Result<ArchiveMet
     }
     let mut plain = GzDecoder::new(magic.as_slice().chain(packed)).take(limits.unpacked);
     let members = Members::read(&mut plain, limits.state);
-    // gzip's checksum is at the very end, and what a damaged archive seems to hold means nothing.
+    // Drain the stream to reach gzip's trailing checksum: corruption takes precedence over errors
+    // about the content.
     let drained = match members {
         Ok(_) | Err(ArchiveError::Foreign(_)) => io::copy(&mut plain, &mut io::sink()),
         Err(_) => Ok(0),

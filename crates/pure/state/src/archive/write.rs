@@ -15,14 +15,15 @@ pub struct PreparedArchive {
 }
 
 impl Store {
-    /// Measures this version for an archive taken at `now` (milliseconds since 1970) in `term`.
-    /// This takes a pass over all rows, because a member's size precedes its content.
+    /// Computes the size and checksum for an archive taken at `now` (milliseconds since the Unix
+    /// epoch) in `term`. This takes a pass over all rows, because a tar member's size precedes its
+    /// content.
     ///
     /// # Errors
-    /// Only when a row cannot be serialized, which does not happen to ours.
+    /// Fails only if a row cannot be serialized.
     pub fn prepare_archive(&self, term: u64, now: u64) -> io::Result<PreparedArchive> {
         let mut store = self.clone();
-        // Replies and parts of another archive are about what goes on here.
+        // The reply cache and staged restore parts are specific to this cluster.
         store.replies = Default::default();
         store.restores = Table::new(TableId::Restores);
         let mut checksum = Checksum::default();
@@ -33,25 +34,18 @@ impl Store {
         Ok(PreparedArchive { store, meta, state_checksum: checksum.hex() })
     }
 
-    /// Prepares an archive and writes it.
-    ///
-    /// # Errors
-    /// Those of `to`.
+    /// Prepares an archive and writes it to `to`.
     pub fn write_archive(&self, term: u64, now: u64, mut to: impl Write) -> io::Result<()> {
         self.prepare_archive(term, now)?.write_to(&mut to)
     }
 }
 
 impl PreparedArchive {
-    /// What `meta.json` will say.
     pub const fn meta(&self) -> &ArchiveMeta {
         &self.meta
     }
 
-    /// Writes the archive.
-    ///
-    /// # Errors
-    /// Those of `to`.
+    /// Writes the archive to `to`.
     pub fn write_to(&self, to: &mut dyn Write) -> io::Result<()> {
         let mut meta = serde_json::to_vec(&self.meta)?;
         meta.push(b'\n');

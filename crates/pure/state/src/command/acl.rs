@@ -1,5 +1,5 @@
-//! Commands about the objects of access control. IDs, secrets and times in them were drawn by their
-//! proposer, who has also checked all that can be checked without the store.
+//! ACL commands. The proposer generates IDs, secrets and timestamps, and does all validation that
+//! does not need the store.
 
 use model::{
     Str, Tenancy,
@@ -7,8 +7,8 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A change of access control. A further variant is a command that earlier releases do not know: it
-/// becomes a [`super::Command`] of its own, with its own version.
+/// A change to ACL objects. Do not add variants: earlier releases could not apply them. Add a
+/// versioned [`super::Command`] instead.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[allow(
     clippy::large_enum_variant,
@@ -19,46 +19,39 @@ pub enum AclCommand {
     PolicyPut {
         /// The row; indexes in it are ignored.
         policy: Policy,
-        /// Whether it is new. One that is not must be there.
+        /// If `false`, the policy must already exist.
         create: bool,
     },
-    /// Deletes a policy. Links to it lead nowhere from then on.
+    /// Deletes a policy. Links to it are left dangling.
     PolicyDelete {
-        /// Where.
         tenancy: Tenancy,
-        /// Its UUID.
         id: Str,
     },
     /// Writes a role. Its links may have IDs or names.
     RolePut {
         /// The row; indexes in it are ignored.
         role: Role,
-        /// Whether it is new. One that is not must be there.
+        /// If `false`, the role must already exist.
         create: bool,
     },
-    /// Deletes a role. Links to it lead nowhere from then on.
+    /// Deletes a role. Links to it are left dangling.
     RoleDelete {
-        /// Where.
         tenancy: Tenancy,
-        /// Its UUID.
         id: Str,
     },
-    /// Writes a token. Its links may have IDs or names. Links of a login that lead nowhere are left
-    /// out, and a login without any right is refused.
+    /// Writes a token. Links may use IDs or names. For a login, dangling links are dropped and a
+    /// token without permissions is rejected.
     TokenPut {
         /// The row; indexes in it are ignored.
         token: Token,
-        /// Whether it is new. One that is not must be there.
+        /// If `false`, the token must already exist.
         create: bool,
     },
     /// Deletes a token.
     TokenDelete {
-        /// Where.
         tenancy: Tenancy,
-        /// Its accessor.
         accessor: Str,
-        /// The fingerprint of the secret with which this is asked: nobody deletes the token that
-        /// they use.
+        /// Fingerprint of the caller's secret, to prevent a token from deleting itself.
         #[serde(default)]
         asked_with: Option<Str>,
     },
@@ -67,43 +60,40 @@ pub enum AclCommand {
         /// The fingerprint of its secret.
         secret: Str,
     },
-    /// Writes the first token with all rights.
+    /// Creates the initial management token.
     Bootstrap {
         /// The row; indexes in it are ignored.
         token: Token,
-        /// The index of the last bootstrap, from an operator who has lost all tokens.
+        /// Index of the previous bootstrap, supplied by an operator to reset it.
         #[serde(default)]
         reset: Option<u64>,
     },
-    /// Deletes some of the tokens whose time is over. Replies `Bool(true)` while there are more.
+    /// Deletes a batch of expired tokens. Replies `Bool(true)` if more may remain.
     Expire,
     /// Writes an auth method.
     AuthMethodPut(AuthMethod),
-    /// Deletes an auth method with its binding rules, and the tokens that it made.
+    /// Deletes an auth method with its binding rules and tokens.
     AuthMethodDelete {
-        /// Where.
         tenancy: Tenancy,
-        /// Its name.
         name: Str,
     },
     /// Writes a binding rule.
     BindingRulePut {
         /// The row; indexes in it are ignored.
         rule: BindingRule,
-        /// Whether it is new. One that is not must be there.
+        /// If `false`, the rule must already exist.
         create: bool,
     },
     /// Deletes a binding rule.
     BindingRuleDelete {
-        /// Where.
         tenancy: Tenancy,
-        /// Its UUID.
         id: Str,
     },
 }
 
 impl AclCommand {
-    /// Everybody with the right may delete. What is written comes from operations, which check it.
+    /// Returns the required permission. Deletes need `acl:write`; writes are internal, proposed
+    /// only by operations that validate them.
     pub(crate) fn requires(&self) -> Required {
         match self {
             Self::PolicyDelete { tenancy, .. }
@@ -113,7 +103,7 @@ impl AclCommand {
             | Self::BindingRuleDelete { tenancy, .. } => {
                 Right::to_all(Resource::Acl, Write, tenancy)
             }
-            // Who has the secret may give it up.
+            // Knowing the secret is sufficient.
             Self::Logout { .. } => Required::Nothing,
             Self::PolicyPut { .. }
             | Self::RolePut { .. }

@@ -1,4 +1,4 @@
-//! What prepared queries find.
+//! Results of prepared query execution.
 
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ fn apply(store: &mut Store, command: Value) {
     assert!(!matches!(applied.reply, crate::Reply::Refused(_)), "{:?}", applied.reply);
 }
 
-/// An instance of `web` on a node of its own, here or at a peer.
+/// Registers an instance of `web` on its own node, locally or for a peer.
 fn register(store: &mut Store, node: &str, peer: &str, status: &str, more: &Value) {
     let mut service = json!({"ID": "web", "Service": "web", "PeerName": peer});
     service.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
@@ -53,7 +53,7 @@ fn nodes(found: &Executed) -> Vec<&str> {
     found.nodes.iter().map(|instance| &*instance.node.node).collect()
 }
 
-/// The nodes that are found, in alphabetical order.
+/// Returns the resulting node names, sorted.
 fn found(store: &Store, wanted: &Execution) -> Vec<String> {
     let executed = Reader::new(store).execute(wanted, &|_| true).unwrap();
     let mut names: Vec<String> = nodes(&executed).into_iter().map(str::to_owned).collect();
@@ -112,14 +112,14 @@ fn the_nearest_instances_come_first() {
         assert_eq!(order(&Execution { near: "ccc".into(), ..wanted("own") }), "ccc a bb dddd");
         let address = Some([10, 0, 0, 3].into());
         assert_eq!(order(&Execution { address, ..wanted("client") }), "ccc a bb dddd");
-        // Nothing is known of where it is, but it is there.
+        // The node has no coordinate, but its own instances still come first.
         let near = Execution { near: "dddd".into(), ..wanted("own") };
         assert!(order(&near).starts_with("dddd"));
     }
 }
 
 #[test]
-fn an_execution_costs_what_it_finds() {
+fn execution_cost_scales_with_results() {
     let visited = |others: usize| {
         let mut store = Store::default();
         register(&mut store, "a", "", "passing", &json!({}));
@@ -142,7 +142,7 @@ fn an_execution_costs_what_it_finds() {
 }
 
 #[test]
-fn a_peer_is_asked_when_nothing_is_found_here_and_first_one_that_is_well() {
+fn fails_over_to_healthy_peers_first() {
     let mut store = Store::default();
     register(&mut store, "e", "east", "passing", &json!({}));
     register(&mut store, "w", "west", "passing", &json!({}));
@@ -156,13 +156,13 @@ fn a_peer_is_asked_when_nothing_is_found_here_and_first_one_that_is_well() {
     let told = |node: &str, peer: &str, failovers| (node.to_owned(), peer.to_owned(), failovers);
     assert_eq!(execute(&store, &|_| true), told("e", "east", 1));
     assert_eq!(execute(&store, &|scope| &*scope.peer != "east"), told("w", "west", 1));
-    assert_eq!(execute(&store, &|_| false), told("e", "east", 1), "old news are better than none");
+    assert_eq!(execute(&store, &|_| false), told("e", "east", 1), "stale data is better than none");
     register(&mut store, "a", "", "passing", &json!({}));
     assert_eq!(execute(&store, &|_| true), told("a", "", 0));
 }
 
 #[test]
-fn what_a_caller_may_not_see_is_not_found() {
+fn results_are_filtered_by_acls() {
     use model::acl::{Authorizer, DefaultPolicy, Rules};
     let mut store = Store::default();
     register(&mut store, "a", "", "passing", &json!({}));

@@ -1,5 +1,5 @@
-//! From touched rows to what peers must be told again: one pass over the rows of a committed batch,
-//! however many services are exported.
+//! Maps touched rows to the resources that must be resent to peers, in one pass per committed batch
+//! regardless of the number of exports.
 
 use std::collections::BTreeSet;
 
@@ -12,30 +12,30 @@ use crate::{
     keys::{scope_prefix, service_key},
 };
 
-/// What a batch of changes may have changed for the peers of one partition. Names are not yet
-/// compared with any peer's list, and a payload may turn out to be the same as before.
+/// Exported resources of one partition that a batch may have changed. This is an
+/// over-approximation: names are not yet matched against any peer's exports, and payloads may be
+/// unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Affected {
-    /// The `exported-services` entry: any name may have joined a peer's list or left it.
+    /// The `exported-services` entry changed, so any export list may have.
     pub list: bool,
-    /// Services that came, went or are spelled otherwise, or that gained their first proxy or lost
-    /// their last; names in lower case.
+    /// Lowercase names of services that appeared, disappeared, changed case, gained their first
+    /// proxy or lost their last.
     pub relisted: BTreeSet<QualifiedName>,
-    /// Services whose instances, nodes or checks changed; names in lower case, as lookups have no
-    /// case.
+    /// Lowercase names of services whose instances, nodes or checks changed.
     pub services: BTreeSet<QualifiedName>,
     /// The services among them that gained or lost an instance.
     pub regrouped: BTreeSet<QualifiedName>,
-    /// The mesh gateways.
+    /// The mesh gateways changed.
     pub gateways: bool,
-    /// Our CA roots.
+    /// The local CA roots changed.
     pub roots: bool,
-    /// The servers' addresses.
+    /// The server addresses changed.
     pub addresses: bool,
 }
 
 impl Affected {
-    /// Everything: for a stream that begins or that lost track.
+    /// Marks everything as affected, for a new or lagging stream.
     pub fn everything(services: BTreeSet<QualifiedName>) -> Self {
         Self {
             list: true,
@@ -47,7 +47,7 @@ impl Affected {
         }
     }
 
-    /// What `touched` concerns, looked up in the version that `touched` led to.
+    /// Computes the effects of `touched`. `store` must be the version after those changes.
     pub fn by(store: &Store, partition: &str, touched: &[Touched]) -> Self {
         let mut affected = Self::default();
         for row in touched {
@@ -84,7 +84,7 @@ impl Affected {
                     self.add_instance(service);
                 }
             }
-            // A name came or went, or is spelled otherwise: `*` means more or fewer.
+            // A name appeared, disappeared or changed case, which changes the expansion of `*`.
             TableId::ServiceNames => self.relisted.extend(name_in(&touched.key)),
             TableId::ServicesByName => {
                 self.add_name(part(2), part(3));
@@ -109,7 +109,7 @@ impl Affected {
         self.add_name(&service.namespace, &service.service);
         let destination = &service.proxy.destination_service_name;
         if !destination.is_empty() {
-            // Peers may be shown the proxy itself.
+            // The proxy itself may be exported.
             self.add_name(&service.namespace, destination);
         }
         self.gateways |= &*service.kind == MESH_GATEWAY;
@@ -121,7 +121,8 @@ impl Affected {
         self.services.insert(QualifiedName { namespace: namespace.into(), name: name.into() });
     }
 
-    /// A node's check concerns everything on the node.
+    /// Adds the services affected by a check. A node-level check affects every instance on the
+    /// node.
     fn add_checked(
         &mut self,
         store: &Store,
@@ -146,8 +147,8 @@ impl Affected {
     }
 }
 
-/// The services that may have gained their first proxy, or lost their last: no proxy of them is
-/// left that `touched` does not name. The others have some, as before.
+/// Returns the services that may have gained their first proxy or lost their last: those whose
+/// remaining proxies are all in `touched`.
 fn gained_or_lost_proxies(
     store: &Store,
     partition: &str,
@@ -167,7 +168,7 @@ fn gained_or_lost_proxies(
     services.iter().filter(all_changed).filter_map(name_in).collect()
 }
 
-/// The service of a key that [`crate::keys::name_prefix`] made.
+/// Extracts the service from a key built by [`crate::keys::name_prefix`].
 fn name_in(key: &Key) -> Option<QualifiedName> {
     let [_, _, namespace, name] = key.parts_exact::<4>()?;
     Some(QualifiedName { namespace: namespace.into(), name: name.into() })

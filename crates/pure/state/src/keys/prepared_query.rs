@@ -1,21 +1,20 @@
-//! The keys of prepared queries. Names are equal without regard to case, as in official builds.
+//! Key layouts of prepared queries. Names are case-insensitive, as in Consul.
 
 use model::{PreparedQuery, Session};
 
 use super::fold;
 use crate::Key;
 
-/// A prepared query.
 pub(crate) fn query_key(partition: &str, id: &str) -> Key {
     Key::of(&[partition, &fold(id)])
 }
 
-/// The index row of a query, or of a template, by its name.
+/// Returns the key of a query or template in the name indexes.
 pub(crate) fn query_name_key(partition: &str, name: &str) -> Key {
     Key::of(&[partition, &fold(name)])
 }
 
-/// Where a query stands in its table and in the indexes.
+/// Primary and secondary index keys of a prepared query.
 pub(crate) struct QueryKeys {
     pub(crate) own: Key,
     pub(crate) by_name: Option<Key>,
@@ -24,7 +23,6 @@ pub(crate) struct QueryKeys {
 }
 
 impl QueryKeys {
-    /// The rows of a query.
     pub(crate) fn of(query: &PreparedQuery) -> Self {
         let PreparedQuery { id, name, session, partition, .. } = query;
         let by_name = || query_name_key(partition, name);
@@ -38,7 +36,7 @@ impl QueryKeys {
     }
 }
 
-/// The beginning of the index rows of the queries that end with a session.
+/// Returns the index prefix of the queries bound to a session.
 pub(crate) fn queries_of_session(session: &Session) -> Key {
     Key::of(&[&session.partition, &fold(&session.id)])
 }

@@ -1,16 +1,15 @@
-//! The keys of sessions and locks. Ids of sessions are UUIDs, which know no case.
+//! Key layouts of sessions and locks. Session IDs are case-insensitive UUIDs.
 
 use model::{KvEntry, Scope, Session, Tenancy, tenancy::ALL_NAMESPACES};
 
 use super::fold;
 use crate::Key;
 
-/// A session.
 pub(crate) fn session_key(tenancy: &Tenancy, id: &str) -> Key {
     Key::of(&[&tenancy.partition, &tenancy.namespace, &fold(id)])
 }
 
-/// The beginning of the keys of all sessions of a namespace or, with [`ALL_NAMESPACES`], of all.
+/// Returns the prefix of a namespace's sessions, or with [`ALL_NAMESPACES`] of the partition's.
 pub(crate) fn session_prefix(tenancy: &Tenancy) -> Key {
     match &*tenancy.namespace {
         ALL_NAMESPACES => Key::of(&[&tenancy.partition]),
@@ -18,14 +17,13 @@ pub(crate) fn session_prefix(tenancy: &Tenancy) -> Key {
     }
 }
 
-/// Where a session stands in its table and in the indexes.
+/// Primary and secondary index keys of a session.
 pub(crate) struct SessionKeys {
     pub(crate) own: Key,
     pub(crate) of_node: Key,
     pub(crate) of_checks: Vec<Key>,
 }
 
-/// The rows of a session.
 pub(crate) fn session_keys(session: &Session) -> SessionKeys {
     let Session { id, node, partition, namespace, .. } = session;
     let (id, node) = (fold(id), fold(node));
@@ -39,8 +37,8 @@ pub(crate) fn session_keys(session: &Session) -> SessionKeys {
     }
 }
 
-/// The beginning of the index rows of a node's sessions, in one namespace or, with
-/// [`ALL_NAMESPACES`], in all.
+/// Returns the index prefix of a node's sessions in one namespace, or with [`ALL_NAMESPACES`] in
+/// all.
 pub(crate) fn sessions_of_node(tenancy: &Tenancy, node: &str) -> Key {
     match &*tenancy.namespace {
         ALL_NAMESPACES => Key::of(&[&tenancy.partition, &fold(node)]),
@@ -53,7 +51,7 @@ pub(crate) fn session_of_node_index(index: &Key) -> Option<Key> {
     index.pick::<4>(&[0, 2, 3])
 }
 
-/// The beginning of the index rows of the sessions that depend on a check.
+/// Returns the index prefix of the sessions that depend on a check.
 pub(crate) fn sessions_of_check(scope: &Scope, node: &str, namespace: &str, id: &str) -> Key {
     Key::of(&[&scope.partition, &fold(node), namespace, &fold(id)])
 }
@@ -63,18 +61,18 @@ pub(crate) fn session_of_check_index(index: &Key) -> Option<Key> {
     index.pick::<6>(&[0, 4, 5])
 }
 
-/// The index row of a key that is locked.
+/// Returns the entry's key in the lock index, or `None` if it is not locked.
 pub(crate) fn lock_key(entry: &KvEntry) -> Option<Key> {
     let KvEntry { session, key, partition, namespace, .. } = entry;
     (!session.is_empty()).then(|| Key::of(&[partition, namespace, &fold(session), key]))
 }
 
-/// The beginning of the index rows of the keys that a session holds.
+/// Returns the index prefix of the locks that a session holds.
 pub(crate) fn locks_of(session: &Session) -> Key {
     Key::of(&[&session.partition, &session.namespace, &fold(&session.id)])
 }
 
-/// The key that is locked.
+/// Returns the KV row key that a lock index row points to.
 pub(crate) fn locked_key(index: &Key) -> Option<Key> {
     index.pick::<4>(&[0, 1, 3])
 }

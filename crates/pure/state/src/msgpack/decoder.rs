@@ -11,8 +11,8 @@ use serde::de::{self, DeserializeSeed, Deserializer, Visitor};
 
 use super::tokens::{Token, Tokens};
 
-/// Number of levels that arrays and maps may nest; each needs stack, of which a thread has 2 MiB.
-/// JSON bodies nest at most 128 deep, configuration files at most 200.
+/// Maximum nesting depth of arrays and maps, to fit a 2 MiB thread stack. JSON bodies nest at most
+/// 128 deep, configuration files at most 200.
 pub(super) const MAX_DEPTH: usize = 300;
 
 pub(super) struct Decoder<'a> {
@@ -63,7 +63,7 @@ impl<'a> Decoder<'a> {
         Ok(found)
     }
 
-    /// A variant is its name, or a map from its name to its data.
+    /// Enters an enum variant, encoded as its name or as a map from its name to its data.
     fn variant(&mut self) -> Result<Items<'_, 'a>, Error> {
         let has_data = self.skip(Marker::FixMap(1))?;
         self.enter(has_data.into())

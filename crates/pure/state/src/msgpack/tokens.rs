@@ -125,7 +125,8 @@ impl<'a> Tokens<'a> {
         self.window.get(start..self.position).ok_or_else(truncated)
     }
 
-    /// The window grows with the bytes that arrive, not with the length that they claim.
+    /// Reads more of the stream. The window grows with the bytes received, not with an untrusted
+    /// declared length.
     #[cold]
     fn refill(&mut self, length: usize) -> Result<(), Error> {
         let stream = self.stream.as_mut().ok_or_else(truncated)?;

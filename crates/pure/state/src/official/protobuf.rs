@@ -1,8 +1,8 @@
-//! As much of protobuf as the records of peerings need: fields by number.
+//! Minimal protobuf decoder for Consul's peering records. Fields are accessed by number.
 
 use super::Unreadable;
 
-/// A message: its numbers and its bytes, by field, in their order.
+/// A decoded message: its varint and length-delimited fields, in wire order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Message<'b> {
     numbers: Vec<(u64, u64)>,
@@ -29,12 +29,12 @@ impl<'b> Message<'b> {
         Ok(message)
     }
 
-    /// 0 if it is not there.
+    /// Returns a varint field, or 0 if absent.
     pub(crate) fn number(&self, field: u64) -> u64 {
         self.numbers.iter().rfind(|(number, _)| *number == field).map_or(0, |(_, value)| *value)
     }
 
-    /// `""` if it is not there.
+    /// Returns a string field, or `""` if absent.
     pub(crate) fn text(&self, field: u64) -> &'b str {
         self.texts(field).last().unwrap_or_default()
     }
@@ -43,12 +43,12 @@ impl<'b> Message<'b> {
         self.all(field).map(|bytes| std::str::from_utf8(bytes).unwrap_or_default())
     }
 
-    /// A message in it; an empty one if it is not there.
+    /// Returns a nested message, or an empty one if absent.
     pub(crate) fn message(&self, field: u64) -> Result<Self, Unreadable> {
         self.all(field).last().map_or_else(|| Ok(Self::default()), Self::read)
     }
 
-    /// The pairs of a map of texts.
+    /// Returns the entries of a `map<string, string>` field.
     pub(crate) fn pairs<T: FromIterator<(model::Str, model::Str)>>(
         &self,
         field: u64,
@@ -57,7 +57,7 @@ impl<'b> Message<'b> {
         self.all(field).map(pair).collect()
     }
 
-    /// Whether the field is there.
+    /// Returns `true` if the length-delimited field is present.
     pub(crate) fn has(&self, field: u64) -> bool {
         self.all(field).next().is_some()
     }

@@ -1,21 +1,21 @@
-//! Msgpack as official builds write it: texts, bytes and times all look alike, and structures are
-//! maps with all of their fields.
+//! Decoder for the msgpack that Consul writes. Strings, bytes and times share one wire type, and
+//! structs are maps of all their fields.
 
 use serde_json::{Map, Number, json};
 
-/// Bytes that are no such value.
+/// The input is not valid msgpack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Unreadable;
 
-/// How deep values may nest; official ones nest some twenty deep.
+/// Maximum nesting depth. Consul's values nest about 20 levels deep.
 const MAX_DEPTH: usize = 64;
-/// Seconds from the year 1, from which Go counts, to 1970.
+/// Seconds from Go's epoch (year 1) to the Unix epoch.
 const TO_1970: i64 = 62_135_596_800;
 
-/// The fields of records that hold bytes instead of text.
+/// Record fields that hold binary data instead of text.
 const BINARY_FIELDS: [&[u8]; 3] = [b"Hash", b"IP", b"Value"];
 
-/// A value. Texts and bytes are those of the archive.
+/// A msgpack value. Strings and bytes borrow from the archive.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Value<'b> {
     Nil,
@@ -24,12 +24,12 @@ pub(crate) enum Value<'b> {
     Float(f64),
     Bytes(&'b [u8]),
     List(Vec<Self>),
-    /// Its keys are texts, but for one kind of entries, which is not taken over.
+    /// Keys are strings, except in one kind of entry, which is not imported.
     Map(Vec<(&'b [u8], Self)>),
 }
 
 impl<'b> Value<'b> {
-    /// Reads one value from the beginning of `from`.
+    /// Decodes one value from the front of `from` and advances it.
     pub(crate) fn read(from: &mut &'b [u8]) -> Result<Self, Unreadable> {
         Self::nested(from, 0)
     }
@@ -65,7 +65,7 @@ impl<'b> Value<'b> {
             0xd0..=0xd3 => {
                 let size = 1 << (head - 0xd0);
                 let unused = 64 - 8 * size as u32;
-                // The sign is in the highest bit.
+                // Sign-extend from the highest bit.
                 Self::Number(((unsigned(from, size)? << unused) as i64 >> unused).into())
             }
             0xdc | 0xdd => {
@@ -82,7 +82,7 @@ impl<'b> Value<'b> {
     }
 
     fn list(from: &mut &'b [u8], length: usize, depth: usize) -> Result<Self, Unreadable> {
-        // Each item has a byte at least: no length takes memory that the archive does not fill.
+        // Each item takes at least one byte, so a forged length cannot force a large allocation.
         let mut items = Vec::with_capacity(length.min(from.len()).min(1_024));
         for _ in 0..length {
             items.push(Self::nested(from, depth + 1)?);
@@ -102,13 +102,13 @@ impl<'b> Value<'b> {
         Ok(Self::Map(items))
     }
 
-    /// A field of a structure.
+    /// Returns the named field of a struct.
     pub(crate) fn get(&self, name: &str) -> Option<&Self> {
         let Self::Map(fields) = self else { return None };
         fields.iter().find(|(key, _)| *key == name.as_bytes()).map(|(_, value)| value)
     }
 
-    /// A number that is not negative.
+    /// Returns the value as a non-negative integer.
     pub(crate) fn number(&self) -> Option<u64> {
         match self {
             Self::Number(number) => (*number).try_into().ok(),
@@ -123,13 +123,13 @@ impl<'b> Value<'b> {
         }
     }
 
-    /// A text field; `""` if there is none.
+    /// Returns a string field, or `""` if it is missing.
     pub(crate) fn text(&self, name: &str) -> &'b str {
         let bytes = self.get(name).and_then(Self::bytes).unwrap_or_default();
         std::str::from_utf8(bytes).unwrap_or_default()
     }
 
-    /// The name of a field of this record, at any depth, that should be text and is not UTF-8.
+    /// Returns the name of a text field, at any depth, that is not valid UTF-8.
     pub(crate) fn field_with_invalid_text(&self) -> Option<&'b [u8]> {
         let Self::Map(fields) = self else { return None };
         let mut texts = fields.iter().filter(|(name, _)| !BINARY_FIELDS.contains(name));
@@ -149,19 +149,19 @@ impl<'b> Value<'b> {
         }
     }
 
-    /// Whether these are bytes that are neither UTF-8 nor a time.
+    /// Returns `true` for bytes that are neither UTF-8 nor a time.
     fn is_binary(&self) -> bool {
         let is_binary = |bytes| time(bytes).is_none() && std::str::from_utf8(bytes).is_err();
         self.bytes().is_some_and(is_binary)
     }
 
-    /// As the JSON of the official API has it: times are texts, and invalid UTF-8 in a text becomes
-    /// U+FFFD. Fields without a value are left out, and so is binary data.
+    /// Converts to the JSON of Consul's API: times become strings, and invalid UTF-8 in text
+    /// becomes U+FFFD. Nil fields and binary data are omitted.
     pub(crate) fn json(&self) -> Option<serde_json::Value> {
         if self.is_binary() { None } else { self.json_of(false) }
     }
 
-    /// In settings that users may choose freely (`is_free`), `null` is a value.
+    /// Converts recursively. Inside free-form settings (`is_free`), `null` is preserved.
     fn json_of(&self, is_free: bool) -> Option<serde_json::Value> {
         Some(match self {
             Self::Nil if is_free => serde_json::Value::Null,
@@ -171,7 +171,7 @@ impl<'b> Value<'b> {
                 Ok(number) => json!(number),
                 Err(_) => json!(i64::try_from(*number).ok()?),
             },
-            // Numbers that came from JSON are all stored so.
+            // Numbers that came from JSON are all stored as floats.
             Self::Float(float) if float.fract() == 0.0 && float.abs() < 1e15 => {
                 json!(*float as i64)
             }
@@ -196,8 +196,8 @@ impl<'b> Value<'b> {
     }
 }
 
-/// A time in Go's binary form as an RFC 3339 text: none if it is no time, and none inside for the
-/// zero time, which means "never".
+/// Parses a time in Go's binary encoding. Returns `None` if the bytes are not a time, and
+/// `Some(None)` for the zero time, which means "never".
 fn time(bytes: &[u8]) -> Option<Option<model::Timestamp>> {
     // Version 2 has one more byte, for the seconds of a zone's offset.
     if !matches!((bytes, bytes.len()), ([1, 0, ..], 15) | ([2, 0, ..], 16)) {
@@ -239,14 +239,14 @@ mod tests {
     }
 
     #[test]
-    fn numbers_texts_and_times_are_read_as_the_api_prints_them() {
+    fn converts_numbers_strings_and_times_to_api_json() {
         assert_eq!(read(b"\x82\xa1a\xcd\x01\x00\xa1b\xc0"), Some(json!({"a": 256})));
         assert_eq!(
             read(b"\x93\xff\xd1\xff\x00\xcb\x40\xa0\0\0\0\0\0\0"),
             Some(json!([-1, -256, 2_048]))
         );
         assert_eq!(read(b"\xda\x00\x02hi"), Some(json!("hi")));
-        assert_eq!(read(b"\xa2\xff\xfe"), None, "these bytes are no text");
+        assert_eq!(read(b"\xa2\xff\xfe"), None, "binary data is omitted");
         let time = b"\xaf\x01\0\0\0\x0e\x77\x91\xf7\x01\0\0\0\0\xff\xff";
         assert_eq!(read(time), Some(json!("1970-01-01T00:00:01Z")));
         let time = b"\xb0\x02\0\0\0\x0e\x77\x91\xf7\x01\0\0\0\0\0\x01\x1e";
@@ -256,7 +256,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_a_value_or_an_error(bytes in prop::collection::vec(any::<u8>(), 0..99)) {
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..99)) {
             if let Ok(value) = Value::read(&mut &bytes[..]) {
                 value.json();
             }

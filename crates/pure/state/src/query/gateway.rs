@@ -254,7 +254,7 @@ fn matches_wildcard(reader: &Reader<'_>, gateway_kind: &str, service: &ServiceId
     })
 }
 
-/// True if `service-defaults` defines an external destination for the service.
+/// Returns `true` if `service-defaults` defines an external destination for the service.
 fn is_external(reader: &Reader<'_>, ServiceId { tenancy, name }: &ServiceId) -> bool {
     let defaults = reader.service_defaults(tenancy, name);
     defaults.is_some_and(|defaults| defaults.destination.is_some())

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_cut_after_the_separator() {
+    fn truncates_keys_after_separator() {
         let keys = ["a/1", "a/b/2", "a/b/3", "a/c/", "d", "gr\u{fc}n/a"];
         let store = store(&keys);
         assert_eq!(names(&store, "", "").0, keys);
@@ -209,7 +209,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn long_folders_are_passed_as_short_ones_are(
+        fn seeking_past_large_folders_gives_same_listing(
             sizes in prop::collection::vec(0..3 * STEPS, 0..6),
             prefix in "(f|f0/)?",
         ) {

@@ -235,7 +235,7 @@ impl Store {
         self.ca.index_of(&Key::of(&[]))
     }
 
-    /// True if any peering or peering tombstone exists.
+    /// Returns `true` if any peering or peering tombstone exists.
     pub fn has_peerings(&self) -> bool {
         !self.peerings.rows.is_empty() || crate::farewell::all(self).next().is_some()
     }

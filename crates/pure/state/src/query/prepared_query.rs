@@ -225,7 +225,7 @@ fn template_for(reader: &Reader<'_>, partition: &str, name: &str) -> Option<Arc<
 }
 
 impl Store {
-    /// True if a prepared query has this ID.
+    /// Returns `true` if a prepared query has this ID.
     pub fn has_prepared_query(&self, partition: &str, id: &str) -> bool {
         self.prepared_queries.get(&query_key(partition, id)).is_some()
     }

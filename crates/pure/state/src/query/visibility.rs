@@ -85,7 +85,7 @@ impl AclVisible for TxnResult {
     }
 }
 
-/// True for a node check.
+/// Returns `true` for a node check, or if the check's service is readable.
 fn shows_service_of(check: &HealthCheck, scope: &Scope, authorizer: &Authorizer) -> bool {
     check.service_id.is_empty()
         || authorizer.sees_service(scope, &check.namespace, &check.service_name)

@@ -1,23 +1,24 @@
-//! Why a change of access control was refused.
+//! Errors of ACL commands.
 
 use serde::{Deserialize, Serialize};
 
-/// A change that was refused. The texts are the official ones, which clients look for.
+/// The reason why an ACL command was rejected. The messages are Consul's, because clients match on
+/// them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum AclRefusal {
-    /// What is to be deleted is not there.
+    /// The object to delete does not exist.
     #[error("ACL not found")]
     NotFound,
-    /// The object contradicts others.
+    /// The object conflicts with existing ones.
     #[error("{0}")]
     Conflict(String),
-    /// There was a bootstrap.
+    /// The ACL system is already bootstrapped. Holds the reset index.
     #[error("Permission denied: ACL bootstrap no longer allowed (reset index: {0})")]
     Bootstrapped(u64),
-    /// A logout with a token that somebody made.
+    /// A logout with a token that was not created by a login.
     #[error("Permission denied: token wasn't created via login")]
     NoLogin,
-    /// A login that gives no rights.
+    /// A login that would grant no permissions.
     #[error("Permission denied")]
     NoRights,
 }

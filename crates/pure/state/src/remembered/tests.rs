@@ -1,4 +1,4 @@
-//! What is remembered is bounded in time, number and bytes, and retried writes change nothing.
+//! The reply cache is bounded in age, count and bytes, and retried writes change nothing.
 
 use model::{KvEntry, Tenancy};
 use proptest::prelude::*;
@@ -11,7 +11,7 @@ fn request(number: u64) -> RequestId {
 }
 
 #[test]
-fn replies_are_forgotten_after_five_minutes_of_the_leaders_clock() {
+fn replies_expire_after_five_minutes_of_leader_time() {
     let mut replies = Replies::default();
     replies.remember(1, 1_000, request(1), Reply::Bool(false));
     replies.remember(2, 1_000 + FOR_MILLIS - 1, request(2), Reply::Done);
@@ -22,7 +22,7 @@ fn replies_are_forgotten_after_five_minutes_of_the_leaders_clock() {
 }
 
 #[test]
-fn so_many_are_kept_and_the_oldest_goes() {
+fn evicts_oldest_reply_above_max_count() {
     let mut replies = Replies::default();
     for index in 0..MAX_REPLIES as u64 + 10 {
         replies.remember(index, 0, request(index), Reply::Done);
@@ -34,7 +34,7 @@ fn so_many_are_kept_and_the_oldest_goes() {
 }
 
 #[test]
-fn long_refusals_are_bounded_in_bytes() {
+fn long_errors_count_towards_byte_limit() {
     let mut replies = Replies::default();
     for index in 0..50 {
         let refusal = Refusal::Registration("x".repeat(100_000));
@@ -46,7 +46,7 @@ fn long_refusals_are_bounded_in_bytes() {
     assert_eq!(again.bytes, replies.bytes);
 }
 
-/// Everything but the position in the log and the clock.
+/// Serializes the store without its log index and clock.
 fn content(store: &Store) -> Vec<u8> {
     let mut still = store.clone();
     still.index = 0;
@@ -85,7 +85,7 @@ fn commands() -> impl Strategy<Value = Command> {
 
 proptest! {
     #[test]
-    fn a_retried_write_answers_as_before_and_changes_no_bytes(
+    fn retried_write_returns_same_reply_and_changes_nothing(
         writes in prop::collection::vec((commands(), 0..3_000_u64), 1..30),
         retried in any::<prop::sample::Index>(),
     ) {

@@ -1,4 +1,4 @@
-//! What a caller needs to have a command carried out.
+//! The ACL permissions that each command requires.
 
 use model::{
     HealthCheck, Namespace, NodeCoordinate, NodeService, PreparedQuery, Scope, ServiceExport, Str,
@@ -16,8 +16,8 @@ use crate::{
 };
 
 impl Command {
-    /// The rights that the command needs where the cluster stands as in `store`: who takes a name
-    /// away from a service needs the right to both names.
+    /// Returns the permissions that the command requires, given the current `store`. Overwriting a
+    /// service under a new name requires permission on both names.
     pub fn requires(&self, store: &Store) -> Required {
         match self {
             Self::Register(registration) => to_register(registration, store),
@@ -55,7 +55,8 @@ impl Command {
             Self::NamespacePut { namespace, .. }
                 if !namespace.acls.is_empty() || has_defaults(namespace, store) =>
             {
-                // All tokens in it get these rights, or lose what the old ones deny.
+                // ACL defaults grant permissions to every token in the namespace, and removing them
+                // can lift a deny rule.
                 let place = Tenancy::of_partition(&namespace.partition);
                 let to_give = Right::to_all(Resource::Acl, Write, &place);
                 Required::All(vec![to_operate(&namespace.partition), to_give])
@@ -76,7 +77,7 @@ impl Command {
                 to_change_exports(tenancy, name, store)
             }
             Self::Acl(command) => command.requires(),
-            // Operations and duties of servers end in these; nobody else sends them.
+            // Only servers propose these, from RPC operations and leader tasks.
             Self::SessionsExpire { .. }
             | Self::PreparedQueryPut { .. }
             | Self::TenancyCleanup { .. }
@@ -102,20 +103,20 @@ impl Command {
     }
 }
 
-/// Whether the namespace gives rights to all its tokens now.
+/// Returns `true` if the stored namespace has default policies or roles.
 fn has_defaults(namespace: &Namespace, store: &Store) -> bool {
     let stored = store.namespaces.get(&Key::of(&[&namespace.partition, &namespace.name]));
     stored.is_some_and(|stored| !stored.acls.is_empty())
 }
 
-/// Who may write a service may show it.
+/// Requires `service:write` on every exported service.
 fn to_export(export: &ServiceExport) -> Required {
     let tenancy = export.tenancy();
     let service = |name: &Str| Right::to(Resource::Service, Write, &tenancy, name);
     Required::All(export.services.iter().map(service).collect())
 }
 
-/// Who hides services that were exported needs the right to them, too.
+/// Requires `service:write` on every service of the stored export, if there is one.
 fn to_change_exports(tenancy: &Tenancy, name: &str, store: &Store) -> Required {
     let stored = store.service_exports.get(&service_export_key(tenancy, name));
     stored.map_or(Required::Nothing, |export| to_export(export))
@@ -134,14 +135,14 @@ pub(super) fn to_write_service(scope: &Scope, namespace: &Str, name: &Str) -> Re
     Right::to(Resource::Service, Write, &tenancy, name)
 }
 
-/// Everybody may end a session that is not there.
+/// Requires `session:write` on the session's node, or nothing if the session does not exist.
 pub(super) fn to_end_session(tenancy: &Tenancy, id: &str, store: &Store) -> Required {
     store.session(tenancy, id).map_or(Required::Nothing, |session| {
         Right::to(Resource::Session, Write, tenancy, &session.node)
     })
 }
 
-/// Who may write a prepared query. One without a name belongs to whoever knows its id.
+/// Requires `query:write` on the name. For an unnamed query, knowing the ID is sufficient.
 pub(super) fn to_write_query(query: &PreparedQuery) -> Required {
     match query.is_named() {
         true => {
@@ -151,23 +152,23 @@ pub(super) fn to_write_query(query: &PreparedQuery) -> Required {
     }
 }
 
-/// Everybody may hear that there is no such query.
+/// Requires write access to the stored query, or nothing if it does not exist.
 fn to_change_query(partition: &str, id: &str, store: &Store) -> Required {
     let stored = store.prepared_queries.get(&query_key(partition, id));
     stored.map_or(Required::Nothing, |query| to_write_query(query))
 }
 
 impl Store {
-    /// The rights that writing a prepared query takes: those to its name, and to the one that it
-    /// had.
+    /// Returns the permissions required to write a prepared query: on its new name and on its
+    /// stored one.
     pub fn required_for_query(&self, query: &PreparedQuery) -> Required {
         let stored = to_change_query(&query.partition, &query.id, self);
         Required::All(vec![to_write_query(query), stored])
     }
 }
 
-/// A node that is sent as it is stored needs no right. A rename deletes the old node, so it
-/// requires `node:write` on both names.
+/// An unchanged node needs no permission. A rename deletes the old node, so it requires
+/// `node:write` on both names.
 fn to_register(registration: &Registration, store: &Store) -> Required {
     let Registration { scope, node, skip_node_update, service, checks } = registration;
     let mut needed = Vec::new();
@@ -194,8 +195,8 @@ fn to_register(registration: &Registration, store: &Store) -> Required {
     Required::All(needed)
 }
 
-/// A check takes the right to its service, or without one to the node. If another check has its id
-/// now, it takes the right to that one too. `service` is registered along with the check.
+/// Requires write access to the check's service, or to the node for a node check. Replacing a check
+/// with the same ID also requires access to that one. `service` is registered along with the check.
 pub(super) fn to_write_check(
     store: &Store,
     scope: &Scope,
@@ -218,19 +219,19 @@ pub(super) fn to_write_check(
     if ReservedCheckId::is_foreign(check.kept_id(), &check.service_id) {
         needed.push(to_write_node(scope, node));
     }
-    // Checks of nodes are kept in the default namespace, whatever the request says.
+    // Node checks are stored in the default namespace, regardless of the request.
     for namespace in [&*check.namespace, DEFAULT] {
         let is_meant = namespace == &*check.namespace || check.service_id.is_empty();
         let stored = store.checks.get(&check_key(scope, node, namespace, check.kept_id()));
         if let Some(stored) = stored.filter(|_| is_meant) {
-            // Who may write a node may write all that is on it.
+            // `node:write` covers everything on the node.
             needed.push(Required::Any(vec![to_write_node(scope, node), to_write_subject(stored)]));
         }
     }
     Required::All(needed)
 }
 
-/// Who may write a node may remove all that is on it.
+/// Requires write access to the service or to the node; `node:write` covers everything on the node.
 fn to_deregister(what: &Deregistration, store: &Store) -> Required {
     let Deregistration { scope, node, namespace, service_id, check_id } = what;
     let of_node = to_write_node(scope, node);

@@ -1,4 +1,4 @@
-//! What a caller needs for one operation of a transaction.
+//! The ACL permissions that each transaction operation requires.
 
 use model::{
     Scope, TxnOperation, TxnResult,
@@ -19,15 +19,15 @@ use crate::{
     keys::{check_key, service_key},
 };
 
-/// The rights without which the operation, and with it the transaction, is refused. What it only
-/// reads needs none: the caller gets of that what it may see.
+/// Returns the permissions without which the whole transaction is rejected. Reads need none,
+/// because their results are filtered.
 pub(super) fn of_operation(operation: &TxnOperation, store: &Store) -> Required {
     match operation {
         TxnOperation::Kv(verb, entry) => {
             let tenancy = entry.tenancy();
             match verb {
                 KvVerb::Get | KvVerb::GetOrEmpty | KvVerb::GetTree => Required::Nothing,
-                // Whether these fail tells something about the key.
+                // The outcome of these checks reveals information about the key.
                 KvVerb::CheckIndex | KvVerb::CheckSession => {
                     Right::to(Resource::Key, Read, &tenancy, &entry.key)
                 }
@@ -69,20 +69,20 @@ pub(super) fn of_operation(operation: &TxnOperation, store: &Store) -> Required 
     }
 }
 
-/// How an operation of a transaction that reads one row is answered.
+/// The effect of ACLs on a transaction operation that reads one row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sight {
-    /// As it is, or the operation is another.
+    /// The operation runs normally, or is not such a read.
     Clear,
-    /// As if the row did not exist: the caller would be told so.
+    /// The row is reported as not found.
     Absent,
-    /// Not at all: whether there is such a row is hidden, too.
+    /// The row is hidden, including whether it exists.
     Nothing,
 }
 
 impl Store {
-    /// What somebody with these rights sees of the row that the operation gets. If the row is
-    /// hidden, this follows from the request alone.
+    /// Returns the visibility of the row that the operation reads. For a hidden row, the result
+    /// depends on the request alone.
     pub fn sight_of(&self, operation: &TxnOperation, rights: &Authorizer) -> Sight {
         let (stored, asked) = match operation {
             TxnOperation::Kv(KvVerb::Get, entry) => {
@@ -109,14 +109,14 @@ impl Store {
         let is_stored = stored.is_some();
         match (stored.is_some_and(|row| row.is_visible_to(rights)), asked.is_visible_to(rights)) {
             (true, _) => Sight::Clear,
-            // The operation itself finds out that there is none.
+            // The operation itself reports the missing row.
             (false, true) if !is_stored => Sight::Clear,
             (false, true) => Sight::Absent,
             (false, false) => Sight::Nothing,
         }
     }
 
-    /// The rights that an operation of a transaction needs where the cluster stands as it is here.
+    /// Returns the permissions that a transaction operation requires in the current state.
     pub fn required_for(&self, operation: &TxnOperation) -> Required {
         of_operation(operation, self)
     }

@@ -1,4 +1,4 @@
-//! What it takes to change the catalog: the right to each name that changes hands.
+//! Permissions required for writes, including on every name that a write overwrites.
 
 use model::{
     Caller, HealthCheck, Namespace, Node, NodeService, Scope, Str, Tenancy, TxnOperation,
@@ -30,7 +30,7 @@ fn store_with(service: &str) -> Store {
     store
 }
 
-/// Whether somebody with the write right to these names may send the command.
+/// Returns `true` if write access to these names permits the command.
 fn may(owned: &[&str], command: &Command, store: &Store) -> bool {
     let allows = |right: &Right| match &right.names {
         Names::One(name) => {
@@ -43,7 +43,7 @@ fn may(owned: &[&str], command: &Command, store: &Store) -> bool {
 }
 
 #[test]
-fn a_node_that_is_sent_as_it_is_stored_needs_no_right() {
+fn unchanged_node_needs_no_permission() {
     let register = Command::Register(registration("web"));
     assert!(may(&["node n", "service web"], &register, &Store::default()));
     assert!(!may(&["service web"], &register, &Store::default()));
@@ -51,7 +51,7 @@ fn a_node_that_is_sent_as_it_is_stored_needs_no_right() {
 }
 
 #[test]
-fn who_takes_over_an_instance_needs_the_right_to_its_old_name_too() {
+fn overwriting_instance_requires_write_on_old_name() {
     let register = Command::Register(registration("shop"));
     let store = store_with("web");
     assert!(!may(&["service shop"], &register, &store));
@@ -59,7 +59,7 @@ fn who_takes_over_an_instance_needs_the_right_to_its_old_name_too() {
 }
 
 #[test]
-fn who_writes_a_check_needs_the_right_to_the_one_that_has_its_id() {
+fn overwriting_check_requires_write_on_existing_check() {
     // The id "alive" belongs to a check of "web", and the instance "2" is "mine".
     let mut store = store_with("web");
     let mut own = registration("mine");
@@ -82,7 +82,7 @@ fn who_writes_a_check_needs_the_right_to_the_one_that_has_its_id() {
 }
 
 #[test]
-fn a_service_without_an_id_has_its_name_as_id() {
+fn service_id_defaults_to_name() {
     let mut store = Store::default();
     let mut stored = registration("billing");
     stored.service = Some(NodeService::new("db".into(), "billing".into()));
@@ -99,7 +99,7 @@ fn a_service_without_an_id_has_its_name_as_id() {
 }
 
 #[test]
-fn who_may_write_a_node_may_remove_what_is_on_it() {
+fn node_write_allows_deregistering_its_services_and_checks() {
     let gone = |service_id: &str, check_id: &str| {
         Command::Deregister(Deregistration {
             scope: Scope::default(),
@@ -117,7 +117,7 @@ fn who_may_write_a_node_may_remove_what_is_on_it() {
     assert!(!may(&["service web"], &gone("", ""), &store), "the node itself");
 }
 
-/// Whether somebody with these rules may send the command.
+/// Returns `true` if a token with these rules may send the command.
 fn may_with(rules: &str, command: &Command, store: &Store) -> bool {
     let rights = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
     command.requires(store).is_met(&Caller::ANONYMOUS, &|right| rights.allows(right))
@@ -125,7 +125,7 @@ fn may_with(rules: &str, command: &Command, store: &Store) -> bool {
 
 /// acl/A-5, acl/A-6
 #[test]
-fn who_deletes_a_tree_of_keys_needs_the_right_to_all_that_is_in_it() {
+fn deleting_key_tree_requires_write_on_all_keys() {
     let (tenancy, key) = (Tenancy::default(), Str::from("a/"));
     let entry = serde_json::from_value(json!({"Key": key, "Value": null})).unwrap();
     let tree = Command::Txn(vec![TxnOperation::Kv(KvVerb::DeleteTree, entry)]);
@@ -143,7 +143,7 @@ fn who_deletes_a_tree_of_keys_needs_the_right_to_all_that_is_in_it() {
 
 /// acl/A-58
 #[test]
-fn who_changes_what_all_tokens_of_a_namespace_get_needs_the_right_to_access_control() {
+fn changing_namespace_acl_defaults_requires_acl_write() {
     let put = |acls: serde_json::Value| {
         let namespace = json!({"Name": "team", "ACLs": acls});
         let namespace: Namespace = serde_json::from_value(namespace).unwrap();
@@ -157,12 +157,12 @@ fn who_changes_what_all_tokens_of_a_namespace_get_needs_the_right_to_access_cont
     assert!(may_with(both, &denying, &store) && !may_with(r#"acl = "write""#, &denying, &store));
     let request_id = RequestId(1, 1);
     store.apply(2, &Envelope { format: FORMAT, now: 1, request_id, command: denying });
-    assert!(!may_with(operator, &plain, &store), "it would take away what denies");
+    assert!(!may_with(operator, &plain, &store), "it would remove a deny policy");
     assert!(may_with(both, &plain, &store));
 }
 
 #[test]
-fn who_changes_exports_needs_the_right_to_all_that_they_showed() {
+fn changing_export_requires_write_on_previous_services() {
     let export = |service: &str| {
         let consumers = json!([{"Peer": "west"}]);
         let export = json!({"Name": "e", "Services": [service], "Consumers": consumers});
@@ -175,12 +175,12 @@ fn who_changes_exports_needs_the_right_to_all_that_they_showed() {
     assert!(may_with(web, &export("web"), &store) && !may_with(web, &export("db"), &store));
     let (request_id, command) = (RequestId(1, 1), export("db"));
     store.apply(2, &Envelope { format: FORMAT, now: 1, request_id, command });
-    assert!(!may_with(web, &export("web"), &store), "nobody would see db any more");
+    assert!(!may_with(web, &export("web"), &store), "it would unexport db");
     assert!(may_with(&both, &export("web"), &store));
 }
 
 #[test]
-fn what_ends_an_operation_is_for_servers() {
+fn internal_commands_are_server_only() {
     let id: Str = "1".into();
     let command = Command::PeeringCleanup { id };
     let store = Store::default();

@@ -1,4 +1,4 @@
-//! The maps of a table as lists, which are never in memory as such.
+//! Serializes a table's maps as sequences, without building them in memory.
 
 use std::{fmt, marker::PhantomData, sync::Arc};
 
@@ -37,7 +37,7 @@ pub(super) fn read_tombstones<'de, D: Deserializer<'de>>(
     from.deserialize_seq(List(|tombstone: (Key, u64)| tombstone, PhantomData))
 }
 
-/// Reads a list. The function makes a pair of the map from each item.
+/// Collects a sequence into a map. The function converts each item to a key-value pair.
 struct List<F, T>(F, PhantomData<T>);
 
 impl<'de, F, T, V> Visitor<'de> for List<F, T>

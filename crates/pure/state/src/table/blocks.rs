@@ -1,8 +1,8 @@
-//! The newest change among many keys without a look at each: keys in blocks, each with the highest
-//! index at which one of its keys was written or deleted.
+//! Finds the latest change in a key range without scanning it. Keys are grouped into blocks, each
+//! with the highest index at which one of its keys was written or deleted.
 //!
-//! A block's index stays when its rows go. What deleted them has a higher one, which tombstones or
-//! the floor remember. So no answer depends on how keys are divided.
+//! A block keeps its index when its rows are deleted. The deletion has a higher index, which a
+//! tombstone or the floor records, so results never depend on block boundaries.
 
 use std::ops::Bound;
 
@@ -10,8 +10,8 @@ use imbl::OrdMap;
 
 use crate::Key;
 
-/// Number of changes of a block after which it is counted, and the number of keys from which on it
-/// is halved. Small in tests, so that all of them see divided tables.
+/// Number of changes after which a block is recounted, and number of keys at which it is split.
+/// Small in tests, so that they all exercise multiple blocks.
 pub(super) const FULL: usize = if cfg!(test) { 8 } else { 512 };
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,12 +28,12 @@ impl Block {
     }
 }
 
-/// Blocks by the keys with which they begin. The first one begins before all keys.
+/// Blocks by their first key. The first block starts before all keys.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Blocks(OrdMap<Key, Block>);
 
 impl Blocks {
-    /// The blocks of these keys, which are in order.
+    /// Builds blocks from sorted keys.
     pub(super) fn of<'k>(changes: impl Iterator<Item = (&'k Key, u64)>) -> Self {
         let mut blocks = Self::default();
         let (mut changes, mut first) = (changes.peekable(), Key::of(&[]));
@@ -50,7 +50,7 @@ impl Blocks {
         self.0.len()
     }
 
-    /// Notes a change. Returns where the key's block begins and ends if it has to be counted
+    /// Records a change. Returns the bounds of the key's block if it must be recounted
     /// ([`Self::counted`]).
     pub(super) fn note(&mut self, key: &Key, index: u64) -> Option<(Key, Option<Key>)> {
         let (first, block) = match self.0.get_prev(key) {
@@ -67,7 +67,8 @@ impl Blocks {
         Some((first, next))
     }
 
-    /// Takes what there is in the block that begins with `first`, in order.
+    /// Recomputes the block that starts at `first` from its sorted contents, and splits it if it is
+    /// full.
     pub(super) fn counted(&mut self, first: Key, changes: &[(&Key, u64)]) {
         let (low, high) = match changes.len() {
             count if count < FULL => (changes, None),
@@ -82,8 +83,8 @@ impl Blocks {
         }
     }
 
-    /// The blocks that begin below `prefix`: their first keys and their newest changes. Only the
-    /// last one may go on behind it.
+    /// Yields the first key and highest index of each block that starts under `prefix`. Only the
+    /// last may extend beyond the prefix.
     pub(super) fn below<'b>(&'b self, prefix: &'b Key) -> impl Iterator<Item = (&'b Key, u64)> {
         let blocks = self.0.range(prefix.clone()..).map(|(first, block)| (first, block.newest));
         blocks.take_while(move |(first, _)| first.starts_with(prefix))

@@ -1,4 +1,4 @@
-//! Indexes of ranges, against a look at every row.
+//! Compares range indexes with a full scan.
 
 use proptest::prelude::*;
 
@@ -9,7 +9,7 @@ enum Change {
     Put(String),
     Remove(String),
     RemoveBelow(String),
-    /// Forgets tombstones up to so many changes ago.
+    /// Reaps tombstones that are at least this many changes old.
     Reap(u64),
 }
 
@@ -35,7 +35,7 @@ fn change(table: &mut Table<u64>, index: u64, change: &Change) {
     }
 }
 
-/// What [`Table::newest_below`] is without blocks.
+/// Reference implementation of [`Table::newest_below`], without blocks.
 fn newest(table: &Table<u64>, prefix: &Key) -> u64 {
     let rows = table.rows.iter().map(|(key, row)| (key, row.index));
     let tombstones = table.tombstones.iter().map(|(key, index)| (key, *index));
@@ -46,7 +46,7 @@ fn newest(table: &Table<u64>, prefix: &Key) -> u64 {
 
 proptest! {
     #[test]
-    fn blocks_tell_the_index_that_a_look_at_every_row_tells(
+    fn block_index_matches_full_scan(
         changes in prop::collection::vec(any_change(), 1..300),
     ) {
         let mut table = Table::new(TableId::Kv);
@@ -67,7 +67,7 @@ proptest! {
 }
 
 #[test]
-fn a_queue_leaves_no_blocks_behind() {
+fn queue_workload_leaves_no_empty_blocks() {
     let mut table = Table::new(TableId::Kv);
     let key = |number: u64| Key::of(&[&format!("{number:06}")]);
     for number in 1..2_000 {

@@ -1,5 +1,5 @@
-//! The store from outside: what is written is read by every later release, and secrets are read by
-//! nobody.
+//! Integration tests of the store: format compatibility across releases, command permissions and
+//! secret redaction.
 
 mod recorded;
 mod rights;

@@ -1,8 +1,8 @@
-//! Bytes that each release wrote, in `tests/data/release-<version>/`: an entry of the log for each
-//! command, and a snapshot. Today's release reads them as the same values.
+//! Format compatibility. `tests/data/release-<version>/` holds a log entry for each command and a
+//! snapshot, as each release wrote them; the current code must decode them to the same values.
 //!
-//! Before a release, `cargo test -p state --test it record -- --ignored` writes them for its
-//! version. The directories of earlier releases are never written again.
+//! Before a release, `cargo test -p state --test it record -- --ignored` writes the files for its
+//! version. Directories of earlier releases are never rewritten.
 #![allow(clippy::disallowed_methods, reason = "recorded bytes are files")]
 
 use std::{
@@ -32,7 +32,7 @@ fn releases() -> Vec<PathBuf> {
     releases
 }
 
-/// The file of a sample.
+/// Returns the file name of a sample.
 fn name(place: usize, command: &Command) -> String {
     format!("{place:02}-{}.msgpack", command.name())
 }
@@ -55,21 +55,21 @@ fn record() {
 }
 
 #[test]
-fn there_is_a_sample_of_every_command_under_its_stored_name() {
+fn every_command_has_a_sample_under_its_stored_name() {
     let sampled: BTreeSet<&str> = samples::commands().iter().map(Command::name).collect();
     assert_eq!(sampled, Command::NAMES.iter().copied().collect());
     for (place, command) in samples::commands().into_iter().enumerate() {
         assert!(command.since() <= state::APPLY_VERSION);
         let name = command.name();
         let bytes = samples::envelope(place, command).encode().unwrap();
-        // Its tag: a text of one to 31 bytes.
+        // The variant tag: a msgpack string of 1 to 31 bytes.
         let tag = [&[0xa0 | name.len() as u8], name.as_bytes()].concat();
         assert!(bytes.windows(tag.len()).any(|window| window == tag), "{name}");
     }
 }
 
 #[test]
-fn every_releases_entries_are_read_as_the_same_values() {
+fn decodes_log_entries_of_every_release() {
     assert!(releases().contains(&data().join("release-0.1")));
     let samples = samples::commands();
     for directory in releases() {
@@ -99,8 +99,8 @@ fn this_release_has_recorded_every_command() {
     }
 }
 
-/// What a store holds, but for indexes that the first release did not have: what had been deleted
-/// from them before is not known one by one.
+/// Returns the store's serialized fields, except secondary indexes that the first release lacked:
+/// their tombstones cannot be reconstructed.
 fn parts(store: &Store) -> Vec<(rmpv::Value, rmpv::Value)> {
     let bytes = store.write_snapshot().unwrap();
     let rmpv::Value::Map(mut parts) = rmpv::decode::read_value(&mut &bytes[..]).unwrap() else {
@@ -114,9 +114,9 @@ fn parts(store: &Store) -> Vec<(rmpv::Value, rmpv::Value)> {
     parts
 }
 
-/// Rows, indexes, tombstones and replies.
+/// Compares rows, indexes, tombstones and replies.
 #[test]
-fn every_releases_snapshot_is_read_as_the_same_store() {
+fn decodes_snapshot_of_every_release() {
     let today = parts(&samples::store());
     for directory in releases() {
         let path = directory.join("snapshot.msgpack");
@@ -130,7 +130,7 @@ fn every_releases_snapshot_is_read_as_the_same_store() {
 }
 
 #[test]
-fn a_retry_after_a_snapshot_is_answered_from_it() {
+fn retry_after_snapshot_uses_cached_reply() {
     let mut store =
         Store::read_snapshot(&fs::read(this_release().join("snapshot.msgpack")).unwrap()).unwrap();
     let next = store.index() + 1;

@@ -1,4 +1,4 @@
-//! Who may send each command of the log, where the default is to deny.
+//! The callers that may send each log command under a default-deny policy.
 
 use std::collections::BTreeSet;
 
@@ -18,11 +18,11 @@ enum Senders {
     Everybody,
     /// These rules are enough for the samples.
     With(&'static str),
-    /// No token is enough.
+    /// Only servers; no token is sufficient.
     Servers,
 }
 
-/// Names of commands, and who may send them. `Acl` is several commands: see [`senders`].
+/// Command names with their permitted senders. `Acl` covers several commands: see [`senders`].
 const TABLE: &[(&str, Senders)] = &[
     ("Register", With(r#"node "node-1" { policy = "write" } service "web" { policy = "write" }"#)),
     ("Deregister CoordinatesPut", With(r#"node "node-1" { policy = "write" }"#)),
@@ -66,7 +66,7 @@ fn senders(command: &Command) -> Senders {
     }
 }
 
-/// Every right at this level, in one partition.
+/// Returns rules that grant every permission at this level in one partition.
 fn all(level: &str, partition: &str) -> Rules {
     let plain = ["acl", "keyring", "mesh", "operator", "peering"];
     let plain = plain.map(|noun| format!("{noun} = {level:?}\n"));
@@ -97,25 +97,25 @@ fn check(command: &Command, store: &Store) {
 }
 
 #[test]
-fn every_command_has_its_row() {
+fn table_covers_every_command() {
     let rows = TABLE.iter().flat_map(|(names, _)| names.split(' '));
     let rows: BTreeSet<&str> = rows.chain(["Acl"]).collect();
     assert_eq!(rows, Command::NAMES.iter().copied().collect());
 }
 
 #[test]
-fn every_command_is_for_those_whom_its_row_names() {
+fn every_command_requires_its_listed_permissions() {
     let mut store = Store::default();
     for (place, command) in samples::commands().into_iter().enumerate() {
         let mut tried = command.clone();
-        // The sample ends a session that is not there, which everybody may.
+        // The sample destroys a nonexistent session, which needs no permission.
         if let Command::SessionDestroy { id, .. } = &mut tried {
             *id = samples::SESSION.into();
         }
         check(&tried, &store);
         store.apply(place as u64 + 2, &samples::envelope(place, command));
     }
-    // Of these there are no samples.
+    // These commands have no samples.
     let tenancy = samples::tenancy();
     for command in [
         json!({"PolicyDelete": {"tenancy": tenancy, "id": "x"}}),

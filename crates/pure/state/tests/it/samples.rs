@@ -1,9 +1,9 @@
-//! A sample of every command, with every field filled, and the store that they make.
+//! A fully populated sample of every command, and the store that results from applying them.
 
 use serde_json::{Value, json};
 use state::{Command, Envelope, FORMAT, Reply, RequestId, Store};
 
-/// Is in every secret of the samples.
+/// Substring of every secret in the samples.
 pub(crate) const SECRET: &str = "hunter2";
 
 const ID: &str = "1b7d6ac2-94b3-4a35-9b34-2a2b2ff9f0c1";
@@ -75,7 +75,7 @@ fn ca() -> Value {
     })
 }
 
-/// The same CA after a change of root.
+/// The same CA after a root rotation.
 fn replaced_ca() -> Value {
     let mut ca = ca();
     let mut next = ca["roots"][0].clone();
@@ -169,8 +169,7 @@ fn imported() -> Value {
     })
 }
 
-/// Every command once, or more often where its forms differ, in an order that makes a store with
-/// rows in nearly every table.
+/// Returns every form of every command, in an order that fills nearly every table.
 pub(crate) fn commands() -> Vec<Command> {
     let register = json!({
         "scope": {"partition": "default", "peer": ""}, "node": node(), "skip_node_update": false,
@@ -293,7 +292,7 @@ pub(crate) fn command(sample: &Value) -> Command {
     serde_json::from_value(sample.clone()).unwrap_or_else(|error| panic!("{error}: {sample}"))
 }
 
-/// As it stands in the log at this place.
+/// Wraps a command as the log entry at this position.
 pub(crate) fn envelope(place: usize, command: Command) -> Envelope {
     let place = place as u64;
     Envelope {
@@ -304,7 +303,7 @@ pub(crate) fn envelope(place: usize, command: Command) -> Envelope {
     }
 }
 
-/// The store that the samples make.
+/// Returns a store with all samples applied.
 pub(crate) fn store() -> Store {
     let mut store = Store::default();
     for (place, command) in commands().into_iter().enumerate() {

@@ -4,14 +4,14 @@ use state::{Command, Envelope};
 
 use super::samples::{self, SECRET};
 
-/// Whether a command brings secrets: they reach the log.
+/// Returns `true` if the command's log encoding contains a secret.
 fn has_secret(command: &Command) -> bool {
     let bytes = samples::envelope(0, command.clone()).encode().unwrap();
     bytes.windows(SECRET.len()).any(|window| window == SECRET.as_bytes())
 }
 
 #[test]
-fn neither_debug_nor_json_of_any_command_shows_a_secret() {
+fn debug_and_json_of_commands_hide_secrets() {
     let mut with_secrets = Vec::new();
     for (place, command) in samples::commands().into_iter().enumerate() {
         let envelope: Envelope = samples::envelope(place, command);
@@ -20,7 +20,7 @@ fn neither_debug_nor_json_of_any_command_shows_a_secret() {
         let json = serde_json::to_string(command);
         assert!(json.as_ref().map_or(true, |json| !json.contains(SECRET)), "{}", command.name());
         if has_secret(command) {
-            assert!(json.is_err(), "{} would lose its secret without a word", command.name());
+            assert!(json.is_err(), "{} would silently lose its secret", command.name());
             with_secrets.push(command.name());
         }
     }
@@ -40,7 +40,7 @@ fn neither_debug_nor_json_of_any_command_shows_a_secret() {
 }
 
 #[test]
-fn a_damaged_entry_is_refused_without_its_secret() {
+fn decode_error_hides_secret() {
     for (place, command) in samples::commands().into_iter().enumerate() {
         let bytes = samples::envelope(place, command).encode().unwrap();
         for end in 0..bytes.len() {
@@ -52,6 +52,6 @@ fn a_damaged_entry_is_refused_without_its_secret() {
 }
 
 #[test]
-fn debug_of_the_store_shows_no_secret() {
+fn debug_of_store_hides_secrets() {
     assert!(!format!("{:?}", samples::store()).contains(SECRET));
 }

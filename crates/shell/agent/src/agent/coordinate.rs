@@ -1,5 +1,5 @@
-//! Where this node is in the network. An agent without others has nobody to measure, and stays at
-//! the coordinate with which every agent begins.
+//! Publishes this node's network coordinate. A single agent has no round trips to measure, so it
+//! stays at the initial coordinate.
 
 use std::time::Duration;
 
@@ -7,18 +7,18 @@ use model::{Caller, Node, NodeCoordinate, coordinate::Coordinate};
 use server::ClusterClient;
 use state::{Command, query};
 
-/// Time until the coordinate is told first, as in official builds, and between two looks whether it
-/// is still known: it goes when somebody removes the node.
+/// Delay before the first update, as in Consul, and interval between checks that the coordinate
+/// still exists. Deregistering the node deletes it.
 const EVERY: Duration = Duration::from_secs(15);
 
-/// Keeps the coordinate of `node` in the cluster, for ever.
+/// Republishes the coordinate of `node` whenever it is missing. Never returns.
 pub(crate) async fn keep(node: &Node, cluster: &ClusterClient) {
     loop {
         tokio::time::sleep(EVERY).await;
         if !is_known(node, cluster)
             && let Err(error) = tell(node, cluster).await
         {
-            tracing::debug!(%error, "failed to tell where this node is; it is tried again");
+            tracing::debug!(%error, "failed to update the node coordinate; will retry");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The handshake of the HTTPS API.
+//! TLS handshake for the HTTPS API.
 
 use std::{io, time::Duration};
 
@@ -10,26 +10,25 @@ use crate::Agent;
 /// The ALPN name of HTTP/2.
 const H2: &[u8] = b"h2";
 
-/// How long a client whose handshake failed may take to read why.
+/// Time that a client gets to read the alert after a failed handshake.
 const PARTING: Duration = Duration::from_secs(1);
-/// Number of bytes that are read from such a client at most.
+/// Maximum number of bytes drained after a failed handshake.
 const PARTING_BYTES: u64 = 64 * 1024;
 
-/// A connection after its handshake.
+/// An established TLS connection.
 #[derive(Debug)]
 pub struct Secured<S> {
-    /// The stream, decrypted.
     pub stream: TlsStream<S>,
-    /// Whether the client and this agent agreed on HTTP/2; HTTP/1.1 otherwise.
+    /// `true` if ALPN negotiated HTTP/2, `false` for HTTP/1.1.
     pub is_http2: bool,
 }
 
 impl Agent {
-    /// Shakes hands with a client of the HTTPS API by the rules of the last reload.
+    /// Performs the server-side TLS handshake with the current configuration.
     ///
     /// # Errors
-    /// When the client fails to meet the TLS rules, hangs up, or takes longer than
-    /// `limits.https_handshake_timeout`.
+    /// Fails if the handshake is rejected, the client disconnects, or
+    /// `limits.https_handshake_timeout` elapses.
     pub async fn secure<S>(&self, stream: S) -> io::Result<Secured<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -53,13 +52,13 @@ impl Agent {
     }
 }
 
-/// Ends a connection whose handshake failed. What the client still sends is read first; otherwise
-/// its system would drop the alert that tells the reason.
+/// Closes a connection after a failed handshake. Drains pending input first; otherwise a reset
+/// would make the client's OS discard the TLS alert.
 async fn part<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S) {
     let parting = async {
         stream.shutdown().await?;
         tokio::io::copy(&mut stream.take(PARTING_BYTES), &mut tokio::io::sink()).await
     };
-    // A client that does not read the alert is no problem.
+    // A timeout or I/O error here is harmless.
     let _ = tokio::time::timeout(PARTING, parting).await;
 }

@@ -30,8 +30,8 @@ pub(super) fn load(path: &Path) -> Result<Tokens, StartError> {
     Ok(tokens)
 }
 
-/// The tokens, and what is wrong with the file. That never quotes it: a damaged member name may
-/// contain a secret.
+/// Returns the tokens and a description of any corruption. The description never quotes the file,
+/// because a corrupt member name may contain a secret.
 fn decode(bytes: &[u8]) -> (Tokens, Option<&'static str>) {
     let Ok(mut members) = serde_json::from_slice::<Map<String, Value>>(bytes) else {
         return (Tokens::new(), Some("the file is not a JSON object"));
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_a_checksum_is_read_and_its_intact_tokens_survive_damage() {
+    fn reads_file_without_checksum_and_salvages_intact_tokens() {
         let (tokens, damage) = decode(br#"{"default":"d"}"#);
         assert_eq!((tokens[&OwnToken::Default].expose().as_str(), damage), ("d", None));
         let (tokens, damage) = decode(br#"{"agent":"a","defaulu":"d"}"#);

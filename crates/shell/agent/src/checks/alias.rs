@@ -1,15 +1,15 @@
-//! Checks that copy the health of another service of this node.
+//! Alias checks, which mirror the health of another local service.
 
 use model::{CheckStatus, HealthCheck, agent::RowId};
 
 use super::{Outcome, bounded};
 
-/// Length of an alias's longest output, in bytes; other checks have the same default.
+/// Maximum output size, in bytes. Matches the default of other checks.
 const MAX_OUTPUT: usize = 4096;
 
-/// The health of the service instance `target` by `checks`, which may be all of the node's: its
-/// own and the node's count, `alias` (the check being judged) does not. A `target` with an
-/// empty id means the node alone.
+/// Computes the health of the instance `target` from `checks`, which may be all checks of the node.
+/// Considers the target's checks and node-level checks, except `alias` itself. An empty `target` ID
+/// selects only the node.
 pub fn alias_outcome<'a>(
     alias: &RowId,
     target: &RowId,
@@ -29,7 +29,7 @@ pub fn alias_outcome<'a>(
         let status = CheckStatus::parse(&check.status).unwrap_or(CheckStatus::Critical);
         if status > outcome.status {
             let output = format!("Aliased check \"{}\" failing: {}", check.name, check.output);
-            // Without a limit, aliases in a loop would make it longer and longer.
+            // Without a limit, an alias cycle would grow the output indefinitely.
             let output = bounded(output, MAX_OUTPUT);
             outcome = Outcome { status: status.min(CheckStatus::Critical), output };
         } else if outcome.status == CheckStatus::Passing {
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_check_of_service_and_node_counts() {
+    fn reports_worst_service_or_node_check() {
         let judge =
             |checks: &[HealthCheck]| alias_outcome(&me(), &RowId::plain("web"), "n", true, checks);
         assert_eq!(judge(&[]), Outcome::passing("No checks found."));
@@ -73,14 +73,14 @@ mod tests {
     }
 
     #[test]
-    fn it_does_not_judge_itself() {
+    fn ignores_own_status() {
         let checks = [check("me", "web", "critical"), check("a", "web", "passing")];
         let outcome = alias_outcome(&me(), &RowId::plain("web"), "n", true, &checks);
         assert_eq!(outcome.status, CheckStatus::Passing);
     }
 
     #[test]
-    fn other_namespaces_do_not_count_but_the_node_does() {
+    fn ignores_other_namespaces_but_not_node_checks() {
         let (alias, target) = (RowId::new("team", "me"), RowId::new("team", "web"));
         let judge = |checks: &[HealthCheck]| alias_outcome(&alias, &target, "n", true, checks);
         let other = check("a", "web", "critical");
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_service_is_critical() {
+    fn missing_service_is_critical() {
         let outcome = alias_outcome(&me(), &RowId::plain("web"), "n", false, &[]);
         assert_eq!(outcome, Outcome::critical("Service web could not be found on node n"));
         assert_eq!(

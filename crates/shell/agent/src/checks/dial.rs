@@ -1,4 +1,4 @@
-//! Connecting to the target of a check. Errors have the form that operators know.
+//! Connects to a check's target. Errors are formatted like Consul's.
 
 use std::{borrow::Cow, io};
 
@@ -11,16 +11,13 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use super::tls::{self, TlsChoice};
 
-/// Connects to `host:port`; without a host, to this machine.
-///
-/// # Errors
-/// The reason, as text.
+/// Connects to `host:port`. An empty host means `localhost`.
 pub(super) async fn dial(address: &str) -> Result<TcpStream, String> {
     let stream = connector::connect(&*with_host(address)).await;
     stream.map_err(|error| format!("dial tcp {address}: {}", connect_error(&error)))
 }
 
-/// `host:port`; without a host, this machine's.
+/// Substitutes `localhost` for an empty host in `host:port`.
 pub(super) fn with_host(address: &str) -> Cow<'_, str> {
     match address.strip_prefix(':') {
         Some(port) => format!("localhost:{port}").into(),
@@ -28,10 +25,7 @@ pub(super) fn with_host(address: &str) -> Cow<'_, str> {
     }
 }
 
-/// Shakes hands over a connection to `address`.
-///
-/// # Errors
-/// The reason, as text.
+/// Performs the client-side TLS handshake on a connection to `address`.
 pub(super) async fn shake_hands<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
     address: &str,
@@ -42,7 +36,7 @@ pub(super) async fn shake_hands<S: AsyncRead + AsyncWrite + Unpin>(
     config.alpn_protocols = alpn.iter().map(|protocol| protocol.to_vec()).collect();
     let name = choice.server_name.as_deref().unwrap_or_else(|| host_of(address)).to_owned();
     let server = ServerName::try_from(name.clone())
-        .map_err(|_| format!("\"{name}\" is no name that a certificate can prove"))?;
+        .map_err(|_| format!("\"{name}\" is not a valid TLS server name"))?;
     let connector = TlsConnector::from(std::sync::Arc::new(config));
     let stream = connector.connect(server, stream).await;
     stream.map_err(|error| format!("TLS handshake with {address}: {}", refusal(&error)))
@@ -50,7 +44,7 @@ pub(super) async fn shake_hands<S: AsyncRead + AsyncWrite + Unpin>(
 
 const UNKNOWN_AUTHORITY: &str = "invalid peer certificate: signed by unknown authority; add its CA to those of this machine, or set tls_skip_verify";
 
-/// Why a handshake failed, without the library's wrapping around its last reasons.
+/// Describes a handshake failure, unwrapping rustls's opaque certificate errors.
 fn refusal(error: &io::Error) -> String {
     use rustls::{
         CertificateError::{Other, UnknownIssuer},
@@ -59,7 +53,7 @@ fn refusal(error: &io::Error) -> String {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     match cause {
         Some(InvalidCertificate(UnknownIssuer)) => UNKNOWN_AUTHORITY.to_owned(),
-        // The server shows a certificate of `openssl req -x509`.
+        // The server presented a self-signed CA certificate, as made by `openssl req -x509`.
         Some(InvalidCertificate(Other(inner))) if inner.to_string() == "CaUsedAsEndEntity" => {
             UNKNOWN_AUTHORITY.to_owned()
         }
@@ -77,7 +71,7 @@ fn host_of(address: &str) -> &str {
     }
 }
 
-/// The error text for a failed connection attempt.
+/// Formats a failed connection attempt.
 pub(super) fn connect_error(error: &io::Error) -> String {
     if error.raw_os_error().is_some() {
         format!("connect: {}", reason(error))
@@ -86,7 +80,7 @@ pub(super) fn connect_error(error: &io::Error) -> String {
     }
 }
 
-/// The text of an error, without its number and in lower case: `connection refused`.
+/// Formats an error. OS errors are lowercased and lose their code: `connection refused`.
 pub(super) fn reason(error: &io::Error) -> String {
     let text = error.to_string();
     match text.find(" (os error ") {
@@ -100,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts() {
+    fn extracts_host_from_address() {
         for (address, host) in
             [("a:1", "a"), ("[::1]:80", "::1"), (":80", "localhost"), ("10.0.0.1:8", "10.0.0.1")]
         {
@@ -109,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_left_out() {
+    fn omits_os_error_code() {
         let refused = io::Error::from_raw_os_error(111);
         assert_eq!(connect_error(&refused), "connect: connection refused");
         assert_eq!(connect_error(&io::Error::other("No such host")), "No such host");

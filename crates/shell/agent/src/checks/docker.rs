@@ -1,5 +1,5 @@
-//! Docker checks: a program that runs inside a container. Exit codes mean what they mean for
-//! scripts.
+//! Docker checks, which run a command inside a container. Exit codes are interpreted as for script
+//! checks.
 
 use std::{env, io, path::PathBuf, time::Duration};
 
@@ -23,22 +23,22 @@ use super::{
     url::COMPONENT,
 };
 
-/// Where the engine listens unless `DOCKER_HOST` says otherwise.
+/// Default Docker endpoint, overridden by `DOCKER_HOST`.
 const SOCKET: &str = "unix:///var/run/docker.sock";
-/// Longest answer of the engine about a program, in bytes.
+/// Maximum size of a Docker API response, in bytes.
 const MAX_ANSWER: usize = 64 * 1024;
 
-/// The program, and the container in which it runs.
+/// A command and the container to run it in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DockerProbe {
     pub(super) container: Str,
     /// The program and its arguments.
     pub(super) args: Vec<Str>,
-    /// Length of the longest output, in bytes.
+    /// Maximum output size, in bytes.
     pub(super) max_output: usize,
 }
 
-/// Where the engine of this machine is asked.
+/// Address of the Docker engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Engine {
     Socket(PathBuf),
@@ -75,7 +75,7 @@ impl Engine {
 }
 
 impl DockerProbe {
-    /// Why no such check can pass on this machine.
+    /// Returns the reason why Docker checks cannot run on this host, if any.
     pub(super) fn obstacle() -> Option<String> {
         match Engine::of_environment() {
             Ok(Engine::Socket(path)) if !path.exists() => {
@@ -86,7 +86,7 @@ impl DockerProbe {
         }
     }
 
-    /// Runs the program to its end, but not longer than `timeout`.
+    /// Runs the command until it exits or `timeout` elapses.
     pub(super) async fn run(&self, timeout: Duration) -> Outcome {
         match Engine::of_environment() {
             Ok(engine) => self.run_at(engine, timeout).await,
@@ -106,7 +106,7 @@ impl DockerProbe {
         }
     }
 
-    /// Creates the program's execution, starts it and asks for its exit code.
+    /// Creates and starts an exec instance, then returns its exit code.
     async fn exchange(&self, engine: &Engine, output: &mut Tail) -> Result<i64, String> {
         let container = &self.container;
         let wanted = json!({"AttachStdout": true, "AttachStderr": true, "Cmd": self.args});
@@ -149,12 +149,12 @@ fn refusal(step: &str, container: &str, status: StatusCode, answer: &Tail) -> St
     format!("{step} exec failed for container {container} with status {status}: {answer}")
 }
 
-/// A name as part of a path.
+/// Percent-encodes a path segment.
 fn escaped(name: &str) -> String {
     utf8_percent_encode(name, COMPONENT).to_string()
 }
 
-/// Receives a response's body.
+/// Destination for a response body.
 trait Sink {
     fn push(&mut self, bytes: &[u8]);
 }
@@ -165,7 +165,7 @@ impl Sink for Tail {
     }
 }
 
-/// Makes one request over a connection of its own.
+/// Sends one request on a new connection.
 async fn ask(
     engine: &Engine,
     method: Method,
@@ -188,7 +188,7 @@ async fn ask(
     let response = client.request(request).await.map_err(|error| super::http::describe(&error))?;
     let status = response.status();
     let mut body = response.into_body();
-    // The engine may break the connection off once the program has ended.
+    // The engine may reset the connection once the command has exited.
     while let Some(Ok(frame)) = body.frame().await {
         if let Some(data) = frame.data_ref() {
             answer.push(data);
@@ -197,12 +197,12 @@ async fn ask(
     Ok(status)
 }
 
-/// A program's output as the engine sends it: pieces of either stream, each behind eight bytes of
-/// which the last four are its length.
+/// Decoder for Docker's multiplexed stdout/stderr stream. Each frame has an 8-byte header whose
+/// last four bytes are the payload length.
 struct Frames<'t> {
     output: &'t mut Tail,
     header: Vec<u8>,
-    /// Number of bytes that are missing of the current piece.
+    /// Bytes remaining in the current frame.
     left: usize,
 }
 
@@ -239,7 +239,8 @@ mod tests {
 
     use super::*;
 
-    /// An engine whose programs end with `code`; yields the first lines of the requests.
+    /// Runs a probe against a mock engine that reports exit code `code`. Also returns the request
+    /// lines.
     async fn run(first: &str, code: i64) -> (Outcome, Vec<String>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -275,7 +276,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_program_in_a_container_is_judged_by_its_exit_code() {
+    async fn maps_exit_code_to_status() {
         let (outcome, requests) = run("201 Created", 0).await;
         assert_eq!(outcome, Outcome::passing("out\nerr\n"));
         assert_eq!(
@@ -293,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn the_engine_is_named_by_a_url() {
+    fn parses_docker_host_url() {
         let parsed = Engine::parse("unix:///run/user/1/docker.sock");
         assert_eq!(parsed, Ok(Engine::Socket("/run/user/1/docker.sock".into())));
         assert_eq!(Engine::parse("tcp://a:2375/"), Ok(Engine::Tcp("a:2375".into())));

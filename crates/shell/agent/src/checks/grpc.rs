@@ -1,4 +1,4 @@
-//! gRPC checks: asks a server's standard health service (grpc.health.v1).
+//! gRPC checks, using the standard health service (`grpc.health.v1`).
 
 use std::time::Duration;
 
@@ -18,10 +18,9 @@ use super::{
     tls::TlsChoice,
 };
 
-/// Which server to ask, and about which service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GrpcProbe {
-    /// `host:port[/service]`; without a service, the whole server is meant.
+    /// `host:port[/service]`. Without a service, the server's overall health is checked.
     pub(super) target: Str,
     pub(super) tls: Option<TlsChoice>,
 }
@@ -48,7 +47,7 @@ enum ServingStatus {
 }
 
 impl GrpcProbe {
-    /// Asks once, over a connection of its own.
+    /// Runs one health check on a new connection.
     pub(super) async fn run(&self, timeout: Duration) -> Outcome {
         let target = &self.target;
         match tokio::time::timeout(timeout, self.ask()).await {
@@ -122,7 +121,7 @@ mod tests {
 
     use super::*;
 
-    /// A health service that knows the service `web` and the server as a whole.
+    /// Mock health service that reports on `web` and on the whole server.
     #[derive(Clone)]
     struct Health;
 
@@ -172,7 +171,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_are_judged() {
+    async fn maps_serving_status_to_outcome() {
         let address = serve(3).await;
         let expected = Outcome::passing(format!("gRPC check {address}: success"));
         assert_eq!(run(address.clone()).await, expected);
@@ -183,7 +182,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_there_is_critical() {
+    async fn unreachable_target_is_critical() {
         let address = format!("127.0.0.1:{}", ports::one());
         let expected = format!(
             "rpc error: code = Unavailable desc = dial tcp {address}: connect: connection refused"

@@ -1,4 +1,4 @@
-//! HTTP/2 checks: whether the target answers a ping, without any request.
+//! H2PING checks, which send an HTTP/2 PING frame and no request.
 
 use std::time::Duration;
 
@@ -12,22 +12,21 @@ use super::{
     tls::TlsChoice,
 };
 
-/// Whom to ping.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct H2PingProbe {
     /// `host:port`.
     pub(super) address: Str,
-    /// The TLS settings, unless the target speaks HTTP/2 in clear.
+    /// TLS settings; `None` for cleartext HTTP/2.
     pub(super) tls: Option<TlsChoice>,
 }
 
 impl H2PingProbe {
-    /// Connects, pings once and hangs up.
+    /// Connects, pings once and disconnects.
     pub(super) async fn run(&self, timeout: Duration) -> Outcome {
         match tokio::time::timeout(timeout, self.connect()).await {
             Ok(Ok(())) => Outcome::passing("HTTP2 ping was successful"),
             Ok(Err(error)) => Outcome::critical(error),
-            Err(_) => Outcome::critical("HTTP2 ping failed: no answer in time"),
+            Err(_) => Outcome::critical("HTTP2 ping failed: timed out"),
         }
     }
 
@@ -46,9 +45,9 @@ impl H2PingProbe {
 
 async fn ping(stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<(), String> {
     let failed = |error: h2::Error| format!("HTTP2 ping failed: {error}");
-    // The requests' end is kept, because the connection ends without it.
+    // Dropping the request handle would close the connection.
     let (_requests, mut connection) = client::handshake(stream).await.map_err(failed)?;
-    let mut pings = connection.ping_pong().ok_or("HTTP2 ping failed: pings are taken")?;
+    let mut pings = connection.ping_pong().ok_or("HTTP2 ping failed: the ping handle is already in use")?;
     tokio::select! {
         answer = pings.ping(Ping::opaque()) => answer.map(drop).map_err(failed),
         ended = &mut connection => match ended {
@@ -71,7 +70,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_of_http2_answers_and_another_does_not() {
+    async fn passes_only_against_http2_server() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let serving = async {

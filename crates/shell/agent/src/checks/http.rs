@@ -28,29 +28,29 @@ use super::{
     url::{self, basic_credentials, host_only, without_password},
 };
 
-/// Number of bytes that are read of a response's body at most.
+/// Maximum number of response body bytes to read.
 const MAX_READ: u64 = 1024 * 1024;
-/// Number of headers that a response may have. Go limits their size alone.
+/// Maximum number of response headers. Go limits only their total size.
 const MAX_HEADERS: usize = 1_000;
 const USER_AGENT: &str = "Consul Health Check";
 const ACCEPT: &str = "text/plain, text/*, */*";
 
-/// The request to make.
+/// Request definition of an HTTP check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpProbe {
     pub(super) url: Str,
-    /// Whether whoever knows the whole URL may use it, as with many services that take news.
+    /// `true` if the URL itself is a credential, as is common for webhooks.
     pub(super) has_secret_url: bool,
     pub(super) method: Str,
     pub(super) header: Secret<BTreeMap<String, Vec<String>>>,
     pub(super) body: Secret<String>,
     pub(super) follow_redirects: bool,
     pub(super) tls: TlsChoice,
-    /// Length of the longest output, in bytes.
+    /// Maximum output size, in bytes.
     pub(super) max_output: usize,
 }
 
-/// A request on its way through redirects.
+/// One request in a redirect chain.
 pub(super) struct Attempt {
     pub(super) method: Method,
     pub(super) uri: Uri,
@@ -59,8 +59,8 @@ pub(super) struct Attempt {
 }
 
 impl HttpProbe {
-    /// A request that tells somebody something. `max_output` bounds what is kept of the answer, in
-    /// bytes.
+    /// Builds the request for an HTTP watch handler. At most `max_output` bytes of the response are
+    /// retained.
     pub(crate) fn telling(handler: &HttpHandler, body: String, max_output: usize) -> Self {
         Self {
             url: handler.url.expose().as_str().into(),
@@ -74,7 +74,7 @@ impl HttpProbe {
         }
     }
 
-    /// Makes the request and judges the answer.
+    /// Sends the request and maps the response to an outcome.
     pub(crate) async fn run(&self, timeout: Duration) -> Outcome {
         let method = if self.method.is_empty() { "GET" } else { &self.method };
         let shown = match self.has_secret_url {
@@ -94,8 +94,7 @@ impl HttpProbe {
         let status = response.status();
         let text = format!("HTTP {method} {shown}: {} Output: ", status_text(&response));
         let mut tail = Tail::new(self.max_output.saturating_sub(text.len()));
-        // The status alone decides, so a body that breaks off or does not end in time changes
-        // nothing.
+        // Only the status matters, so a truncated or slow body is ignored.
         let _ = timeout_at(deadline, read_body(response, &mut tail)).await;
         let output = text + &tail.text();
         match status {
@@ -123,7 +122,7 @@ impl HttpProbe {
             };
             let location = String::from_utf8_lossy(location.as_bytes());
             let next = redirect::resolve(&attempt.uri, &location)
-                .ok_or_else(|| "the redirect leads to no URL".to_owned())?;
+                .ok_or_else(|| "invalid redirect location".to_owned())?;
             redirect::drop_credentials(&mut attempt.headers, &attempt.uri, &next);
             let (method, with_body) = redirect::next_method(status, &attempt.method);
             attempt.method = method;
@@ -159,7 +158,7 @@ impl HttpProbe {
 }
 
 impl Attempt {
-    /// Each request has its own connection, so that a check cannot fail because an idle one broke.
+    /// Sends the request on a new connection, so that a broken idle connection cannot fail a check.
     pub(super) async fn send(
         &self,
         tls: &TlsChoice,
@@ -174,7 +173,7 @@ impl Attempt {
             request.headers_mut().insert(header::PROXY_AUTHORIZATION, credentials.clone());
         }
         let connector = tower::service_fn(move |_: Uri| Box::pin(route.clone().open()));
-        // What Go's client takes is taken here too: such servers work for everybody else.
+        // Be as lenient as Go's client, so that servers that pass Consul's checks pass here too.
         let client = Client::builder(TokioExecutor::new())
             .pool_max_idle_per_host(0)
             .http1_allow_obsolete_multiline_headers_in_responses(true)
@@ -186,7 +185,8 @@ impl Attempt {
     }
 }
 
-/// The URL as the server is asked for it: HTTP/2 names the host there, not in a header.
+/// Returns the request URI with the `Host` header as its authority, because HTTP/2 carries the host
+/// there.
 fn addressed(uri: &Uri, host: Option<&HeaderValue>) -> Uri {
     let host = host.and_then(|host| host.to_str().ok()?.parse::<Authority>().ok());
     let own = || uri.authority()?.as_str().rsplit('@').next()?.parse().ok();
@@ -207,7 +207,7 @@ async fn read_body(response: Response<Incoming>, tail: &mut Tail) {
     }
 }
 
-/// The status as text, such as `200 OK`, with the server's own words if it used others.
+/// Formats the status, such as `200 OK`, preserving a custom reason phrase.
 fn status_text(response: &Response<Incoming>) -> String {
     let status = response.status();
     let own = response.extensions().get::<hyper::ext::ReasonPhrase>();
@@ -218,7 +218,7 @@ fn status_text(response: &Response<Incoming>) -> String {
     format!("{} {phrase}", status.as_u16())
 }
 
-/// The innermost cause of an error.
+/// Describes the root cause of an error.
 pub(super) fn describe(error: &hyper_util::client::legacy::Error) -> String {
     let mut cause: &dyn Error = error;
     while let Some(inner) = cause.source() {

@@ -1,9 +1,8 @@
-//! Starting the program of a check with the limit of open files that this process found, not with
-//! what it raised that to. Some programs go through all numbers below their limit to close what
-//! they inherited, which takes minutes where the limit is a billion.
+//! Starts check commands with the original open-file limit instead of the raised one. Some programs
+//! close every descriptor below the limit, which takes minutes if the limit is a billion.
 //!
-//! Only the new process itself can lower its limit before it becomes the program. So it is this
-//! binary, started under [another name](LAUNCHER), that does both.
+//! The child must lower its own limit before `exec`, so this binary is re-executed under [another
+//! name](LAUNCHER) to do both.
 
 use std::{
     convert::Infallible, ffi::OsString, io::Write, os::unix::process::CommandExt, path::Path,
@@ -14,14 +13,14 @@ use tokio::process::Command;
 use super::dial::reason;
 use crate::system::open_files;
 
-/// The name of this binary when it is to become another program. It is no command that one types.
+/// `argv[0]` that selects launcher mode. Not a user-facing command.
 pub const LAUNCHER: &str = "consul: check";
-/// This binary, even if its file was replaced.
+/// Path of the running binary, valid even if its file was replaced.
 const OWN: &str = "/proc/self/exe";
 /// Exit code when the program cannot be started: critical.
 const FAILED: i32 = 2;
 
-/// A command that starts `program`.
+/// Builds a command that runs `program` with the original open-file limit.
 pub(super) fn command(program: &str) -> Command {
     match open_files::found() {
         Some(limit) if Path::new(OWN).exists() => {
@@ -33,8 +32,8 @@ pub(super) fn command(program: &str) -> Command {
     }
 }
 
-/// Becomes a program: `arguments` are the limit of open files, the program and its arguments.
-/// Returns only if it cannot be started, with the exit code.
+/// Sets the open-file limit and execs the program. `arguments` are the limit, the program and its
+/// arguments. Returns an exit code only if `exec` fails.
 pub fn launch(mut arguments: impl Iterator<Item = OsString>) -> i32 {
     open_files::limit(arguments.next().and_then(|limit| limit.to_str()?.parse().ok()));
     let program = arguments.next().unwrap_or_default();

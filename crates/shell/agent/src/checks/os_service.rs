@@ -1,4 +1,4 @@
-//! Checks of the machine's own services, by systemd.
+//! OS service checks, using systemd.
 
 use std::{path::Path, time::Duration};
 
@@ -6,22 +6,21 @@ use model::{CheckStatus, Str};
 
 use super::{Outcome, script::ScriptProbe};
 
-/// Which service of the machine to look at.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OsServiceProbe {
-    /// The name of its unit, such as `nginx`.
+    /// Unit name, such as `nginx`.
     pub(super) name: Str,
 }
 
 impl OsServiceProbe {
-    /// Why no such check can pass on this machine.
+    /// Returns the reason why OS service checks cannot run on this host, if any.
     pub(super) fn obstacle() -> Option<String> {
-        // What systemd itself recommends for this question (sd_booted(3)).
+        // The test that sd_booted(3) documents.
         let runs = Path::new("/run/systemd/system").is_dir();
-        (!runs).then(|| "this machine does not run systemd, which os_service checks ask".to_owned())
+        (!runs).then(|| "os_service checks require systemd, which this machine does not run".to_owned())
     }
 
-    /// Asks systemd for the service's state.
+    /// Queries systemd for the unit's state.
     pub(super) async fn run(&self, timeout: Duration) -> Outcome {
         if let Some(obstacle) = Self::obstacle() {
             return Outcome::critical(obstacle);
@@ -31,7 +30,7 @@ impl OsServiceProbe {
     }
 }
 
-/// Makes an outcome of what `systemctl is-active` said.
+/// Maps the result of `systemctl is-active` to an outcome.
 fn judge(name: &str, said: Outcome) -> Outcome {
     let state = said.output.trim();
     match (said.status, state) {
@@ -51,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states_are_judged() {
+    fn maps_unit_state_to_outcome() {
         let judged = |said| judge("web", said);
         let healthy = Outcome::passing("Service \"web\" is healthy");
         assert_eq!(judged(Outcome::passing("active\n")), healthy);

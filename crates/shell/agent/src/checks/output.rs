@@ -1,8 +1,8 @@
-//! Keeping a check's output within its limit.
+//! Truncation of check output.
 
 use std::collections::VecDeque;
 
-/// The last bytes of a stream and how many there were.
+/// Ring buffer that retains the last bytes of a stream and counts its total length.
 #[derive(Debug)]
 pub(crate) struct Tail {
     limit: usize,
@@ -16,7 +16,6 @@ impl Tail {
         Self { limit, kept: VecDeque::new(), total: 0 }
     }
 
-    /// The next bytes of the stream.
     pub(crate) fn push(&mut self, bytes: &[u8]) {
         self.total = self.total.saturating_add(bytes.len() as u64);
         let bytes = &bytes[bytes.len().saturating_sub(self.limit)..];
@@ -25,18 +24,18 @@ impl Tail {
         self.kept.extend(bytes);
     }
 
-    /// How many bytes there were.
+    /// Returns the total number of bytes pushed.
     pub(crate) const fn total(&self) -> u64 {
         self.total
     }
 
-    /// What was kept, as text.
+    /// Returns the retained bytes as lossy UTF-8.
     pub(crate) fn text(&self) -> String {
         let (front, back) = self.kept.as_slices();
         String::from_utf8_lossy(&[front, back].concat()).into_owned()
     }
 
-    /// The bytes that were kept, as text. If some were lost, a line before them says so.
+    /// Returns the retained text, preceded by a notice if it was truncated.
     pub(crate) fn report(&self) -> String {
         let kept = self.kept.len();
         if self.total > kept as u64 {
@@ -47,13 +46,12 @@ impl Tail {
     }
 }
 
-/// `text`, cut at the last character boundary within `limit` bytes.
+/// Truncates `text` to at most `limit` bytes at a character boundary.
 pub fn bounded(text: String, limit: usize) -> String {
     if text.len() <= limit { text } else { text[..text.floor_char_boundary(limit)].to_owned() }
 }
 
-/// A text that a client reported, cut to `limit` bytes. If something was cut, a remark says how
-/// much.
+/// Truncates a TTL update's output to `limit` bytes and appends a notice if it was longer.
 pub fn bounded_ttl(text: &str, limit: usize) -> String {
     if text.len() <= limit {
         return text.to_owned();
@@ -69,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_stream_keeps_its_end() {
+    fn retains_tail_of_long_stream() {
         let mut tail = Tail::new(4);
         tail.push(b"abc");
         assert_eq!(tail.report(), "abc");
@@ -80,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_report_is_cut_and_says_so() {
+    fn truncates_ttl_output_with_notice() {
         assert_eq!(bounded_ttl("abcdef", 4), "abcd ... (captured 4 of 6 bytes)");
         assert_eq!(bounded_ttl("abcd", 4), "abcd");
         assert_eq!(bounded("aä".to_owned(), 2), "a");
@@ -88,7 +86,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_tail_is_the_end_of_everything(chunks in prop::collection::vec(".{0,9}", 0..9), limit in 0..20usize) {
+        fn tail_is_suffix_of_input(chunks in prop::collection::vec(".{0,9}", 0..9), limit in 0..20usize) {
             let mut tail = Tail::new(limit);
             chunks.iter().for_each(|chunk| tail.push(chunk.as_bytes()));
             let all = chunks.concat().into_bytes();

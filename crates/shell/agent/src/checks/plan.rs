@@ -1,4 +1,4 @@
-//! From a check's definition to its plan: what to run, how often, and for how long.
+//! Converts a check definition into a plan: probe, interval, timeout and thresholds.
 
 use std::time::Duration;
 
@@ -11,54 +11,45 @@ use super::{
     tls::TlsChoice, udp::UdpProbe, url,
 };
 
-/// The shortest time between two runs.
+/// Minimum interval between runs.
 pub const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 const DEFAULT_SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How a check examines its target.
+/// The operation that a check performs on each run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Probe {
-    /// Requests a URL.
     Http(HttpProbe),
-    /// Connects.
     Tcp(TcpProbe),
-    /// Asks a gRPC health service.
     Grpc(GrpcProbe),
-    /// Runs a program.
     Script(ScriptProbe),
-    /// Sends a datagram.
     Udp(UdpProbe),
-    /// Pings over HTTP/2.
     H2Ping(H2PingProbe),
-    /// Runs a program inside a container.
     Docker(DockerProbe),
-    /// Looks at a service of the machine.
     OsService(OsServiceProbe),
 }
 
-/// A check that is run again and again.
+/// Execution plan of a periodic check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// What one run does.
     pub probe: Probe,
     /// Time between the end of one run and the start of the next.
     pub interval: Duration,
-    /// The same after a run that did not pass.
+    /// Interval after a run that did not pass.
     pub interval_after_failure: Duration,
-    /// How long a run may take.
+    /// Maximum duration of a run.
     pub timeout: Duration,
-    /// How many equal results in a row change the status.
+    /// Consecutive results required to change the status.
     pub thresholds: Thresholds,
 }
 
-/// Time between two looks for a sidecar that does not listen yet. Nobody can call its service until
-/// it is found, and it is on this machine.
+/// Retry interval while a sidecar is not yet listening. Short, because the probe is local and the
+/// service is unreachable until it passes.
 const SIDECAR_RETRY: Duration = Duration::from_millis(500);
 
 impl Plan {
-    /// The plan for a definition; `None` for kinds that are derived instead of run (TTL, alias).
-    /// Output is limited to `max_output` bytes, or less if the definition says so.
+    /// Builds the plan for a definition, or returns `None` for kinds without a probe (TTL, alias).
+    /// Output is limited to `max_output` bytes or the definition's lower limit.
     pub fn of(definition: &CheckDefinition, max_output: usize) -> Option<Self> {
         let max_output = output_limit(definition, max_output);
         let tls = TlsChoice {
@@ -130,7 +121,7 @@ impl Plan {
         }
     }
 
-    /// Why the check cannot pass on this machine, whatever its target does.
+    /// Returns the reason why the check can never pass on this host, if any.
     pub(super) fn obstacle(&self) -> Option<String> {
         match &self.probe {
             Probe::Http(probe) => url::parse(&probe.url).err(),
@@ -145,7 +136,7 @@ impl Plan {
     }
 }
 
-/// Length of the longest output of a check, in bytes: the lower of the agent's limit and the
+/// Returns a check's maximum output size in bytes: the lower of the agent's limit and the
 /// definition's.
 pub(crate) fn output_limit(definition: &CheckDefinition, agent_limit: usize) -> usize {
     match usize::try_from(definition.output_max_size) {
@@ -170,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn times_have_defaults_and_a_minimum() {
+    fn applies_default_timeout_and_minimum_interval() {
         let times = |json| plan(json).map(|plan| (plan.interval, plan.timeout)).unwrap();
         let seconds = Duration::from_secs;
         assert_eq!(times(json!({"TCP": "a:1", "Interval": "1ms"})), (seconds(1), seconds(10)));
@@ -183,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_pass_here_is_known_at_once() {
+    fn detects_unrunnable_checks_up_front() {
         let obstacle = |json| plan(json).unwrap().obstacle();
         let http = |url: &str| obstacle(json!({"HTTP": url, "Interval": "5s"}));
         assert!(http("127.0.0.1:9/health").unwrap().contains("http://127.0.0.1:9/health"));
@@ -192,14 +183,14 @@ mod tests {
     }
 
     #[test]
-    fn derived_kinds_are_not_run() {
+    fn ttl_and_alias_checks_have_no_plan() {
         assert_eq!(plan(json!({"TTL": "1s"})), None);
         assert_eq!(plan(json!({"AliasService": "web"})), None);
         assert_eq!(plan(json!({"Name": "nothing"})), None);
     }
 
     #[test]
-    fn a_check_may_keep_less_output_than_the_agent() {
+    fn definition_can_only_lower_output_limit() {
         let limit = |size: i64| {
             let json = json!({"TTL": "1s", "OutputMaxSize": size});
             output_limit(&CheckDefinition::decode(&json).unwrap(), 100)

@@ -1,5 +1,4 @@
-//! Starting a program so that all it prints comes through one pipe, and nothing of it is left
-//! behind.
+//! Spawns a program in its own process group, with stdout and stderr merged into one pipe.
 
 use std::process::Stdio;
 
@@ -12,13 +11,12 @@ use tokio::{
 
 use super::{dial::reason, launcher};
 
-/// A program that runs.
+/// A running child process.
 pub(crate) struct Program {
-    /// The program itself.
     pub(crate) child: Child,
-    /// What it and its children print, in order.
+    /// Merged stdout and stderr of the process and its children.
     pub(crate) output: pipe::Receiver,
-    /// All of them.
+    /// Guard that kills the process group on drop.
     pub(crate) group: Group,
 }
 
@@ -27,7 +25,8 @@ pub(crate) struct Program {
 pub(crate) struct Group(Option<Pid>);
 
 impl Group {
-    /// To be called once the program has ended, because the system may then reuse its number.
+    /// Disables the kill on drop. Call this once the process has exited, because its PID may be
+    /// reused.
     pub(crate) const fn has_ended(&mut self) {
         self.0 = None;
     }
@@ -36,28 +35,21 @@ impl Group {
 impl Drop for Group {
     fn drop(&mut self) {
         if let Some(group) = self.0 {
-            // An error means that the group has ended by itself.
+            // An error means that the group has already exited.
             let _ = kill_process_group(group, Signal::KILL);
         }
     }
 }
 
 impl Program {
-    /// Starts a program: its name, and its arguments.
-    ///
-    /// # Errors
-    /// What the system says.
+    /// Spawns `args[0]` with the remaining arguments and an empty stdin.
     pub(crate) fn start(args: &[Str]) -> Result<Self, String> {
         Self::start_with(args, |command| {
             command.stdin(Stdio::null());
         })
     }
 
-    /// The same for a program that is given something: `equip` says what it reads, and the
-    /// variables that it has besides the agent's.
-    ///
-    /// # Errors
-    /// As [`Self::start`].
+    /// Like [`Self::start`], but calls `equip` first to set stdin and extra environment variables.
     pub(crate) fn start_with(
         args: &[Str],
         equip: impl FnOnce(&mut Command),
@@ -74,8 +66,7 @@ impl Program {
             .kill_on_drop(true);
         equip(&mut command);
         let child = command.spawn().map_err(describe)?;
-        // The command holds the writing end; it must be closed here for
-        // the pipe to end with the program.
+        // `command` holds the write end, which must be closed for the reader to see EOF.
         drop(command);
         let output = pipe::Receiver::from_owned_fd(reader.into()).map_err(describe)?;
         let group = Group(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));

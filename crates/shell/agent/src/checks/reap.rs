@@ -5,16 +5,17 @@ use std::time::Duration;
 use model::agent::CheckDefinition;
 use tokio::time::Instant;
 
-/// The shortest time that is honoured; shorter ones are raised to it.
+/// Minimum deregistration delay. Shorter values are raised to it.
 pub const MIN_REAP_AFTER: Duration = Duration::from_secs(60);
 
-/// How long a check may be critical before its service is removed; `None` means for ever.
+/// Returns how long a check may stay critical before its service is deregistered; `None` if
+/// unlimited.
 pub fn reap_after(definition: &CheckDefinition) -> Option<Duration> {
     let typed = definition.deregister_critical_service_after.to_std()?;
     (!typed.is_zero()).then(|| typed.max(MIN_REAP_AFTER))
 }
 
-/// Whether a check that became critical at `since` has been so for longer than `after`.
+/// Returns `true` if more than `after` has elapsed since the check became critical at `since`.
 pub(crate) fn is_overdue(since: Instant, after: Duration, now: Instant) -> bool {
     now.saturating_duration_since(since) > after
 }
@@ -26,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_minute_is_the_least() {
+    fn enforces_one_minute_minimum() {
         let after = |seconds| {
             reap_after(&CheckDefinition {
                 deregister_critical_service_after: GoDuration::from_secs(seconds),
@@ -39,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn overdue_is_later_than_the_span() {
+    fn overdue_only_after_full_delay() {
         let start = Instant::now();
         let span = Duration::from_secs(60);
         assert!(!is_overdue(start, span, start + span));

@@ -7,15 +7,14 @@ use http::{HeaderMap, Method, StatusCode, Uri, header};
 
 use super::url::escaped;
 
-/// Number of redirects that are followed at most.
+/// Maximum number of redirects to follow.
 pub(super) const MAX_REDIRECTS: usize = 10;
 
-/// Whether `status` is a redirect.
 pub(super) fn is_redirect(status: StatusCode) -> bool {
     matches!(status.as_u16(), 301 | 302 | 303 | 307 | 308)
 }
 
-/// The method after a redirect with `status`, and whether the body is sent again.
+/// Returns the method to use after a redirect, and whether to resend the body.
 pub(super) fn next_method(status: StatusCode, method: &Method) -> (Method, bool) {
     match status.as_u16() {
         307 | 308 => (method.clone(), true),
@@ -24,8 +23,8 @@ pub(super) fn next_method(status: StatusCode, method: &Method) -> (Method, bool)
     }
 }
 
-/// Removes credentials from the headers, unless the redirect leads to the same host (on any port
-/// and scheme) or a subdomain of it. Official agents do the same.
+/// Removes credential headers unless the redirect targets the same host (any port or scheme) or a
+/// subdomain, as Consul does.
 pub(super) fn drop_credentials(headers: &mut HeaderMap, from: &Uri, to: &Uri) {
     if from.authority() != to.authority() || from.scheme() != to.scheme() {
         headers.remove(header::HOST);
@@ -40,7 +39,7 @@ pub(super) fn drop_credentials(headers: &mut HeaderMap, from: &Uri, to: &Uri) {
     }
 }
 
-/// The URL to which `location` leads from `base`; `None` if it is invalid.
+/// Resolves `location` against `base`. Returns `None` if it is invalid.
 pub fn resolve(base: &Uri, location: &str) -> Option<Uri> {
     let location = escaped(location.split('#').next().unwrap_or_default());
     let location = &*location;
@@ -91,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn locations() {
+    fn resolves_relative_locations() {
         let base: Uri = "http://a.example:81/one/two?q=1".parse().unwrap();
         for (location, expected) in [
             ("https://b.example/x", "https://b.example/x"),
@@ -111,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn methods() {
+    fn selects_method_by_redirect_status() {
         let next = |status: u16, method: Method| {
             next_method(StatusCode::from_u16(status).unwrap(), &method)
         };
@@ -121,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn credentials_stay_with_their_host() {
+    fn drops_credentials_on_cross_host_redirect() {
         let headers = HeaderMap::from_iter([(header::AUTHORIZATION, "x".parse().unwrap())]);
         let kept = |to: &str| {
             let mut headers = headers.clone();
@@ -134,7 +133,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_location_makes_it_panic(location in ".{0,40}", path in "[/.a]{0,12}") {
+        fn arbitrary_location_never_panics(location in ".{0,40}", path in "[/.a]{0,12}") {
             let base = Uri::from_static("http://a.example/one/two");
             let _ = resolve(&base, &location);
             let _ = resolve(&base, &path);

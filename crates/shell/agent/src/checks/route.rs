@@ -1,4 +1,4 @@
-//! The way to an HTTP server: a connection, directly or through a proxy, with or without TLS.
+//! Connections to HTTP servers: direct or proxied, with or without TLS.
 
 use std::{
     io,
@@ -26,10 +26,10 @@ use super::{
     tls::TlsChoice,
 };
 
-/// The protocols that are offered in a TLS handshake.
+/// Protocols offered through ALPN.
 const ALPN: &[&[u8]] = &[b"h2", b"http/1.1"];
 
-/// How to reach the server of a URL.
+/// Connection parameters for a URL.
 #[derive(Clone, Debug)]
 pub(super) struct Route {
     target: Uri,
@@ -40,28 +40,29 @@ pub(super) struct Route {
 }
 
 impl Route {
+    /// Selects the address, proxy and TLS settings for `uri`.
+    ///
     /// # Errors
-    /// A URL without host, or a proxy of a kind that is not spoken here.
+    /// Fails if the URL has no host or the proxy's scheme is not `http`.
     pub(super) fn new(uri: &Uri, tls: &TlsChoice, proxies: &Matcher) -> Result<Self, String> {
         let tls = (uri.scheme_str() == Some("https")).then(|| tls.clone());
         let proxy = proxy::for_target(uri, proxies);
         if let Some(other) = proxy.as_ref().filter(|proxy| proxy.uri().scheme_str() != Some("http"))
         {
             let scheme = other.uri().scheme_str().unwrap_or_default();
-            return Err(format!("the proxy of the environment is no http:// but {scheme}://"));
+            return Err(format!("unsupported proxy scheme {scheme}:// in the environment; use http://"));
         }
         let default = if tls.is_some() { 443 } else { 80 };
         let address = address_of(uri, default).ok_or_else(|| "the URL has no host".to_owned())?;
         Ok(Self { target: uri.clone(), address, tls, proxy })
     }
 
-    /// What the proxy wants to see in a request that it reads itself.
+    /// Returns the `Proxy-Authorization` value for requests that are not tunneled.
     pub(super) fn credentials(&self) -> Option<&HeaderValue> {
         self.proxy.as_ref().filter(|_| self.tls.is_none())?.basic_auth()
     }
 
-    /// # Errors
-    /// The reason, as text.
+    /// Connects, tunneling and negotiating TLS as needed.
     pub(super) async fn open(self) -> io::Result<Line> {
         let stream = self.connect().await.map_err(io::Error::other)?;
         let Some(tls) = &self.tls else {
@@ -90,14 +91,14 @@ fn address_of(uri: &Uri, default_port: u16) -> Option<String> {
     Some(format!("{host}:{}", uri.port_u16().unwrap_or(default_port)))
 }
 
-/// A stream of bytes to a server.
+/// Object-safe combination of the async I/O traits.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// An open connection.
 pub(super) struct Line {
     stream: TokioIo<Box<dyn Stream>>,
-    /// Requests go to a proxy, which needs the whole URL.
+    /// `true` if requests go to a proxy, which requires absolute-form URLs.
     is_proxied: bool,
     is_http2: bool,
 }

@@ -1,4 +1,4 @@
-//! Repeating the probes: one task for each check, stopped and drained as one set.
+//! Runs probes periodically, with one task per check. The tasks are stopped and joined as a set.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -9,16 +9,16 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{Outcome, Plan, Streak};
 
-/// Longest wait before a check's first run. Checks that are registered together need not run
-/// together, but nobody is to wait minutes for a new service.
+/// Maximum delay before a check's first run. Staggers checks without delaying a new service for
+/// minutes.
 const LONGEST_FIRST_WAIT: Duration = Duration::from_secs(10);
 
-/// Tells a check's runner from earlier ones of the same id, whose last result may arrive late.
+/// Distinguishes a runner from earlier ones with the same check ID, whose results may arrive late.
 pub type Generation = u64;
 
 /// Receives the results of checks.
 pub trait Sink: Send + Sync + 'static {
-    /// The check `id` has a new status or output, after its thresholds were applied.
+    /// Reports a result of check `id`, with thresholds already applied.
     fn report(&self, id: &RowId, generation: Generation, outcome: Outcome);
 }
 
@@ -31,9 +31,9 @@ pub struct Runners {
 }
 
 impl Runners {
-    /// Runs `plan` under `id` until [`Self::stop`]; whatever ran under that id before is stopped.
-    /// The first run comes after a random part of the interval, ten seconds at most, so that checks
-    /// that are registered together do not run together. Must be called within a tokio runtime.
+    /// Runs `plan` until [`Self::stop`], replacing any runner with the same `id`. The first run is
+    /// staggered by a random fraction of the interval, at most ten seconds. Requires a Tokio
+    /// runtime.
     pub fn start(&self, id: &RowId, generation: Generation, plan: Plan, sink: Arc<dyn Sink>) {
         if let Some(obstacle) = plan.obstacle() {
             tracing::warn!(check = %id, "this check cannot pass: {obstacle}");
@@ -46,19 +46,19 @@ impl Runners {
         }));
     }
 
-    /// Stops what runs under `id`, if anything does.
+    /// Stops the runner for `id`, if any.
     pub fn stop(&self, id: &RowId) {
         self.put(id, None);
     }
 
-    /// Stops everything and waits until it has ended. Nothing starts afterwards.
+    /// Stops and joins all runners. No runner starts afterwards.
     pub async fn drain(&self) {
         self.stop.cancel();
         self.tasks.close();
         self.tasks.wait().await;
     }
 
-    /// How many runners have not ended.
+    /// Returns the number of live runners.
     pub fn count(&self) -> usize {
         self.tasks.len()
     }
@@ -113,7 +113,7 @@ mod tests {
         Plan::of(&CheckDefinition::decode(json).unwrap(), 100).unwrap()
     }
 
-    /// A check that needs no input and no output, so that virtual time alone drives it.
+    /// Returns a check that fails without I/O, so that it runs on virtual time.
     fn hopeless() -> Value {
         json!({"HTTP": "no URL", "Interval": "10s"})
     }
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_sidecar_that_does_not_listen_yet_is_looked_for_twice_a_second() {
+    async fn retries_failing_sidecar_twice_per_second() {
         let (sender, mut results) = mpsc::channel(64);
         let runners = Runners::default();
         let mut check = hopeless();
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_new_runner_replaces_the_old_one() {
+    async fn new_runner_replaces_old_one() {
         let (sender, mut results) = mpsc::channel(64);
         let runners = Runners::default();
         let sink: Arc<dyn Sink> = Arc::new(Channel(sender));
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn draining_ends_every_runner() {
+    async fn drain_stops_all_runners() {
         let (sender, mut results) = mpsc::channel(64);
         let runners = Runners::default();
         let sink: Arc<dyn Sink> = Arc::new(Channel(sender));

@@ -13,17 +13,16 @@ use tokio::{
 
 use super::{Outcome, output::Tail, program::Program};
 
-/// The program to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScriptProbe {
     /// The program and its arguments.
     pub(super) args: Vec<Str>,
-    /// Length of the longest output, in bytes.
+    /// Maximum output size, in bytes.
     pub(super) max_output: usize,
 }
 
 impl ScriptProbe {
-    /// Runs the program to its end, but not longer than `timeout`.
+    /// Runs the program until it exits or `timeout` elapses.
     pub(super) async fn run(&self, timeout: Duration) -> Outcome {
         let deadline = Instant::now() + timeout;
         let Program { mut child, mut output, mut group } = match Program::start(&self.args) {
@@ -37,7 +36,7 @@ impl ScriptProbe {
         let Ok(exit) = timeout_at(deadline, finish(&mut child, &mut output, &mut tail)).await
         else {
             drop(group);
-            // Waits until the program has ended, so that the next run never overlaps with this one.
+            // Wait for the exit, so that the next run cannot overlap with this one.
             let _ = child.wait().await;
             return timed_out(timeout, &tail);
         };
@@ -83,7 +82,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn exit_codes_are_judged() {
+    async fn maps_exit_code_to_status() {
         assert_eq!(run("echo out; echo err >&2", PATIENCE).await, Outcome::passing("out\nerr\n"));
         assert_eq!(run("exit 1", PATIENCE).await, Outcome::warning(""));
         assert_eq!(run("echo bad; exit 2", PATIENCE).await, Outcome::critical("bad\n"));
@@ -99,7 +98,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_timeout_kills_the_whole_group() {
-        // The grandchild holds the pipe open; only the death of the group closes it.
+        // The grandchild holds the pipe open until the whole group is killed.
         let run = run("echo begun; sleep 1000 & sleep 1000", Duration::from_secs(3));
         let outcome = timeout_at(Instant::now() + PATIENCE, run).await.expect("it was not killed");
         let expected = "Timed out (3s) running check\n\nbegun\n";
@@ -107,12 +106,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_removed_check_leaves_no_process() {
+    async fn cancelled_check_leaves_no_process() {
         let (reader, writer) = std::io::pipe().unwrap();
         let mut reader = pipe::Receiver::from_owned_fd(reader.into()).unwrap();
         let fd = std::os::fd::AsRawFd::as_raw_fd(&writer);
         let path = format!("/proc/{}/fd/{fd}", std::process::id());
-        // The script opens our pipe anew; the pipe ends when the last writer is dead.
+        // The script reopens our pipe, which reaches EOF once the last writer has exited.
         let script = format!("exec 9>{path}; echo ready >&9; sleep 1000");
         let task = tokio::spawn(async move { run(&script, PATIENCE).await });
         let mut ready = [0; 6];
@@ -125,7 +124,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn long_output_keeps_its_end() {
+    async fn truncates_long_output_to_its_tail() {
         let args = vec!["sh".into(), "-c".into(), "echo 123456789".into()];
         let outcome = ScriptProbe { args, max_output: 4 }.run(PATIENCE).await;
         assert_eq!(outcome, Outcome::passing("Captured 4 of 10 bytes\n...\n789\n"));

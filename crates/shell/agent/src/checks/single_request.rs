@@ -1,4 +1,4 @@
-//! One HTTP request to a server that the agent's configuration names.
+//! One-off HTTP requests to servers named in the agent's configuration.
 
 use bytes::Bytes;
 use connector::proxy;
@@ -11,33 +11,27 @@ use super::{
     url::{self, basic_credentials},
 };
 
-/// A request, and where it goes.
+/// An outgoing HTTP request.
 #[derive(Debug)]
 pub struct Errand {
-    /// Its method.
     pub method: Method,
     /// See [`Self::address`].
     pub uri: Uri,
-    /// Its headers.
     pub headers: HeaderMap,
-    /// Its body.
     pub body: Bytes,
 }
 
 impl Errand {
-    /// Reads an address as people write it.
+    /// Parses a user-supplied URL.
     ///
     /// # Errors
-    /// What is wrong with it, and how it is written.
+    /// Returns a message that describes the problem.
     pub fn address(text: &str) -> Result<Uri, String> {
         url::parse(text)
     }
 
-    /// Makes the request, by way of the forward proxy of the environment if it names one. Redirects
-    /// are not followed.
-    ///
-    /// # Errors
-    /// Why there is no answer.
+    /// Sends the request, through the environment's forward proxy if one is set. Does not follow
+    /// redirects.
     pub async fn run(self) -> Result<Response<Incoming>, String> {
         let Self { method, uri, mut headers, body } = self;
         if let Some(credentials) = basic_credentials(&uri) {

@@ -1,4 +1,5 @@
-//! TCP checks: whether the target accepts a connection, or also completes a TLS handshake.
+//! TCP checks, which pass if the target accepts a connection and, optionally, completes a TLS
+//! handshake.
 
 use std::time::Duration;
 
@@ -10,7 +11,6 @@ use super::{
     tls::TlsChoice,
 };
 
-/// What to connect to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TcpProbe {
     /// `host:port`.
@@ -20,7 +20,7 @@ pub struct TcpProbe {
 }
 
 impl TcpProbe {
-    /// Connects once and hangs up.
+    /// Connects once and disconnects.
     pub(super) async fn run(&self, timeout: Duration) -> Outcome {
         let address = &self.address;
         let what = if self.tls.is_some() { "TCP+TLS" } else { "TCP" };
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_plain_port_fails_a_handshake() {
+    async fn tls_check_fails_on_plaintext_port() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let server = tokio::spawn(async move { drop(listener.accept().await) });
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_handshake_passes_with_a_trusted_certificate_only() {
+    async fn untrusted_certificate_requires_skip_verify() {
         let address = crate::checks::test_tls::serve("").await;
         let tls = |skip_verify| Some(TlsChoice { skip_verify, server_name: None });
         let expected = Outcome::passing(format!("TCP+TLS connect {address}: Success"));
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nonsense_is_critical() {
+    async fn invalid_address_is_critical() {
         assert_eq!(run("nonsense", None).await.status, CheckStatus::Critical);
     }
 }

@@ -1,4 +1,4 @@
-//! A TLS server for tests, with a certificate of an authority that nobody trusts.
+//! TLS test servers with a certificate from an untrusted CA.
 
 use std::{
     sync::Arc,
@@ -38,8 +38,7 @@ fn config(alpn: &[&[u8]]) -> Arc<ServerConfig> {
     Arc::new(config)
 }
 
-/// Answers one request over HTTP/2 with 200. Returns the address, and what will be the URL that was
-/// asked for.
+/// Responds to one HTTP/2 request with 200. Returns the address and a receiver for the request URI.
 pub(super) async fn serve_http2() -> (String, oneshot::Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -56,7 +55,7 @@ pub(super) async fn serve_http2() -> (String, oneshot::Receiver<String>) {
     (address, asked)
 }
 
-/// Accepts connections for ever and answers each with `answer`. Returns the address.
+/// Responds to every connection with `answer`. Returns the address.
 pub(super) async fn serve(answer: &'static str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -66,7 +65,7 @@ pub(super) async fn serve(answer: &'static str) -> String {
             let (stream, _) = listener.accept().await.unwrap();
             let acceptor = acceptor.clone();
             tokio::spawn(async move {
-                // Clients that do not trust the certificate hang up.
+                // Clients that do not trust the certificate disconnect.
                 let Ok(mut stream) = acceptor.accept(stream).await else { return };
                 let _ = stream.read(&mut [0; 4096]).await;
                 let _ = stream.write_all(answer.as_bytes()).await;

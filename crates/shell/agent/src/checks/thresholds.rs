@@ -1,15 +1,15 @@
-//! How many equal results in a row change a check's status.
+//! Thresholds of consecutive results that change a check's status.
 
 use model::{CheckStatus, agent::CheckDefinition};
 
 /// The configured thresholds. Zero and one both mean that the first result counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Thresholds {
-    /// Successes in a row that make a check passing.
+    /// Consecutive successes required for `passing`.
     pub success_before_passing: u64,
-    /// Failures in a row that make a check warning.
+    /// Consecutive failures required for `warning`.
     pub failures_before_warning: u64,
-    /// Failures in a row that make a check critical.
+    /// Consecutive failures required for `critical`.
     pub failures_before_critical: u64,
 }
 
@@ -28,7 +28,7 @@ impl From<&CheckDefinition> for Thresholds {
     }
 }
 
-/// Counts equal results in a row. The very first result counts at once, whatever the thresholds.
+/// Counter of consecutive results. The first result takes effect regardless of the thresholds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Streak {
     thresholds: Thresholds,
@@ -37,7 +37,6 @@ pub struct Streak {
 }
 
 impl Streak {
-    /// The state before the first result.
     pub const fn new(thresholds: Thresholds) -> Self {
         Self {
             thresholds,
@@ -46,7 +45,7 @@ impl Streak {
         }
     }
 
-    /// Counts a result. Returns the check's new status, or `None` if it stays as it is.
+    /// Records a result. Returns the status to report, or `None` if no threshold has been reached.
     pub fn judge(&mut self, found: CheckStatus) -> Option<CheckStatus> {
         let limits = self.thresholds;
         if found <= CheckStatus::Warning {
@@ -85,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_result_counts_at_once() {
+    fn first_result_bypasses_thresholds() {
         assert_eq!(run((3, 3, 3), &[Passing]), [Some(Passing)]);
         assert_eq!(run((3, 3, 3), &[Critical]), [Some(Critical)]);
     }

@@ -10,17 +10,16 @@ use rustls::{ClientConfig, client::Resumption, crypto::aws_lc_rs};
 pub(super) struct TlsChoice {
     /// Accept any certificate.
     pub(super) skip_verify: bool,
-    /// The server name to ask for and to verify, instead of the host's.
+    /// Overrides the host name for SNI and verification.
     pub(super) server_name: Option<Str>,
 }
 
-/// A TLS configuration that trusts the machine's authorities or, with `skip_verify`, any
-/// certificate.
+/// Returns a TLS configuration that trusts the system CAs or, with `skip_verify`, any certificate.
 ///
 /// # Errors
-/// When the machine's authorities cannot be read.
+/// Fails if the system CAs cannot be loaded.
 pub(super) fn client_config(skip_verify: bool) -> Result<ClientConfig, String> {
-    // Kept, because reading the machine's authorities takes milliseconds.
+    // Cached, because loading the system CAs takes milliseconds.
     static VERIFYING: OnceLock<ClientConfig> = OnceLock::new();
     if let Some(config) = VERIFYING.get().filter(|_| !skip_verify) {
         return Ok(config.clone());
@@ -32,10 +31,10 @@ pub(super) fn client_config(skip_verify: bool) -> Result<ClientConfig, String> {
     if skip_verify {
         return Ok(pki::insecure::accept_any_server(builder).with_no_client_auth());
     }
-    // A server may also show a certificate that is itself among them.
+    // Also accepts a server certificate that is itself in the trust store.
     let known = rustls_native_certs::load_native_certs();
     let builder = pki::trust_certificates(builder, known.certs)
-        .map_err(|error| format!("the machine's certificate authorities: {error}"))?;
+        .map_err(|error| format!("cannot load the system certificate authorities: {error}"))?;
     let mut config = builder.with_no_client_auth();
     // Resuming a session would skip the certificate, so a check would go on passing after the
     // certificate has expired.
@@ -48,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn suites_with_cbc_are_not_spoken() {
+    fn offers_no_cbc_cipher_suites() {
         let config = client_config(true).unwrap();
         let suites = &config.crypto_provider().cipher_suites;
         let names: Vec<String> =

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::Outcome;
 
-/// When a TTL check expires, and the last report.
+/// Deadline and last output of a TTL check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TtlClock {
     ttl: Duration,
@@ -15,29 +15,28 @@ pub struct TtlClock {
 }
 
 impl TtlClock {
-    /// The clock of a check that is registered at `now`.
+    /// Starts the TTL at `now`.
     pub fn new(ttl: Duration, now: Instant) -> Self {
         Self { ttl, deadline: deadline(ttl, now), last_output: String::new() }
     }
 
-    /// Starts the time again, after a report at `now`.
+    /// Restarts the TTL after an update at `now`.
     pub fn renew(&mut self, now: Instant, output: &str) {
         self.deadline = deadline(self.ttl, now);
         output.clone_into(&mut self.last_output);
     }
 
-    /// How long a report is valid.
     pub const fn ttl(&self) -> Duration {
         self.ttl
     }
 
-    /// When the check expires. `None` if it has expired, or if the time is too far away to be
-    /// represented.
+    /// Returns the expiry time, or `None` if the check has expired or the time is not
+    /// representable.
     pub const fn deadline(&self) -> Option<Instant> {
         self.deadline
     }
 
-    /// The outcome if the check has expired at `now`; only once until the next report.
+    /// Returns the critical outcome if the check has expired at `now`, at most once per update.
     pub fn expire(&mut self, now: Instant) -> Option<Outcome> {
         self.deadline.filter(|deadline| *deadline <= now)?;
         self.deadline = None;
@@ -57,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_expires_once_at_its_deadline() {
+    fn expires_once_at_deadline() {
         let start = Instant::now();
         let mut clock = TtlClock::new(Duration::from_secs(10), start);
         assert_eq!(clock.expire(start + Duration::from_millis(9_999)), None);
@@ -67,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_starts_it_again() {
+    fn update_restarts_ttl() {
         let start = Instant::now();
         let mut clock = TtlClock::new(Duration::from_secs(10), start);
         clock.expire(start + Duration::from_secs(10));
@@ -78,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endless_ttl_never_expires() {
+    fn maximum_ttl_never_expires() {
         let start = Instant::now();
         let mut clock = TtlClock::new(Duration::MAX, start);
         assert_eq!((clock.deadline(), clock.expire(start)), (None, None));

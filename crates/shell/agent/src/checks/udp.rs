@@ -1,5 +1,5 @@
-//! UDP checks: whether a datagram is refused. Most servers do not answer one that says nothing, so
-//! silence is passing.
+//! UDP checks, which fail if a datagram is rejected. Most servers ignore an empty datagram, so no
+//! response counts as passing.
 
 use std::{
     io,
@@ -15,10 +15,9 @@ use super::{
     dial::{reason, with_host},
 };
 
-/// How long a refusal may take. It comes from the target's machine itself.
+/// Time to wait for an ICMP port-unreachable error from the target host.
 const REFUSAL: Duration = Duration::from_secs(1);
 
-/// Where to send a datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UdpProbe {
     /// `host:port`.
@@ -26,10 +25,10 @@ pub struct UdpProbe {
 }
 
 impl UdpProbe {
-    /// Sends an empty datagram, and waits for an answer or a refusal.
+    /// Sends an empty datagram and waits for a response or an ICMP error.
     pub(super) async fn run(&self, timeout: Duration) -> Outcome {
         let address = &self.address;
-        let late = || Err(io::Error::new(io::ErrorKind::TimedOut, "the name is not found in time"));
+        let late = || Err(io::Error::new(io::ErrorKind::TimedOut, "name resolution timed out"));
         let asked = tokio::time::timeout(timeout, self.ask()).await.unwrap_or_else(|_| late());
         let answered = match asked {
             Ok(socket) => {
@@ -69,7 +68,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_and_silence_pass_and_a_refusal_fails() {
+    async fn fails_only_when_port_is_unreachable() {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let address = socket.local_addr().unwrap().to_string();
         let success = Outcome::passing(format!("UDP connect {address}: Success"));

@@ -1,4 +1,4 @@
-//! URLs as operators and servers write them.
+//! Lenient URL parsing, escaping and redaction.
 
 use std::borrow::Cow;
 
@@ -24,10 +24,10 @@ const TARGET: &AsciiSet = &CONTROLS
     .add(b'|')
     .add(b'}');
 
-/// Reads the URL of a check.
+/// Parses a check's URL.
 ///
 /// # Errors
-/// What is wrong with it, and how it is written.
+/// Fails if the URL is malformed or its scheme is not `http` or `https`.
 pub(super) fn parse(text: &str) -> Result<Uri, String> {
     if !text.is_empty() && !text.contains("://") {
         return Err(format!("the URL has no scheme: write http://{}", without_password(text)));
@@ -39,8 +39,8 @@ pub(super) fn parse(text: &str) -> Result<Uri, String> {
     }
 }
 
-/// The URL with `%20` for a space, and the like for whatever else may not stand in a request, as
-/// browsers do it. The host is left alone.
+/// Percent-encodes characters that are invalid in a request target, as browsers do. The host is
+/// unchanged.
 pub(super) fn escaped(url: &str) -> Cow<'_, str> {
     let start = url.find("://").map_or(0, |scheme| scheme + 3);
     let rest = url.get(start..).unwrap_or_default();
@@ -56,7 +56,7 @@ fn user_info(uri: &Uri) -> Option<&str> {
     uri.authority()?.as_str().rsplit_once('@').map(|(user, _)| user)
 }
 
-/// `http://user:password@host/` means basic authentication.
+/// Returns the basic authentication header for `http://user:password@host/`.
 pub(super) fn basic_credentials(uri: &Uri) -> Option<HeaderValue> {
     let user: Vec<u8> = percent_decode_str(user_info(uri)?).collect();
     let user = if user.contains(&b':') { user } else { [user, vec![b':']].concat() };
@@ -65,14 +65,13 @@ pub(super) fn basic_credentials(uri: &Uri) -> Option<HeaderValue> {
     Some(value)
 }
 
-/// The URL with its password masked, for people to read.
+/// Masks the URL's password for display.
 pub(super) fn without_password(url: &str) -> String {
     let start = url.find("://").map_or(0, |scheme| scheme + 3);
     let (scheme, rest) = url.split_at(start);
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
     let port = authority.rsplit_once(':').map(|(_, port)| port);
-    // If the part after the colon is no port, it is the beginning of a password that contains a
-    // slash.
+    // If the text after the colon is not a port, it starts a password that contains a slash.
     let cut = !authority.starts_with('[')
         && !authority.contains('@')
         && port.is_some_and(|port| port.parse::<u16>().is_err());
@@ -84,7 +83,7 @@ pub(super) fn without_password(url: &str) -> String {
     }
 }
 
-/// The beginning of a URL that is itself a secret: `https://host:port/…`.
+/// Redacts a secret URL to `https://host:port/…`.
 pub(super) fn host_only(url: &str) -> String {
     let Ok(uri) = parse(url) else { return "…".to_owned() };
     let host = uri
@@ -98,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_people_write_is_understood() {
+    fn parses_unescaped_urls_and_rejects_bad_schemes() {
         let read = |text: &str| parse(text).map(|uri| uri.to_string());
         for (typed, expected) in [
             ("http://a/b c?d=\"e f\"", "http://a/b%20c?d=%22e%20f%22"),

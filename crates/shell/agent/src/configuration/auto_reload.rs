@@ -25,14 +25,14 @@ type Versions = BTreeMap<PathBuf, (u64, u64, i64, i64)>;
 #[derive(Debug)]
 pub(crate) struct FileWatcher {
     args: AgentArgs,
-    /// The files as of the last change that was reported.
+    /// File versions at the last reported change.
     reported: Versions,
-    /// The files as of the last poll.
+    /// File versions at the last poll.
     seen: Versions,
 }
 
 impl FileWatcher {
-    /// Starts from the files as they are now. Blocks.
+    /// Records the current file versions as the baseline. Blocks.
     pub(crate) fn new(args: &AgentArgs, tls: &TlsConfig) -> Self {
         let seen = versions(args, tls);
         Self { args: args.clone(), reported: seen.clone(), seen }
@@ -81,7 +81,7 @@ fn versions(args: &AgentArgs, tls: &TlsConfig) -> Versions {
     paths.into_iter().filter_map(version).collect()
 }
 
-/// The entries of a directory; none for a file.
+/// Lists a directory. Yields nothing for a file.
 fn entries(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path())
 }
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_change_of_a_configuration_or_tls_file_is_reported_once_it_is_stable() {
+    fn reports_each_file_change_once_stable() {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().to_str().unwrap();
         let hcl = format!(

@@ -7,20 +7,19 @@ use model::{Caller, ConfigEntry, Str, Tenancy};
 use server::{ClusterClient, RpcError};
 use state::{Accepted, Command, Refusal, query};
 
-/// Time between two rounds of attempts.
+/// Delay between retries.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// An entry that is not written yet.
+/// An entry that has yet to be written.
 struct Waiting {
     kind: String,
     name: Str,
     command: Command,
-    /// Whether the operator was told that the entry waits for its partition.
+    /// `true` once the missing partition has been logged.
     is_told: bool,
 }
 
-/// Writes the entries as soon as there is a leader, each once its partition exists. An entry that
-/// the store refuses is named in the log.
+/// Writes each entry once there is a leader and its partition exists. Rejected entries are logged.
 pub(crate) async fn write(entries: Vec<ConfigEntry>, cluster: &ClusterClient) {
     let mut waiting: Vec<Waiting> = entries.into_iter().map(Waiting::new).collect();
     loop {
@@ -49,7 +48,7 @@ impl Waiting {
         Self { kind, name, command, is_told: false }
     }
 
-    /// Tries to write the entry. True when nothing is left to do for it.
+    /// Tries to write the entry. Returns `false` if it must be retried.
     async fn settle(&mut self, cluster: &ClusterClient) -> bool {
         let Self { kind, name, command, is_told } = self;
         if is_there(command, cluster) {
@@ -57,11 +56,11 @@ impl Waiting {
         }
         match cluster.command(&Caller::Agent, command.clone()).await {
             Ok(Accepted::Bool(false)) => {}
-            Ok(_) => tracing::info!(%kind, %name, "wrote a configuration entry of the files"),
-            // The partition may be this agent's own: then the node, too, waits for it.
+            Ok(_) => tracing::info!(%kind, %name, "wrote a bootstrap config entry"),
+            // This may be the agent's own partition, in which case the node is waiting for it too.
             Err(RpcError::Rejected(Refusal::UnknownPartition(partition))) => {
                 if !std::mem::replace(is_told, true) {
-                    tracing::warn!(%kind, %name, %partition, "an entry of config_entries.bootstrap waits until its partition is created");
+                    tracing::warn!(%kind, %name, %partition, "an entry of config_entries.bootstrap is waiting for its partition to be created");
                 }
                 return false;
             }
@@ -69,14 +68,14 @@ impl Waiting {
             // The write is a check-and-set, so repeating it does no harm.
             Err(RpcError::OutcomeUnknown(_) | RpcError::Internal(_)) => return false,
             Err(reason) => {
-                tracing::error!(%kind, %name, %reason, "an entry of config_entries.bootstrap was refused");
+                tracing::error!(%kind, %name, %reason, "an entry of config_entries.bootstrap was rejected");
             }
         }
         true
     }
 }
 
-/// Whether the store has an entry of that kind and name, whatever it says.
+/// Returns `true` if an entry of that kind and name exists, regardless of its content.
 fn is_there(command: &Command, cluster: &ClusterClient) -> bool {
     let Command::ConfigPut { tenancy, entry, .. } = command else { return false };
     let (kind, name) = (entry.kind().into(), entry.name().clone());

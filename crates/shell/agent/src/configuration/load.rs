@@ -1,5 +1,5 @@
-//! From the command line to a configuration: reads the files that it names, and asks the machine
-//! for facts, since the `config` crate does no input or output.
+//! Builds the configuration from the command line. Reads the files and gathers host information,
+//! because the `config` crate does no I/O.
 
 use std::{fs, io, path::Path};
 
@@ -11,36 +11,34 @@ use uuid::Uuid;
 
 use crate::{TlsFileError, system::interfaces};
 
-/// A configuration that cannot be used.
+/// Error loading or reloading the configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// A file or directory that cannot be read.
     #[error("config: failed to read {path}: {cause}")]
     Read {
-        /// Its path.
         path: String,
-        /// What the system says.
         cause: io::Error,
     },
-    /// A file in an unknown language, or one that is no text.
+    /// A file has an unknown format or is not text.
     #[error(transparent)]
     File(#[from] FileError),
-    /// A text with a mistake.
+    /// A configuration source cannot be parsed.
     #[error(transparent)]
     Source(#[from] SourceError),
-    /// A domain that DNS cannot answer for.
+    /// The DNS domain is invalid.
     #[error("failed to set up DNS: {0}")]
     Dns(String),
-    /// Settings that make no sense.
+    /// The settings are invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// A certificate, key or authority that cannot be used.
+    /// A certificate, key or CA file is invalid.
     #[error(transparent)]
     TlsFile(#[from] TlsFileError),
     /// The TLS of the listeners cannot be set up.
     #[error("failed to set up TLS: {0}")]
     Tls(String),
-    /// The agent is stopping, so that nothing is reloaded.
+    /// The agent is shutting down.
     #[error("the agent is shutting down")]
     Stopping,
 }
@@ -51,10 +49,10 @@ struct FileText {
     format: Format,
 }
 
-/// Reads and merges everything that the command line names.
+/// Reads and merges all sources named on the command line.
 ///
 /// # Errors
-/// The first thing that cannot be used, with file, line and key where there are any.
+/// Returns the first error, with file, line and key where available.
 pub fn load(args: &AgentArgs) -> Result<(AgentConfig, Vec<Warning>), LoadError> {
     let mut warnings = Vec::new();
     let mut files = Vec::new();
@@ -81,8 +79,8 @@ pub fn load(args: &AgentArgs) -> Result<(AgentConfig, Vec<Warning>), LoadError> 
     Ok((config, warnings))
 }
 
-/// The files of a directory in alphabetical order. Files that are neither `.hcl` nor `.json` are
-/// skipped with a warning.
+/// Reads a directory's files in alphabetical order. Files other than `.hcl` and `.json` are skipped
+/// with a warning.
 fn read_directory(
     directory: &str,
     forced: Option<Format>,

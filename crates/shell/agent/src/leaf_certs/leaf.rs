@@ -1,10 +1,10 @@
-//! One certificate with its key, and when it is due to be renewed.
+//! A leaf certificate, its key and its renewal schedule.
 
 use model::{Secret, Timestamp};
 use server::SignedLeaf;
 
-/// After a change of the root, certificates are renewed within this time, in nanoseconds: not all
-/// at once, but soon, because the old root is forgotten some day.
+/// Window over which renewals are spread after a root rotation, in nanoseconds. Short, because the
+/// old root is eventually pruned.
 const SPREAD: i64 = 30_000_000_000;
 
 /// A service's certificate.
@@ -12,7 +12,7 @@ const SPREAD: i64 = 30_000_000_000;
 pub struct Leaf {
     /// The leaf and any intermediates, PEM.
     pub chain_pem: String,
-    /// Its key, SEC 1 PEM.
+    /// Private key, as SEC 1 PEM.
     pub private_key: Secret<String>,
     /// The SPIFFE URI of the service.
     pub uri: String,
@@ -22,16 +22,16 @@ pub struct Leaf {
     pub not_before: Timestamp,
     /// End of validity.
     pub not_after: Timestamp,
-    /// Another one for each certificate of a service.
+    /// Blocking-query index, which increases with each certificate of a service.
     pub index: u64,
     pub(super) root_id: String,
-    /// Its place among all that are to be renewed, from 0 to 1, so that agents do not all ask the
-    /// leader at the same moment.
+    /// Random value from 0 to 1 that staggers renewals, so that agents do not all call the leader
+    /// at once.
     chance: f64,
 }
 
 impl Leaf {
-    /// `earlier` is the index of the one that it replaces.
+    /// Wraps a signed certificate. `earlier` is the index of the one it replaces.
     pub(super) fn new(
         signed: SignedLeaf,
         private_key: Secret<String>,
@@ -51,9 +51,9 @@ impl Leaf {
         }
     }
 
-    /// When to renew it: between 60 and 90 % of its life, or soon after `since`, when `root` became
-    /// the active one, if that is another than its own. At once if it begins after `now`: then the
-    /// clock was set back.
+    /// Returns the renewal time: at 60 to 90 % of the lifetime, or soon after `since` if the active
+    /// `root` is not the issuer. Returns `now` if the certificate is not yet valid, which means
+    /// that the clock was set back.
     pub(super) fn due(&self, root: &str, since: Timestamp, now: Timestamp) -> Timestamp {
         if now < self.not_before {
             return now;
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_renewed_long_before_its_end_and_soon_after_a_change_of_the_root() {
+    fn renews_before_expiry_and_after_root_rotation() {
         let since = Timestamp(10 * HOUR);
         let hours = |chance, root| (leaf(chance).due(root, since, since).0 + HOUR / 2) / HOUR;
         assert_eq!((hours(0.0, "old"), hours(1.0, "old")), (60, 90));
@@ -104,13 +104,13 @@ mod tests {
     }
 
     #[test]
-    fn one_of_the_future_is_renewed_at_once() {
+    fn renews_not_yet_valid_certificate_immediately() {
         let (since, now) = (Timestamp(10 * HOUR), Timestamp(-HOUR));
         assert_eq!(leaf(0.0).due("old", since, now), now);
     }
 
     #[test]
-    fn two_certificates_have_two_indexes() {
+    fn index_increases_on_renewal() {
         assert_eq!(leaf(0.0).index, 8);
     }
 }

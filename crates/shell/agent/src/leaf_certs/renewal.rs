@@ -1,4 +1,4 @@
-//! Renewing certificates in time, for as long as anybody uses them.
+//! Background renewal of leaf certificates that are still in use.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,15 +9,14 @@ use state::query;
 use super::{Leaves, Slot};
 use crate::system::wall_clock::now;
 
-/// The longest time between two looks at the certificates. The wall clock decides when one is due,
-/// and that may jump.
+/// Maximum interval between renewal scans. Renewal times use the wall clock, which may jump.
 const LOOK: Duration = Duration::from_secs(60);
-/// Time to wait after a failure, and as much again by chance.
+/// Delay after a failure. Failed renewals add up to as much again as jitter.
 const PAUSE: Duration = Duration::from_secs(15);
-/// A certificate that nobody wanted for this long is forgotten.
+/// Idle time after which a certificate is evicted.
 const UNUSED: Duration = Duration::from_secs(72 * 3_600);
 
-/// Renews what is due, until it is dropped.
+/// Renews certificates as they become due. Never returns.
 pub(crate) async fn keep(leaves: &Leaves) {
     let mut root = (String::new(), Timestamp(0));
     let mut seen = 0;
@@ -25,7 +24,7 @@ pub(crate) async fn keep(leaves: &Leaves) {
         let pause = match renew_due(leaves, &mut root).await {
             Ok(next) => next,
             Err(error) => {
-                tracing::warn!("cannot renew certificates of services, trying again soon: {error}");
+                tracing::warn!("failed to renew leaf certificates; will retry: {error}");
                 PAUSE.mul_f64(1.0 + rand::random::<f64>())
             }
         };
@@ -39,8 +38,8 @@ pub(crate) async fn keep(leaves: &Leaves) {
     }
 }
 
-/// Renews what is due, and returns the time until the next one is. `root` is the active root, and
-/// since when.
+/// Renews the certificates that are due and returns the time until the next one. `root` holds the
+/// active root's ID and when it was first seen.
 async fn renew_due(leaves: &Leaves, root: &mut (String, Timestamp)) -> Result<Duration, RpcError> {
     let slots: Vec<Arc<Slot>> = {
         let mut slots = leaves.slots();
@@ -59,7 +58,7 @@ async fn renew_due(leaves: &Leaves, root: &mut (String, Timestamp)) -> Result<Du
         let due = |slot: &Slot| slot.newest().map(|leaf| leaf.due(&root.0, root.1, now()));
         if due(&slot).is_some_and(|due| due <= now()) {
             let _turn = slot.asking.lock().await;
-            // Somebody may have got another one meanwhile.
+            // A caller may have renewed it while we waited for the lock.
             if due(&slot).is_some_and(|due| due <= now()) {
                 leaves.renew(&slot, &roots).await?;
             }

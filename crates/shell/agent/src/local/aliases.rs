@@ -1,5 +1,5 @@
-//! An alias check changes together with what it copies: nobody sees a service critical and its
-//! sidecar passing.
+//! Alias check propagation. An alias is updated atomically with its target, so a critical service
+//! never appears with a passing sidecar.
 
 use model::agent::RowId;
 
@@ -7,13 +7,12 @@ use super::registry::{CheckEntry, Moment, Registry, alias_target};
 use crate::checks::{Outcome, alias_outcome};
 
 impl Registry {
-    /// Updates the aliases of `service`, whose health may have changed. An empty id means the node,
-    /// whose health concerns every service.
+    /// Updates the aliases that target `service`. An empty ID means the node, whose health affects
+    /// every service.
     pub(super) fn refresh_aliases(&mut self, service: &RowId, moment: Moment) {
         let total: usize = self.aliases.values().map(|ids| ids.len()).sum();
-        // An alias may copy a service that has aliases itself, so changes are passed on. Aliases in
-        // a loop might never settle: the loop ends after as many steps as the longest chain could
-        // need.
+        // Changes propagate along chains of aliases. A cycle might never converge, so the number of
+        // steps is capped at what the longest chain could need.
         let mut budget = total.saturating_mul(total.saturating_add(1));
         let mut changed = vec![service.clone()];
         while let Some(service) = changed.pop() {
@@ -27,7 +26,7 @@ impl Registry {
         }
     }
 
-    /// Gives a new alias the health of what it copies.
+    /// Initializes a new alias from its target's health.
     pub(super) fn refresh_alias(&mut self, id: &RowId, moment: Moment) {
         self.judge_alias(id, moment);
     }
@@ -46,12 +45,12 @@ impl Registry {
         self.set_status_alone(id, outcome, moment)
     }
 
-    /// The health that an alias copies; `None` if the check is no alias.
+    /// Computes an alias's outcome. Returns `None` if the check is not an alias.
     fn alias_outcome(&self, id: &RowId, entry: &CheckEntry) -> Option<Outcome> {
         let (node, target) = (&entry.definition.as_deref()?.alias_node, alias_target(entry)?);
         if !node.is_empty() && !node.eq_ignore_ascii_case(&self.node_name) {
             return Some(Outcome::critical(format!(
-                "this agent cannot follow services of another node ({node}); register the alias there"
+                "cannot alias a service on another node ({node}); register the alias on that node"
             )));
         }
         let own = self.by_service.get(&target).into_iter().flatten();

@@ -1,4 +1,4 @@
-//! What this agent asks of the catalog, and tells it.
+//! The catalog interface used by anti-entropy.
 
 use std::{collections::BTreeSet, future::Future};
 
@@ -7,37 +7,27 @@ use state::{Command, Refusal};
 
 use super::CatalogRows;
 
-/// The catalog, as keeping it in step needs it.
+/// Catalog operations needed to sync local state. The caller retries after any `Err`.
 pub trait Catalog: Send + Sync + 'static {
-    /// The catalog's rows of the node called `node`, at least as new as the last command that
-    /// [`Self::apply`] confirmed.
-    ///
-    /// # Errors
-    /// Why the catalog cannot be asked now. It is tried again.
+    /// Returns the rows of `node`, reflecting at least the last command confirmed by
+    /// [`Self::apply`].
     fn node_rows(&self, node: &str) -> impl Future<Output = Result<CatalogRows, String>> + Send;
 
-    /// The entries of some partitions that speak about proxies, with their index. Waits until that
-    /// is above `seen`, but not forever.
-    ///
-    /// # Errors
-    /// Why the catalog cannot be asked now. It is tried again.
+    /// Returns the proxy-related config entries of `partitions` and their index. Blocks for a
+    /// bounded time until the index exceeds `seen`.
     fn central_entries(
         &self,
         partitions: &BTreeSet<Str>,
         seen: u64,
     ) -> impl Future<Output = Result<(u64, KnownEntries), String>> + Send;
 
-    /// Whether the agent's partition exists and accepts registrations; as new as
+    /// Returns `true` if the agent's partition exists and accepts registrations. As fresh as
     /// [`Self::node_rows`].
     fn has_partition(&self) -> bool;
 
-    /// Carries out a command. When this returns, it is committed and visible to
-    /// [`Self::node_rows`].
-    ///
-    /// # Errors
-    /// Why the command was not carried out now. It is tried again.
+    /// Applies a command. On success it is committed and visible to [`Self::node_rows`].
     fn apply(&self, command: Command) -> impl Future<Output = Result<Written, String>> + Send;
 }
 
-/// The result of a command that reached the catalog: it was carried out or refused.
+/// Result of a command that reached the catalog: applied or rejected.
 pub type Written = Result<(), Refusal>;

@@ -1,5 +1,5 @@
-//! What config entries say of this node's proxies. The catalog and whoever asks this agent see
-//! proxies with it; the files keep what was registered.
+//! Merges central config entries into this node's proxies. The catalog and the agent API show the
+//! merged result; the files keep the original registration.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -16,12 +16,11 @@ use super::{
     registry::{Registry, ServiceEntry},
 };
 
-/// Time until entries that nobody could read are asked for again.
+/// Delay before retrying a failed read of the config entries.
 const PAUSE: Duration = Duration::from_secs(1);
 
 impl Registry {
-    /// The partitions whose entries count: those of the proxies and of the services that they call.
-    /// None without proxies.
+    /// Returns the partitions of local proxies and their upstreams, whose config entries apply.
     fn partitions_of_proxies(&self) -> BTreeSet<Str> {
         let is_proxy =
             |row: &&NodeService| *row.kind == *CONNECT_PROXY || GATEWAYS.contains(&&*row.kind);
@@ -33,19 +32,19 @@ impl Registry {
         partitions.cloned().collect()
     }
 
-    /// An instance as others see it.
+    /// Returns the instance with central config merged in.
     pub(super) fn shown(&self, entry: &ServiceEntry) -> Arc<NodeService> {
         let merged = self.central.as_ref().and_then(|entries| merged(entries, &entry.row));
         merged.map_or_else(|| Arc::clone(&entry.row), Arc::new)
     }
 
-    /// An instance as `/v1/agent/services` shows it.
+    /// Returns the instance in the format of `/v1/agent/services`.
     pub(super) fn printed(&self, entry: &ServiceEntry, datacenter: &Str) -> AgentService {
         AgentService::new(&self.shown(entry), datacenter)
     }
 }
 
-/// What the catalog should hold, by the entries that it has now, and the version of that.
+/// Refreshes the central config, then returns the registry version and the desired catalog state.
 pub(super) async fn wanted(local: &Local, catalog: &impl Catalog) -> Result<(u64, Wanted), String> {
     let shared = &local.shared;
     loop {
@@ -55,7 +54,7 @@ pub(super) async fn wanted(local: &Local, catalog: &impl Catalog) -> Result<(u64
             false => Some(catalog.central_entries(&partitions, 0).await?.1),
         };
         let wanted = shared.with(|state| {
-            // Another proxy may have come meanwhile.
+            // Another proxy may have been registered during the read.
             let is_all = !shared.settings.central_config
                 || state.partitions_of_proxies().is_subset(&partitions);
             is_all.then(|| {
@@ -72,7 +71,7 @@ pub(super) async fn wanted(local: &Local, catalog: &impl Catalog) -> Result<(u64
     }
 }
 
-/// Has the catalog follow the entries: each change of them is one of this node. Never ends.
+/// Triggers a sync whenever the relevant config entries change. Never returns.
 pub(super) async fn follow(local: &Local, catalog: &impl Catalog) {
     let mut changes = local.shared.changes.subscribe();
     let (mut of, mut seen) = (BTreeSet::new(), 0);

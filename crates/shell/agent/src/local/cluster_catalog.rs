@@ -1,4 +1,4 @@
-//! The catalog as this agent's own services and checks see it: through the door.
+//! [`Catalog`] implementation backed by the cluster client.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -10,13 +10,12 @@ use state::{Command, Refusal, query};
 
 use crate::local::{Catalog, CatalogRows, Written};
 
-/// The longest wait for a change of entries, before they are asked for again.
+/// Maximum wait of the blocking query for config entries.
 const WAIT: Duration = Duration::from_secs(600);
 
-/// The rows of one partition.
+/// The catalog of one partition.
 #[derive(Debug)]
 pub(crate) struct ClusterCatalog {
-    /// The way into the cluster.
     pub(crate) cluster: ClusterClient,
     /// The agent's partition.
     pub(crate) partition: Str,
@@ -65,7 +64,7 @@ impl Catalog for ClusterCatalog {
         match self.cluster.command(&Caller::Agent, command).await {
             Ok(_) => Ok(Ok(())),
             Err(RpcError::Rejected(refusal)) => Ok(Err(refusal)),
-            // Trying again would not help: the command stays too large.
+            // Retrying cannot make the command smaller.
             Err(RpcError::TooLarge(text)) => Ok(Err(Refusal::Registration(text))),
             Err(error) => Err(error.to_string()),
         }

@@ -1,4 +1,4 @@
-//! What the catalog should hold about this node.
+//! The desired catalog state of this node.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -6,12 +6,10 @@ use model::{HealthCheck, Node, NodeService, agent::RowId};
 
 use super::{registry::Registry, reserved::misuses_server_id};
 
-/// This node's rows as the agent wants them.
+/// The rows that the catalog should hold for this node.
 #[derive(Clone, Debug)]
 pub struct Wanted {
-    /// The node itself.
     pub node: Arc<Node>,
-    /// Its instances.
     pub services: Vec<Arc<NodeService>>,
     /// The checks of the node and of its instances.
     pub checks: Vec<WantedCheck>,
@@ -19,29 +17,28 @@ pub struct Wanted {
     pub pending_tags: BTreeSet<RowId>,
 }
 
-/// A check as the agent wants it.
+/// A check as it should appear in the catalog.
 #[derive(Clone, Debug)]
 pub struct WantedCheck {
-    /// The row.
     pub row: Arc<HealthCheck>,
-    /// Whether the catalog may keep an older output for now.
+    /// `true` if the catalog may keep stale output for now.
     pub output_deferred: bool,
 }
 
 impl Wanted {
-    /// A node without services and checks.
+    /// Returns the state of a node without services or checks.
     pub(super) const fn only(node: Arc<Node>) -> Self {
         Self { node, services: Vec::new(), checks: Vec::new(), pending_tags: BTreeSet::new() }
     }
 
-    /// Whether the catalog's tags of this instance win over the agent's.
+    /// Returns `true` if the catalog's tags take precedence for this instance.
     pub(super) fn follows_catalog_tags(&self, service: &NodeService) -> bool {
         service.enable_tag_override && !self.pending_tags.contains(&RowId::of_service(service))
     }
 }
 
 impl Registry {
-    /// The rows as they are now, and their version.
+    /// Returns the registry version and a snapshot of the desired rows.
     pub(super) fn wanted(&self, node: &Arc<Node>) -> (u64, Wanted) {
         let check = |entry: &super::registry::CheckEntry| WantedCheck {
             row: Arc::clone(&entry.row),

@@ -1,5 +1,4 @@
-//! The shortest list of commands that makes the catalog hold what this agent wants. A pure
-//! function.
+//! Pure computation of the minimal commands that bring the catalog to the desired state.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,30 +15,28 @@ use state::Command;
 
 use super::{Wanted, WantedCheck};
 
-/// Prefix of the tagged addresses that the catalog adds by itself.
+/// Prefix of tagged addresses that the catalog manages.
 const OWNED_BY_CATALOG: &str = "consul-";
-/// Number of checks in one command, so that no entry of the log becomes large.
+/// Maximum number of checks per command, to keep Raft log entries small.
 const CHECKS_PER_COMMAND: usize = 64;
 
-/// What the catalog holds of one node.
+/// A node's current rows in the catalog.
 #[derive(Clone, Debug, Default)]
 pub struct CatalogRows {
-    /// The node, if it is known.
     pub node: Option<Arc<Node>>,
-    /// Its instances.
     pub services: Vec<Arc<NodeService>>,
     /// The checks of the node and of its instances.
     pub checks: Vec<Arc<HealthCheck>>,
 }
 
-/// The changes that are to be made.
+/// The changes needed to sync the catalog.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
-    /// Writes the node's own row, if that is needed. It must come before everything else.
+    /// Node update, if needed. Must be applied first.
     pub node: Option<Command>,
     /// The other commands, in any order.
     pub commands: Vec<Command>,
-    /// Tags that others set in the catalog on instances that allow it.
+    /// Tags that were changed in the catalog on instances with `EnableTagOverride`.
     pub adopted_tags: Vec<(RowId, Vec<Str>)>,
 }
 
@@ -47,8 +44,8 @@ pub struct Plan {
 /// catalog ignores their case.
 type Id<'a> = (&'a str, String);
 
-/// Compares `wanted` with `rows`. What the servers maintain (the service `consul`, the check
-/// `serfHealth`, tagged addresses that begin with `consul-`) is left alone.
+/// Compares `wanted` with `rows`. Ignores server-managed data: the `consul` service, the
+/// `serfHealth` check and `consul-` tagged addresses.
 pub fn diff(wanted: &Wanted, rows: &CatalogRows) -> Plan {
     let wanted = &distinct(wanted);
     Diff {
@@ -61,8 +58,8 @@ pub fn diff(wanted: &Wanted, rows: &CatalogRows) -> Plan {
     .run(rows.node.as_deref())
 }
 
-/// The commands that remove `node` from `partition`, where it was before. None if the rows under
-/// its name belong to another node. In the default partition the server's own rows stay.
+/// Returns the commands that remove `node` from its previous `partition`, or none if another node
+/// now has its name. The server's own rows stay in the default partition.
 pub fn departure(node: &Node, partition: &str, rows: &CatalogRows) -> Vec<Command> {
     if rows.node.as_ref().is_none_or(|stored| stored.id != node.id) {
         return Vec::new();
@@ -80,8 +77,8 @@ pub fn departure(node: &Node, partition: &str, rows: &CatalogRows) -> Vec<Comman
     })]
 }
 
-/// The catalog ignores case, so ids that differ only in case collide. Always the first is kept;
-/// otherwise they would overwrite each other at every sync.
+/// Keeps only the first of IDs that differ only in case. The catalog ignores case, so they would
+/// overwrite each other on every sync.
 fn distinct(wanted: &Wanted) -> Wanted {
     let mut wanted = wanted.clone();
     let mut seen = BTreeSet::new();
@@ -93,7 +90,7 @@ fn distinct(wanted: &Wanted) -> Wanted {
     wanted
 }
 
-/// The command that writes the node's own row and nothing else.
+/// Returns the command that writes only the node row.
 pub(super) fn node_command(node: &Node) -> Command {
     Command::Register(Registration {
         scope: Scope::local(&node.partition),
@@ -134,8 +131,8 @@ impl<'a> Diff<'a> {
             self.put_service(service, &mut stale);
         }
         let left: Vec<HealthCheck> = stale.into_values().flatten().collect();
-        // One command holds checks of one namespace only: a namespace that is being deleted refuses
-        // writes, and must not hold up the others.
+        // Use one namespace per command: a namespace that is being deleted rejects writes and must
+        // not block the others.
         for checks in left.chunk_by(|one, two| one.namespace == two.namespace) {
             for checks in checks.chunks(CHECKS_PER_COMMAND) {
                 let registration = self.registration(None, checks.to_vec());
@@ -156,7 +153,7 @@ impl<'a> Diff<'a> {
         }
     }
 
-    /// Checks that must be written, grouped by their service.
+    /// Returns the checks that must be written, grouped by service.
     fn stale_checks(&mut self) -> BTreeMap<Id<'a>, Vec<HealthCheck>> {
         let tags = self.overridden_tags();
         let mut stale: BTreeMap<Id<'a>, Vec<HealthCheck>> = BTreeMap::new();
@@ -182,7 +179,7 @@ impl<'a> Diff<'a> {
         stored.same_content(row)
     }
 
-    /// Tags as the catalog has them, for instances with `enable_tag_override`.
+    /// Returns the catalog's tags for instances with `enable_tag_override`.
     fn overridden_tags(&mut self) -> BTreeMap<Id<'a>, Vec<Str>> {
         let mut tags = BTreeMap::new();
         let wanted = self.wanted;
@@ -208,7 +205,7 @@ impl<'a> Diff<'a> {
         let stored = self.services.get(&service_id(service)).copied();
         let is_server = self.is_server(service);
         if is_server && stored.is_none() {
-            // The server brings its own record, with its port; a later sync adds to it.
+            // The server registers its own instance, with its port. A later sync extends it.
             stale.remove(&service_id(service));
             return;
         }
@@ -227,14 +224,15 @@ impl<'a> Diff<'a> {
         self.plan.commands.push(Command::Register(registration));
     }
 
-    /// Whether this is the server's own record. Whoever defines the service `consul` in a file adds
-    /// tags and checks to it; other clusters and clients find the server by the rest.
+    /// Returns `true` for the server's own instance. A `consul` service definition may add only
+    /// tags and checks, because peers and clients use the other fields to find the server.
     fn is_server(&self, service: &NodeService) -> bool {
         *self.wanted.node.partition == *DEFAULT
             && service_id(service) == (DEFAULT, model::catalog::CONSUL.to_owned())
     }
 
-    /// Removes rows that are not wanted. Removing an instance also removes its checks.
+    /// Deregisters rows that are no longer desired. Deregistering an instance also removes its
+    /// checks.
     fn remove(&mut self) {
         let wanted: BTreeSet<Id<'_>> =
             self.wanted.services.iter().map(|row| service_id(row)).collect();
@@ -267,7 +265,7 @@ impl<'a> Diff<'a> {
     }
 }
 
-/// The wanted instance, with the fields that others may set taken from the catalog.
+/// Returns the desired instance, with externally managed fields taken from the catalog.
 fn merged(wanted: &NodeService, stored: &NodeService, keeps_tags: bool) -> NodeService {
     let mut row = wanted.clone();
     if keeps_tags {

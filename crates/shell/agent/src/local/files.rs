@@ -1,5 +1,4 @@
-//! Services and checks that configuration files define: registered at the start, replaced at a
-//! reload.
+//! Services and checks from configuration files, registered at startup and replaced on reload.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -12,7 +11,6 @@ use super::{Local, LocalError, RegisterOptions, Source};
 pub struct FileProblem {
     /// `service` or `check`, and the name in the definition.
     pub what: String,
-    /// The reason.
     pub error: LocalError,
 }
 
@@ -25,9 +23,9 @@ impl fmt::Display for FileProblem {
 impl std::error::Error for FileProblem {}
 
 impl Local {
-    /// Registers what the configuration files define, and removes what they defined before but do
-    /// not any more. Returns the definitions that cannot be registered; the others are registered
-    /// all the same. Services come first, since checks may belong to them.
+    /// Registers the definitions from configuration files and removes those no longer defined.
+    /// Returns the failures, which do not affect other definitions. Services go first, because
+    /// checks may refer to them.
     pub async fn load_files(
         &self,
         services: Vec<ServiceDefinition>,
@@ -86,7 +84,7 @@ impl Local {
         let mut problems = Vec::new();
         for id in old_services {
             match self.deregister_service(&id.namespace, &id.id).await {
-                // A sidecar is gone already if its instance was removed before it.
+                // A sidecar may already have been removed with its parent service.
                 Ok(()) | Err(LocalError::UnknownService(_)) => {}
                 Err(error) => problems.push(FileProblem { what: format!("service '{id}'"), error }),
             }

@@ -1,21 +1,20 @@
-//! Waiting until the catalog has this node's changes.
+//! Waiting for local changes to reach the catalog.
 
 use tokio::time::{Instant, timeout_at};
 
 use super::Local;
 
-/// The catalog did not learn of everything in time. It will later.
+/// The sync did not finish before the deadline. It continues in the background.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("registered, but the catalog has not confirmed it yet: is there a leader?")]
 pub struct FlushTimeout;
 
 impl Local {
-    /// Waits until the catalog holds everything that was registered before the call, so that a
-    /// client that registers and then reads finds its service. Does not wait for rows that the
-    /// catalog refused for good; those are in the log.
+    /// Waits until all earlier changes are in the catalog, so that clients can read their own
+    /// writes. Rows that the catalog rejected are logged and not waited for.
     ///
     /// # Errors
-    /// When the catalog lacks something at `deadline`.
+    /// Fails if the sync is incomplete at `deadline`.
     pub async fn flush(&self, deadline: Instant) -> Result<(), FlushTimeout> {
         let version = *self.shared.changes.borrow();
         let mut synced = self.shared.synced.subscribe();

@@ -12,14 +12,14 @@ use super::{
 };
 
 impl Local {
-    /// The health of one instance; `None` when it is not here.
+    /// Returns the health of an instance, or `None` if it is not registered.
     pub fn status_by_id(&self, namespace: &str, id: &str) -> Option<AgentServiceHealth> {
         let id = RowId::new(namespace, id);
         self.shared.with(|state| Some(self.health_of(state, state.services.get(&id)?)))
     }
 
-    /// The health of every instance called `name` in a namespace (or in
-    /// [all](model::tenancy::ALL_NAMESPACES)), by id.
+    /// Returns the health of all instances of `name` in a namespace (or in
+    /// [all](model::tenancy::ALL_NAMESPACES)), ordered by ID.
     pub fn status_by_name(&self, namespace: &str, name: &str) -> Vec<AgentServiceHealth> {
         self.shared.with(|state| {
             let named = state.services.values().filter(|entry| {
@@ -29,7 +29,7 @@ impl Local {
         })
     }
 
-    /// How many checks run a script, and how many are TTL checks.
+    /// Returns the number of script checks and of TTL checks.
     pub fn scripts_and_ttls(&self) -> (usize, usize) {
         self.shared.with(|state| {
             let count = |kind: CheckKind| {

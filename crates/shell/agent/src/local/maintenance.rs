@@ -15,10 +15,10 @@ use super::{
 };
 
 impl Local {
-    /// Puts an instance into maintenance or takes it out; doing so twice changes nothing.
+    /// Enables or disables maintenance mode for an instance. Idempotent.
     ///
     /// # Errors
-    /// When the instance is not here, or the disk fails.
+    /// Fails if the instance is not registered or the change cannot be persisted.
     pub async fn set_service_maintenance(
         &self,
         namespace: &str,
@@ -37,10 +37,10 @@ impl Local {
         .await
     }
 
-    /// Puts the node into maintenance or takes it out; doing so twice changes nothing.
+    /// Enables or disables maintenance mode for the node. Idempotent.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails if the change cannot be persisted.
     pub async fn set_node_maintenance(&self, enable: bool, reason: &str) -> Result<(), LocalError> {
         let reason = reason.to_owned();
         self.change(move |shared, disk| {
@@ -63,7 +63,8 @@ impl Shared {
         match (existing == Some(true), enable) {
             (false, true) => {
                 if existing.is_some() {
-                    // A client's check from an earlier release: its status must not carry over.
+                    // An earlier release let a client register a check with this ID. Its status
+                    // must not carry over.
                     self.deregister_check(disk, id)?;
                 }
                 let row = self.maintenance_row(id, service, reason);
@@ -98,7 +99,7 @@ impl Shared {
             }
         };
         row.notes = match reason {
-            "" => format!("This {what} is in maintenance; whoever put it there gave no reason.")
+            "" => format!("This {what} is in maintenance mode; no reason was given.")
                 .into(),
             reason => reason.into(),
         };

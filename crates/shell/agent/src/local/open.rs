@@ -14,18 +14,17 @@ use super::{
     tag_override::TagOverrides,
 };
 
-/// The data directory could not be made or listed.
+/// The data directory could not be created or listed.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot restore services and checks: {0}")]
 pub struct OpenError(#[from] StoreError);
 
 impl Local {
-    /// Opens the registry and starts the checks that were registered before. Files that cannot be
-    /// read are named in a warning and passed over. Blocks while it reads; must be called within a
-    /// tokio runtime.
+    /// Opens the registry and starts the persisted checks. Unreadable files are skipped with a
+    /// warning. Blocks on I/O and requires a Tokio runtime.
     ///
     /// # Errors
-    /// When the directories cannot be made or listed.
+    /// Fails if the directories cannot be created or listed.
     pub fn open(settings: Settings) -> Result<Self, OpenError> {
         let store = settings.data_dir.as_deref().map(RegistryFiles::open).transpose()?;
         let loaded = match &store {
@@ -44,7 +43,7 @@ impl Local {
 }
 
 impl Shared {
-    /// Restores services and checks. Checks whose service is not there yet wait for it.
+    /// Restores services and checks. Checks are held back until their service is registered.
     fn restore(
         self: &Arc<Self>,
         disk: &mut Disk,
@@ -80,7 +79,7 @@ impl Shared {
         self.with(|state| state.warn_of_reserved_ids());
     }
 
-    /// A restored check is critical at first: nobody knows yet how its target is.
+    /// Converts a stored check, which starts as critical because its target's state is unknown.
     pub(super) fn restored(&self, check: StoredCheck) -> NewCheck {
         let StoredCheck { mut row, definition, source } = check;
         row.node = self.node.node.clone();

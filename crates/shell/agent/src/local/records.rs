@@ -1,5 +1,4 @@
-//! What the files of the data directory hold, read without a directory: the door of fuzz targets
-//! and of other tools.
+//! Decodes registry files without a data directory, for fuzz targets and other tools.
 
 use model::agent::RowId;
 
@@ -20,23 +19,22 @@ pub enum RecordKind {
 }
 
 impl RecordKind {
-    /// Each kind once.
     pub const ALL: [Self; 3] = [Self::Service, Self::Check, Self::State];
 }
 
-/// A file that was read, as it would be written.
+/// A re-encoded registry file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// The file's name, which follows from its id.
+    /// File name, derived from the ID.
     pub file_name: String,
     /// The file's content. Headers of checks may hold secrets, so it must not be shown.
     pub content: Vec<u8>,
 }
 
-/// Reads a file, and writes what was understood of it.
+/// Decodes a file and encodes it again.
 ///
 /// # Errors
-/// The reason for which the agent would skip the file.
+/// Returns the reason why the agent would skip the file.
 pub fn rewritten(kind: RecordKind, bytes: &[u8]) -> Result<Record, String> {
     record(kind, bytes).map_err(|damage| damage.to_string())
 }

@@ -16,12 +16,11 @@ use super::{
     stored::{StoredCheck, StoredService},
 };
 
-/// How a service is registered.
+/// Options for a service registration.
 #[derive(Clone, Copy, Debug)]
 pub struct RegisterOptions {
-    /// Who registers it.
     pub source: Source,
-    /// Whether checks of the instance that the definition does not name are removed.
+    /// Removes the instance's checks that are missing from the definition.
     pub replace_existing_checks: bool,
 }
 
@@ -36,19 +35,19 @@ pub(super) struct Planned {
 }
 
 impl Local {
-    /// Registers an instance, and its sidecar if the definition has one. When this returns, both
-    /// are on disk and on their way to the catalog ([`Local::flush`] waits for that).
+    /// Registers an instance and its sidecar, if any. Both are persisted on return;
+    /// [`Local::flush`] waits for the catalog sync.
     ///
     /// # Errors
-    /// When the definition breaks a rule or names another partition, a script is not allowed, no
-    /// sidecar port is left, or the disk fails. Then nothing is changed.
+    /// Fails, without changing anything, if the definition is invalid or names another partition, a
+    /// script is not allowed, no sidecar port is free, or the write fails.
     pub async fn register_service(
         &self,
         mut definition: ServiceDefinition,
         options: RegisterOptions,
     ) -> Result<(), LocalError> {
         self.shared.require_own_partition(&definition)?;
-        // The rules for proxies compare this partition with those of the upstreams.
+        // Proxy validation compares this partition with those of the upstreams.
         definition.partition = self.node().partition.clone();
         definition.validate()?;
         if misuses_server_id(&definition.instance()) {
@@ -56,15 +55,15 @@ impl Local {
         }
         if !is_dns_label(&definition.name) {
             let service = &definition.name;
-            tracing::warn!(%service, "DNS cannot find this service: names there have 1 to 63 letters, digits and dashes");
+            tracing::warn!(%service, "service will not be discoverable through DNS: names must be 1 to 63 letters, digits or dashes");
         }
         self.change(move |shared, disk| shared.register(disk, &definition, options)).await
     }
 
-    /// Removes an instance with its checks, and with the sidecar that was registered along with it.
+    /// Deregisters an instance, its checks and the sidecar registered with it.
     ///
     /// # Errors
-    /// When the instance is not here, or the disk fails.
+    /// Fails if the instance is not registered or the change cannot be persisted.
     pub async fn deregister_service(&self, namespace: &str, id: &str) -> Result<(), LocalError> {
         let id = RowId::new(namespace, id);
         self.change(move |shared, disk| shared.deregister(disk, &id)).await
@@ -93,7 +92,7 @@ impl Shared {
         Ok(())
     }
 
-    /// The definition, its checks and its sidecar may name only the agent's own partition, or none.
+    /// Rejects a definition that names another partition, including in its checks or sidecar.
     fn require_own_partition(&self, definition: &ServiceDefinition) -> Result<(), LocalError> {
         self.require_own(&definition.partition)?;
         definition.checks.iter().try_for_each(|check| self.require_own(&check.partition))?;
@@ -101,7 +100,7 @@ impl Shared {
         sidecar.map_or(Ok(()), |sidecar| self.require_own_partition(sidecar))
     }
 
-    /// The instance and its sidecar, with all that the definition left open filled in.
+    /// Returns the instance and its sidecar, with defaults filled in.
     pub(super) fn plan(
         &self,
         state: &Registry,
@@ -142,9 +141,8 @@ impl Shared {
         Planned { row, checks, sidecar, has_empty_tags: definition.has_empty_tags, replaced }
     }
 
-    /// The port that the sidecar has already, or the lowest of the range that no instance here
-    /// uses. `parent` is the instance that is being registered, which is not among the
-    /// rows yet.
+    /// Returns the sidecar's current port, or else the lowest unused port in the range. `parent` is
+    /// the instance being registered, which is not yet in the registry.
     fn sidecar_port(
         &self,
         state: &Registry,
@@ -182,10 +180,10 @@ impl Shared {
         let waited =
             waited.into_iter().filter(|check| !named.contains(&RowId::of_check(&check.row)));
         checks.extend(waited.map(|check| self.restored(check)));
-        // One step under the lock, so that nobody sees the instance without its checks.
+        // Update under one lock, so that the instance is never visible without its checks.
         let started = self.with(|state| {
             let row = Arc::clone(&entry.row);
-            // Until now nobody else could set the tags, so the catalog's are no override.
+            // Tag override was disabled until now, so the catalog's tags are not an override.
             let was_fixed = state.services.get(&id).is_some_and(|old| !old.row.enable_tag_override);
             state.put_service(entry, moment);
             let version = state.version();
@@ -227,9 +225,9 @@ fn removals(removal: &Removal) -> Vec<Change> {
 }
 
 impl Planned {
-    /// The changes to the files. Definitions from configuration files are not stored again. An
-    /// earlier registration of the same id is removed, or it would come back once the configuration
-    /// file is gone.
+    /// Returns the file changes. Definitions from configuration files are not persisted, and an
+    /// earlier registration with the same ID is removed so that it cannot reappear once the file is
+    /// gone.
     fn changes(&self, source: Source) -> Vec<Change> {
         let mut changes: Vec<Change> =
             self.replaced.iter().cloned().map(Change::RemoveCheck).collect();

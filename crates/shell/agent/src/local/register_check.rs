@@ -26,12 +26,11 @@ pub(super) struct Started {
 }
 
 impl Local {
-    /// Registers a check of the node, or of an instance that is here. It is on disk when this
-    /// returns.
+    /// Registers and persists a node-level or service check.
     ///
     /// # Errors
-    /// When the definition breaks a rule or names another partition, its instance is not here, a
-    /// script is not allowed, or the disk fails. Then nothing is changed.
+    /// Fails, without changing anything, if the definition is invalid or names another partition,
+    /// its service is not registered, a script is not allowed, or the write fails.
     pub async fn register_check(
         &self,
         definition: CheckDefinition,
@@ -42,10 +41,10 @@ impl Local {
         self.change(move |shared, disk| shared.register_check(disk, definition, source)).await
     }
 
-    /// Removes a check that belongs to `namespace` or to the node.
+    /// Deregisters a check of `namespace` or of the node.
     ///
     /// # Errors
-    /// When the check is not here, or the disk fails.
+    /// Fails if the check is not registered or the change cannot be persisted.
     pub async fn deregister_check(&self, namespace: &str, id: &str) -> Result<(), LocalError> {
         let named = RowId::new(namespace, id);
         self.change(move |shared, disk| {
@@ -74,7 +73,7 @@ impl Shared {
         self.add_check(disk, NewCheck { row, definition: Some(definition), source })
     }
 
-    /// Writes a check to disk and into the rows, and starts its runner.
+    /// Persists a check, adds it to the registry and starts its runner.
     pub(super) fn add_check(
         self: &Arc<Self>,
         disk: &mut Disk,
@@ -82,8 +81,8 @@ impl Shared {
     ) -> Result<(), LocalError> {
         if let Some(store) = &disk.store {
             store.commit(&[match check.source {
-                // Checks from configuration files are not stored again. A maintenance check has no
-                // definition: it is the agent's own, and must survive a restart.
+                // Checks from configuration files are not persisted. Maintenance checks have no
+                // definition and must survive a restart.
                 Source::File if check.definition.is_some() => {
                     Change::ForgetCheck(RowId::of_check(&check.row))
                 }
@@ -136,8 +135,7 @@ impl Shared {
         started
     }
 
-    /// Starts the runners of these checks. A runner that an earlier check of the same id had is
-    /// stopped.
+    /// Starts runners for these checks, replacing any with the same ID.
     pub(super) fn start_all(self: &Arc<Self>, started: Vec<Started>) {
         for Started { id, generation, definition, source } in started {
             let Some(plan) = Plan::of(&definition, self.settings.checks.output_max_size) else {
@@ -145,7 +143,7 @@ impl Shared {
                 continue;
             };
             if let Err(refusal) = self.allow_script(&definition, source) {
-                // The check was registered when scripts were allowed. It cannot run any more, so it
+                // Scripts have been disabled since the check was registered. It cannot run, so it
                 // must not stay passing.
                 self.runners.stop(&id);
                 let moment = self.moment();
@@ -157,7 +155,7 @@ impl Shared {
         }
     }
 
-    /// A definition may name only the agent's own partition, or none.
+    /// Rejects a partition that is neither empty nor the agent's.
     pub(super) fn require_own(&self, given: &Str) -> Result<(), LocalError> {
         let own = &self.node.partition;
         if given.is_empty() || given == own {
@@ -166,8 +164,8 @@ impl Shared {
         Err(LocalError::OtherPartition { given: given.clone(), own: own.clone() })
     }
 
-    /// Whether the operator allows this script. Scripts that come over the network need a wider
-    /// permission than those from files.
+    /// Rejects a script check unless it is enabled. Scripts registered through the API need
+    /// `enable_script_checks`; for files, `enable_local_script_checks` suffices.
     pub(super) fn allow_script(
         &self,
         definition: &CheckDefinition,

@@ -1,5 +1,5 @@
-//! The rows in memory, and every change that is possible. Nothing here waits, and the time is an
-//! argument.
+//! In-memory state of the local registry and its transitions. Never blocks, and takes the time as
+//! an argument.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,9 +23,9 @@ use crate::checks::{Generation, Outcome, TtlClock, is_overdue, reap_after};
 pub(super) struct ServiceEntry {
     pub(super) row: Arc<NodeService>,
     pub(super) source: Source,
-    /// Whether it was registered as the sidecar of another instance, with which it is removed.
+    /// `true` if registered as another instance's sidecar, and thus removed with it.
     pub(super) sidecar: bool,
-    /// Whether its `Tags` were written as `[]`, which the row does not tell from absent.
+    /// `true` if `Tags` was `[]`, which the row cannot distinguish from absent.
     pub(super) has_empty_tags: bool,
 }
 
@@ -36,12 +36,13 @@ pub(super) struct CheckEntry {
     /// `None` for maintenance checks.
     pub(super) definition: Option<Arc<CheckDefinition>>,
     pub(super) source: Source,
-    /// The generation of the runner whose results count.
+    /// Generation of the current runner. Results from other generations are ignored.
     pub(super) generation: Generation,
     pub(super) ttl: Option<TtlClock>,
-    /// Since when results have been critical; `None` before the first result.
+    /// Start of the current run of critical results. `None` if the last result was not critical or
+    /// there is none.
     pub(super) critical_since: Option<Instant>,
-    /// Until then the catalog keeps the older output.
+    /// Time until which syncing the new output is deferred.
     pub(super) output_deferred_until: Option<Instant>,
 }
 
@@ -53,8 +54,7 @@ pub(super) struct NewCheck {
     pub(super) source: Source,
 }
 
-/// The moment of a change, and for how long the catalog may lack a new output if the status is the
-/// same (zero: not at all).
+/// The time of a change, and how long to defer syncing output-only updates (zero syncs at once).
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
     pub(super) now: Instant,
@@ -67,23 +67,21 @@ pub(super) struct Registry {
     pub(super) node_name: Str,
     pub(super) services: BTreeMap<RowId, ServiceEntry>,
     pub(super) checks: BTreeMap<RowId, CheckEntry>,
-    /// Ids of checks by the id of their service. The node's own are under an empty id in the
-    /// default namespace.
+    /// Check IDs by service ID. Node-level checks are under an empty ID in the default namespace.
     pub(super) by_service: BTreeMap<RowId, BTreeSet<RowId>>,
-    /// Ids of alias checks by the id of the service they copy.
+    /// Alias check IDs by target service.
     pub(super) aliases: BTreeMap<RowId, BTreeSet<RowId>>,
-    /// What is filled into proxies; `None` where nothing is.
+    /// Central config entries to merge into proxies, if any.
     pub(super) central: Option<KnownEntries>,
     pub(super) tag_overrides: TagOverrides,
-    /// Counts the changes that the catalog must learn.
+    /// Incremented on every change that must be synced to the catalog.
     version: u64,
-    /// Whether a deadline may have come nearer since [`Self::take_deadlines_moved`].
+    /// `true` if a deadline may have moved earlier since [`Self::take_deadlines_moved`].
     deadlines_moved: bool,
     last_generation: Generation,
 }
 
 impl Registry {
-    /// A registry without rows.
     pub(super) fn new(node_name: Str) -> Self {
         Self {
             node_name,
@@ -103,7 +101,7 @@ impl Registry {
         self.version
     }
 
-    /// Whether a deadline may have come nearer since the last call.
+    /// Returns and clears the flag that a deadline may have moved earlier.
     pub(super) fn take_deadlines_moved(&mut self) -> bool {
         std::mem::take(&mut self.deadlines_moved)
     }
@@ -112,7 +110,7 @@ impl Registry {
         self.version += 1;
     }
 
-    /// Writes an instance. Its checks take over its name and tags.
+    /// Inserts or replaces an instance, and copies its name and tags to its checks.
     pub(super) fn put_service(&mut self, entry: ServiceEntry, moment: Moment) {
         let id = RowId::of_service(&entry.row);
         self.label_checks(&entry.row);
@@ -133,8 +131,8 @@ impl Registry {
         }
     }
 
-    /// Takes over tags that others set in the catalog on an instance that allows it, unless it has
-    /// been registered again since the catalog was read.
+    /// Adopts the catalog's tags for an instance with `EnableTagOverride`, unless it was
+    /// re-registered since the catalog was read.
     pub(super) fn adopt_tags(&mut self, id: &RowId, tags: Vec<Str>) {
         if self.tag_overrides.is_pending(id) {
             return;
@@ -166,7 +164,7 @@ impl Registry {
         removal
     }
 
-    /// What [`Self::remove_service`] would remove.
+    /// Returns the IDs that [`Self::remove_service`] would remove.
     pub(super) fn removal_of(&self, id: &RowId) -> Removal {
         let mut removal = Removal::default();
         if !self.services.contains_key(id) {
@@ -183,10 +181,9 @@ impl Registry {
         removal
     }
 
-    /// Writes a check. If the id was there before, the check keeps its status and output, so that
-    /// registering again does not make it flap. `restored` is the last report for a TTL check
-    /// before a restart. Returns the generation for a new runner, or `None` if the present one goes
-    /// on because the definition is the same.
+    /// Inserts or replaces a check. An existing check keeps its status and output, so that
+    /// re-registering does not make it flap. `restored` is a TTL check's persisted status and
+    /// output. Returns the generation for a new runner, or `None` if the definition is unchanged.
     pub(super) fn put_check(
         &mut self,
         new: NewCheck,
@@ -209,7 +206,7 @@ impl Registry {
             critical_since: None,
             output_deferred_until: None,
         };
-        // The source counts too: a script may be allowed from a file, but not over the network.
+        // Compare the source too: a script may be allowed from a file but not from the API.
         let is_same = |earlier: &&CheckEntry| {
             earlier.definition == entry.definition && earlier.source == entry.source
         };
@@ -254,7 +251,7 @@ impl Registry {
         self.refresh_aliases(&service, moment);
     }
 
-    /// Takes a check out of the table and both indexes.
+    /// Removes a check from the table and both indexes.
     fn unlink_check(&mut self, id: &RowId) -> Option<CheckEntry> {
         let entry = self.checks.remove(id)?;
         unindex(&mut self.by_service, &RowId::of_service_of(&entry.row), id);
@@ -264,8 +261,8 @@ impl Registry {
         Some(entry)
     }
 
-    /// The id of the check that a client working in `namespace` calls `id`: a check in that
-    /// namespace or, since the node belongs to none, one of the node.
+    /// Resolves `id` to a check in `namespace`, falling back to node-level checks, which have no
+    /// namespace.
     pub(super) fn check_called(&self, namespace: &str, id: &str) -> Option<RowId> {
         let own = RowId::new(namespace, id);
         if self.checks.contains_key(&own) {
@@ -276,7 +273,7 @@ impl Registry {
         entry.row.service_id.is_empty().then_some(of_node)
     }
 
-    /// Removes a check. False if there was none.
+    /// Removes a check. Returns `false` if it did not exist.
     pub(super) fn remove_check(&mut self, id: &RowId, moment: Moment) -> bool {
         let Some(entry) = self.unlink_check(id) else { return false };
         self.touch();
@@ -284,8 +281,8 @@ impl Registry {
         true
     }
 
-    /// The ids of the checks that a registration with `replace-existing-checks` removes: all of the
-    /// instance but those in `kept` and the operator's maintenance.
+    /// Returns the checks that `replace-existing-checks` removes: all of the instance's except
+    /// `kept` and maintenance checks.
     pub(super) fn replaced_checks(&self, service: &RowId, kept: &BTreeSet<RowId>) -> Vec<RowId> {
         let checks = self.by_service.get(service).into_iter().flatten();
         let goes =
@@ -293,8 +290,8 @@ impl Registry {
         checks.filter(goes).cloned().collect()
     }
 
-    /// Takes over a check's result. If only the output changed, the catalog learns it later: it is
-    /// not worth an immediate write, unless it is the first reason for a failure.
+    /// Records a check's result. Output-only changes are synced later, except for the first output
+    /// of a failing check.
     pub(super) fn set_status(&mut self, id: &RowId, outcome: Outcome, moment: Moment) {
         if let Some(service) = self.set_status_alone(id, outcome, moment) {
             self.refresh_aliases(&service, moment);
@@ -312,7 +309,8 @@ impl Registry {
         let entry = self.checks.get_mut(id)?;
         let same_status = *entry.row.status == *outcome.status.as_str();
         let is_critical = outcome.status == CheckStatus::Critical;
-        // Checks begin as critical, so that the first result may say the same, and is news.
+        // Checks start as critical, so log a first critical result even though the status is
+        // unchanged.
         if !same_status || (is_critical && entry.critical_since.is_none()) {
             status_log::report(id, &outcome);
         }
@@ -324,7 +322,7 @@ impl Registry {
         if same_status && *entry.row.output == *outcome.output {
             return None;
         }
-        // Why a check fails from its start is worth a write at once.
+        // Sync the first output of a failing check immediately.
         let explains = entry.row.output.is_empty() && outcome.status != CheckStatus::Passing;
         let row = Arc::make_mut(&mut entry.row);
         row.status = outcome.status.as_str().into();
@@ -341,8 +339,8 @@ impl Registry {
         Some(RowId::of_service_of(&entry.row))
     }
 
-    /// Takes over a client's report for a TTL check, whose time starts again. `None` if it is no
-    /// TTL check.
+    /// Records a TTL update and restarts the TTL. Returns the TTL, or `None` for other kinds of
+    /// check.
     pub(super) fn renew_ttl(
         &mut self,
         id: &RowId,
@@ -350,7 +348,7 @@ impl Registry {
         moment: Moment,
     ) -> Option<Duration> {
         let clock = self.checks.get_mut(id)?.ttl.as_mut()?;
-        // A check that had expired has a deadline again. Any other's deadline only moves away.
+        // An expired check regains a deadline. Otherwise the deadline only moves later.
         self.deadlines_moved |= clock.deadline().is_none();
         clock.renew(moment.now, &outcome.output);
         let ttl = clock.ttl();
@@ -358,8 +356,8 @@ impl Registry {
         Some(ttl)
     }
 
-    /// Does what is due at `moment`: expires TTL checks, and lets the catalog learn deferred
-    /// outputs. Returns the time of the next deadline.
+    /// Expires TTL checks and releases deferred outputs that are due at `moment`. Returns the next
+    /// deadline.
     pub(super) fn tick(&mut self, moment: Moment) -> Option<Instant> {
         let mut expired = Vec::new();
         let mut deferred_is_due = false;
@@ -385,8 +383,7 @@ impl Registry {
         self.checks.values().filter_map(deadlines).min()
     }
 
-    /// Services with a check that has been critical for longer than its definition allows, each
-    /// with that check.
+    /// Returns the services to reap, each with the check that has been critical for too long.
     pub(super) fn overdue(&self, now: Instant) -> BTreeMap<RowId, RowId> {
         let is_late = |entry: &CheckEntry| {
             let after = reap_after(entry.definition.as_deref()?)?;
@@ -406,8 +403,8 @@ pub(super) struct Removal {
     pub(super) checks: Vec<RowId>,
 }
 
-/// The service that an alias check copies. It is in the alias's own namespace, unless the alias
-/// belongs to the node: then it may name the namespace.
+/// Returns an alias check's target service. It is in the alias's namespace, unless a node-level
+/// alias names another.
 pub(super) fn alias_target(entry: &CheckEntry) -> Option<RowId> {
     let definition = entry.definition.as_deref()?;
     let of_node = entry.row.service_id.is_empty() && !definition.namespace.is_empty();

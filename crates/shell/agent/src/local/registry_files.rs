@@ -1,10 +1,9 @@
-//! The files of the local registry: one for each service and check, and for each TTL check's last
-//! report.
+//! Persistence of the local registry: one file per service, check and TTL state.
 //!
-//! A change is written beside its place, synced, moved there, and the directory synced: after a
-//! crash there is the old file or the new one. Services are written after their checks and removed
-//! before them, so that what a crash interrupts can leave a check without a service (dropped when
-//! loaded), never a service without its checks (which would count as healthy).
+//! Each file is written to a temporary path, synced and renamed, and then the directory is synced,
+//! so a crash leaves the old or the new version. Services are written after their checks and
+//! removed before them. A crash can therefore leave a check without its service (dropped on load),
+//! but never a service without its checks (which would count as healthy).
 
 mod file_name;
 mod load;
@@ -23,7 +22,7 @@ pub(super) use self::file_name::file_name;
 pub(super) use self::load::Loaded;
 use super::stored::{StoredCheck, StoredService, StoredState};
 
-/// Permissions of the directories: only the agent's user may look in.
+/// Directory permissions: accessible only to the agent's user.
 const DIR_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
 const TEMPORARY: &str = "tmp";
@@ -47,8 +46,8 @@ pub(super) enum Change {
     PutCheck(Box<StoredCheck>),
     RemoveService(RowId),
     RemoveCheck(RowId),
-    /// Removes the check's file, but not its last report: the check goes on, defined by a
-    /// configuration file.
+    /// Removes the check's file but keeps its TTL state, because a configuration file now defines
+    /// the check.
     ForgetCheck(RowId),
 }
 
@@ -60,7 +59,7 @@ pub(super) struct RegistryFiles {
     states: PathBuf,
 }
 
-/// The writes and removals of a change, in an order in which a crash may interrupt them.
+/// The writes and removals of a change, in crash-safe order.
 #[derive(Default)]
 struct Files {
     puts: Vec<(PathBuf, Vec<u8>)>,
@@ -68,10 +67,7 @@ struct Files {
 }
 
 impl RegistryFiles {
-    /// Makes the directories under `data_dir` if they are missing.
-    ///
-    /// # Errors
-    /// When they cannot be made.
+    /// Creates the directories under `data_dir` if they are missing.
     pub(super) fn open(data_dir: &Path) -> Result<Self, StoreError> {
         let checks = data_dir.join("checks");
         let store =
@@ -83,11 +79,7 @@ impl RegistryFiles {
         Ok(store)
     }
 
-    /// Carries out `changes`: all of them or, unless the disk breaks midway, none. They are on disk
-    /// when this returns.
-    ///
-    /// # Errors
-    /// The file that could not be written or removed.
+    /// Applies `changes` durably: all or none, unless the disk fails partway through.
     pub(super) fn commit(&self, changes: &[Change]) -> Result<(), StoreError> {
         let files = self.files(changes)?;
         let mut directories = BTreeSet::new();
@@ -95,7 +87,7 @@ impl RegistryFiles {
             files.puts.iter().try_for_each(|(path, bytes)| write_beside(path, bytes))
         {
             for (path, _) in &files.puts {
-                // An error does not matter: the next start removes the file.
+                // Errors are harmless: the next start removes the file.
                 let _ = fs::remove_file(beside(path));
             }
             return Err(error);
@@ -139,11 +131,8 @@ impl RegistryFiles {
         Ok(Files { puts: checks.puts, removals: services.removals })
     }
 
-    /// Stores a report for a TTL check. It is not synced, because reports are frequent: they
-    /// survive a killed process, but after a power failure an older report, or none, is found.
-    ///
-    /// # Errors
-    /// When it cannot be written.
+    /// Persists a TTL check's state. Updates are frequent, so there is no fsync: the state survives
+    /// a process kill, but a power failure may revert or lose it.
     pub(super) fn put_state(&self, state: &StoredState) -> Result<(), StoreError> {
         let path = self.states.join(file_name(&state.id()));
         let bytes = encoded(&path, serde_json::to_vec(state))?;
@@ -186,7 +175,7 @@ fn write(path: &Path, bytes: &[u8], sync: bool) -> Result<(), StoreError> {
     written().map_err(|reason| error("write", path, reason))
 }
 
-/// Removes a file. False if there was none.
+/// Removes a file. Returns `false` if it did not exist.
 fn remove(path: &Path) -> Result<bool, StoreError> {
     match fs::remove_file(path) {
         Ok(()) => Ok(true),

@@ -10,11 +10,10 @@ use model::{CheckStatus, agent::RowId};
 use super::{Local, LocalError, shared::Shared, stored::StoredState};
 use crate::checks::{Generation, Outcome, Sink, bounded, bounded_ttl, output_limit};
 
-/// Number of bytes that a runner may add to the output itself: how much was captured, and after how
-/// long it gave up.
+/// Allowance beyond the output limit for a runner's truncation and timeout notices, in bytes.
 const REMARKS: usize = 128;
 
-/// Receives results from runners. It does not keep the registry alive.
+/// Sink for runner results. Holds only a weak reference to the registry.
 pub(super) struct Reports(Weak<Shared>);
 
 impl Reports {
@@ -32,20 +31,19 @@ impl Sink for Reports {
 }
 
 impl Local {
-    /// Takes over a check's result. Output beyond the limit is cut. An unknown check is no error,
-    /// since checks may be removed while they run.
+    /// Records a check's result, truncating its output. Ignores unknown checks, which may have been
+    /// removed while running.
     pub fn update_check(&self, namespace: &str, id: &str, outcome: Outcome) {
         if let Some(id) = self.shared.with(|state| state.check_called(namespace, id)) {
             self.shared.update_check(&id, None, outcome);
         }
     }
 
-    /// Takes over a client's report for a TTL check of `namespace` or of the node. The check's time
-    /// starts again.
+    /// Records a TTL update for a check of `namespace` or of the node, and restarts its TTL.
     ///
     /// # Errors
-    /// When the check is not here or is no TTL check, or when the disk fails (the report then
-    /// counts until a restart).
+    /// Fails if the check is unknown or not a TTL check, or if the update cannot be persisted (it
+    /// then applies until a restart).
     pub async fn update_ttl(
         &self,
         namespace: &str,
@@ -76,18 +74,18 @@ impl Shared {
         let moment = self.moment();
         self.with(|state| {
             let Some(entry) = state.checks.get(id) else { return };
-            // A late result of a runner that was replaced does not count.
+            // Ignore late results from a replaced runner.
             if generation.is_some_and(|generation| generation != entry.generation) {
                 return;
             }
-            // Runners keep to the limit themselves, but may add a remark about what they left out.
+            // Runners enforce the limit themselves, but may add a truncation notice.
             let limit = self.limit(entry.definition.as_deref()).saturating_add(REMARKS);
             let outcome = Outcome { output: bounded(outcome.output, limit), ..outcome };
             state.set_status(id, outcome, moment);
         });
     }
 
-    /// Takes over a report. Returns how long it is valid.
+    /// Applies a TTL update in memory and returns the TTL.
     fn renew(&self, id: &RowId, status: CheckStatus, output: &str) -> Result<Duration, LocalError> {
         let moment = self.moment();
         self.with(|state| {
@@ -98,7 +96,8 @@ impl Shared {
         })
     }
 
-    /// The report to be stored. If two came at once, it is the one that counts in memory.
+    /// Returns the state to persist. Reads it from memory, so that concurrent updates end up the
+    /// same on disk.
     fn last_report(&self, id: &RowId, ttl: Duration) -> Option<StoredState> {
         let row = self.with(|state| Some(Arc::clone(&state.checks.get(id)?.row)))?;
         let expires = unix_now().saturating_add(i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX));
@@ -113,7 +112,7 @@ impl Shared {
     }
 }
 
-/// The system clock in seconds; 0 before 1970.
+/// Returns the Unix time in seconds, or 0 before 1970.
 pub(super) fn unix_now() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or(0, |since| i64::try_from(since.as_secs()).unwrap_or(i64::MAX))
@@ -128,7 +127,7 @@ mod tests {
     use crate::local::{Source, test_catalog::settings};
 
     #[tokio::test]
-    async fn the_last_result_of_a_replaced_runner_does_not_count() {
+    async fn ignores_result_of_replaced_runner() {
         let local = Local::open(settings()).unwrap();
         for address in ["127.0.0.1:1", "127.0.0.1:2"] {
             let body = json!({"Name": "c", "TCP": address, "Interval": "24h"});

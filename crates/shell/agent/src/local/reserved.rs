@@ -12,23 +12,24 @@ use model::{
 
 use super::registry::{CheckEntry, Registry};
 
-/// Whether the row has the ID of the server's own instance.
+/// Returns `true` if the row has the ID of the server's own instance.
 pub(crate) fn has_server_id(row: &NodeService, partition: &str) -> bool {
     partition == DEFAULT && RowId::of_service(row).is_alike(&RowId::plain(CONSUL))
 }
 
-/// Whether another service than `consul` has the ID of the server's own instance.
+/// Returns `true` if a service other than `consul` has the ID of the server's instance.
 pub(super) fn misuses_server_id(row: &NodeService) -> bool {
     has_server_id(row, &row.partition) && !row.service.eq_ignore_ascii_case(CONSUL)
 }
 
-/// Only the agent's own maintenance checks have no definition.
+/// Returns `true` if a user-defined check has a reserved ID. Only maintenance checks lack a
+/// definition.
 fn misuses_check_id(check: &CheckEntry) -> bool {
     check.definition.is_some() && ReservedCheckId::of(&check.row.check_id).is_some()
 }
 
 impl Registry {
-    /// Whether the check may be written to the catalog.
+    /// Returns `true` if the check may be written to the catalog.
     pub(super) fn is_published(&self, check: &CheckEntry) -> bool {
         let service = self.services.get(&RowId::of_service_of(&check.row));
         !misuses_check_id(check) && !service.is_some_and(|entry| misuses_server_id(&entry.row))

@@ -1,5 +1,4 @@
-//! What happens without a request: the sync with the catalog, checks that expire, and the removal
-//! of services that have been critical for too long.
+//! Background work of the registry: catalog sync, TTL expiry and reaping of critical services.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,15 +11,15 @@ use super::{
     sync::keep_in_sync,
 };
 
-/// Time between two searches for services that have been critical for too long.
+/// Interval between scans for services that have been critical for too long.
 const REAP_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Local {
-    /// Runs everything until `stop` is cancelled, then waits until the last check has ended. What
-    /// configuration files define must have been registered before.
+    /// Runs the background work until `stop` is cancelled, then joins all check runners.
+    /// Definitions from configuration files must already be registered.
     pub async fn run<C: Catalog>(&self, catalog: Arc<C>, stop: CancellationToken) {
         if let Err(error) = self.drop_orphans().await {
-            tracing::warn!(%error, "checks of services that are gone will come back at the next start");
+            tracing::warn!(%error, "failed to delete orphaned checks; they will be loaded again at the next start");
         }
         tokio::select! {
             () = stop.cancelled() => {}
@@ -31,11 +30,11 @@ impl Local {
         self.shared.runners.drain().await;
     }
 
-    /// Drops stored checks whose service has not come back.
+    /// Deletes persisted checks whose service was not restored.
     async fn drop_orphans(&self) -> Result<(), LocalError> {
         self.change(|_, disk: &mut Disk| {
-            // Reports that no check has claimed by now are dropped: they must not count for a later
-            // check of the same id.
+            // Drop unclaimed TTL states, so that they cannot apply to a later check with the same
+            // ID.
             disk.reports.clear();
             let orphans: Vec<_> = std::mem::take(&mut disk.waiting);
             let Some(store) = disk.store.as_ref().filter(|_| !orphans.is_empty()) else {

@@ -1,4 +1,4 @@
-//! What the local registry must know about its agent.
+//! Agent settings used by the local registry.
 
 use std::{fmt, ops::RangeInclusive, path::PathBuf};
 
@@ -11,28 +11,27 @@ pub struct Settings {
     /// The node's complete row: services and checks are registered under its name, in its
     /// partition.
     pub node: Node,
-    /// Where registrations are kept. `None` keeps them only in memory.
+    /// Directory for persisted registrations. `None` keeps them in memory only.
     pub data_dir: Option<PathBuf>,
-    /// How checks may run and report.
+    /// Script permissions and output limits for checks.
     pub checks: CheckRules,
-    /// The ports for sidecars that are registered without one. `None` refuses such sidecars.
+    /// Port range for sidecars registered without a port. `None` rejects such sidecars.
     pub sidecar_ports: Option<RangeInclusive<u16>>,
-    /// Whether proxies do what config entries say of them.
+    /// Enables merging of central config entries into proxies.
     pub central_config: bool,
 }
 
-/// Who registered something. Scripts from files need a narrower permission than scripts from the
-/// network, and definitions from files are not stored a second time.
+/// Origin of a registration. Determines which script setting applies and whether the definition is
+/// persisted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// The HTTP API.
     Api,
     /// A configuration file, or the agent itself.
     File,
 }
 
 impl Source {
-    /// The word that the official build writes for it in stored files.
+    /// Returns the name that Consul uses in persisted files.
     pub(super) const fn as_str(self) -> &'static str {
         match self {
             Self::Api => "remote",
@@ -40,7 +39,7 @@ impl Source {
         }
     }
 
-    /// Reads that word. Files of old releases have none.
+    /// Parses the persisted name, which is empty in files from old releases.
     pub(super) fn parse(word: &str) -> Option<Self> {
         match word {
             "remote" | "" => Some(Self::Api),

@@ -1,4 +1,4 @@
-//! The handle to the local registry, and who may touch what.
+//! The local registry's handle and its locking.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -25,11 +25,11 @@ use crate::checks::Runners;
 #[derive(Clone, Debug)]
 pub struct Local {
     pub(super) shared: Arc<Shared>,
-    /// The files. The lock is held for a whole change, so that changes happen one after the other.
+    /// Held for the duration of a change, which serializes changes.
     disk: Arc<AsyncMutex<Disk>>,
 }
 
-/// What the clones share.
+/// State shared by all clones of [`Local`].
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) settings: Settings,
@@ -37,22 +37,22 @@ pub(super) struct Shared {
     /// The rows. The lock is held only briefly, never while waiting.
     state: Mutex<Registry>,
     pub(super) runners: Runners,
-    /// The newest version of `state`, which the catalog must learn.
+    /// Latest version of `state`.
     pub(super) changes: watch::Sender<u64>,
-    /// The newest version that the catalog has learned.
+    /// Latest version that has been synced to the catalog.
     pub(super) synced: watch::Sender<u64>,
-    /// Notified when a deadline may have come nearer.
+    /// Notified when a deadline may have moved earlier.
     pub(super) deadlines: Notify,
 }
 
-/// The files, and data from them that nobody has claimed yet.
+/// The registry's files, and loaded data that has yet to be claimed.
 #[derive(Debug, Default)]
 pub(super) struct Disk {
     /// `None` if everything is kept in memory.
     pub(super) store: Option<RegistryFiles>,
-    /// Reports from before a restart, for TTL checks that have not come back yet.
+    /// Persisted states of TTL checks that have not been re-registered yet.
     pub(super) reports: BTreeMap<RowId, StoredState>,
-    /// Checks whose services have not come back yet; configuration files may define them.
+    /// Persisted checks whose service is not registered yet; a configuration file may define it.
     pub(super) waiting: Vec<StoredCheck>,
 }
 
@@ -70,7 +70,7 @@ impl Shared {
         }
     }
 
-    /// Reads or changes the rows, and tells whoever waits for a change.
+    /// Runs `work` under the registry lock and notifies subscribers of any change.
     pub(super) fn with<T>(&self, work: impl FnOnce(&mut Registry) -> T) -> T {
         let mut state = self.state.lock();
         let result = work(&mut state);
@@ -87,9 +87,8 @@ impl Shared {
         result
     }
 
-    /// The present moment. The time for which outputs may be deferred is between half and one and a
-    /// half times the configured interval, so that nodes that started together do not write
-    /// together.
+    /// Returns the current time with an output deferral of 0.5 to 1.5 times the configured
+    /// interval. The jitter keeps nodes that started together from writing together.
     pub(super) fn moment(&self) -> Moment {
         let interval = self.settings.checks.update_interval;
         let defer_output = interval.mul_f64(0.5 + rand::random::<f64>());
@@ -102,7 +101,8 @@ impl Local {
         Self { shared, disk: Arc::new(AsyncMutex::new(disk)) }
     }
 
-    /// Carries out a change that touches files. It runs to its end even if the caller goes away.
+    /// Runs a change that writes files on a blocking thread. Once started, it completes even if the
+    /// caller is cancelled.
     pub(super) async fn change<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Arc<Shared>, &mut Disk) -> Result<T, LocalError> + Send + 'static,
@@ -113,13 +113,13 @@ impl Local {
         done.unwrap_or(Err(LocalError::Stopping))
     }
 
-    /// The node to which all services and checks here belong.
+    /// Returns the node that owns these services and checks.
     pub fn node(&self) -> &Arc<Node> {
         &self.shared.node
     }
 
-    /// The instances of a namespace (or of [all](model::tenancy::ALL_NAMESPACES)) by id, as
-    /// `/v1/agent/services` shows them.
+    /// Returns the instances of a namespace (or of [all](model::tenancy::ALL_NAMESPACES)), for
+    /// `/v1/agent/services`.
     pub fn services(&self, namespace: &str) -> BTreeMap<RowId, AgentService> {
         let datacenter = &self.shared.node.datacenter;
         self.shared.with(|state| {
@@ -128,7 +128,7 @@ impl Local {
         })
     }
 
-    /// One instance with its content hash, as `/v1/agent/service/:id` shows it.
+    /// Returns an instance with its content hash, for `/v1/agent/service/:id`.
     pub fn service(&self, namespace: &str, id: &str) -> Option<AgentService> {
         let id = RowId::new(namespace, id);
         let datacenter = &self.shared.node.datacenter;
@@ -137,8 +137,8 @@ impl Local {
         Some(self.shared.with(printed)?.hashed())
     }
 
-    /// The checks of a namespace (or of [all](model::tenancy::ALL_NAMESPACES)) by id, as
-    /// `/v1/agent/checks` shows them. Those of the node are in the default namespace.
+    /// Returns the checks of a namespace (or of [all](model::tenancy::ALL_NAMESPACES)), for
+    /// `/v1/agent/checks`. Node-level checks are in the default namespace.
     pub fn checks(&self, namespace: &str) -> BTreeMap<RowId, Arc<HealthCheck>> {
         let rows = |state: &mut Registry| {
             let checks = state.checks.iter().filter(|(id, _)| covers(namespace, &id.namespace));
@@ -147,8 +147,7 @@ impl Local {
         self.shared.with(rows)
     }
 
-    /// The check that a client working in `namespace` calls `id`: one of that namespace or, since
-    /// the node belongs to none, one of the node.
+    /// Looks up a check in `namespace`, falling back to node-level checks, which have no namespace.
     pub fn check_called(&self, namespace: &str, id: &str) -> Option<Arc<HealthCheck>> {
         self.shared.with(|state| {
             let id = state.check_called(namespace, id)?;
@@ -156,7 +155,8 @@ impl Local {
         })
     }
 
-    /// The instances that share a row of the catalog with this id: there, case makes no difference.
+    /// Returns the instances whose ID equals `id` ignoring case, and which therefore share a
+    /// catalog row.
     pub fn services_alike(&self, id: &RowId) -> Vec<Arc<NodeService>> {
         self.shared.with(|state| {
             let alike = state.services.iter().filter(|(other, _)| other.is_alike(id));
@@ -172,7 +172,7 @@ impl Local {
         })
     }
 
-    /// Follows the version, which rises with every change that the catalog must learn.
+    /// Subscribes to the registry version, which increases with every change that must be synced.
     pub fn subscribe(&self) -> watch::Receiver<u64> {
         self.shared.changes.subscribe()
     }

@@ -1,13 +1,13 @@
-//! Telling the operator that a check turned, and why.
+//! Logging of check status transitions.
 
 use model::{CheckStatus, agent::RowId};
 
 use crate::checks::Outcome;
 
-/// Number of characters of an output that a line of the log has at most.
+/// Maximum number of output characters in a log line.
 const LONGEST: usize = 300;
 
-/// Logs that the check called `id` has another status.
+/// Logs the new status of check `id`.
 pub(super) fn report(id: &RowId, outcome: &Outcome) {
     let why = on_one_line(&outcome.output);
     match outcome.status {
@@ -19,7 +19,7 @@ pub(super) fn report(id: &RowId, outcome: &Outcome) {
     }
 }
 
-/// The beginning of a text, its line ends and other space as single spaces.
+/// Collapses whitespace and truncates the text for logging.
 fn on_one_line(text: &str) -> String {
     let joined = text.split_whitespace().collect::<Vec<_>>().join(" ");
     match joined.char_indices().nth(LONGEST) {
@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_output_is_one_line_that_ends() {
+    fn collapses_and_truncates_output() {
         assert_eq!(
             on_one_line("HTTP GET x: 500\n\n  Output: oh\r\n"),
             "HTTP GET x: 500 Output: oh"

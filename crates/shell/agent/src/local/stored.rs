@@ -1,6 +1,5 @@
-//! The content of the files in the data directory. They have the official build's shape, so that
-//! its data directories can be read. Headers of checks may be secrets, so only the agent's user may
-//! read them.
+//! Formats of the registry's files. They match Consul's, so that its data directories can be read.
+//! Check headers may contain secrets, so the files are readable only by the agent's user.
 
 use model::{
     HealthCheck, NodeService, Str,
@@ -18,9 +17,9 @@ use super::Source;
 pub(super) struct StoredService {
     pub(super) row: NodeService,
     pub(super) source: Source,
-    /// Whether it was registered as the sidecar of another instance, with which it is removed.
+    /// `true` if registered as another instance's sidecar, and thus removed with it.
     pub(super) sidecar: bool,
-    /// Whether its `Tags` were written as `[]`, which the row does not tell from absent.
+    /// `true` if `Tags` was `[]`, which the row cannot distinguish from absent.
     pub(super) has_empty_tags: bool,
 }
 
@@ -56,18 +55,18 @@ fn is_default(namespace: &Str) -> bool {
     **namespace == *DEFAULT
 }
 
-/// Why a file is skipped.
+/// Reason for skipping a file.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Damage {
     #[error("it cannot be read: {0}")]
     Io(#[from] std::io::Error),
-    #[error("it is not what it should be: {0}")]
+    #[error("invalid content: {0}")]
     Json(#[from] serde_json::Error),
-    #[error("the check's definition: {0}")]
+    #[error("invalid check definition: {0}")]
     Definition(#[from] Problem),
     #[error("its source \"{0}\" is neither \"local\" nor \"remote\"")]
     Source(String),
-    #[error("it names no id")]
+    #[error("missing ID")]
     NoId,
 }
 
@@ -134,8 +133,8 @@ impl StoredCheck {
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, Damage> {
         let mut file: CheckFile<HealthCheck> = serde_json::from_slice(bytes)?;
         if file.check.service_id.is_empty() {
-            // A check of the node has no namespace. It is set here, because the file's name follows
-            // from it.
+            // Node-level checks have no namespace. Normalize it here, because the file name depends
+            // on it.
             file.check.namespace = default_name();
         }
         if file.check.check_id.is_empty() {
@@ -158,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn round_trips_services_and_checks() {
         let definition = ServiceDefinition::decode(&json!({
             "Name": "web", "Port": 80, "Address": "10.0.0.1", "Tags": ["a"], "Meta": {"k": "v"},
             "Check": {"HTTP": "http://x", "Interval": "10s", "Header": {"Authorization": ["b"]}},
@@ -177,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn official_files_are_read() {
+    fn reads_consul_files() {
         let service = json!({
             "Token": "t0ken", "Source": "remote", "LocallyRegisteredAsSidecar": false,
             "Service": {"ID": "web-1", "Service": "web", "Tags": null, "Address": "", "Meta": null, "Port": 80,
@@ -186,7 +185,7 @@ mod tests {
                 "CreateIndex": 0, "ModifyIndex": 0},
         });
         let service = StoredService::decode(service.to_string().as_bytes()).unwrap();
-        // Nothing asks with the token of whoever registered it, so it is not written again.
+        // The registration token is never used, so it is not written back.
         assert!(!String::from_utf8(service.encode().unwrap()).unwrap().contains("t0ken"));
         assert_eq!(
             (&*service.row.id, service.row.port, service.source),
@@ -216,13 +215,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let _ = StoredService::decode(&bytes);
             let _ = StoredCheck::decode(&bytes);
         }
 
         #[test]
-        fn no_truncated_file_is_taken(cut in 0..120usize) {
+        fn rejects_truncated_files(cut in 0..120usize) {
             let row = NodeService::new("web".into(), "web".into());
             let bytes = StoredService { row, source: Source::Api, sidecar: false, has_empty_tags: false }.encode().unwrap();
             prop_assert!(StoredService::decode(&bytes[..cut]).is_err());

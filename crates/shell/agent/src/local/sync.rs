@@ -1,5 +1,5 @@
-//! Bringing this node's rows into the catalog: at once after every change here, and every minute in
-//! any case, since the catalog may have changed (anti-entropy).
+//! Anti-entropy: syncs this node's rows to the catalog after every local change, and at least once
+//! a minute to repair external changes.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -12,25 +12,23 @@ use super::{
     Catalog, Local, central::wanted, diff, diff::node_command, tag_override::TagOverrides,
 };
 
-/// Longest time between two complete comparisons.
+/// Maximum interval between full syncs.
 const FULL_PASS: Duration = Duration::from_secs(60);
-/// Part of [`FULL_PASS`] that is random, so that nodes that started together do not compare
-/// together.
+/// Randomized fraction of [`FULL_PASS`], so that nodes that started together do not sync together.
 const STAGGER: f64 = 0.25;
-/// Shortest and longest wait after a failure. A change ends the wait early, but not before the
-/// shortest.
+/// Minimum delay after a failure. A local change cuts the backoff short, but not below this.
 const RETRY: Duration = Duration::from_millis(250);
 const LONGEST_RETRY: Duration = Duration::from_secs(15);
-/// Time between two looks whether the agent's partition exists.
+/// Polling interval while the agent's partition is missing.
 const PARTITION_POLL: Duration = Duration::from_secs(1);
-/// Number of commands that are sent at a time. The log writes them together.
+/// Maximum number of commands in flight. The Raft log batches them.
 const AT_ONCE: usize = 8;
 
-/// Keeps the catalog equal to what this agent wants. Never ends by itself.
+/// Keeps the catalog in sync with the local registry. Never returns.
 pub(super) async fn keep_in_sync(local: &Local, catalog: &impl Catalog) {
     let mut changes = local.shared.changes.subscribe();
-    // Commands that the catalog refused. They are not sent again before the next complete
-    // comparison, since something in the catalog has to change first.
+    // Rejected commands are not retried until the next full sync, because the catalog has to change
+    // first.
     let mut refused = Vec::new();
     let mut settled = false;
     let mut failures = 0;
@@ -53,7 +51,7 @@ pub(super) async fn keep_in_sync(local: &Local, catalog: &impl Catalog) {
                 continue;
             }
             Err(Failure::Later(error)) => {
-                tracing::warn!(%error, "the catalog does not know all services and checks of this node; trying again");
+                tracing::warn!(%error, "failed to sync local services and checks to the catalog; will retry");
                 let wait = retry_after(failures, rand::random());
                 failures = failures.saturating_add(1);
                 sleep(RETRY).await;
@@ -67,7 +65,7 @@ pub(super) async fn keep_in_sync(local: &Local, catalog: &impl Catalog) {
     }
 }
 
-/// Tells the operator once that the partition is missing, and returns when it exists.
+/// Logs once that the partition is missing, then waits until it exists.
 async fn wait_for_partition(local: &Local, catalog: &impl Catalog) {
     let partition = &local.shared.node.partition;
     tracing::error!(
@@ -76,17 +74,17 @@ async fn wait_for_partition(local: &Local, catalog: &impl Catalog) {
     loop {
         sleep(PARTITION_POLL).await;
         if catalog.has_partition() {
-            tracing::info!(%partition, "the partition of this agent exists now");
+            tracing::info!(%partition, "the agent's partition now exists");
             return;
         }
     }
 }
 
-/// Why a pass did not bring everything into the catalog.
+/// Reason for an incomplete sync.
 enum Failure {
     /// The agent's partition does not exist.
     NoPartition,
-    /// A failure that may pass, with its reason.
+    /// A transient failure, with its cause.
     Later(String),
 }
 
@@ -96,17 +94,15 @@ impl From<String> for Failure {
     }
 }
 
-/// How long to wait after a failure. `failures` counts those in a row before it; `chance` is
-/// between 0 and 1.
+/// Returns the backoff after `failures` earlier consecutive failures. `chance` is between 0 and 1.
 fn retry_after(failures: u32, chance: f64) -> Duration {
     let doubled = RETRY.saturating_mul(2u32.saturating_pow(failures.min(16)));
     doubled.min(LONGEST_RETRY).mul_f64(0.75 + 0.25 * chance).max(RETRY)
 }
 
-/// Runs one pass. The first one begins by writing the node's row, changed or not: a server that has
-/// just started shows an older catalog until its log is replayed, and a difference that is missed
-/// then would stay until the next complete comparison. Once a write has returned, everything before
-/// it is visible.
+/// Runs one sync. The first one writes the node row unconditionally, as a barrier: a newly started
+/// server shows a stale catalog until its log is replayed, and a difference missed then would
+/// persist until the next full sync.
 async fn step(
     local: &Local,
     catalog: &impl Catalog,
@@ -121,17 +117,17 @@ async fn step(
     pass(local, catalog, refused).await
 }
 
-/// Registers the node. If this is refused, another node has its name, and nothing may be written
-/// into that node's rows.
+/// Registers the node. A rejection means that another node has its name, and that node's rows must
+/// not be modified.
 async fn register_node(node: &Node, catalog: &impl Catalog) -> Result<(), Failure> {
     match catalog.apply(node_command(node)).await? {
         Ok(()) => Ok(()),
         Err(Refusal::UnknownPartition(_)) => Err(Failure::NoPartition),
-        Err(refusal) => Err(format!("the node's registration was refused: {refusal}").into()),
+        Err(refusal) => Err(format!("node registration was rejected: {refusal}").into()),
     }
 }
 
-/// Compares and sends once. Returns the version that the catalog then has.
+/// Computes and applies one diff. Returns the registry version that is now synced.
 async fn pass(
     local: &Local,
     catalog: &impl Catalog,
@@ -161,7 +157,7 @@ async fn pass(
         match reply {
             Ok(Err(Refusal::UnknownPartition(_))) => return Err(Failure::NoPartition),
             Ok(Err(refusal)) => {
-                tracing::warn!(%refusal, "the catalog refused: {}", describe(&command));
+                tracing::warn!(%refusal, "the catalog rejected {}", describe(&command));
                 refused.push(command);
             }
             Ok(Ok(())) => report(&command),
@@ -175,7 +171,7 @@ async fn pass(
     Ok(version)
 }
 
-/// From here on, the catalog's tags win for instances that were registered up to `version`.
+/// Marks registrations up to `version` as synced, after which the catalog's tags take precedence.
 async fn confirm_tags(local: &Local, version: u64, refused: &[Command]) {
     let service = |command: &Command| match command {
         Command::Register(registration) => registration.service.as_ref().map(RowId::of_service),
@@ -186,11 +182,11 @@ async fn confirm_tags(local: &Local, version: u64, refused: &[Command]) {
         state.tag_overrides.confirm(version, &rejected, |id| state.services.contains_key(id))
     });
     let Some((text, data_dir)) = record.zip(local.shared.settings.data_dir.clone()) else { return };
-    // Fails only while the agent stops; the next start then writes the same tags again.
+    // Fails only during shutdown; the next start then writes the same tags again.
     drop(tokio::task::spawn_blocking(move || TagOverrides::save(&data_dir, &text)).await);
 }
 
-/// Logs a command that was carried out, in the official words.
+/// Logs an applied command with Consul's messages.
 fn report(command: &Command) {
     match command {
         Command::Register(Registration { service: Some(service), .. }) => {
@@ -213,7 +209,7 @@ fn report(command: &Command) {
     }
 }
 
-/// A command as text for the log. It contains only ids.
+/// Describes a command for the log, using only IDs.
 fn describe(command: &Command) -> String {
     match command {
         Command::Register(Registration { service: Some(service), .. }) => {

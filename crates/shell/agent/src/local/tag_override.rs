@@ -1,8 +1,8 @@
-//! Whose tags an instance with `EnableTagOverride` has.
+//! Tag ownership for instances with `EnableTagOverride`.
 //!
-//! A registration at the agent writes its tags. From then on the catalog's tags win, until the next
-//! registration. A restart or a reload counts as one only if the registered tags differ from those
-//! last written, which a file in the data directory records.
+//! Registering with the agent writes the instance's tags. The catalog's tags then take precedence
+//! until the next registration. A restart or reload counts as a registration only if the tags
+//! differ from those last written, which are recorded in the data directory.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,9 +25,9 @@ type Record = (Str, Str, Vec<Str>);
 pub(super) struct TagOverrides {
     /// The tags of the last registration that reached the catalog.
     written: BTreeMap<RowId, Vec<Str>>,
-    /// Registrations that have not: the registry's version after each, and its tags.
+    /// Unsynced registrations, each with its registry version and tags.
     pending: BTreeMap<RowId, (u64, Vec<Str>)>,
-    /// Whether `written` differs from the file.
+    /// `true` if `written` differs from the file.
     is_dirty: bool,
 }
 
@@ -48,7 +48,7 @@ impl TagOverrides {
         Self { written: records.into_iter().map(entry).collect(), ..Self::default() }
     }
 
-    /// Writes what [`Self::confirm`] returned. Blocks.
+    /// Persists the content returned by [`Self::confirm`]. Blocks.
     pub(super) fn save(data_dir: &Path, text: &str) {
         if let Err(error) = replace_file(&data_dir.join(FILE), text.as_bytes()) {
             tracing::warn!(%error, "a restart may reset the tags of services with EnableTagOverride");
@@ -76,7 +76,7 @@ impl TagOverrides {
         self.is_dirty |= self.written.remove(id).is_some();
     }
 
-    /// Whether the agent's tags still have to be written.
+    /// Returns `true` if the agent's tags have yet to be synced.
     pub(super) fn is_pending(&self, id: &RowId) -> bool {
         self.pending.contains_key(id)
     }
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_registration_stays_pending_until_a_sync_that_saw_it_succeeds() {
+    fn registration_stays_pending_until_synced() {
         let row =
             NodeService { enable_tag_override: true, ..NodeService::new("a".into(), "a".into()) };
         let (id, mut overrides) = (RowId::plain("a"), TagOverrides::default());

@@ -1,4 +1,4 @@
-//! A catalog for tests: a real store behind the trait, which can be told to fail.
+//! Test catalog, backed by a real store, with failure injection.
 
 use std::{
     collections::BTreeSet,
@@ -18,7 +18,7 @@ use state::{Command, Envelope, FORMAT, Reply, RequestId, Store, query};
 
 use super::{Catalog, CatalogRows, Settings, Written};
 
-/// A node's settings without a data directory; scripts are off.
+/// Returns settings without a data directory and with scripts disabled.
 pub(super) fn settings() -> Settings {
     let node: Node = serde_json::from_value(json!({
         "ID": "11111111-1111-1111-1111-111111111111", "Node": "alpha-node", "Address": "127.0.0.1",
@@ -39,13 +39,12 @@ pub(super) fn settings() -> Settings {
     }
 }
 
-/// One server, in memory.
+/// In-memory, single-server catalog.
 pub(super) struct TestCatalog {
     /// The agent's partition.
     pub(super) partition: Str,
     store: Mutex<(Store, u64)>,
-    /// Shown instead of the store until the first command, as by a server that has not replayed its
-    /// log yet.
+    /// Rows returned until the first command, simulating a server that has not replayed its log.
     pub(super) behind: Mutex<Option<CatalogRows>>,
     /// Number of further commands that will fail.
     pub(super) failures: AtomicUsize,
@@ -66,14 +65,14 @@ impl Default for TestCatalog {
 }
 
 impl TestCatalog {
-    /// The statuses of a node's checks by id.
+    /// Returns the ID and status of each of the node's checks.
     pub(super) fn statuses(&self) -> Vec<(String, CheckStatus)> {
         let rows = self.node_rows("alpha-node");
         let status = |text: &str| CheckStatus::parse(text).unwrap();
         rows.checks.iter().map(|row| (row.check_id.to_string(), status(&row.status))).collect()
     }
 
-    /// The ids of a node's services.
+    /// Returns the IDs of the node's services.
     pub(super) fn services(&self) -> Vec<String> {
         self.node_rows("alpha-node").services.iter().map(|row| row.id.to_string()).collect()
     }
@@ -88,7 +87,7 @@ impl TestCatalog {
         store.0.apply(index, &envelope).reply
     }
 
-    /// What the catalog shows of a node.
+    /// Returns the catalog's rows for `node`.
     pub(super) fn node_rows(&self, node: &str) -> CatalogRows {
         if let Some(rows) = &*self.behind.lock().unwrap() {
             return rows.clone();

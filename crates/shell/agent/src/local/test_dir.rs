@@ -1,4 +1,4 @@
-//! A directory of its own for each test, removed with it.
+//! Per-test temporary directories.
 
 use std::{
     fs,

@@ -1,4 +1,4 @@
-//! The registry as the HTTP API and the start of the agent use it.
+//! Tests of the registry through the interface used by the HTTP API and agent startup.
 
 mod empty_values;
 mod reserved;
@@ -29,9 +29,9 @@ async fn register_check(local: &Local, body: Value) -> Result<(), LocalError> {
     local.register_check(CheckDefinition::decode(&body).unwrap(), Source::Api).await
 }
 
-/// The future's output. The test fails if it takes too long.
+/// Awaits `future`, panicking after 30 seconds.
 async fn soon<F: Future>(future: F) -> F::Output {
-    tokio::time::timeout(Duration::from_secs(30), future).await.expect("it takes too long")
+    tokio::time::timeout(Duration::from_secs(30), future).await.expect("timed out")
 }
 
 fn open(dir: &TestDir) -> Local {
@@ -54,10 +54,10 @@ fn status<'a>(
     (&check.status, &check.output)
 }
 
-/// The request bodies of the recorded official walkthrough, and how `/v1/agent/checks` then shows
-/// the sidecar.
+/// Replays the requests of the recorded Consul walkthrough and compares the sidecar's
+/// `/v1/agent/checks` output.
 #[tokio::test]
-async fn the_official_example() {
+async fn matches_consul_walkthrough() {
     let local = memory();
     register(
         &local,
@@ -107,21 +107,21 @@ async fn acknowledged_registrations_survive_a_kill() {
     local.deregister_service(DEFAULT, "db").await.unwrap();
     local.set_node_maintenance(true, "moving").await.unwrap();
     let (services, checks) = (local.services(DEFAULT), local.checks(DEFAULT));
-    // As after a kill, nothing is shut down in order.
+    // Simulate a kill by skipping orderly shutdown.
     std::mem::forget(local);
     let local = open(&dir);
     assert_eq!(local.services(DEFAULT), services);
     assert_eq!(ids(&local.checks(DEFAULT)), ids(&checks));
     assert_eq!(&*local.checks(DEFAULT)[&RowId::plain("mem")].notes, "n");
     assert_eq!(&*local.checks(DEFAULT)[&RowId::plain("_node_maintenance")].notes, "moving");
-    // Nobody knows yet whether the service is still well.
+    // The service's health is unknown after a restart.
     assert_eq!(&*local.checks(DEFAULT)[&RowId::plain("service:web")].status, "critical");
     local.deregister_service(DEFAULT, "web").await.unwrap();
     assert_eq!(ids(&open(&dir).services(DEFAULT)), [""; 0]);
 }
 
 #[tokio::test]
-async fn reports_survive_while_their_ttl_lasts() {
+async fn restores_ttl_state_until_expiry() {
     let dir = TestDir::new();
     let local = open(&dir);
     for (name, ttl) in [("long", "1h"), ("short", "1ns")] {
@@ -136,7 +136,7 @@ async fn reports_survive_while_their_ttl_lasts() {
 }
 
 #[tokio::test]
-async fn a_damaged_file_costs_only_its_service() {
+async fn corrupt_file_affects_only_its_service() {
     let dir = TestDir::new();
     let local = open(&dir);
     for name in ["web", "db"] {
@@ -160,7 +160,7 @@ async fn a_full_disk_changes_nothing() {
 }
 
 #[tokio::test]
-async fn errors_have_the_official_texts() {
+async fn error_messages_match_consul() {
     let local = memory();
     let text = |result: Result<(), LocalError>| result.unwrap_err().to_string();
     assert_eq!(text(register(&local, json!({})).await), "Missing service name");
@@ -191,7 +191,7 @@ async fn errors_have_the_official_texts() {
 }
 
 #[tokio::test]
-async fn sidecar_ports_are_given_out_in_order_and_kept() {
+async fn sidecar_ports_are_sequential_and_stable() {
     let ports = Some(21000..=21001);
     let local = Local::open(Settings { sidecar_ports: ports, ..settings() }).unwrap();
     let body =
@@ -218,7 +218,7 @@ async fn sidecar_ports_are_given_out_in_order_and_kept() {
 }
 
 #[tokio::test]
-async fn scripts_need_consent() {
+async fn scripts_must_be_enabled() {
     let open = |remote, local| {
         let mut settings = settings();
         settings.checks.enable_remote_scripts = remote;
@@ -260,7 +260,7 @@ async fn a_stored_script_that_is_no_longer_allowed_is_critical() {
 }
 
 #[tokio::test]
-async fn maintenance_comes_and_goes() {
+async fn toggles_maintenance_mode() {
     let local = memory();
     register(&local, json!({"Name": "web", "Tags": ["a"]})).await.unwrap();
     for _ in 0..2 {
@@ -316,7 +316,7 @@ async fn health_is_the_worst_of_service_and_node() {
 }
 
 #[tokio::test]
-async fn output_is_cut_to_its_limit() {
+async fn truncates_output_to_limit() {
     let mut settings = settings();
     settings.checks.output_max_size = 10;
     let local = Local::open(settings).unwrap();
@@ -324,14 +324,14 @@ async fn output_is_cut_to_its_limit() {
     local.update_ttl(DEFAULT, "c", CheckStatus::Passing, "0123456789abc").await.unwrap();
     let expected = "0123456789 ... (captured 10 of 13 bytes)";
     assert_eq!(&*local.checks(DEFAULT)[&RowId::plain("c")].output, expected);
-    // A runner may add a little to the limit: how much it left out.
+    // Runner output may exceed the limit by the allowance for a truncation notice.
     local.update_check(DEFAULT, "c", Outcome::critical("x".repeat(1000)));
     assert_eq!(status(&local.checks(DEFAULT), "c"), ("critical", &*"x".repeat(138)));
     local.update_check(DEFAULT, "unknown", Outcome::passing(""));
 }
 
 #[tokio::test]
-async fn existing_checks_are_replaced_when_asked() {
+async fn replaces_existing_checks_on_request() {
     let dir = TestDir::new();
     let local = open(&dir);
     let checks = json!([{"CheckID": "a", "TTL": "1m"}, {"CheckID": "b", "TTL": "1m"}]);
@@ -346,7 +346,7 @@ async fn existing_checks_are_replaced_when_asked() {
 }
 
 #[tokio::test]
-async fn files_win_are_not_stored_and_keep_checks_of_the_api() {
+async fn file_definition_overrides_api_but_keeps_api_checks() {
     let dir = TestDir::new();
     let local = open(&dir);
     register(&local, json!({"Name": "web", "Port": 1, "Check": {"TTL": "1m"}})).await.unwrap();
@@ -394,7 +394,7 @@ async fn a_reload_removes_what_files_no_longer_define() {
 }
 
 #[tokio::test]
-async fn a_caller_that_goes_away_leaves_nothing_half_done() {
+async fn cancelled_registration_still_completes() {
     let dir = TestDir::new();
     let local = open(&dir);
     let mut changes = local.subscribe();

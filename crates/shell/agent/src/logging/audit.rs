@@ -1,6 +1,6 @@
-//! The audit log: a line for each request to the HTTP API, and one for what became of it. A thread
-//! of its own writes them, so that a slow or full disk holds up nobody: what it cannot take is
-//! lost, and the agent's own log says so.
+//! The audit log: one line when an HTTP request starts and one when it completes. A dedicated
+//! thread writes them, so that a slow or full disk never blocks requests. Lines that do not fit are
+//! dropped, which is reported in the agent log.
 
 mod line;
 mod sink;
@@ -18,10 +18,10 @@ use sink::Place;
 
 use crate::StartError;
 
-/// Size of all lines that may wait to be written, in bytes.
+/// Maximum total size of queued lines, in bytes.
 const MOST: usize = 16 << 20;
 
-/// Where requests are written down; nowhere if the audit log is off. Clones share it.
+/// Handle to the audit log; a no-op if auditing is disabled. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct AuditLog {
     shared: Option<Arc<Shared>>,
@@ -30,14 +30,13 @@ pub struct AuditLog {
 #[derive(Debug)]
 struct Shared {
     worker: Worker<String>,
-    /// Size of the lines that wait, in bytes.
+    /// Total size of queued lines, in bytes.
     waiting: Arc<AtomicUsize>,
-    /// Lines that were lost since one was taken.
+    /// Number of lines dropped since the last one was queued.
     lost: AtomicUsize,
 }
 
 impl AuditLog {
-    /// Opens the files.
     pub(crate) fn open(sinks: &[AuditSink]) -> Result<Self, StartError> {
         if sinks.is_empty() {
             return Ok(Self::default());
@@ -66,7 +65,6 @@ impl AuditLog {
         Ok(Self { shared: Some(Arc::new(Shared { worker, waiting, lost })) })
     }
 
-    /// Whether requests are written down.
     pub fn is_on(&self) -> bool {
         self.shared.is_some()
     }
@@ -77,19 +75,19 @@ impl AuditLog {
         if shared.waiting.fetch_add(size, Ordering::Relaxed) + size > MOST {
             shared.waiting.fetch_sub(size, Ordering::Relaxed);
             if shared.lost.fetch_add(1, Ordering::Relaxed) == 0 {
-                tracing::error!("the audit log does not keep up with the requests: lines are lost");
+                tracing::error!("the audit log queue is full; dropping lines");
             }
             return;
         }
         let lost = shared.lost.swap(0, Ordering::Relaxed);
         if lost > 0 {
-            tracing::warn!(lost, "the audit log keeps up again");
+            tracing::warn!(lost, "the audit log has caught up");
         }
-        // It is closed only when the agent has stopped, and no request is answered any more.
+        // The worker closes only after the agent has stopped serving requests.
         let _ = shared.worker.send(line);
     }
 
-    /// Returns when all lines are written.
+    /// Waits until all queued lines are written.
     pub(crate) async fn close(&self) {
         if let Some(shared) = &self.shared {
             shared.worker.close().await;

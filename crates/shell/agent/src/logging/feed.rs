@@ -1,4 +1,4 @@
-//! The log as it is written, for those who want to follow it (`/v1/agent/monitor`).
+//! Live log stream for `/v1/agent/monitor`.
 
 use std::{
     sync::{
@@ -15,11 +15,11 @@ use tracing::{Level, level_filters::LevelFilter};
 
 /// Number of lines that a slow reader may lag behind before it misses some.
 const CAPACITY: usize = 512;
-/// The levels of the log, from the fewest lines to the most.
+/// Log levels, from least to most verbose.
 const LEVELS: [Level; 5] = [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG, Level::TRACE];
 
-/// Where lines of the log are published. Clones share it. While nobody reads, no lines are wanted,
-/// and none cost anything.
+/// Broadcasts log lines to subscribers. Clones share it. Without subscribers no level is enabled,
+/// so it costs nothing.
 #[derive(Clone, Debug)]
 pub struct LogFeed {
     shared: Arc<Shared>,
@@ -30,11 +30,11 @@ struct Shared {
     sender: broadcast::Sender<Arc<Line>>,
     /// Number of readers of each level, in the order of [`LEVELS`].
     readers: Mutex<[usize; LEVELS.len()]>,
-    /// How many of [`LEVELS`] somebody reads, counted from the first.
+    /// Number of leading [`LEVELS`] that are enabled.
     wanted: AtomicUsize,
 }
 
-/// A reader of the log. Dropping it ends the reading.
+/// A log subscription. Dropping it unsubscribes.
 #[derive(Debug)]
 pub struct LogReader {
     feed: LogFeed,
@@ -51,20 +51,20 @@ impl Default for LogFeed {
 }
 
 impl LogFeed {
-    /// The most detailed level that any reader wants.
+    /// Returns the most verbose level of any subscriber.
     pub fn wanted(&self) -> LevelFilter {
         let count = self.shared.wanted.load(Ordering::Relaxed);
         let level = count.checked_sub(1).and_then(|last| LEVELS.get(last));
         level.map_or(LevelFilter::OFF, |level| LevelFilter::from_level(*level))
     }
 
-    /// Hands a line to all readers.
+    /// Sends a line to all subscribers.
     pub fn publish(&self, line: Line) {
-        // An error only means that nobody reads.
+        // An error only means that there are no subscribers.
         let _ = self.shared.sender.send(Arc::new(line));
     }
 
-    /// Follows the log from now on, in as much detail as `level` says.
+    /// Subscribes to future lines up to `level`.
     pub fn subscribe(&self, level: Level) -> LogReader {
         let lines = self.shared.sender.subscribe();
         self.count(level, |count| count + 1);
@@ -87,8 +87,8 @@ impl LogFeed {
 }
 
 impl LogReader {
-    /// The next line of the reader's level. If the reader was too slow, one line stands for those
-    /// that it missed. `None` when the log has ended.
+    /// Returns the next line at the reader's level, or `None` once the feed is closed. Lines missed
+    /// by a slow reader are replaced by one warning.
     pub async fn next(&mut self) -> Option<Arc<Line>> {
         loop {
             match self.lines.recv().await {
@@ -106,7 +106,7 @@ fn missed(count: u64) -> Arc<Line> {
         at: SystemTime::now(),
         level: Level::WARN,
         module: "agent".to_owned(),
-        message: "lines of the log are left out: they came faster than they were read".to_owned(),
+        message: "log lines were dropped because the reader is too slow".to_owned(),
         fields: vec![("count", count.into())],
     })
 }
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn readers_get_what_they_want_and_the_most_curious_decides() {
+    async fn filters_per_reader_and_tracks_max_level() {
         let feed = LogFeed::default();
         assert_eq!(feed.wanted(), LevelFilter::OFF);
         feed.publish(line(Level::ERROR, "before"));
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_slow_reader_is_told_what_it_missed() {
+    async fn slow_reader_gets_dropped_line_count() {
         let feed = LogFeed::default();
         let mut reader = feed.subscribe(Level::INFO);
         for _ in 0..CAPACITY + 3 {

@@ -1,7 +1,6 @@
-//! `log_file` and the audit log: a file that makes room for the next one when it is old or large.
-//! The one that is written keeps its name; earlier ones have the time of their end in theirs,
-//! `consul-1766000000000000000.log`. Others may move the file away, too: the next line begins
-//! another one.
+//! Log file with rotation by age or size, used for `log_file` and the audit log. The active file
+//! keeps its name; rotated files include the rotation time, as in `consul-1766000000000000000.log`.
+//! If the file is moved externally, the next write creates a new one.
 
 use std::{
     fs::{self, File, Metadata, OpenOptions},
@@ -11,31 +10,28 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// Written by one thread at a time.
+/// A rotating log file, written by one thread at a time.
 #[derive(Debug)]
 pub struct LogFile {
     config: config::LogFile,
     file: File,
-    /// What tells it from all other files of the machine.
+    /// Device and inode number.
     identity: [u64; 2],
     since: SystemTime,
     bytes: u64,
-    /// Whether it can make room: a pipe or a terminal cannot.
+    /// `true` for a regular file. Pipes and terminals cannot be rotated.
     is_file: bool,
-    /// Whether the last write was short. Its rest belongs in the same file.
+    /// `true` after a short write, whose remainder must go to the same file.
     is_mid_write: bool,
 }
 
 impl LogFile {
-    /// Goes on with the file that is there, or begins one.
-    ///
-    /// # Errors
-    /// When it cannot be opened.
+    /// Opens the file for appending, creating it if needed.
     pub fn open(config: config::LogFile) -> io::Result<Self> {
         let file =
             OpenOptions::new().create(true).append(true).mode(config.mode).open(&config.path)?;
         let found = file.metadata()?;
-        // Not every file system knows when a file was made.
+        // Not every file system records a creation time.
         let since = found.created().unwrap_or_else(|_| SystemTime::now());
         let (identity, bytes) = (identity(&found), found.len());
         Ok(Self {
@@ -61,7 +57,7 @@ impl LogFile {
         Ok(())
     }
 
-    /// Whether there is another file in its place, or none.
+    /// Returns `true` if the path was removed or now refers to another file.
     fn is_moved(&self) -> bool {
         let there = fs::metadata(&self.config.path);
         self.is_file && there.map_or(true, |there| identity(&there) != self.identity)
@@ -120,7 +116,7 @@ impl LogFile {
                 .collect();
         ended.sort();
         let surplus = ended.len().saturating_sub(kept);
-        // One that cannot be removed does not keep the others.
+        // A failed removal does not stop the others.
         let oldest = ended.into_iter().take(surplus);
         let removed: Vec<_> = oldest.map(|(_, path)| fs::remove_file(path)).collect();
         removed.into_iter().collect()
@@ -134,8 +130,8 @@ fn identity(file: &Metadata) -> [u64; 2] {
 impl Write for LogFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let now = SystemTime::now();
-        // On a full disk, or without rights to the folder, the old file goes on: better too long
-        // than lost.
+        // If rotation fails (full disk, directory permissions), keep writing to the old file
+        // instead of losing lines.
         let _ = match self.is_moved() {
             _ if self.is_mid_write => Ok(()),
             true => self.begin(),
@@ -165,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_file_makes_room_and_the_oldest_go() {
+    fn rotates_and_prunes_oldest_files() {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("consul-notes.log"), "not ours").unwrap();
         let config = config::LogFile {
@@ -180,12 +176,12 @@ mod tests {
             log.write_all(line.as_bytes()).unwrap();
         }
         assert_eq!(fs::read_to_string(&config.path).unwrap(), "five\n");
-        // The notes, the one that is written, and two earlier ones.
+        // The unrelated file, the active log and two rotated logs.
         assert_eq!(names(folder.path()), 4);
         let mode = fs::metadata(&config.path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
 
-        // After a restart, a file goes on, and an old one makes room.
+        // After a restart the file is appended to, and rotated once it is too old.
         let mut log = LogFile::open(config::LogFile { max_bytes: None, ..config.clone() }).unwrap();
         log.write_all(b"six\n").unwrap();
         assert_eq!(fs::read_to_string(&config.path).unwrap(), "five\nsix\n");
@@ -196,10 +192,10 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_somebody_moves_away_is_followed_by_another() {
+    fn reopens_after_external_move() {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name);
-        // It looks like an earlier log, and cannot be removed.
+        // Named like a rotated log, but cannot be removed.
         fs::create_dir(path("consul-1.log")).unwrap();
         let config = config::LogFile {
             path: path("consul.log"),

@@ -1,4 +1,4 @@
-//! Binding sockets so that they answer wherever they are asked.
+//! Socket binding with dual-stack wildcard addresses and TCP keepalive.
 
 use std::{
     io,
@@ -8,20 +8,16 @@ use std::{
 
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
-/// How long a connection may be silent before its other end is asked whether it is still there, and
-/// the time between two such questions. Routers and load balancers forget silent connections, and a
-/// blocking query is silent for minutes.
+/// TCP keepalive idle time and probe interval. Routers and load balancers drop idle connections,
+/// and a blocking query is idle for minutes.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 /// Number of connections that may wait to be accepted.
 const BACKLOG: i32 = 1_024;
 
-/// Listens for TCP connections, which stay alive through silence.
-///
-/// # Errors
-/// When the address cannot be bound.
+/// Binds a non-blocking TCP listener with keepalive enabled.
 pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = bind(address, Type::STREAM, Protocol::TCP, |socket| {
-        // Connections of an earlier agent may still be ending.
+        // A previous agent's connections may still be in `TIME_WAIT`.
         socket.set_reuse_address(true)
     })?;
     // Accepted sockets inherit this.
@@ -51,7 +47,7 @@ pub(crate) fn bind(
     };
     if address.ip().is_unspecified() && address.is_ipv4() {
         match one((Ipv6Addr::UNSPECIFIED, address.port()).into()) {
-            // The machine has no IPv6, or another program has the port there only.
+            // IPv6 is unavailable, or another process holds the port for IPv6 only.
             Err(error) if is_missing(&error) => {}
             bound => return bound,
         }
@@ -73,10 +69,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_that_another_program_has_for_ipv6_only_is_shared() {
+    fn falls_back_to_ipv4_when_ipv6_port_is_taken() {
         let other = Socket::new(Domain::IPV6, Type::STREAM, Some(Protocol::TCP)).unwrap();
         other.set_only_v6(true).unwrap();
-        // Machines without IPv6 have nobody there.
+        // Skipped on hosts without IPv6.
         if other.bind(&SocketAddr::from((Ipv6Addr::LOCALHOST, 0)).into()).is_ok() {
             other.listen(1).unwrap();
             let port = other.local_addr().unwrap().as_socket().unwrap().port();
@@ -85,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn everywhere_means_both_families_and_silence_is_survived() {
+    fn wildcard_is_dual_stack_with_keepalive() {
         let listener = listen((Ipv4Addr::UNSPECIFIED, 0).into()).unwrap();
         let port = listener.local_addr().unwrap().port();
         listener.set_nonblocking(false).unwrap();
@@ -95,7 +91,7 @@ mod tests {
         let accepted = SockRef::from(&accepted);
         assert!(accepted.keepalive().unwrap());
         assert_eq!(accepted.tcp_keepalive_time().unwrap(), KEEPALIVE);
-        // Machines without IPv6 go on with IPv4.
+        // Hosts without IPv6 fall back to IPv4.
         if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
             TcpStream::connect((Ipv6Addr::LOCALHOST, port)).unwrap();
             assert_eq!(listener.accept().unwrap().1.ip(), Ipv6Addr::LOCALHOST);

@@ -1,11 +1,11 @@
-//! How many connections each client address has open, and what for.
+//! Per-client connection limits, with the last request seen on each connection.
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Length of the longest part of a [`Use`] that is remembered, in bytes.
+/// Maximum length of each field of a [`Use`], in bytes.
 const LONGEST: usize = 100;
 
 /// Connections, counted by client address.
@@ -19,11 +19,11 @@ pub struct Connections {
 struct Client {
     seats: BTreeMap<u64, Arc<Mutex<Use>>>,
     last: u64,
-    /// When [`Connections::may_tell`] last said yes.
+    /// Time at which [`Connections::may_tell`] last returned `true`.
     told: Option<Instant>,
 }
 
-/// One open connection; dropping it makes room for another one.
+/// Permit for one open connection, released on drop.
 #[derive(Debug)]
 pub struct Seat {
     connections: Connections,
@@ -32,23 +32,21 @@ pub struct Seat {
     used_for: Arc<Mutex<Use>>,
 }
 
-/// What the last request on a connection was; all parts are empty before the first one.
+/// The last request on a connection. All fields are empty before the first one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Use {
-    /// Its method.
     pub method: String,
-    /// Its path, without the query string.
+    /// Request path, without the query string.
     pub path: String,
-    /// What the program calls itself.
+    /// The `User-Agent` header.
     pub program: String,
 }
 
 impl Connections {
-    /// Counts a connection. `None` if `limit` connections from its address are open already. An
-    /// IPv4 address counts as the same when it is written as one of IPv6.
+    /// Acquires a permit, or returns `None` if `address` already has `limit` connections.
+    /// IPv4-mapped IPv6 addresses count as IPv4.
     pub fn take(&self, address: IpAddr, limit: usize) -> Option<Seat> {
         let address = address.to_canonical();
-        // A panic while the lock was held leaves the numbers usable.
         let mut clients = self.clients.lock();
         if clients.get(&address).map_or(0, |client| client.seats.len()) >= limit {
             return None;
@@ -60,7 +58,7 @@ impl Connections {
         Some(Seat { connections: self.clone(), address, number, used_for })
     }
 
-    /// What each open connection of an address was last used for.
+    /// Returns the last request on each open connection from `address`.
     pub fn uses(&self, address: IpAddr) -> Vec<Use> {
         let clients = self.clients.lock();
         let seats =
@@ -68,15 +66,14 @@ impl Connections {
         seats.map(|used| used.lock().clone()).collect()
     }
 
-    /// What each open connection was last used for, whoever has it.
+    /// Returns the last request on every open connection.
     pub fn all_uses(&self) -> Vec<Use> {
         let clients = self.clients.lock();
         let seats = clients.values().flat_map(|client| client.seats.values());
         seats.map(|used| used.lock().clone()).collect()
     }
 
-    /// Whether to tell the operator of an address that has connections open: at most once in
-    /// `pause`.
+    /// Returns `true` at most once per `pause` for a connected address, to rate-limit warnings.
     pub fn may_tell(&self, address: IpAddr, now: Instant, pause: Duration) -> bool {
         let mut clients = self.clients.lock();
         let Some(client) = clients.get_mut(&address.to_canonical()) else { return false };
@@ -87,7 +84,7 @@ impl Connections {
 }
 
 impl Seat {
-    /// Remembers a request, in place of the one before.
+    /// Records the connection's latest request.
     pub fn used_for(&self, method: &str, path: &str, program: &str) {
         let mut used = self.used_for.lock();
         remember(&mut used.method, method);
@@ -96,7 +93,7 @@ impl Seat {
     }
 }
 
-/// Takes over the beginning of a text. The memory of the one before is used again.
+/// Copies a truncated `from` into `to`, reusing its allocation.
 fn remember(to: &mut String, from: &str) {
     to.clear();
     to.push_str(&from[..from.floor_char_boundary(LONGEST)]);
@@ -133,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_that_went_are_forgotten() {
+    fn removes_address_after_last_connection() {
         let connections = Connections::default();
         let a = [10, 0, 0, 1].into();
         drop(connections.take(a, 1));
@@ -142,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_known_what_connections_are_for() {
+    fn records_last_request_per_connection() {
         let connections = Connections::default();
         let a = [10, 0, 0, 1].into();
         let seats = [connections.take(a, 2).unwrap(), connections.take(a, 2).unwrap()];
@@ -154,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_told_of_once_in_a_while() {
+    fn rate_limits_warnings_per_address() {
         let (connections, now, pause) =
             (Connections::default(), Instant::now(), Duration::from_secs(60));
         let a = [10, 0, 0, 1].into();

@@ -1,6 +1,5 @@
-//! The DNS listener: sockets, threads and recursors around the pure answers of the `dns` crate.
-//! Answers come from the store of the server inside this agent as it stands: by default, DNS
-//! answers may be stale.
+//! The DNS listener: sockets, threads and recursors around the pure `dns` crate. Answers come from
+//! the embedded server's local store, because DNS allows stale reads by default.
 
 mod datagrams;
 mod framing;
@@ -37,8 +36,7 @@ use crate::{OwnTokens, RateLimiter, Rpc};
 
 pub(crate) use sockets::DnsSockets;
 
-/// Number of questions that recursors work on at a time. Further ones are answered with a failure
-/// at once.
+/// Maximum number of concurrent recursive queries. Further ones fail immediately with SERVFAIL.
 const MAX_RECURSIONS: usize = 1_024;
 
 /// The settings of the listener, apart from its sockets.
@@ -50,7 +48,7 @@ pub(crate) struct Settings {
     pub(crate) datacenter: String,
     /// This node's name.
     pub(crate) node: Str,
-    /// The agent's partition in lower case, which is meant by names without one.
+    /// The agent's partition in lower case; the default for names without one.
     pub(crate) partition: String,
     /// `translate_wan_addrs`.
     pub(crate) translate_wan: bool,
@@ -62,19 +60,18 @@ pub(crate) struct Dns {
     shared: Arc<Shared>,
 }
 
-/// The way to answers, and whose rights count: DNS has no tokens, so the agent's own do.
+/// Dependencies for answering queries. DNS requests carry no token, so the agent's DNS token
+/// applies.
 #[derive(Clone, Debug)]
 pub(crate) struct Asking {
-    /// The way into the cluster.
     pub(crate) cluster: ClusterClient,
-    /// The agent's tokens.
     pub(crate) tokens: OwnTokens,
     /// A DNS request that reads the store counts as one read.
     pub(crate) limiter: RateLimiter,
     pub(crate) metrics: Arc<Metrics>,
 }
 
-/// Answers from what this agent's store holds now. `None` if nobody is known by the agent's token.
+/// Local data source for DNS answers. Lookups return `None` if the agent's token is unknown.
 trait Source:
     TryLookup<ServiceQuery>
     + TryLookup<query::IngressInstances>
@@ -88,18 +85,18 @@ trait Source:
 {
     fn execute(&self, wanted: Execution) -> Option<Result<Executed, NoQuery>>;
 
-    /// Whether the rate limit lets a request make this read.
+    /// Returns `true` if the rate limiter admits this read.
     fn admits(&self, _read: &'static str) -> bool {
         true
     }
 
-    /// Where the times of queries are recorded.
+    /// Returns the registry for query timings, if any.
     fn metrics(&self) -> Option<&Metrics> {
         None
     }
 }
 
-/// How a question came.
+/// Transport and source address of a query.
 #[derive(Clone, Copy, Debug)]
 struct Sender {
     transport: Transport,
@@ -121,11 +118,11 @@ impl fmt::Debug for Shared {
     }
 }
 
-/// Answers questions on `sockets` until `stopping` is cancelled; `tasks` counts the threads and
-/// tasks. Must be called within a tokio runtime.
+/// Serves DNS on `sockets` until `stopping` is cancelled. Threads and tasks are tracked by `tasks`.
+/// Requires a Tokio runtime.
 ///
 /// # Errors
-/// A configured domain that is no domain name, or a system that refuses another thread.
+/// Fails if a configured domain is invalid or a thread cannot be spawned.
 pub(crate) fn serve(
     sockets: DnsSockets,
     asking: Asking,
@@ -149,7 +146,7 @@ impl<Q: StoreQuery> TryLookup<Q> for Asking {
         }
         let caller = tokens.dns_caller();
         cluster.identify(&caller).ok()?;
-        // A client without the right to see something is answered as if it did not exist.
+        // Data that the token may not read is treated as nonexistent.
         Some(cluster.query_stale(&caller, query).unwrap_or_else(|_| Q::Rows::denied()))
     }
 }
@@ -244,10 +241,10 @@ fn zone(settings: Settings) -> Result<Zone, InvalidDomain> {
 }
 
 impl Dns {
-    /// Answers by another configuration from now on.
+    /// Applies new settings.
     ///
     /// # Errors
-    /// [`InvalidDomain`]; the old configuration stays.
+    /// Fails on an invalid domain, leaving the old settings in effect.
     pub(crate) fn reload(&self, settings: Settings) -> Result<(), InvalidDomain> {
         let next = Arc::new(zone(settings)?);
         *self.shared.zone.write() = next;
@@ -260,12 +257,12 @@ impl Shared {
         self.zone.read().clone()
     }
 
-    /// Permission to ask recursors, unless too many questions wait for them.
+    /// Acquires a recursion permit, unless the limit is reached.
     fn recursion(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.recursions).try_acquire_owned().ok()
     }
 
-    /// What to do about a packet.
+    /// Processes a packet and returns the next action.
     fn step(&self, packet: &[u8], sender: Sender) -> Step {
         let (transport, began) = (sender.transport, raft::rt::now());
         let step =
@@ -287,7 +284,8 @@ impl Shared {
         })
     }
 
-    /// Runs `act` with one version of the configuration, so that an answer does not mix two.
+    /// Runs `act` with one snapshot of the configuration, so that a concurrent reload cannot affect
+    /// the response.
     fn respond<T>(
         &self,
         moment: Moment,

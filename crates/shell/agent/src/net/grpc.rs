@@ -1,4 +1,4 @@
-//! The gRPC listeners: HTTP/2 in clear or over TLS, with the services that the server supplies.
+//! The gRPC listeners, which serve the server's routes over plaintext or TLS HTTP/2.
 
 use std::{io, net::IpAddr, sync::Arc, time::Duration};
 
@@ -21,23 +21,23 @@ use crate::{Connections, Prefaced, Seat};
 
 /// First byte of a TLS handshake record.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// How long a client may take for each of: its first byte, the TLS handshake, the HTTP/2 preface.
+/// Timeout for each of the first byte, the TLS handshake and the HTTP/2 preface.
 const HANDSHAKE: Duration = Duration::from_secs(10);
-/// How long running calls may take to end when the agent stops.
+/// Grace period for in-flight calls on shutdown.
 const DRAIN: Duration = Duration::from_secs(5);
-/// Number of connections from one client address that may be open without having sent their HTTP/2
-/// preface. It is generous, because many peers behind a gateway have one address.
+/// Maximum number of connections per client address that have not yet sent the HTTP/2 preface.
+/// Generous, because peers behind a gateway share an address.
 const HANDSHAKES_PER_CLIENT: usize = 100;
-/// Number of concurrent streams on a connection; official builds announce the same.
+/// Maximum number of concurrent streams per connection, as in Consul.
 const MAX_STREAMS: u32 = 2_048;
 
-/// What every connection needs.
+/// State shared by all gRPC connections.
 #[derive(Clone)]
 pub(crate) struct Grpc {
     routes: Routes,
     tls: Arc<ListenerTls>,
     handshakes: Connections,
-    /// After how much silence a connection is tested, and how long the client may take to answer.
+    /// HTTP/2 keepalive interval and timeout.
     keepalive: [Duration; 2],
     tasks: TaskTracker,
     stopping: CancellationToken,
@@ -57,8 +57,8 @@ impl Grpc {
         Self { routes, tls, handshakes, keepalive, tasks, stopping }
     }
 
-    /// Accepts connections until the agent stops. Unless `tls_only`, clients may come with or
-    /// without TLS.
+    /// Accepts connections until the agent stops. Unless `tls_only`, both plaintext and TLS are
+    /// accepted.
     pub(crate) fn serve(&self, listener: TcpListener, tls_only: bool) {
         let this = self.clone();
         self.tasks.spawn(async move {
@@ -82,7 +82,7 @@ impl Grpc {
     fn spawn(&self, stream: TcpStream, client: IpAddr, tls_only: bool) {
         let this = self.clone();
         let Some(seat) = this.handshakes.take(client, HANDSHAKES_PER_CLIENT) else {
-            tracing::debug!(%client, "gRPC connection dropped: too many without handshake");
+            tracing::debug!(%client, "gRPC connection dropped: too many pending handshakes from this client");
             return;
         };
         self.tasks.spawn(async move {
@@ -109,15 +109,15 @@ impl Grpc {
         }
     }
 
-    /// Shakes hands. Which certificate is shown, and whether the client needs one, depends on the
-    /// server name that it asks for.
+    /// Performs the TLS handshake. SNI selects the certificate and whether a client certificate is
+    /// required.
     async fn secure(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let config = self.tls.grpc(hello.client_hello().server_name());
         hello.into_stream(config).await
     }
 
-    /// Waits for the client's next step. An error if it takes too long; `None` if the agent stops.
+    /// Runs a handshake step with a timeout. Returns `None` if the agent stops.
     async fn in_time<T>(&self, step: impl Future<Output = io::Result<T>>) -> io::Result<Option<T>> {
         tokio::select! {
             done = tokio::time::timeout(HANDSHAKE, step) => Ok(Some(done??)),
@@ -144,7 +144,7 @@ impl Grpc {
             ended = connection.as_mut() => return ended.map_err(io::Error::other),
             () = self.stopping.cancelled() => connection.as_mut().graceful_shutdown(),
         }
-        // Clients may keep calls open for ever, so there is a limit.
+        // Streams can stay open indefinitely, so bound the wait.
         match tokio::time::timeout(DRAIN, connection.as_mut()).await {
             Ok(ended) => ended.map_err(io::Error::other),
             Err(_) => Ok(()),

@@ -1,5 +1,5 @@
-//! Binding: every port is bound before anything else is done, so that a port in use leaves nothing
-//! half started.
+//! Binds all ports at the beginning of startup, so that a port conflict leaves nothing partly
+//! started.
 
 use std::{
     fs, io,
@@ -20,40 +20,36 @@ use crate::{
 /// A socket that clients connect to.
 #[derive(Debug)]
 pub enum Listener {
-    /// TCP.
     Tcp(TcpListener),
-    /// A Unix socket.
     Unix(UnixListener),
 }
 
 /// The bound sockets of the HTTP API.
 #[derive(Debug)]
 pub struct ApiListeners {
-    /// In clear.
+    /// Plaintext listeners.
     pub http: Vec<Listener>,
-    /// Over TLS; the handshake is done by [`crate::Agent::secure`].
+    /// TLS listeners; [`crate::Agent::secure`] performs the handshake.
     pub https: Vec<Listener>,
 }
 
 /// Every bound socket of an agent.
 #[derive(Debug)]
 pub(crate) struct Listeners {
-    /// The HTTP API.
     pub(crate) api: ApiListeners,
     /// The DNS sockets, for UDP and TCP.
     pub(crate) dns: DnsSockets,
-    /// gRPC with or without TLS. Peers may dial either port with TLS; the first byte tells which it
-    /// is.
+    /// gRPC with or without TLS, detected from the first byte. Peers may dial either port with TLS.
     pub(crate) grpc: Vec<TcpListener>,
     /// gRPC over TLS.
     pub(crate) grpc_tls: Vec<TcpListener>,
 }
 
 impl Listeners {
-    /// Binds what the configuration asks for.
+    /// Binds all configured listeners.
     ///
     /// # Errors
-    /// The first address that cannot be bound, with the setting that chooses it.
+    /// Names the first address that cannot be bound and its setting.
     pub(crate) fn bind(config: &AgentConfig) -> Result<Self, StartError> {
         for (setting, ip) in addresses(config) {
             require_own(setting, ip)?;
@@ -76,7 +72,7 @@ impl Listeners {
     }
 }
 
-/// Every address to which this agent is bound, with the setting that says so.
+/// Returns every bind address with the name of its setting.
 fn addresses(config: &AgentConfig) -> Vec<(&'static str, IpAddr)> {
     let (cluster, listeners) = (&config.cluster, &config.listeners);
     let mut all = vec![("bind_addr", cluster.bind), ("serf_lan", cluster.serf_lan_bind.ip())];
@@ -96,8 +92,8 @@ fn addresses(config: &AgentConfig) -> Vec<(&'static str, IpAddr)> {
     all
 }
 
-/// Refuses an address that is not this machine's. The system is asked instead of the list of
-/// interfaces, because it may allow addresses that are not there yet.
+/// Rejects an address that is not local. Tries to bind instead of listing interfaces, because the
+/// OS may allow non-local binds.
 fn require_own(setting: &'static str, ip: IpAddr) -> Result<(), StartError> {
     match UdpSocket::bind((ip, 0)) {
         Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {
@@ -141,8 +137,7 @@ fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
     TcpListener::from_std(bind::listen(address)?)
 }
 
-/// Binds a Unix socket. A socket file on which nobody listens is left over from a crash, and is
-/// replaced.
+/// Binds a Unix socket, replacing a stale socket file left by a crash.
 fn bind_unix(path: &PathBuf) -> io::Result<UnixListener> {
     let is_socket = fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket());
     if is_socket && std::os::unix::net::UnixStream::connect(path).is_err() {
@@ -156,11 +151,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mistyped_address_is_refused_with_those_that_are_there() {
-        // Reserved for examples, so that no machine has it.
+    fn rejects_nonlocal_address_and_lists_alternatives() {
+        // Reserved for documentation, so no host has it.
         let refusal = require_own("bind_addr", [198, 51, 100, 7].into()).unwrap_err().to_string();
         let rest =
-            refusal.strip_prefix("bind_addr 198.51.100.7 is no address of this machine; it has ");
+            refusal.strip_prefix("bind_addr 198.51.100.7 is not an address of this machine; available addresses: ");
         let named = rest.unwrap().split(", ").next().unwrap();
         assert!(require_own("bind_addr", named.parse().unwrap()).is_ok(), "{refusal}");
         assert!(require_own("bind_addr", [0, 0, 0, 0].into()).is_ok());

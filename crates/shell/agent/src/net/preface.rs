@@ -1,5 +1,4 @@
-//! The first bytes of an HTTP/2 connection must arrive in time. Keepalive watches only over what
-//! comes after them.
+//! Timeout for the HTTP/2 connection preface, which keepalive does not cover.
 
 use std::{
     io::{Error, ErrorKind, IoSlice, Result},
@@ -32,14 +31,12 @@ pub struct Prefaced<S> {
 #[derive(Debug)]
 struct Waiting {
     deadline: Pin<Box<Sleep>>,
-    /// Counts the connection against the limit for its client address, for as long as the preface
-    /// is missing.
+    /// Counts against the client's connection limit until the preface arrives.
     _seat: Option<Seat>,
 }
 
 impl<S> Prefaced<S> {
-    /// Wraps a stream from which nothing was read yet. `seat` is given back once the preface has
-    /// arrived.
+    /// Wraps a stream that has not been read yet. `seat` is released once the preface arrives.
     pub fn within(patience: Duration, stream: S, seat: Option<Seat>) -> Self {
         let waiting = Waiting { deadline: Box::pin(sleep(patience)), _seat: seat };
         Self { stream, missing: PREFACE, waiting: Some(waiting) }
@@ -110,7 +107,7 @@ mod tests {
     const PATIENCE: Duration = Duration::from_secs(10);
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_trickles_is_late() {
+    async fn slow_preface_times_out() {
         let (mut client, ours) = duplex(64);
         let mut prefaced = Prefaced::within(PATIENCE, ours, None);
         for byte in b"PRI * HT" {
@@ -123,7 +120,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn after_the_preface_a_client_may_be_silent() {
+    async fn no_timeout_after_preface() {
         let (mut client, ours) = duplex(64);
         let (seats, address) = (Connections::default(), [10, 0, 0, 1].into());
         let mut prefaced = Prefaced::within(PATIENCE, ours, seats.take(address, 1));

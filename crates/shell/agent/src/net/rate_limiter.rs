@@ -11,7 +11,7 @@ use metrics::{Metrics, Series};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-/// A bucket holds the tokens of this many seconds, as in Consul.
+/// Bucket capacity, in seconds' worth of tokens, as in Consul.
 const BURST_SECONDS: f64 = 10.0;
 
 /// A request that counts against a limit, with the name of its RPC in Consul.
@@ -23,7 +23,7 @@ pub enum Rpc {
     Write(&'static str),
 }
 
-/// A request over an enforced limit. Clients look for the words before the semicolon.
+/// A request over an enforced limit. Clients match on the text before the semicolon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RateLimited {
     /// A read, which another server could serve.
@@ -38,7 +38,7 @@ pub enum RateLimited {
     Write,
 }
 
-/// Decides which requests are over the limits. Clones share their buckets.
+/// The global request rate limiter. Clones share their buckets.
 #[derive(Clone, Debug)]
 pub struct RateLimiter {
     shared: Arc<Shared>,
@@ -93,7 +93,7 @@ impl RateLimiter {
         self.shared.is_enabled.store(limits.mode != RequestLimitMode::Disabled, Relaxed);
     }
 
-    /// Whether requests are counted at all.
+    /// Returns `true` unless the mode is `disabled`.
     pub fn is_enabled(&self) -> bool {
         self.shared.is_enabled.load(Relaxed)
     }
@@ -133,7 +133,6 @@ impl RateLimiter {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // A panic while the lock was held leaves the numbers usable.
         self.shared.state.lock()
     }
 }
@@ -143,7 +142,8 @@ impl Bucket {
         Self { rate, tokens: Self::capacity(rate), refilled: now }
     }
 
-    /// At least one token for any positive rate; otherwise a low rate would admit nothing.
+    /// Returns the bucket size: at least one token for any positive rate, or a low rate would admit
+    /// nothing.
     fn capacity(rate: f64) -> f64 {
         if rate > 0.0 { (rate.floor() * BURST_SECONDS).max(1.0) } else { 0.0 }
     }
@@ -166,7 +166,7 @@ mod tests {
 
     use super::*;
 
-    /// How many of 200 requests pass at each of these times, in seconds.
+    /// Returns how many of 200 requests are admitted at each of `times`, in seconds.
     fn admitted<const N: usize>(rate: f64, times: [u64; N]) -> [usize; N] {
         let start = Instant::now();
         let mut bucket = Bucket::full(rate, start);

@@ -1,5 +1,4 @@
-//! The files of Unix sockets: they are gone when the agent is, so that nobody tries to reach it
-//! there.
+//! Removal of Unix socket files at shutdown, so that clients do not connect to stale paths.
 
 use std::{fs, path::PathBuf};
 
@@ -10,7 +9,7 @@ use config::{ListenAddr, Listeners};
 pub(crate) struct SocketFiles(Vec<PathBuf>);
 
 impl SocketFiles {
-    /// To be called when the sockets are bound: only then are the files this agent's own.
+    /// Takes ownership of the socket files. Call this only after the sockets are bound.
     pub(crate) fn of(listeners: &Listeners) -> Self {
         let path = |address: &ListenAddr| match address {
             ListenAddr::Unix(path) => Some(path.clone()),
@@ -23,7 +22,7 @@ impl SocketFiles {
 impl Drop for SocketFiles {
     fn drop(&mut self) {
         for path in &self.0 {
-            // Whoever removed it wanted it gone.
+            // The file may already have been removed.
             let _ = fs::remove_file(path);
         }
     }

@@ -1,4 +1,4 @@
-//! What `consul exec` writes: where the job is, and what is to be run.
+//! The event payload and job specification that `consul exec` writes.
 
 use std::{fs::File, io::Write, os::unix::fs::OpenOptionsExt, time::Duration};
 
@@ -17,7 +17,7 @@ pub(super) struct Asked {
     pub(super) session: Str,
 }
 
-/// A job as it is written under its key.
+/// JSON form of a job in the KV store.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Written {
@@ -33,22 +33,22 @@ struct Written {
     wait: u64,
 }
 
-/// What is to be run.
+/// A decoded job specification.
 #[derive(Debug)]
 pub(super) struct Job {
     command: String,
     args: Vec<Str>,
     script: Vec<u8>,
-    /// How long the command waits for a sign of life.
+    /// Time that the CLI waits for output or a heartbeat.
     pub(super) wait: Duration,
 }
 
-/// A job made ready.
+/// A job prepared for execution.
 #[derive(Debug)]
 pub(super) struct Work {
     /// A program and its arguments.
     pub(super) args: Vec<Str>,
-    /// The file of a script, which stays as long as this.
+    /// Keeps the script file alive while the job runs.
     _script: Option<ShortLived>,
 }
 
@@ -57,7 +57,7 @@ impl Asked {
         serde_json::from_slice(payload).ok().filter(|asked: &Self| !asked.session.is_empty())
     }
 
-    /// The key of this name that belongs to the job.
+    /// Returns the key `name` under the job's prefix.
     pub(super) fn key(&self, name: &str) -> String {
         let parts = self.prefix.split('/').chain([&*self.session, name]);
         parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/")
@@ -75,7 +75,7 @@ impl Job {
         })
     }
 
-    /// The program to start: the one that is named, or a shell with the command or the script.
+    /// Prepares the command line: the explicit arguments, or a shell running the command or script.
     pub(super) fn work(&self) -> Result<Work, String> {
         if !self.args.is_empty() {
             return Ok(Work { args: self.args.clone(), _script: None });
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_job_is_read_as_the_command_writes_it() {
+    fn parses_event_and_job() {
         let asked = Asked::read(br#"{"Prefix":"_rexec","Session":"1-2"}"#).unwrap();
         assert_eq!(asked.key("job"), "_rexec/1-2/job");
         assert!(Asked::read(b"{}").is_none() && Asked::read(b"x").is_none());
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_is_there_as_long_as_it_is_needed() {
+    fn script_file_is_deleted_on_drop() {
         let job = Job::read(br#"{"Script":"ZWNobyBoaQ=="}"#).unwrap();
         let work = job.work().unwrap();
         let path = work.args[2].to_string();

@@ -1,4 +1,4 @@
-//! What a program prints, in the pieces in which `consul exec` hears of it.
+//! Splits a program's output into chunks for `consul exec`.
 
 use std::time::Duration;
 
@@ -8,15 +8,15 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// Size of the largest piece, in bytes.
+/// Maximum chunk size, in bytes.
 const LARGEST: usize = 4 * 1024;
-/// How long a smaller one waits for more.
+/// Idle time after which a partial chunk is flushed.
 const IDLE: Duration = Duration::from_millis(500);
 
-/// The output of a program that runs.
+/// Chunked reader of a running program's output.
 pub(super) struct Pieces<R> {
     output: R,
-    /// The longest time without a piece.
+    /// Maximum interval between chunks.
     wait: Duration,
     is_over: bool,
 }
@@ -26,8 +26,8 @@ impl<R: AsyncRead + Unpin> Pieces<R> {
         Self { output, wait, is_over: false }
     }
 
-    /// The next piece. An empty one is a sign of life: the command takes for lost what it hears
-    /// nothing of. `None` at the end.
+    /// Returns the next chunk, or `None` at EOF. An empty chunk is a heartbeat, without which the
+    /// CLI considers the node lost.
     pub(super) async fn next(&mut self) -> Option<Bytes> {
         let due = Instant::now() + self.wait;
         let mut piece = BytesMut::with_capacity(LARGEST);
@@ -51,11 +51,11 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn something_is_heard_in_time_however_a_program_prints() {
+    async fn emits_chunk_or_heartbeat_within_interval() {
         let (mut program, output) = tokio::io::duplex(LARGEST);
         let mut pieces = Pieces::new(output, Duration::from_secs(2));
         let print = async {
-            // Each sign comes before the last one has waited long enough to go alone.
+            // Each byte arrives before the idle timeout would flush the previous one.
             for _ in 0..20 {
                 program.write_all(b".").await.unwrap();
                 sleep(Duration::from_millis(400)).await;
@@ -76,7 +76,7 @@ mod tests {
         };
         let ((), sizes) = tokio::join!(print, hear);
         assert_eq!(sizes.iter().sum::<usize>(), 20 + LARGEST + 1);
-        assert!(sizes.contains(&0), "silence has its signs, too: {sizes:?}");
+        assert!(sizes.contains(&0), "silence produces heartbeats: {sizes:?}");
         assert_eq!(sizes[sizes.len() - 2..], [LARGEST, 1]);
     }
 }

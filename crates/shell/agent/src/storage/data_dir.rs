@@ -1,5 +1,5 @@
-//! The data directory belongs to one agent at a time: `<data_dir>/agent.lock` is locked as long as
-//! the agent runs, and contains its process id.
+//! Exclusive lock on the data directory. `<data_dir>/agent.lock` is locked while the agent runs and
+//! contains its process ID.
 
 use std::{
     fs::{DirBuilder, File, TryLockError},
@@ -11,21 +11,21 @@ use std::{
 use crate::StartError;
 
 const LOCK: &str = "agent.lock";
-/// Length of the longest process id, in digits.
+/// Maximum length of a process ID, in digits.
 const DIGITS: u64 = 20;
 
-/// The lock on a data directory. Dropping it lets another agent have the directory.
+/// The lock on a data directory, released on drop.
 #[derive(Debug)]
 pub(crate) struct DataDir {
     _lock: File,
 }
 
 impl DataDir {
-    /// Takes the directory before anything in it is read or changed. If it is made here, only the
-    /// agent's user may look into it.
+    /// Locks the directory, creating it with owner-only permissions if needed. Must precede any
+    /// other access.
     ///
     /// # Errors
-    /// When it cannot be made or written, or another agent has it.
+    /// Fails if it cannot be created or written, or another agent holds the lock.
     pub(crate) fn take(directory: &Path) -> Result<Self, StartError> {
         let failed = |path: &Path, cause| StartError::Data {
             path: path.to_owned(),
@@ -48,15 +48,14 @@ impl DataDir {
             }
             Err(TryLockError::Error(cause)) => return Err(failed(&path, cause)),
         }
-        // Only the lock counts; the process id in the file is for people. So an error, as on a full
-        // disk, does not matter.
+        // The process ID is only informational, so ignore errors such as a full disk.
         let _ = lock.set_len(0).and_then(|()| write!(lock, "{}", std::process::id()));
         Ok(Self { _lock: lock })
     }
 }
 
-/// The reason why a port is taken, if it is that this agent was started before: then its other
-/// ports would be taken as well, and choosing others is no help.
+/// Replaces a bind error with "already running" if another agent holds this data directory, since
+/// choosing other ports would not help.
 pub(crate) fn or_runs_already(error: StartError, directory: Option<&Path>) -> StartError {
     let lock = match (&error, directory) {
         (StartError::Bind { .. } | StartError::BindDns { .. }, Some(directory)) => {
@@ -74,7 +73,7 @@ pub(crate) fn or_runs_already(error: StartError, directory: Option<&Path>) -> St
     }
 }
 
-/// A refusal with the user whom it concerns: often it is not the one who typed the command.
+/// Adds the effective user to a permission error, as it often differs from the invoking user.
 fn with_user(cause: io::Error) -> io::Error {
     if cause.kind() != io::ErrorKind::PermissionDenied {
         return cause;
@@ -90,10 +89,10 @@ fn with_user(cause: io::Error) -> io::Error {
     io::Error::new(cause.kind(), format!("{cause} for the user {user}"))
 }
 
-/// The process that holds the lock, for an error message.
+/// Describes the process that holds the lock, for error messages.
 fn holder(lock: &File) -> String {
     let mut text = String::new();
-    // Another program may have written the file: if it is no number, nothing is shown.
+    // Another program may have written the file, so show only a valid number.
     let _ = lock.take(DIGITS).read_to_string(&mut text);
     text.parse::<u32>().map(|process| format!(" (process {process})")).unwrap_or_default()
 }
@@ -103,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_has_one_holder_who_is_named() {
+    fn second_lock_fails_and_names_the_holder() {
         let directory = tempfile::tempdir().unwrap();
         let first = DataDir::take(directory.path()).unwrap();
         let refused = DataDir::take(directory.path()).unwrap_err().to_string();

@@ -1,5 +1,5 @@
-//! The keys of gossip that this agent keeps: one pool for its datacenter, and one for all of them.
-//! They are in the official files, which only the agent's own user can read.
+//! Gossip keyrings for the LAN and WAN pools, persisted in Consul's file layout with owner-only
+//! permissions.
 
 use std::{
     fs::DirBuilder,
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use crate::{StartError, storage::small_file};
 
-/// Agents that share their keys.
+/// A gossip pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pool {
     /// The servers of all datacenters.
@@ -23,24 +23,23 @@ pub enum Pool {
     Lan,
 }
 
-/// What is to be done with a key.
+/// A keyring operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyChange {
-    /// Accept it.
+    /// Adds the key to the keyring.
     Install,
-    /// Use it from now on.
+    /// Makes the key the primary key.
     Use,
-    /// Accept it no longer.
     Remove,
 }
 
-/// Why a pool did not do it.
+/// Failure of a keyring operation in one pool.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PoolError {
-    /// The key cannot be read, so that nobody was asked.
+    /// The key is malformed, so the operation was not attempted.
     #[error("{0}")]
     Unreadable(KeyError),
-    /// Its agents refuse.
+    /// The pool rejected the operation.
     #[error("{0}")]
     Refused(String),
 }
@@ -54,13 +53,13 @@ pub struct Keyrings {
 #[derive(Debug)]
 struct Kept {
     pool: Pool,
-    /// `None` if the keys end with the agent.
+    /// `None` if the keyring is not persisted.
     file: Option<PathBuf>,
     keyring: Mutex<Keyring>,
 }
 
 impl Keyrings {
-    /// The keys of the files, or where there are none the configured one.
+    /// Loads the keyring files, falling back to the configured key.
     pub(crate) fn open(
         configured: &GossipKeys,
         data_dir: Option<&Path>,
@@ -72,7 +71,7 @@ impl Keyrings {
         Ok(Self { pools: Arc::new(pools) })
     }
 
-    /// The keys of each pool.
+    /// Returns the keys of each pool.
     pub fn list(&self) -> [(Pool, Result<Vec<GossipKey>, PoolError>); 2] {
         self.pools.each_ref().map(|kept| {
             let keys = kept.keyring.lock().keys().to_vec();
@@ -82,12 +81,12 @@ impl Keyrings {
         })
     }
 
-    /// Changes the keys of each pool. A pool that refuses stays as it was.
+    /// Applies a change to each pool. A pool that rejects it is left unchanged.
     pub fn change(&self, change: KeyChange, key: &str) -> [(Pool, Result<(), PoolError>); 2] {
         self.pools.each_ref().map(|kept| (kept.pool, kept.change(change, key)))
     }
 
-    /// Whether there are keys.
+    /// Returns `true` if gossip encryption is enabled.
     pub fn is_on(&self) -> bool {
         self.list().iter().any(|(_, keys)| keys.is_ok())
     }
@@ -161,9 +160,9 @@ impl Kept {
     }
 }
 
-/// The keys of a file: a JSON list of texts, the one in use first.
+/// Parses a keyring file: a JSON array of strings, primary key first.
 fn read(text: &str) -> Result<Keyring, String> {
-    // What serde says would repeat a key.
+    // The serde error could leak a key.
     let keys: Vec<String> = serde_json::from_str(text).map_err(|_| "it is no list of keys")?;
     let keys: Result<Vec<GossipKey>, KeyError> =
         keys.iter().map(|key| GossipKey::parse(key)).collect();
@@ -195,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_outlive_the_agent_in_files_of_its_own() {
+    fn persists_keys_in_owner_only_files() {
         let folder = tempfile::tempdir().unwrap();
         let open = |key| Keyrings::open(&configured(key), Some(folder.path())).unwrap();
         let keyrings = open(OLD);
@@ -215,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_key_there_is_nothing_to_change() {
+    fn rejects_changes_when_encryption_is_disabled() {
         let none = GossipKeys { first: None, in_memory: true };
         let keyrings = Keyrings::open(&none, None).unwrap();
         assert!(!keyrings.is_on());

@@ -1,4 +1,4 @@
-//! The node's UUID outlives restarts: `<data_dir>/node-id`.
+//! Persistence of the node's UUID in `<data_dir>/node-id`.
 
 use std::{fs, io::ErrorKind, path::Path};
 
@@ -6,7 +6,7 @@ use config::NodeId;
 
 use crate::{StartError, storage::small_file};
 
-/// The node's ID.
+/// The node's ID and its origin.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Settled {
     pub(crate) id: String,
@@ -15,18 +15,18 @@ pub(crate) struct Settled {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Origin {
-    /// The file had this ID.
+    /// Read from the file.
     Stored,
     Configured,
     Generated,
 }
 
-/// The node's id: the configured one, or else the stored one, or else `proposal`. The result is
-/// stored.
+/// Resolves and persists the node ID: the configured one, else the stored one, else the proposed
+/// one.
 ///
 /// # Errors
-/// When the file is damaged and no ID is configured. The catalog reserves the node's name for the
-/// old ID, so with a new one no registration would reach it.
+/// Fails if the file is corrupt and no ID is configured. The catalog reserves the node name for the
+/// old ID, so registrations with a new one would be rejected.
 pub(crate) fn settle(id: &NodeId, data_dir: Option<&Path>) -> Result<Settled, StartError> {
     let is_configured = matches!(id, NodeId::Configured(_));
     let origin = if is_configured { Origin::Configured } else { Origin::Generated };
@@ -78,7 +78,7 @@ mod tests {
     const NEW: &str = "22222222-2222-2222-2222-222222222222";
 
     #[test]
-    fn a_damaged_file_is_refused_and_left_as_it_is() {
+    fn rejects_corrupt_file_without_overwriting_it() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("node-id");
         let settle = |id: NodeId| settle(&id, Some(directory.path()));

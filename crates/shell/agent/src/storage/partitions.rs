@@ -1,6 +1,6 @@
-//! The partitions in which this node has rows: `<data_dir>/node-partitions`, one a line. An agent
-//! that was moved to another partition removes its rows from the former one, because nobody else
-//! would.
+//! Tracks the partitions in which this node is registered, one per line in
+//! `<data_dir>/node-partitions`. An agent moved to another partition deregisters from the former
+//! one, since nothing else would.
 
 use std::{
     path::{Path, PathBuf},
@@ -16,7 +16,7 @@ use crate::{
     storage::small_file,
 };
 
-/// Time between two attempts to leave a partition.
+/// Delay between deregistration attempts.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// The partitions that an agent was in before.
@@ -27,11 +27,8 @@ pub(crate) struct Former {
 }
 
 impl Former {
-    /// Reads the file, and adds `own` to it before anything is registered there. So an agent that
-    /// is moved twice before it could leave the first partition leaves both.
-    ///
-    /// # Errors
-    /// When the file cannot be read or written.
+    /// Reads the file and adds `own` before anything is registered there, so an agent that is moved
+    /// twice in quick succession leaves both former partitions.
     pub(crate) fn settle(own: &str, data_dir: Option<&Path>) -> Result<Self, StartError> {
         let Some(directory) = data_dir else { return Ok(Self::default()) };
         let path = directory.join("node-partitions");
@@ -46,22 +43,22 @@ impl Former {
         Ok(Self { partitions: known.into_iter().map(Str::from).collect(), file: Some(path) })
     }
 
-    /// Removes the rows of `node` from its former partitions, as soon as there is a leader. The
-    /// node is in its new partition already.
+    /// Deregisters `node` from its former partitions once there is a leader. `node` already carries
+    /// its new partition.
     pub(crate) async fn leave(self, node: &Node, cluster: &ClusterClient) {
         let Some(file) = self.file.filter(|_| !self.partitions.is_empty()) else { return };
         let mut is_told = false;
         for partition in &self.partitions {
             while let Err(error) = leave(partition, node, cluster).await {
                 if !std::mem::replace(&mut is_told, true) {
-                    tracing::warn!(%error, %partition, "this node is still registered in its former partition; leaving it is tried again");
+                    tracing::warn!(%error, %partition, "failed to deregister this node from its former partition; retrying");
                 }
                 tokio::time::sleep(RETRY).await;
             }
             tracing::info!(%partition, "this node has left its former partition");
         }
         if let Err(error) = small_file::replace(&file, &node.partition) {
-            tracing::warn!(%error, "the former partitions will be looked through at the next start, too");
+            tracing::warn!(%error, "failed to update node-partitions; former partitions will be checked again at the next start");
         }
     }
 }
@@ -84,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partitions_are_known_until_they_are_left() {
+    fn tracks_partitions_until_they_are_left() {
         let directory = tempfile::tempdir().unwrap();
         let settle = |own: &str| Former::settle(own, Some(directory.path())).unwrap().partitions;
         assert_eq!(settle("ops"), [""; 0].map(Str::from));

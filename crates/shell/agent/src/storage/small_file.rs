@@ -1,4 +1,4 @@
-//! Small texts in the data directory that outlive restarts.
+//! Atomic reads and writes of small text files in the data directory.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -8,7 +8,7 @@ use std::{
 
 use crate::StartError;
 
-/// Reads the text; empty if there is no such file.
+/// Reads the file, or returns an empty string if it does not exist.
 pub(crate) fn read(path: &Path) -> Result<String, StartError> {
     match fs::read_to_string(path) {
         Ok(text) => Ok(text),
@@ -17,13 +17,12 @@ pub(crate) fn read(path: &Path) -> Result<String, StartError> {
     }
 }
 
-/// Replaces the text. When this returns, the new text is on disk; after an error or a crash, the
-/// old or the new one is, as a whole.
+/// Replaces the file atomically. The new text is durable on success.
 pub(crate) fn replace(path: &Path, text: &str) -> Result<(), StartError> {
     replace_with(path, text, File::options().create(true).write(true).truncate(true))
 }
 
-/// Like [`replace`], for a text that only the agent's own user may read.
+/// Replaces the file like [`replace`], with owner-only permissions.
 pub(crate) fn replace_secret(path: &Path, text: &str) -> Result<(), StartError> {
     let mut options = File::options();
     options.create(true).write(true).truncate(true);
@@ -34,7 +33,7 @@ pub(crate) fn replace_secret(path: &Path, text: &str) -> Result<(), StartError> 
 
 fn replace_with(path: &Path, text: &str, options: &OpenOptions) -> Result<(), StartError> {
     let failed = |cause| StartError::Data { path: path.to_owned(), cause };
-    // Written to another file first: a full disk must not leave an empty one.
+    // Write to a temporary file first, so that a full disk cannot leave an empty one.
     let mut name = path.as_os_str().to_owned();
     name.push(".new");
     let new = Path::new(&name);

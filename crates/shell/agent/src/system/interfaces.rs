@@ -1,12 +1,11 @@
-//! The machine's addresses: those that templates and an agent without an address choose among.
+//! Network interface discovery, for address templates and default address selection.
 
 use std::{collections::BTreeSet, fs, net::IpAddr};
 
 use config::{Interface, InterfaceFlags};
 use nix::{ifaddrs, net::if_::InterfaceFlags as Flags, sys::socket::SockaddrStorage};
 
-/// Every address of every interface, in the order of the interfaces. Empty when the system does not
-/// tell.
+/// Returns all interface addresses in interface order, or none if the OS query fails.
 pub(crate) fn all() -> Vec<Interface> {
     let Ok(rows) = ifaddrs::getifaddrs() else { return Vec::new() };
     let routed = default_routes(&read("/proc/net/route"), &read("/proc/net/ipv6_route"));
@@ -15,7 +14,7 @@ pub(crate) fn all() -> Vec<Interface> {
     for row in rows {
         // An additional address may be called `eth0:1`.
         let name = row.interface_name.split(':').next().unwrap_or_default().to_owned();
-        // Each interface comes first with its link address, in the order of their numbers.
+        // Link-layer entries come first, ordered by interface index.
         let order = names.iter().position(|known| *known == name).unwrap_or_else(|| {
             names.push(name.clone());
             names.len() - 1
@@ -40,7 +39,7 @@ pub(crate) fn all() -> Vec<Interface> {
     found.into_iter().map(|(_, interface)| interface).collect()
 }
 
-/// The IP addresses of this machine's interfaces.
+/// Returns the IP addresses of this machine's interfaces.
 pub fn machine_addresses() -> Vec<IpAddr> {
     all().into_iter().map(|interface| interface.ip).collect()
 }
@@ -69,8 +68,8 @@ fn whole(ip: IpAddr) -> u8 {
     if ip.is_ipv4() { 32 } else { 128 }
 }
 
-/// The interfaces over which the machine reaches the rest of the world: those with the best default
-/// route of IPv4, or of IPv6 where IPv4 has none. The texts are the kernel's routing tables.
+/// Returns the interfaces with the lowest-metric IPv4 default route, falling back to IPv6. The
+/// arguments are the kernel's routing tables.
 fn default_routes(ipv4: &str, ipv6: &str) -> BTreeSet<String> {
     const UP: u32 = 1;
     const REJECT: u32 = 0x200;
@@ -107,14 +106,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_machine_has_its_own_address() {
+    fn finds_loopback_interface() {
         let own = all().into_iter().find(|at| at.ip == Ipv4Addr::LOCALHOST).unwrap();
         assert!(own.flags.loopback && own.flags.up);
         assert_eq!(own.prefix, 8);
     }
 
     #[test]
-    fn the_best_default_route_counts() {
+    fn lowest_metric_default_route_wins() {
         const HEAD: &str =
             "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n";
         const V6: &str = "00000000000000000000000000000000 00 00000000000000000000000000000000 00 fe800000000000000000000000000001 00000400 00000001 00000000 00000003     eth2\n\

@@ -1,4 +1,4 @@
-//! How many files and sockets this process may have open at a time.
+//! The process's file descriptor limit.
 
 use std::sync::OnceLock;
 
@@ -7,12 +7,11 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// The limit before it was raised.
 static FOUND: OnceLock<u64> = OnceLock::new();
 
-/// Raises the limit as far as the system allows this user. Systems begin with a low one for the
-/// sake of old programs; a thousand idle clients would use it up, and the store could not open a
-/// file for its snapshot.
+/// Raises the soft limit to the hard limit. With the low default, a thousand idle clients would
+/// leave no descriptor for writing a snapshot.
 pub fn allow_many_open_files() {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    // If the system refuses, the present limit has to do.
+    // On failure, keep the current limit.
     if current != maximum
         && setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).is_ok()
         && let Some(found) = current
@@ -21,14 +20,14 @@ pub fn allow_many_open_files() {
     }
 }
 
-/// The limit that this process found, if it was raised.
+/// Returns the original limit, if it was raised.
 pub(crate) fn found() -> Option<u64> {
     FOUND.get().copied()
 }
 
-/// Sets the limit for this process and the program that it may become.
+/// Sets the soft limit for this process and any program it executes. `None` selects the hard limit.
 pub(crate) fn limit(most: Option<u64>) {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    // A program with more open files is better than none.
+    // Best effort: run the program even if the limit cannot be set.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: most.or(maximum), maximum });
 }

@@ -1,4 +1,4 @@
-//! The time of day, by which certificates begin and end.
+//! Wall clock time, for certificate validity.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

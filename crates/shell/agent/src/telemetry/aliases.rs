@@ -18,7 +18,8 @@ const WITHOUT_HOST: [&str; 9] = [
 /// Gauges that always had it.
 const WITH_HOST: [&str; 2] = ["runtime.alloc_bytes", "runtime.num_goroutines"];
 
-/// The old names that differ from today's, each without labels and with the sum of its series.
+/// Returns gauges for the legacy names that differ from the current ones, unlabelled and summed
+/// over their series.
 pub(super) fn of(gauges: &[Gauge], names: &MetricNames, host: &str) -> Vec<Gauge> {
     let (old, host) =
         if names.host.is_empty() { (&WITH_HOST[..], host) } else { (&WITHOUT_HOST[..], "") };

@@ -4,10 +4,11 @@ use std::{io, net::SocketAddr};
 
 use tokio::net::UdpSocket;
 
-/// Sends `packet` to the first address that does not refuse it at once, and returns that socket.
+/// Sends `packet` to the first address that does not immediately reject it, and returns that
+/// socket.
 ///
-/// The search starts at the position `next` and leaves it after the address that was used. A remote
-/// host's refusal only shows at a later send; the next search then starts with another address.
+/// The search starts at `next` and advances it past the address used. A remote host's rejection
+/// only surfaces on a later send; the next search then starts with another address.
 pub(super) async fn send_first(
     addresses: &[SocketAddr],
     next: &mut usize,
@@ -40,7 +41,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_address_at_which_the_daemon_listens_is_found() {
+    async fn skips_addresses_without_a_listener() {
         let daemon = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         // A connected socket holds its port and refuses packets of others.
         let deaf = UdpSocket::bind("127.0.0.1:0").await.unwrap();

@@ -1,4 +1,4 @@
-//! What has a number at any moment, under the official names where there are any.
+//! The agent's gauges, using Consul's names where they exist.
 
 use std::collections::BTreeMap;
 
@@ -9,18 +9,14 @@ use tokio::runtime::Handle;
 use super::process::memory_bytes;
 use crate::{Agent, system::wall_clock::now};
 
-/// What tells gauges of one name from each other: names and values, in the official order, which
-/// statsd has in its names.
+/// Label names and values, in Consul's order, which determines statsd names.
 pub type Labels = Vec<(&'static str, String)>;
 
-/// One number.
+/// A gauge reading.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gauge {
-    /// What it is about.
     pub name: String,
-    /// The number.
     pub value: u64,
-    /// What tells it from others of its name.
     pub labels: Labels,
 }
 
@@ -36,7 +32,7 @@ impl Gauge {
     }
 }
 
-/// All but those of peerings, without the parts that their names share.
+/// Collects all gauges except those of peerings, without prefix or host name.
 pub(super) fn of_agent(agent: &Agent) -> Vec<Gauge> {
     let mut gauges = of_process();
     gauges.extend(of_servers(agent));
@@ -54,7 +50,7 @@ fn of_process() -> Vec<Gauge> {
         gauges.extend(names.map(|name| Gauge::new(name, bytes)));
     }
     if let Ok(runtime) = Handle::try_current() {
-        // The official build counts goroutines under this name. Our tasks correspond to them.
+        // Consul reports goroutines under this name; tasks are the equivalent.
         gauges.push(Gauge::new("runtime.num_goroutines", runtime.metrics().num_alive_tasks()));
     }
     gauges
@@ -105,14 +101,14 @@ fn of_rows(agent: &Agent) -> Vec<Gauge> {
     gauges
 }
 
-/// For how many seconds certificates are still good.
+/// Collects the remaining validity of certificates, in seconds.
 fn of_certificates(agent: &Agent) -> Vec<Gauge> {
     let left = |end: Timestamp| end.0.saturating_sub(now().0).max(0) / 1_000_000_000;
     let mut gauges = Vec::new();
     if let Ok(Some(roots)) = agent.cluster().query_stale(&Caller::Agent, &query::CaRootsGet)
         && let Some(root) = roots.roots.iter().find(|root| root.active)
     {
-        // The root itself signs.
+        // The root is also the signing certificate.
         let names = ["mesh.active-root-ca.expiry", "mesh.active-signing-ca.expiry"];
         gauges.extend(names.map(|name| Gauge::new(name, left(root.not_after))));
     }
@@ -121,7 +117,7 @@ fn of_certificates(agent: &Agent) -> Vec<Gauge> {
     gauges
 }
 
-/// Memory in use, in bytes, from `/proc`. Where that is missing, the gauges are left out.
+/// Returns resident memory in bytes, or `None` without `/proc`.
 fn resident_bytes() -> Option<u64> {
     memory_bytes("VmRSS:")
 }

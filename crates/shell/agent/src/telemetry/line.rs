@@ -1,19 +1,19 @@
-//! A metric as a line of the statsd protocol, and of DogStatsD, which has tags.
+//! Line formatting for the statsd and DogStatsD protocols.
 
 use std::fmt::Write;
 
 use metrics::Kind;
 
-/// Which protocol a sink speaks.
+/// A sink's wire protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Dialect {
     /// Values of labels become parts of the name.
     Statsd,
-    /// Labels become tags, beside these.
+    /// Labels become tags, in addition to these global tags.
     DogStatsd(Vec<String>),
 }
 
-/// What a number is.
+/// A statsd metric type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Type {
     Gauge,
@@ -31,7 +31,7 @@ impl From<Kind> for Type {
 }
 
 impl Dialect {
-    /// The line, with its end.
+    /// Formats one metric, including the trailing newline.
     pub(super) fn line<'l>(
         &self,
         name: &str,
@@ -46,7 +46,7 @@ impl Dialect {
         };
         let (mut name, mut tags) = (clean(name), Vec::new());
         match self {
-            // A name with an empty part is none to some who read these lines.
+            // Some consumers reject names with an empty component.
             Self::Statsd => labels.filter(|(_, value)| !value.is_empty()).for_each(|(_, value)| {
                 name.push('.');
                 name.push_str(&clean(value));
@@ -66,7 +66,7 @@ impl Dialect {
     }
 }
 
-/// A text without the signs that separate the parts of a line.
+/// Replaces the protocol's separator characters with `_`.
 fn clean(text: &str) -> String {
     let separates =
         |sign: char| sign.is_whitespace() || matches!(sign, ':' | '|' | '#' | ',' | '@');

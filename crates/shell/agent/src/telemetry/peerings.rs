@@ -1,5 +1,5 @@
-//! What is counted of each peering. `healthy` and `exported_services` have the official names and
-//! labels; the others are ours.
+//! Per-peering gauges. `healthy` and `exported_services` match Consul's names and labels; the
+//! others are extensions.
 
 use model::{
     Caller, PeeringState, Timestamp,
@@ -11,10 +11,11 @@ use state::query;
 
 use super::gauges::{Gauge, Labels};
 
-/// The gauges of all peerings; none where peering is off, or while nobody leads.
+/// Collects the gauges of all peerings, or none if the query fails, as when peering is disabled.
 pub(super) async fn peerings(cluster: &ClusterClient) -> Vec<Gauge> {
     let query = query::PeeringList { partition: ALL_PARTITIONS.into() };
-    // The agent asks for itself: metrics name the peers, and have a right of their own.
+    // Query as the agent: access to metrics, including peer names, is governed by a separate
+    // permission.
     let options = server::ReadOptions::STALE;
     let Ok(answer) = cluster.query(&Caller::Agent, &query, options).await else {
         return Vec::new();

@@ -1,5 +1,5 @@
-//! The `process_*` metrics that Prometheus client libraries export. They have no prefix, and
-//! `prefix_filter` does not apply to them. What the system does not report is left out.
+//! The standard Prometheus `process_*` metrics. They have no prefix and ignore `prefix_filter`.
+//! Values that the OS does not report are omitted.
 
 use std::{fs, time::Duration};
 
@@ -42,12 +42,12 @@ pub fn process_metrics() -> Vec<ProcessMetric> {
     all.into_iter().filter_map(known).collect()
 }
 
-/// A field of `/proc/self/status`, in bytes.
+/// Reads a field of `/proc/self/status`, in bytes.
 pub(super) fn memory_bytes(field: &str) -> Option<u64> {
     number_after("/proc/self/status", field)?.checked_mul(1024)
 }
 
-/// When the process started, in seconds since the Unix epoch.
+/// Returns the process start time, in seconds since the Unix epoch.
 fn start_time() -> Option<f64> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
     // `starttime` is the 20th field after the command's name, which may contain spaces.

@@ -1,5 +1,5 @@
-//! Sending metrics: each number that is counted or measured, and every ten seconds all gauges. A
-//! sink that cannot be reached is tried again; what was meant for it meanwhile is lost.
+//! Push sinks for metrics. Counters and samples are sent as they occur, gauges every ten seconds.
+//! An unreachable sink is retried, and metrics are dropped in the meantime.
 
 use std::{io, time::Duration};
 
@@ -17,18 +17,17 @@ use super::{
 };
 use crate::Agent;
 
-/// Number of measured numbers that may wait for a sink.
+/// Maximum number of measurements queued per sink.
 const QUEUE: usize = 4_096;
-/// Size of the largest packet, in bytes: larger ones would not fit through every network.
+/// Maximum packet size in bytes, chosen to fit common MTUs.
 const PACKET: usize = 1_400;
-/// How long a line waits for others to go with it.
+/// Maximum time that a line is buffered.
 const FLUSH: Duration = Duration::from_millis(100);
-/// Time between two looks at the gauges.
+/// Interval between gauge reports.
 const GAUGES: Duration = Duration::from_secs(10);
-/// Pause after a failure, and the longest time that connecting and sending may take.
+/// Timeout for connecting and sending, and the delay after a failure.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// How lines travel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Transport {
     Udp,
@@ -41,9 +40,9 @@ enum Connection {
     Unix(UnixDatagram),
 }
 
-/// A sink, and what is on its way there.
+/// A sink's connection and send buffer.
 struct Sink {
-    /// The setting that names it.
+    /// Name of the configuration key, for logging.
     setting: &'static str,
     address: String,
     transport: Transport,
@@ -51,15 +50,15 @@ struct Sink {
     connection: Option<Connection>,
     /// Position of the resolved UDP address that is tried first.
     next_address: usize,
-    /// When it may be tried again after the last failure.
+    /// Earliest time of the next attempt after a failure.
     again: Option<Instant>,
-    /// Whether the log says that it cannot be reached.
+    /// `true` once the sink has been logged as unreachable.
     is_down: bool,
     packet: String,
 }
 
 impl Agent {
-    /// Begins to send metrics to the configured sinks, until the agent stops.
+    /// Sends metrics to the configured sinks in the background until the agent stops.
     pub(crate) fn send_metrics(&self) {
         let config = self.first_config().telemetry.clone();
         let tagged = Dialect::DogStatsd(config.dogstatsd_tags);
@@ -126,7 +125,8 @@ impl Sink {
         }
     }
 
-    /// Datadog tags every metric with its host, and its dashboards expect names without it.
+    /// Removes the host name for DogStatsD: Datadog adds a host tag, and its dashboards expect
+    /// names without it.
     fn names(&self, names: MetricNames) -> MetricNames {
         match self.dialect {
             Dialect::Statsd => names,
@@ -156,19 +156,20 @@ impl Sink {
         if packet.is_empty() || self.again.is_some_and(|again| Instant::now() < again) {
             return;
         }
-        // That nobody takes a datagram is told with the next one.
+        // An undelivered datagram is only reported by the next send, so the first send proves
+        // nothing.
         let is_proof = self.connection.is_some();
         let sent = timeout(PATIENCE, self.try_send(packet.as_bytes())).await;
         let (setting, address) = (self.setting, &self.address);
         match sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(()) if self.is_down && is_proof => {
-                tracing::info!(setting, "metrics are sent again");
+                tracing::info!(setting, "metrics sink has recovered");
                 self.is_down = false;
             }
             Ok(()) => {}
             Err(error) => {
                 if !self.is_down {
-                    tracing::warn!(%error, setting, address, "metrics cannot be sent; it is tried again");
+                    tracing::warn!(%error, setting, address, "failed to send metrics; retrying");
                 }
                 self.is_down = true;
                 self.connection = None;
@@ -209,7 +210,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_sink_is_back_when_somebody_takes_what_is_sent() {
+    async fn sink_recovers_when_listener_returns() {
         let there = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let address = there.local_addr().unwrap().to_string();
         drop(there);

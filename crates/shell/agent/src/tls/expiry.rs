@@ -1,4 +1,4 @@
-//! How long the operator's certificates last: said when they are read, and again every hour.
+//! Expiry warnings for configured certificates, logged on load and then hourly.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use syntax::gotime;
 
 use crate::system::wall_clock::now;
 
-/// Time between two warnings, as in official builds.
+/// Interval between warnings, as in Consul.
 pub(crate) const EVERY: Duration = Duration::from_secs(3_600);
-/// A certificate that ends within this time (28 days, in nanoseconds) deserves a warning. For a
-/// short-lived one, the limit is 40 % of its lifetime.
+/// Remaining validity below which a warning is logged (28 days, in nanoseconds). Capped at 40% of
+/// the certificate's lifetime.
 const SOON: i64 = 28 * 86_400 * 1_000_000_000;
 
 /// A certificate file, and the period in which it is valid.
@@ -24,7 +24,7 @@ pub(crate) struct Dated {
     not_after: Timestamp,
 }
 
-/// The certificates in force.
+/// The currently loaded certificates.
 #[derive(Debug, Default)]
 pub(crate) struct Certificates(Mutex<Vec<Dated>>);
 
@@ -33,8 +33,8 @@ impl Dated {
         Self { file: file.clone(), not_before: chain.not_before, not_after: chain.not_after }
     }
 
-    /// A warning for the operator, if there is a reason. A certificate out of date is presented all
-    /// the same, because clients judge it by their own clocks.
+    /// Returns a warning if the certificate is invalid or about to expire. It is served regardless,
+    /// because clients validate it with their own clocks.
     fn trouble(&self, now: Timestamp) -> Option<String> {
         let (since, until) = (self.not_before.0, self.not_after.0);
         let left = until.saturating_sub(now.0);
@@ -57,18 +57,17 @@ impl Dated {
 }
 
 impl Certificates {
-    /// Replaces the certificates.
     pub(crate) fn replace(&self, certificates: Vec<Dated>) {
         *self.0.lock() = certificates;
     }
 
-    /// When the first of them ends.
+    /// Returns the earliest expiry time.
     pub(crate) fn first_end(&self) -> Option<Timestamp> {
         let certificates = self.0.lock();
         certificates.iter().map(|certificate| certificate.not_after).min()
     }
 
-    /// Logs a warning for each certificate that is out of date or will be soon.
+    /// Logs a warning for each certificate that is invalid or about to expire.
     pub(crate) fn warn(&self) {
         let now = now();
         for certificate in self.0.lock().iter() {
@@ -85,7 +84,7 @@ mod tests {
 
     const DAY: i64 = 86_400 * 1_000_000_000;
 
-    /// The warning for a certificate that is valid for `good_for` days, `after` days into them.
+    /// Returns the warning for a certificate valid for `good_for` days, at an age of `after` days.
     fn trouble(good_for: i64, after: i64) -> Option<String> {
         let file = TlsFile { key: "tls.https.cert_file", path: "/c.pem".into() };
         let (not_before, not_after) = (Timestamp(0), Timestamp(good_for * DAY));
@@ -93,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_is_announced_four_weeks_ahead() {
+    fn warns_four_weeks_before_expiry() {
         assert_eq!(trouble(365, 365 - 28), None);
         assert_eq!(
             trouble(365, 365 - 27).unwrap(),
@@ -105,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_short_lived_one_is_announced_at_40_percent() {
+    fn warns_at_40_percent_of_short_lifetime() {
         assert_eq!(trouble(10, 6), None);
         assert!(trouble(10, 7).is_some());
     }

@@ -1,5 +1,4 @@
-//! The operator's certificates: reads the files that the `tls` sections name, and says what is
-//! wrong with them.
+//! Loading and validation of the certificate files named in the `tls` sections.
 
 use std::{
     fs, io,
@@ -15,10 +14,10 @@ use pki::{
 
 use crate::tls::expiry::Dated;
 
-/// How deep the directories in a `ca_path` may nest.
+/// Maximum directory depth under `ca_path`.
 const MAX_DEPTH: usize = 16;
 
-/// A file that a `tls` section names and that cannot be used.
+/// An unusable file named in a `tls` section.
 #[derive(Debug, thiserror::Error)]
 #[error("{key}: {}: {cause}", path.display())]
 pub struct TlsFileError {
@@ -38,7 +37,7 @@ enum Cause {
     Mismatch(PathBuf),
     #[error("there is no file in this directory")]
     Empty,
-    #[error("the directories in it lie too deep")]
+    #[error("its subdirectories are nested too deeply")]
     TooDeep,
 }
 
@@ -49,11 +48,11 @@ pub(crate) struct TlsFiles {
     grpc: ListenerRules,
     /// Every certificate file, once each.
     pub(crate) certificates: Vec<Dated>,
-    /// Warnings, one line each, about what works but is likely a mistake.
+    /// One-line warnings about likely mistakes.
     pub(crate) warnings: Vec<String>,
 }
 
-/// Collected while the files are read.
+/// Certificates and warnings collected during loading.
 #[derive(Debug, Default)]
 struct Findings {
     certificates: Vec<Dated>,
@@ -61,12 +60,11 @@ struct Findings {
 }
 
 impl TlsFiles {
-    /// Reads all files, also those of `tls.internal_rpc`, which is not used yet: so a mistake shows
-    /// when it is made.
+    /// Reads all files, including those of the still unused `tls.internal_rpc`, so that mistakes
+    /// surface early.
     ///
     /// # Errors
-    /// The first file that is missing or unreadable, or a certificate and a key that do not belong
-    /// together.
+    /// Fails on the first missing or unreadable file, or mismatched certificate and key.
     pub(crate) fn read(config: &TlsConfig) -> Result<Self, TlsFileError> {
         let mut findings = Findings::default();
         let grpc = rules(&config.grpc, &mut findings)?;
@@ -76,7 +74,8 @@ impl TlsFiles {
         Ok(Self { https, grpc, certificates, warnings })
     }
 
-    /// The TLS rules of the listeners. `certificate` is the one that the cluster makes for itself.
+    /// Builds the listeners' TLS configurations. `certificate` is the cluster's own peering
+    /// certificate.
     pub(crate) fn configs(
         &self,
         certificate: &Arc<PeeringCertificate>,
@@ -150,8 +149,8 @@ fn read_authority(
     Ok(authority)
 }
 
-/// The files in a directory and below it, in alphabetical order. Symbolic links to directories are
-/// not followed, so that there are no loops.
+/// Collects files recursively in alphabetical order. Symlinks to directories are skipped to avoid
+/// loops.
 fn walk(
     named: &TlsFile,
     directory: &Path,
@@ -208,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_missing_or_no_pem_is_named_with_its_key() {
+    fn missing_or_invalid_file_error_names_the_setting() {
         let folder = tempfile::tempdir().unwrap();
         let (missing, junk) = (folder.path().join("missing.pem"), folder.path().join("junk.pem"));
         fs::write(&junk, "junk").unwrap();
@@ -228,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_walked_through_and_must_hold_something() {
+    fn ca_path_is_recursive_and_must_not_be_empty() {
         let folder = tempfile::tempdir().unwrap();
         let named = file("tls.https.ca_path", folder.path());
         let authority = TlsAuthority::Directory(named.clone());

@@ -1,4 +1,4 @@
-//! Telling of a change: a program reads it, or an address gets it.
+//! Delivery of watch results to script and HTTP handlers.
 
 use std::process::Stdio;
 
@@ -9,11 +9,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::checks::{HttpProbe, Program, Tail};
 
-/// Number of bytes of a handler's output that are kept.
+/// Maximum handler output retained, in bytes.
 const MAX_OUTPUT: usize = 4 * 1024;
 
-/// Tells the handler, and waits until it is done. What goes wrong goes to the log, and the next
-/// change is told all the same.
+/// Invokes the handler and waits for it. Failures are logged and do not stop the watch.
 pub(super) async fn tell(watch: &Watch, index: u64, news: &Value) {
     let mut text = news.to_string();
     text.push('\n');
@@ -32,7 +31,7 @@ pub(super) async fn tell(watch: &Watch, index: u64, news: &Value) {
     }
 }
 
-/// The log names the program and not its arguments, which may hold secrets.
+/// Runs a script handler. Only the program is logged, because its arguments may contain secrets.
 async fn tell_program(watch: &Watch, args: &[Str], index: u64, text: String) {
     let (kind, handler) = (&*watch.kind, args.first().map_or("", |program| &**program));
     match run(args, index, text).await {
@@ -48,7 +47,7 @@ async fn tell_program(watch: &Watch, args: &[Str], index: u64, text: String) {
     }
 }
 
-/// Runs a program to its end: how it failed, if it did, and the end of what it printed.
+/// Runs a program to completion and returns its failure, if any, and the tail of its output.
 async fn run(args: &[Str], index: u64, text: String) -> Result<(Option<String>, String), String> {
     let program = Program::start_with(args, |command| {
         command.stdin(Stdio::piped()).env("CONSUL_INDEX", index.to_string());
@@ -57,7 +56,7 @@ async fn run(args: &[Str], index: u64, text: String) -> Result<(Option<String>, 
     let stdin = child.stdin.take();
     let write = async {
         if let Some(mut stdin) = stdin {
-            // A program that does not read its input is none the worse for it.
+            // The program is not required to read its input.
             let _ = stdin.write_all(text.as_bytes()).await;
         }
     };

@@ -1,4 +1,4 @@
-//! Watches of prepared answers.
+//! Watch tests with scripted query results.
 
 use std::{
     collections::VecDeque,
@@ -19,7 +19,7 @@ use super::*;
 
 type Answers = VecDeque<Result<(u64, Value), String>>;
 
-/// Gives prepared answers in order; the watch is replaced when there are no more.
+/// Returns scripted results in order, then cancels the watch.
 #[derive(Clone)]
 struct Prepared {
     answers: Arc<Mutex<Answers>>,
@@ -33,7 +33,7 @@ impl Prepared {
         Self { answers, asked: Arc::default(), replaced: CancellationToken::new() }
     }
 
-    /// Runs a watch to its end; what it has asked for.
+    /// Runs a watch to completion and returns the indexes it requested.
     async fn follow(self, watch: &str) -> Vec<Option<u64>> {
         let following = follow(typed(watch), self.clone(), self.replaced.clone());
         timeout(PATIENCE, following).await.expect("the watch does not end");
@@ -60,7 +60,7 @@ fn typed(watch: &str) -> Watch {
 }
 
 #[tokio::test]
-async fn a_program_is_told_of_each_change_once() {
+async fn invokes_program_once_per_change() {
     let folder = tempfile::tempdir().unwrap();
     let record = folder.path().join("record");
     let line = format!("echo \"$CONSUL_INDEX $(cat)\" >> {}; exit 3", record.display());
@@ -68,12 +68,12 @@ async fn a_program_is_told_of_each_change_once() {
     let watch = format!("type = \"nodes\" args = [\"/bin/sh\", \"-c\", {line:?}]");
     let asked = Prepared::new(answers.map(Ok)).follow(&watch).await;
     assert_eq!(asked, [None, Some(5), Some(6)]);
-    // That it fails is no reason to stop telling it.
+    // A failing handler is still invoked for later changes.
     assert_eq!(std::fs::read_to_string(&record).unwrap(), "5 [1]\n7 [2]\n");
 }
 
 #[tokio::test]
-async fn a_program_that_reads_nothing_and_talks_a_lot_holds_nobody_up() {
+async fn noisy_program_ignoring_stdin_does_not_block() {
     let large = json!("x".repeat(1_000_000));
     let line = "head -c 1000000 /dev/zero";
     let watch = format!("type = \"nodes\" handler = {line:?}");
@@ -81,7 +81,7 @@ async fn a_program_that_reads_nothing_and_talks_a_lot_holds_nobody_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pauses_grow_while_there_is_no_answer() {
+async fn backoff_grows_on_repeated_errors() {
     let began = Instant::now();
     let answers = [(); 2].map(|()| Err("No cluster leader".to_owned()));
     let asked = Prepared::new(answers).follow("type = \"nodes\" args = [\"true\"]").await;
@@ -90,7 +90,7 @@ async fn pauses_grow_while_there_is_no_answer() {
 }
 
 #[tokio::test]
-async fn an_address_gets_the_change_and_its_index() {
+async fn http_handler_receives_result_and_index() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/changed", listener.local_addr().unwrap());
     let server = async {

@@ -1,4 +1,4 @@
-//! Peerings that end while the other cluster is away, and what may follow under their name.
+//! Deleting a peering while the peer is offline, and reusing its name afterwards.
 
 use agent::Agent;
 use model::{Caller, CheckStatus::Passing, PeeringState, Scope};
@@ -18,7 +18,7 @@ async fn delete(server: &Server, name: &str) {
     wait_for_state(server, name, None).await;
 }
 
-/// A cluster that can be away: it comes back with its data, at the same ports.
+/// A cluster that can be restarted with the same data and ports.
 struct Home {
     directory: tempfile::TempDir,
     ports: [String; 4],
@@ -68,7 +68,7 @@ async fn ends_with_all_that_came(server: &Server, peer: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dialer_that_was_away_hears_that_its_peering_was_deleted() {
+async fn offline_dialer_learns_of_deletion() {
     let (one, home) = (start("dc1").await, Home::new());
     let two = home.start().await;
     peer_up(one.server(), two.server()).await;
@@ -83,7 +83,7 @@ async fn a_dialer_that_was_away_hears_that_its_peering_was_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_acceptor_that_was_away_is_dialed_to_hear_that_its_peering_was_deleted() {
+async fn offline_acceptor_is_dialed_to_learn_of_deletion() {
     let (home, two) = (Home::new(), start("dc2").await);
     let one = home.start().await;
     peer_up(one.server(), two.server()).await;
@@ -100,7 +100,7 @@ async fn an_acceptor_that_was_away_is_dialed_to_hear_that_its_peering_was_delete
 }
 
 #[tokio::test]
-async fn an_acceptor_that_has_deleted_the_peering_too_is_not_dialed_again() {
+async fn stops_dialing_acceptor_that_also_deleted_the_peering() {
     let (acceptor, dialer) = (Home::new(), Home::new());
     let (one, two) = (acceptor.start().await, dialer.start().await);
     peer_up(one.server(), two.server()).await;
@@ -120,13 +120,13 @@ async fn an_acceptor_that_has_deleted_the_peering_too_is_not_dialed_again() {
 async fn stops_dialing(server: &Server) {
     let deadline = Instant::now() + PATIENCE;
     while state::farewell::all(&server.store()).count() > 0 {
-        assert!(Instant::now() < deadline, "the other side knows, and is dialed still");
+        assert!(Instant::now() < deadline, "the peer was notified but is still being dialed");
         tokio::task::yield_now().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_stored_of_a_peer_that_is_away_is_counted_after_a_restart() {
+async fn offline_peer_imports_are_counted_after_restart() {
     let (one, home) = (start("dc1").await, Home::new());
     let two = home.start().await;
     peer_up(one.server(), two.server()).await;
@@ -141,7 +141,7 @@ async fn what_is_stored_of_a_peer_that_is_away_is_counted_after_a_restart() {
     let Some(row) = read.result.into_value() else { panic!("no peering") };
     assert_eq!(row.peering.stream_status.imported_services, ["web".into()]);
 
-    // Each read of imported rows asks this: it must not count them.
+    // Every read of imported rows runs this query, so it must not count them.
     let state = query::PeerState { scope: Scope::peer("default", "alpha") };
     let read = client.query(&Caller::Agent, &state, ReadOptions::default()).await.unwrap();
     let Some(short) = read.result.into_value() else { panic!("no peering") };
@@ -150,9 +150,9 @@ async fn what_is_stored_of_a_peer_that_is_away_is_counted_after_a_restart() {
     two.shutdown().await;
 }
 
-/// A token that was made anew for one cluster is used by another one, which takes its place.
+/// A regenerated token is used by a different cluster, which replaces the original peer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_whose_place_was_taken_hears_of_the_deletion_too() {
+async fn replaced_peer_also_learns_of_deletion() {
     let (one, two, three) = (start("dc1").await, start("dc2").await, start("dc3").await);
     let (alpha, beta, gamma) = (one.server(), two.server(), three.server());
     peer_up(alpha, beta).await;
@@ -170,7 +170,7 @@ async fn a_cluster_whose_place_was_taken_hears_of_the_deletion_too() {
 
 /// peering/T-11
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_token_of_either_side_is_enough_to_peer_again() {
+async fn new_token_from_either_side_restores_peering() {
     let (one, two) = (start("dc1").await, start("dc2").await);
     let (alpha, beta) = (one.server(), two.server());
     for _ in 0..2 {
@@ -179,7 +179,7 @@ async fn a_new_token_of_either_side_is_enough_to_peer_again() {
         delete(beta, "alpha").await;
         wait_for_state(alpha, "beta", Some(PeeringState::Terminated)).await;
     }
-    // Now the other way round, over the same dead row.
+    // Peer in the opposite direction, reusing the terminated peering.
     let back = token(beta, "alpha").await;
     establish(alpha, "beta", &back).await.unwrap();
     wait_for_state(alpha, "beta", Some(PeeringState::Active)).await;
@@ -189,7 +189,7 @@ async fn a_new_token_of_either_side_is_enough_to_peer_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unused_token_of_ones_own_is_named_with_the_way_out() {
+async fn unused_local_token_error_suggests_fix() {
     let (one, two) = (start("dc1").await, start("dc2").await);
     token(one.server(), "beta").await;
     let theirs = token(two.server(), "alpha").await;

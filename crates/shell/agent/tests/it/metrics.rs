@@ -21,7 +21,7 @@ async fn start(telemetry: &str) -> Agent {
     Agent::start(args, config).await.unwrap().0
 }
 
-/// Reads until each of these texts begins a line.
+/// Reads until each of `starts` has appeared at the start of a line.
 fn hears(mut read: impl FnMut(&mut [u8]) -> std::io::Result<usize>, starts: &[&str]) -> String {
     let (mut heard, mut buffer) = (String::new(), [0; 2_048]);
     while !starts.iter().all(|start| heard.lines().any(|line| line.starts_with(start))) {
@@ -33,7 +33,7 @@ fn hears(mut read: impl FnMut(&mut [u8]) -> std::io::Result<usize>, starts: &[&s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn numbers_and_gauges_are_sent_to_every_sink() {
+async fn counters_and_gauges_reach_every_sink() {
     let statsd = UdpSocket::bind("127.0.0.1:0").unwrap();
     let dogstatsd = UdpSocket::bind("127.0.0.1:0").unwrap();
     let statsite = TcpListener::bind("127.0.0.1:0").unwrap();

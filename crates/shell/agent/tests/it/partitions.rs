@@ -1,4 +1,4 @@
-//! Two partitions of one cluster peer with two clusters under one name, and never see each other's.
+//! Two partitions peer with different clusters under the same name and remain isolated.
 
 use agent::Agent;
 use model::{
@@ -63,8 +63,7 @@ async fn offer(server: &Server, tenancy: &Tenancy, id: &str, peer: &str) {
     server.cluster().command(&Caller::Server, command).await.unwrap();
 }
 
-/// Ids, with their namespaces, of everything that a partition imported from a peer. Waits until
-/// there are `count`.
+/// Waits for `count` imported instances and returns them as `namespace/id`.
 async fn imported(server: &Server, partition: &str, peer: &str, count: usize) -> Vec<String> {
     let query = query::ImportedInstances {
         partition: partition.into(),
@@ -108,12 +107,12 @@ fn states(server: &Server) -> Vec<(Str, PeeringState)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_name_two_clusters() {
+async fn same_peer_name_is_isolated_per_partition() {
     let hub = start("hub").await;
     let others = [("red", start("dc1").await), ("blue", start("dc2").await)];
     partitioned(&hub).await;
     for (partition, other) in &others {
-        // In one partition the hub is dialed, in the other it dials.
+        // The hub is the acceptor in one partition and the dialer in the other.
         if *partition == "red" {
             let token = token(hub.server(), partition, NAME).await;
             establish(other.server(), "default", "hub", token).await;

@@ -153,7 +153,7 @@ pub(super) async fn peer_up(alpha: &Server, beta: &Server) {
 
 /// peering/T-15
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_service_crosses_both_ways_changes_and_goes() {
+async fn services_replicate_both_ways_until_removed() {
     let (one, two) = (start("dc1").await, start("dc2").await);
     let (alpha, beta) = (one.server(), two.server());
     peer_up(alpha, beta).await;
@@ -188,7 +188,7 @@ async fn a_service_crosses_both_ways_changes_and_goes() {
 
 /// peering/I-23
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_generator_deletes_and_the_same_names_peer_again() {
+async fn names_can_peer_again_after_acceptor_deletes() {
     let (one, two) = (start("dc1").await, start("dc2").await);
     let (alpha, beta) = (one.server(), two.server());
     for _ in 0..2 {
@@ -203,7 +203,7 @@ async fn the_generator_deletes_and_the_same_names_peer_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn establishing_again_with_another_cluster_ends_the_stream_to_the_first() {
+async fn reestablishing_with_other_cluster_ends_old_stream() {
     let (one, two, three) = (start("dc1").await, start("dc2").await, start("dc3").await);
     let (alpha, beta, gamma) = (one.server(), two.server(), three.server());
     peer_up(alpha, beta).await;
@@ -215,7 +215,7 @@ async fn establishing_again_with_another_cluster_ends_the_stream_to_the_first() 
     export(gamma, web_for("beta")).await;
     let token = token(gamma, "beta").await;
     establish(beta, "alpha", &token).await.unwrap();
-    // The first cluster's next message is refused here, which ends its stream.
+    // The first cluster's next message is rejected, which ends its stream.
     register(alpha, "web-b", CheckStatus::Passing).await;
     wait_for_web(beta, "alpha", &[("web-c", CheckStatus::Passing)]).await;
     wait_for_state(beta, "alpha", Some(PeeringState::Active)).await;
@@ -226,7 +226,7 @@ async fn establishing_again_with_another_cluster_ends_the_stream_to_the_first() 
 
 /// peering/T-40
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_strangers_present_never_reaches_the_log() {
+async fn invalid_secrets_never_reach_the_raft_log() {
     let grpc = free_port();
     let agent = start_with_grpc("dc1", &grpc).await;
     let good = token(agent.server(), "beta").await;
@@ -234,7 +234,7 @@ async fn what_strangers_present_never_reaches_the_log() {
     let endpoint = tonic::transport::Endpoint::from_shared(format!("http://127.0.0.1:{grpc}"));
     let channel = endpoint.unwrap().connect().await.unwrap();
     let mut client = wire_grpc::PeerStreamServiceClient::new(channel);
-    // A new server writes some rows of its own, so a round may have to be repeated.
+    // A new server makes its own initial writes, so a round may need repeating.
     for round in 1.. {
         let before = agent.server().store().index();
         for (peer_id, secret, code) in [
@@ -261,7 +261,7 @@ async fn what_strangers_present_never_reaches_the_log() {
 
 /// peering/T-30, peering/T-31
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn active_is_said_and_never_stored() {
+async fn active_state_is_reported_but_not_stored() {
     let (one, two) = (start("dc1").await, start("dc2").await);
     peer_up(one.server(), two.server()).await;
     for (agent, stored) in [(&one, PeeringState::Pending), (&two, PeeringState::Establishing)] {
@@ -272,9 +272,9 @@ async fn active_is_said_and_never_stored() {
     two.shutdown().await;
 }
 
-/// A peering that waits to be dialed cannot be turned around with a token of the other cluster.
+/// An accepting peering cannot be turned into a dialing one with the other cluster's token.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_name_that_is_dialed_cannot_dial() {
+async fn accepting_peering_cannot_become_dialer() {
     let (one, two) = (start("dc1").await, start("dc2").await);
     peer_up(one.server(), two.server()).await;
     let back = token(two.server(), "other").await;

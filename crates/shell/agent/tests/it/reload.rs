@@ -1,11 +1,11 @@
-//! Reading the configuration again.
+//! Configuration reloads.
 
 use std::fs;
 
 use crate::peering::start_with;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn services_of_changed_files_are_there_when_a_reload_ends() {
+async fn reload_applies_changed_service_files() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("services.json");
     let name = path.to_str().unwrap();
@@ -24,7 +24,7 @@ async fn services_of_changed_files_are_there_when_a_reload_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_partition_is_not_taken_up_by_halves() {
+async fn reload_does_not_partially_apply_partition_change() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("partition.json");
     fs::write(&path, "{}").unwrap();

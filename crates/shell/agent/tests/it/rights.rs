@@ -1,4 +1,4 @@
-//! What tokens are worth at the ports for DNS and gRPC, where the default is to deny.
+//! ACL enforcement on the DNS and gRPC ports under a default-deny policy.
 
 mod busy;
 mod methods;
@@ -14,22 +14,22 @@ use uuid::Uuid;
 
 use crate::peering::{free_port, start_with};
 
-/// The secrets of the tokens that are tried. The empty one stands for none.
+/// Secrets of the tokens under test. The empty string means no token.
 const TOKENS: [&str; 6] = ["", "unknown", "wrong-partition", "read-only", "right", "management"];
 
-/// Rules for all that DNS and gRPC are about.
+/// Rules that grant everything relevant to DNS and gRPC.
 const EVERYTHING: &str = r#"
     operator = "write" mesh = "write" peering = "write" acl = "write"
     node_prefix "" { policy = "write" }
     service_prefix "" { policy = "write" }
     query_prefix "" { policy = "write" }"#;
 
-/// An agent that knows [`TOKENS`]; `right` has these rules.
+/// Starts a default-deny agent with [`TOKENS`], granting the given rules to the `"right"` token.
 async fn closed(right: &str) -> Agent {
     let (dns, grpc) = (free_port(), free_port());
     let acl = "acl { enabled = true default_policy = \"deny\" }";
     let agent = start_with("dc1", &["-dns-port", &dns, "-grpc-port", &grpc, "-hcl", acl]).await;
-    // The leader writes the two built-in policies a moment after its start.
+    // The leader creates the two built-in policies shortly after startup.
     let policies = query::PolicyList { tenancy: Tenancy::default() };
     let stored = || agent.server().store().query(&policies);
     let deadline = Instant::now() + PATIENCE;

@@ -1,4 +1,4 @@
-//! Readers share answers, but never get one that is older than an acknowledged write.
+//! Readers share cached results, but never see one older than an acknowledged write.
 
 use std::sync::Arc;
 
@@ -36,11 +36,10 @@ fn ports(rows: &[model::CheckServiceNode]) -> Vec<u16> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_acknowledged_is_in_the_next_answer() {
+async fn next_read_includes_acknowledged_write() {
     let agent = start("dc1").await;
     let server = agent.server();
-    // Another reader asks all the time, so that there is always a shared answer that could be too
-    // old.
+    // A concurrent reader keeps the cache populated with a result that could go stale.
     let asking = {
         let (server, question) = (server.clone(), query());
         tokio::spawn(async move {
@@ -60,12 +59,12 @@ async fn what_was_acknowledged_is_in_the_next_answer() {
     agent.shutdown().await;
 }
 
-/// Each new instance brings rows that the answer before it did not watch.
+/// Each new instance adds rows that the previous result did not watch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_made_while_instances_come_is_not_kept_with_the_rows_of_an_older_one() {
+async fn racing_result_is_not_cached_with_stale_dependencies() {
     let agent = start("dc1").await;
     let server = agent.server();
-    // Dropped by a panic too, which ends the other reader.
+    // Also dropped on panic, which stops the other reader.
     let running = Arc::new(());
     let asking = {
         let (server, running) = (server.clone(), Arc::downgrade(&running));
@@ -78,7 +77,7 @@ async fn an_answer_made_while_instances_come_is_not_kept_with_the_rows_of_an_old
     let mut missed = Vec::new();
     for number in 0..100 {
         let id = format!("web-{number:03}");
-        // The first makes the other reader answer anew, so that the second may come meanwhile.
+        // The first write makes the other reader recompute, so that the second can race with it.
         for (id, port) in [("web-000", number), (&*id, 1), (&*id, 2)] {
             register(server, id, port).await;
         }
@@ -93,7 +92,7 @@ async fn an_answer_made_while_instances_come_is_not_kept_with_the_rows_of_an_old
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_answer_is_made_and_encoded_for_all_readers_of_a_question() {
+async fn result_is_computed_and_encoded_once_per_query() {
     let agent = start("dc1").await;
     let server = agent.server();
     register(server, "web-1", 1).await;
@@ -109,7 +108,7 @@ async fn one_answer_is_made_and_encoded_for_all_readers_of_a_question() {
     }
     assert_eq!(made, 1);
     let other = first.encoded("none", |_| Ok::<_, ()>(Vec::new()));
-    assert!(other.unwrap().is_empty(), "each form is another one");
+    assert!(other.unwrap().is_empty(), "each encoding is cached separately");
 
     let index = first.index();
     drop((first, second));
@@ -123,10 +122,10 @@ async fn one_answer_is_made_and_encoded_for_all_readers_of_a_question() {
         });
     }
     for _ in 0..1_000 {
-        // By now most of the readers wait.
+        // Let most of the readers start waiting.
         tokio::task::yield_now().await;
     }
-    assert!(server.watched_keys() <= watched, "readers of one question wait on one registration");
+    assert!(server.watched_keys() <= watched, "readers of one query share one registration");
     register(server, "web-2", 2).await;
     let mut answers = Vec::new();
     while let Some(read) = readers.join_next().await {

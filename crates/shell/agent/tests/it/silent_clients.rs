@@ -1,4 +1,4 @@
-//! gRPC clients that connect and send nothing, or next to nothing.
+//! gRPC clients that connect but never complete the HTTP/2 preface.
 
 use product_tests::poll::PATIENCE;
 use tokio::{
@@ -9,11 +9,11 @@ use tokio::{
 
 use crate::peering::{free_port, start_with_grpc};
 
-/// Number of connections without an HTTP/2 preface that one address may have.
+/// Maximum number of connections without an HTTP/2 preface per address.
 const SILENT: usize = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_address_cannot_keep_all_sockets_by_silence() {
+async fn limits_silent_connections_per_address() {
     let port = free_port();
     let agent = start_with_grpc("dc1", &port).await;
     let connect = || async { TcpStream::connect(format!("127.0.0.1:{port}")).await.unwrap() };
@@ -27,8 +27,8 @@ async fn one_address_cannot_keep_all_sockets_by_silence() {
     let refused = timeout(PATIENCE, one_more.read_to_end(&mut Vec::new())).await;
     assert!(refused.is_ok(), "one more was let in");
     let (first, last) = (0, SILENT - 1);
-    // Had one more been let in, only its timeout would have ended it, and that of the others comes
-    // first. They are still open, so it was refused at once.
+    // An accepted connection would only close on its timeout, after the earlier ones. Those are
+    // still open, so it was rejected immediately.
     assert!(silent[last].try_read(&mut [0; 16]).is_err(), "those before were not spared");
 
     for number in [first, last] {

@@ -1,4 +1,4 @@
-//! An agent in another partition than the default one.
+//! An agent in a non-default partition.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use product_tests::{poll::PATIENCE, ports};
 use state::{Command, query};
 use tokio::time::Instant;
 
-/// Settings without listeners, and a port of its own for the server.
+/// Returns HCL that disables all listeners and assigns a free server port.
 fn without_listeners() -> String {
     let server = ports::one();
     format!("ports {{ http = -1 https = -1 dns = -1 grpc = -1 grpc_tls = -1 server = {server} }}")
@@ -23,7 +23,7 @@ fn load(extra: &[&str]) -> Result<(config::AgentArgs, config::AgentConfig), Load
     Ok((args, config))
 }
 
-/// The ids of the node's services and checks in a partition.
+/// Returns the IDs of the node's services and checks in a partition.
 fn rows(agent: &Agent, partition: &str) -> (Vec<String>, Vec<String>) {
     let (scope, node) = (Scope::local(partition), "n".into());
     let query = query::NodeServices { scope: scope.clone(), namespace: "*".into(), node };
@@ -97,7 +97,7 @@ async fn start_in(partition: &str, data_dir: &str) -> Agent {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_agent_that_moves_to_another_partition_leaves_the_former_one() {
+async fn moved_agent_deregisters_from_former_partition() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = dir.path().to_str().unwrap();
     let none = (Vec::new(), Vec::new());

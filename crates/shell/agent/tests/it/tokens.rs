@@ -1,4 +1,4 @@
-//! What a token holds, and what a new one changes.
+//! Contents of peering tokens and the effects of regenerating them.
 
 use model::{Caller, CheckStatus, PeeringState, PeeringToken};
 use server::GenerateToken;
@@ -10,7 +10,7 @@ use crate::peering::{
 
 /// peering/T-16
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_token_has_roots_and_a_name_though_there_is_a_plain_port_too() {
+async fn token_has_roots_and_server_name_despite_plain_port() {
     let agent = start_with_grpc("dc1", &free_port()).await;
     let token = PeeringToken::decode(&token(agent.server(), "beta").await).unwrap();
     let port = agent.config().ports.grpc_tls.unwrap();
@@ -22,7 +22,7 @@ async fn a_token_has_roots_and_a_name_though_there_is_a_plain_port_too() {
 
 /// peering/T-23
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_token_that_cannot_be_made_leaves_no_row() {
+async fn failed_token_generation_leaves_no_peering() {
     let agent = start_with("dc1", &["-grpc-tls-port=-1", "-grpc-port=-1"]).await;
     let request = GenerateToken {
         peer_name: "beta".into(),
@@ -39,7 +39,7 @@ async fn a_token_that_cannot_be_made_leaves_no_row() {
 
 /// peering/I-27
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn addresses_given_by_hand_are_dialed_by_their_names() {
+async fn dials_external_addresses_by_hostname() {
     let (one, two) = (start("dc1").await, start("dc2").await);
     let port = one.config().ports.grpc_tls.unwrap();
     let request = GenerateToken {
@@ -58,7 +58,7 @@ async fn addresses_given_by_hand_are_dialed_by_their_names() {
 
 /// peering/I-4
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_token_leaves_the_stream_alone_and_may_be_used_beside_it() {
+async fn new_token_is_usable_without_disrupting_stream() {
     let (one, two) = (start("dc1").await, start("dc2").await);
     let (alpha, beta) = (one.server(), two.server());
     peer_up(alpha, beta).await;

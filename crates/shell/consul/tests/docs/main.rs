@@ -8,7 +8,7 @@ mod metrics_page;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// File name and content of each generated page.
+/// Returns the file name and content of each generated page.
 fn pages() -> [(&'static str, String); 4] {
     [
         ("cli.md", cli::reference()),

@@ -1,4 +1,4 @@
-//! What requests about this node's services and checks have in common.
+//! Shared handling of requests that change this node's services and checks.
 
 use std::time::Duration;
 
@@ -6,17 +6,17 @@ use tokio::time::Instant;
 
 use crate::call::Call;
 
-/// How long a request waits for its change to reach the catalog. After that the change is
-/// acknowledged all the same: it is on this agent's disk by then.
+/// Maximum time a request waits for its change to reach the catalog. The request succeeds even
+/// after a timeout, because the agent has already persisted the change.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 impl Call {
-    /// Waits until the catalog holds a change, so that a client that registers and then reads finds
-    /// it. Gives up after [`PATIENCE`]: without a leader the wait would never end, and the agent
-    /// tells the catalog as soon as it can.
+    /// Waits until local changes are in the catalog, so that a client can read its own
+    /// registration. Gives up after [`PATIENCE`], since there may be no leader; the agent then
+    /// syncs in the background.
     pub(crate) async fn flush_local(&self) {
         if let Err(error) = self.api.agent().local().flush(Instant::now() + PATIENCE).await {
-            tracing::warn!(%error, "a change of this node's services is not in the catalog yet");
+            tracing::warn!(%error, "local service changes have not been synced to the catalog yet");
         }
     }
 }

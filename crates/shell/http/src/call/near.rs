@@ -1,4 +1,4 @@
-//! `?near=NODE`: the rows of the nearest nodes first.
+//! `?near=NODE`: sorts results by estimated round-trip time.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use state::query;
 
 use crate::{call::Call, error::Failure, response::reply::Reply};
 
-/// The node that a request wants to be near.
+/// The reference node for sorting by distance.
 pub(crate) struct Near<'c> {
     call: &'c Call,
     node: Str,
@@ -16,11 +16,11 @@ pub(crate) struct Near<'c> {
 }
 
 impl Near<'_> {
-    /// Puts the nearest first. Rows keep their order where nobody knows how far they are. `node`
-    /// says on which node a row is.
+    /// Sorts rows nearest first. Rows with unknown distance keep their order. `node` returns a
+    /// row's node name.
     pub(crate) fn sort<T>(&self, rows: &mut [T], node: impl Fn(&T) -> &str) {
         let nodes: BTreeSet<&str> = rows.iter().map(&node).chain([&*self.node]).collect();
-        // The order tells no more than that one node is nearer than another.
+        // Read with agent privileges: the order reveals only relative distances.
         let known = |node: &str| {
             let (partition, node) = (self.partition.clone(), node.into());
             let query = query::NodeCoordinates { partition, node };
@@ -34,8 +34,8 @@ impl Near<'_> {
 }
 
 impl Call {
-    /// Whom the rows are to be near to. `None` if the request does not say it, and for imported
-    /// rows: nobody measures the way to a peer.
+    /// Returns the reference node. Returns `None` without `?near`, and for imported rows, which
+    /// have no coordinates.
     pub(crate) fn near(&self) -> Result<Option<Near<'_>>, Failure> {
         let node = match self.params.get("near") {
             "" => return Ok(None),
@@ -46,7 +46,8 @@ impl Call {
         Ok(Some(Near { call: self, node, partition: self.partition()? }))
     }
 
-    /// Like [`Self::shared_filtered`], for rows that may have an order of the request's own.
+    /// Like [`Self::shared_filtered`], but bypasses the cache if `?near` makes the order specific
+    /// to this request.
     pub(crate) async fn shared_unless_near(
         &self,
         encodings: &Encodings,

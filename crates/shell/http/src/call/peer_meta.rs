@@ -1,5 +1,5 @@
-//! What a reader of imported rows is told of their peer: how the peering stands and when the peer
-//! was last heard. Imported rows go on being served when the link is lost, but never silently.
+//! Response headers for imported data: the peering's state and the age of the data. Imported data
+//! is still served while the stream is down, and these headers make that visible.
 
 use std::sync::Arc;
 
@@ -20,12 +20,12 @@ use crate::{
     response::{meta::Meta, reply::Reply},
 };
 
-/// Length of the longest error text of a peer that a header carries, in characters.
+/// Maximum length of a peering error message in a header, in characters.
 const MAX_TROUBLE: usize = 400;
 
 impl Call {
-    /// Adds to the answer of a read with `?peer=` what is known of that peer. `rows` is the
-    /// metadata of the imported rows in the answer.
+    /// Adds the peering headers if the request has `?peer=`. `rows` is the query metadata of the
+    /// imported rows.
     pub(crate) async fn with_peer_meta(&self, reply: Reply, rows: &Meta) -> Result<Reply, Failure> {
         if self.peer().is_empty() {
             return Ok(reply);
@@ -33,7 +33,7 @@ impl Call {
         self.with_meta_of(&self.scope().catalog()?, reply, rows).await
     }
 
-    /// The same for rows that come from the peer of `scope`, whoever was asked for.
+    /// Adds the headers for the peer of `scope`, regardless of `?peer=`.
     pub(crate) async fn with_meta_of(
         &self,
         scope: &Scope,
@@ -54,8 +54,8 @@ impl Call {
         })
     }
 
-    /// Whether the client may know of the peering of `?peer=`: by the right to peerings, or since
-    /// it sees what peers export to us.
+    /// Returns `true` if the caller may see the peering of `?peer=`, through either `peering:read`
+    /// or read access to imported services.
     pub(crate) fn may_know_peer(&self) -> Result<bool, Failure> {
         self.may_know(&self.scope().catalog()?)
     }
@@ -71,7 +71,7 @@ impl Call {
         Ok(identity.allows(&right) || identity.sees_service(scope, &default_name(), &"".into()))
     }
 
-    /// The peering of `?peer=` as it stands now.
+    /// Reads the current state of the peering of `?peer=`.
     pub(crate) async fn stored_peer(&self) -> Result<Option<(Arc<StoredPeering>, Meta)>, Failure> {
         self.stored(&self.scope().catalog()?).await
     }
@@ -85,8 +85,8 @@ impl Call {
     }
 }
 
-/// How fresh rows are that were read at `read_at`. A proof that arrived after that moment may be
-/// about newer rows, so the proof before it counts instead.
+/// Returns the freshness of rows read at `read_at`. A proof that arrived later may cover newer
+/// rows, so the previous proof is used instead.
 fn of_rows(live: &Live, read_at: Timestamp) -> Option<Freshness> {
     let is_older = |proof: &Freshness| match proof {
         Freshness::Verified { at, .. } => at.0 < read_at.0,
@@ -98,7 +98,7 @@ fn of_rows(live: &Live, read_at: Timestamp) -> Option<Freshness> {
     })
 }
 
-/// Adds the headers that tell the state of a peering.
+/// Adds the peering state and freshness headers.
 pub(crate) fn described(reply: Reply, stored: &StoredPeering, now: Timestamp) -> Reply {
     let reply = reply.with_header(STATE, stored.peering.state.as_str());
     let Some(freshness) = stored.live.as_ref().and_then(|live| live.freshness) else {
@@ -113,8 +113,8 @@ pub(crate) fn described(reply: Reply, stored: &StoredPeering, now: Timestamp) ->
     }
 }
 
-/// Adds the headers for an answer that is about the peering itself: also whether each side holds
-/// all that the other exports, and the last error.
+/// Adds the headers for a response about the peering itself, which also include the sync status and
+/// the last error.
 pub(crate) fn described_in_full(reply: Reply, stored: &StoredPeering, now: Timestamp) -> Reply {
     let reply = described(reply, stored, now);
     let Some(live) = &stored.live else { return reply };
@@ -129,7 +129,7 @@ pub(crate) fn described_in_full(reply: Reply, stored: &StoredPeering, now: Times
     }
 }
 
-/// An error text of the peer in one line, cut to what a header can carry.
+/// Reduces an error message to one truncated line of printable ASCII, for use in a header.
 fn one_line(text: &str) -> String {
     let visible = |c: char| if c.is_ascii_graphic() { c } else { ' ' };
     text.chars().take(MAX_TROUBLE).map(visible).collect()
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_has_an_age_and_an_index() {
+    fn verified_freshness_has_age_and_index() {
         let proof = Freshness::Verified { at: Timestamp::from_millis(4_000), index: 12 };
         assert_eq!(
             headers(PeeringState::Failing, Some(proof)),
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_that_came_after_the_rows_were_read_proves_nothing_of_them() {
+    fn ignores_proof_received_after_rows_were_read() {
         let at = Timestamp::from_millis;
         let proof = Freshness::Verified { at: at(4_000), index: 12 };
         let mut live = Live { freshness: Some(proof), ..Live::default() };
@@ -179,13 +179,13 @@ mod tests {
     }
 
     #[test]
-    fn a_sign_of_life_has_no_index() {
+    fn heard_freshness_has_no_index() {
         let heard = Freshness::Heard { at: Timestamp::from_millis(12_000) };
         assert_eq!(headers(PeeringState::Active, Some(heard)), ["ACTIVE", "heard", "0"]);
     }
 
     #[test]
-    fn a_peer_that_was_never_heard_has_no_age() {
+    fn omits_age_if_peer_was_never_heard() {
         assert_eq!(headers(PeeringState::Pending, None), ["PENDING"]);
     }
 }

@@ -1,4 +1,4 @@
-//! Whether the connection with a peer stands. `GET /v1/health/service/?peer=NAME` checks it.
+//! The peering health check behind `GET /v1/health/service/?peer=NAME`.
 
 use http::StatusCode;
 use model::{PeeringState, peering::StoredPeering};
@@ -6,10 +6,10 @@ use model::{PeeringState, peering::StoredPeering};
 use crate::{call::Call, error::Failure};
 
 impl Call {
-    /// Refuses the request while the peering of `?peer=` is not active.
+    /// Rejects the request unless the peering of `?peer=` is active.
     ///
     /// # Errors
-    /// 404 if there is no such peering, or the client may not know of it; else 503 with its state
+    /// 404 if the peering does not exist or is hidden from the caller; otherwise 503 with its state
     /// and the reason.
     pub(crate) async fn require_active_peer(&self) -> Result<(), Failure> {
         let known = if self.may_know_peer()? { self.stored_peer().await? } else { None };
@@ -23,16 +23,16 @@ impl Call {
     }
 }
 
-/// The state and its reason in one line.
+/// Formats the peering's state and its cause as one line.
 fn standing(stored: &StoredPeering) -> String {
     let state = stored.peering.state;
     let trouble = stored.live.as_ref().and_then(|live| live.trouble.as_deref());
     let reason = trouble.unwrap_or(match state {
-        PeeringState::Pending => "the other cluster has not used its token, or is not back yet",
+        PeeringState::Pending => "the peer has not used its peering token, or has not reconnected yet",
         PeeringState::Establishing => "the first stream is being opened",
-        PeeringState::Deleting => "it was deleted here",
+        PeeringState::Deleting => "it was deleted in this cluster",
         PeeringState::Terminated => "the other cluster has deleted it",
-        PeeringState::Active | PeeringState::Failing => "the other cluster is silent",
+        PeeringState::Active | PeeringState::Failing => "the peer is not responding",
     });
     let reason = reason.split_whitespace().collect::<Vec<_>>().join(" ");
     format!("peering {} is {state}: {reason}", stored.peering.name)
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_reason_of_the_stream_goes_before_that_of_the_state() {
+    fn stream_error_overrides_default_reason() {
         let mut stored: StoredPeering = serde_json::from_value(
             json!({"peering": {"ID": "1", "Name": "east", "State": "TERMINATED"}}),
         )

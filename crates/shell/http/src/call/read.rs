@@ -1,4 +1,4 @@
-//! Asking the query door on behalf of a request.
+//! Runs queries on behalf of a request, with its blocking, consistency and caching options.
 
 use std::{
     any::TypeId,
@@ -18,31 +18,31 @@ use crate::{
     response::{cached::Cached, meta::Meta, reply::Reply},
 };
 
-/// An answer of the query door, with its metadata.
+/// A query result with its metadata.
 pub(crate) struct Read<T> {
     pub(crate) answer: Arc<CachedResult<T>>,
     pub(crate) meta: Meta,
 }
 
 impl<T: Clone> Read<T> {
-    /// Takes the value, which is cloned only if other readers share it.
+    /// Returns the value and metadata. The value is cloned only if other readers share it.
     pub(crate) fn into_parts(self) -> (T, Meta) {
         (self.answer.into_value(), self.meta)
     }
 }
 
 impl Call {
-    /// The options of the request that say how a read is to be answered.
+    /// Parses the request's blocking, consistency and caching options.
     pub(crate) fn read_request(&self) -> Result<ReadRequest, Failure> {
         ReadRequest::parse(&self.params, &self.headers, self.api.waits(), self.datacenter())
     }
 
-    /// Answers a query as the request wants it.
+    /// Runs a query with the request's read options.
     pub(crate) async fn read<Q: RpcQuery>(&self, query: &Q) -> Result<Read<Q::Output>, Failure> {
         self.ask(query, self.read_request()?).await
     }
 
-    /// Like [`Self::read`], for endpoints that tell how the answer was made.
+    /// Like [`Self::read`], for endpoints that report the effective consistency mode.
     pub(crate) async fn read_telling<Q: RpcQuery>(
         &self,
         query: &Q,
@@ -52,7 +52,7 @@ impl Call {
         Ok(Read { answer, meta: telling(meta, request) })
     }
 
-    /// Like [`Self::read`], for endpoints that know `?cached`.
+    /// Like [`Self::read`], for endpoints that support `?cached`.
     pub(crate) async fn read_cacheable<Q: RpcQuery>(
         &self,
         query: &Q,
@@ -63,8 +63,8 @@ impl Call {
         self.read_cached(query, (TypeId::of::<Q>(), query)).await
     }
 
-    /// Answers a query from the store if this question was asked before, else as the request wants
-    /// it.
+    /// Serves a query from the local store if the same key was requested recently (a cache hit),
+    /// and otherwise with the request's read options.
     pub(crate) async fn read_cached<Q: RpcQuery>(
         &self,
         query: &Q,
@@ -101,8 +101,8 @@ impl Call {
         self.params.has("merge-central-config")
     }
 
-    /// Answers a query at once, even if the request asks to wait: for rows that complete another
-    /// answer.
+    /// Runs a query without blocking, even if the request has `?index`. Used for data that
+    /// supplements another result.
     pub(crate) async fn read_now<Q: RpcQuery>(
         &self,
         query: &Q,
@@ -110,7 +110,7 @@ impl Call {
         self.ask(query, self.read_request()?.at_once()).await
     }
 
-    /// Answers a question with these options.
+    /// Runs a query with explicit read options.
     pub(crate) async fn ask<Q: RpcQuery>(
         &self,
         question: &Q,
@@ -119,8 +119,8 @@ impl Call {
         self.ask_as(&self.caller, question, request).await
     }
 
-    /// Like [`Self::ask`], with the rights of another caller: the agent may look up rows that
-    /// complete an answer, even if the client may not ask for them.
+    /// Like [`Self::ask`], as another caller. Lets the agent look up supplementary data that the
+    /// client could not query itself.
     pub(crate) async fn ask_as<Q: RpcQuery>(
         &self,
         caller: &Caller,
@@ -151,8 +151,9 @@ impl Call {
 }
 
 impl Call {
-    /// 200 with the JSON that `print` makes of an answer, narrowed down and laid out as the request
-    /// wants it. It is made once for all who ask for the same; `shape` names what `print` does.
+    /// Returns a 200 response with the JSON that `serialize` produces. The body is cached with the
+    /// result, keyed by `shape` (which identifies the serializer) and the request's filter and
+    /// format parameters.
     pub(crate) fn shared<T>(
         &self,
         answer: &CachedResult<T>,
@@ -164,8 +165,8 @@ impl Call {
         Ok(Reply::kept(body, answer.encodings().clone(), form))
     }
 
-    /// Like [`Self::shared`], where printing may wait for a filter. `print` is only awaited if no
-    /// other reader has left its result.
+    /// Like [`Self::shared`], for serialization that may wait for a filter. The future is awaited
+    /// only on a cache miss.
     pub(crate) async fn shared_filtered(
         &self,
         encodings: &Encodings,
@@ -184,7 +185,7 @@ impl Call {
     }
 }
 
-/// Adds to the metadata how the answer was made.
+/// Records the effective consistency mode in the metadata.
 pub(crate) fn telling(meta: Meta, request: ReadRequest) -> Meta {
     let fallen_back = request.max_stale.is_some_and(|bound| meta.last_contact > bound.as_millis());
     let made = if fallen_back { Consistency::Default } else { request.consistency };

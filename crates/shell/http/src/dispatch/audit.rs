@@ -1,4 +1,4 @@
-//! What the audit log is told of a request: who sends it, and what for.
+//! Records requests and their callers in the audit log.
 
 use std::borrow::Cow;
 
@@ -12,8 +12,8 @@ pub(crate) use crate::request::client_address::ClientAddress;
 use crate::{api::HttpApi, request::token, uri::query::Params, web};
 
 impl HttpApi {
-    /// Writes a request down, if that is wanted and it is about the cluster. `path` has no secret
-    /// in it.
+    /// Starts an audit record if auditing is enabled and the request is for the API or a UI page
+    /// with cluster data. `path` must already be redacted.
     pub(crate) fn audit<B>(&self, request: &Request<B>, path: &str) -> Option<Box<Audited>> {
         let agent = self.agent();
         if !agent.audit().is_on() {
@@ -25,13 +25,13 @@ impl HttpApi {
             Cow::Borrowed(path)
         } else {
             let page = web::page_read(self, path, &params)?;
-            // Pages take no token from an address.
+            // UI pages ignore a token in the URL.
             params = Params::default();
             // A live stream names its page in the query string.
             Cow::Owned(self.logged_page(&page))
         };
         let sent = token::find(&params, request.headers()).map(|token| token.secret);
-        // Somebody with an unknown token is nobody; the answer will say so.
+        // An unknown token is recorded without an identity; the response reports the error.
         let identity = agent.cluster().identify(&agent.own_tokens().caller(sent));
         let who = identity.map(|identity| Auditor::from(&*identity)).unwrap_or_default();
         let header = |name| {

@@ -1,6 +1,5 @@
-//! Writes that another web site sends by way of somebody's browser. A browser says where a request
-//! comes from, and other clients say nothing: so nobody is kept out but pages that are none of
-//! ours.
+//! Protection against cross-site request forgery. Only browsers send origin headers, so other
+//! clients are unaffected.
 
 use http::{
     Method,
@@ -11,14 +10,14 @@ use http::{
 
 use crate::error::Failure;
 
-/// Says whether a page of this site, of another one, or the person itself caused a request.
-/// Browsers send it only to HTTPS and loopback addresses.
+/// The Fetch Metadata header that classifies a request's initiator. Browsers send it only to HTTPS
+/// and loopback addresses.
 const SITE: &str = "sec-fetch-site";
-/// The host that the browser asked, where a reverse proxy replaces `Host`. A page of another origin
-/// cannot set it: that takes a preflight request, which fails.
+/// The original host, if a reverse proxy replaces `Host`. A cross-origin page cannot set it,
+/// because that requires a preflight request, which fails.
 const FORWARDED_HOST: &str = "x-forwarded-host";
 
-/// Refuses what would change something and comes from the page of another site.
+/// Rejects state-changing requests that originate from another site.
 pub(crate) fn refuse_writes(request: &Parts) -> Result<(), Failure> {
     if matches!(request.method, Method::GET | Method::HEAD | Method::OPTIONS)
         || !is_foreign(request)
@@ -67,16 +66,16 @@ mod tests {
     }
 
     #[test]
-    fn only_writes_of_other_sites_are_refused() {
+    fn rejects_only_cross_site_writes() {
         assert!(is_refused("POST", "/", &[(SITE, "cross-site")]));
         assert!(is_refused("PUT", "/", &[(SITE, "cross-site")]));
-        assert!(!is_refused("GET", "/", &[(SITE, "cross-site")]), "a link leads here");
+        assert!(!is_refused("GET", "/", &[(SITE, "cross-site")]), "links from other sites must work");
         assert!(!is_refused("POST", "/", &[(SITE, "same-origin"), ("origin", "https://proxy")]));
-        assert!(!is_refused("POST", "/", &[]), "programs do not say");
+        assert!(!is_refused("POST", "/", &[]), "non-browser clients send no origin");
     }
 
     #[test]
-    fn over_plain_http_the_origin_must_be_the_host() {
+    fn origin_must_match_host_without_fetch_metadata() {
         for (origin, host, expected) in [
             ("http://10.9.0.1:8500", "10.9.0.1:8500", false),
             ("http://consul.example", "Consul.Example:80", false),

@@ -12,10 +12,10 @@ pub(super) async fn admit(
     takes: Takes,
     size: usize,
 ) -> Result<OwnedSemaphorePermit, Failure> {
-    // A path that is not clean may be redirected, and then names another key.
+    // A non-canonical path may be redirected to a different key.
     let writes_key = takes == Takes::Value && call.method == Method::PUT && call.clean.is_none();
     if writes_key && call.cluster().has_access_control() {
-        // Before that, the store may still lack the token's policies.
+        // Until the cluster is ready, the store may lack the token's policies.
         Box::pin(call.cluster().ready()).await?;
         let key = call.rest.as_str().into();
         let required = Right::to(Resource::Key, Access::Write, &call.tenancy()?, &key);

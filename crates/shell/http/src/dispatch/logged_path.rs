@@ -1,5 +1,5 @@
-//! The path of a request as logs may have it: without the secret of a token. Old clients have one
-//! there, and people type it where an accessor belongs.
+//! Redacts token secrets from request paths for logging. Legacy clients put the secret in the path,
+//! and users mistake it for the accessor ID.
 
 use std::borrow::Cow;
 
@@ -18,10 +18,10 @@ use crate::{
 };
 
 impl HttpApi {
-    /// The path, with `…` for what may be a secret.
+    /// Returns the path with any possible secret replaced by `…`.
     pub(crate) fn logged_path<B>(&self, request: &Request<B>) -> String {
         let raw = request.uri().path();
-        // Endpoints are found behind needless slashes and escapes, too.
+        // Normalize as routing does, which tolerates redundant slashes and escapes.
         let plain = unescaped_names(raw);
         let plain = path::cleaned(&plain).map_or(plain, Cow::Owned);
         let Some((noun, rest)) =
@@ -41,7 +41,7 @@ impl HttpApi {
         if is_public { plain.into_owned() } else { format!("/v1/acl/{noun}/…") }
     }
 
-    /// Whether there is a token with this public ID where the request looks for it.
+    /// Returns `true` if `id` is the accessor ID of a token in the request's tenancy.
     fn is_accessor<B>(&self, id: &str, request: &Request<B>) -> bool {
         let params = Params::parse(request.uri().query().unwrap_or_default()).unwrap_or_default();
         let Ok(asked) = Asked::of(&params, request.headers()) else { return false };
@@ -55,8 +55,8 @@ impl HttpApi {
         self.has_token(place, id)
     }
 
-    /// The path of a page, with `…` for what follows `acls/tokens/` unless that is an accessor. It
-    /// does not have to be a page that exists: the UI may be off, or have another path.
+    /// Returns a UI path with everything after `acls/tokens/` replaced by `…`, unless it is an
+    /// accessor ID. The page need not exist: the UI may be disabled or mounted elsewhere.
     pub(crate) fn logged_page(&self, raw: &str) -> String {
         let segments: Vec<&str> = raw.split('/').filter(|segment| !segment.is_empty()).collect();
         let is = |segment: &str, name: &str| {
@@ -70,7 +70,7 @@ impl HttpApi {
         };
         let within = raw.strip_prefix(&*self.agent().config().ui.content_path);
         let is_public = within.and_then(|path| ui::Page::parse(path, "")).is_some_and(|page| {
-            // A key may be called `acls/tokens/x`, and the audit log must name it.
+            // A KV key may be named `acls/tokens/x`, and the audit log must show it.
             let canonical = page.path();
             let topic = canonical.split('/').filter(|it| !it.starts_with(['_', '~', ':'])).nth(1);
             topic == Some("kv")

@@ -1,13 +1,12 @@
-//! Which requests count against `limits.request_limits`, and as which RPC of Consul.
+//! Maps requests to the Consul RPC names under which they count against `limits.request_limits`.
 
 use agent::{RateLimited, Rpc};
 use http::{Method, StatusCode};
 
 use crate::{api::HttpApi, endpoint::Endpoint, error::Failure};
 
-/// Endpoints that are never limited, by the start of their paths: those that an agent serves
-/// itself, and those that an operator needs during an overload. A transaction is counted once its
-/// body shows whether it writes.
+/// Path prefixes that are never rate limited: agent-local endpoints, and those an operator needs
+/// during an overload. A transaction is counted later, once its body shows whether it writes.
 const EXEMPT: [&str; 8] = [
     "/debug/",
     "/v1/agent/",
@@ -19,8 +18,8 @@ const EXEMPT: [&str; 8] = [
     "/v1/txn",
 ];
 
-/// The start of an endpoint's path after `/v1/`, then its RPC for `GET`, for `PUT` and `POST`, and
-/// for `DELETE`. The first row that fits counts; a missing name repeats the one before it.
+/// Path prefixes after `/v1/`, each with its RPCs for `GET`, for `PUT` and `POST`, and for
+/// `DELETE`. The first matching row applies; a missing column repeats the previous one.
 #[rustfmt::skip]
 const RPCS: &[(&str, &[Rpc])] = {
     use Rpc::{Read as R, Write as W};
@@ -94,8 +93,7 @@ const RPCS: &[(&str, &[Rpc])] = {
 };
 
 impl HttpApi {
-    /// Counts a request before its token is resolved or its body is read. `rest` is the path after
-    /// the endpoint's own.
+    /// Applies the rate limit, before the token is resolved or the body is read.
     pub(crate) fn limit_rate(
         &self,
         endpoint: &Endpoint,
@@ -112,7 +110,8 @@ impl HttpApi {
     }
 }
 
-/// `None` for a request that is exempt. An endpoint without a row is limited under its path.
+/// Returns the RPC that a request counts as, or `None` if it is exempt. An endpoint missing from
+/// the table uses its path as the name.
 fn rpc_of(path: &'static str, method: &Method, rest: &str) -> Option<Rpc> {
     if path == "/" || EXEMPT.iter().any(|start| path.starts_with(start)) {
         return None;
@@ -150,7 +149,7 @@ mod tests {
     use crate::routes::endpoints;
 
     #[test]
-    fn every_get_is_a_read_and_other_methods_write_with_few_exceptions() {
+    fn gets_are_reads_and_other_methods_are_mostly_writes() {
         let mut reads = Vec::new();
         for (path, methods) in endpoints() {
             for method in methods {
@@ -175,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn every_row_is_reached_by_an_endpoint() {
+    fn every_row_matches_an_endpoint() {
         let row_of = |path: &str| {
             let below = path.strip_prefix("/v1/")?;
             RPCS.iter().position(|(start, _)| below.starts_with(start))

@@ -1,4 +1,4 @@
-//! Which fields of which rows a filter expression may name.
+//! The selectors that filter expressions may use, for each result type.
 
 use syntax::filter::{
     Field,

@@ -1,9 +1,8 @@
-//! Runs a filter without holding up other requests.
+//! Evaluates a filter without stalling other requests.
 //!
-//! A cheap filter runs on the thread of its request. Anything else continues on blocking threads in
-//! short slices, taking turns with other costly filters. No further slice starts once the client
-//! has left, because its request is dropped. A simple filter over many rows has a queue of its own,
-//! so that it does not wait for the costly ones.
+//! A cheap filter runs inline. Any other continues on blocking threads in short time slices, taking
+//! turns with other costly filters. A client disconnect drops the request, so no further slice
+//! starts. Simple filters over many rows have a separate queue and do not wait for costly ones.
 
 use std::{
     collections::VecDeque,
@@ -21,16 +20,16 @@ use tokio::sync::Semaphore;
 
 use crate::error::Failure;
 
-/// What a filter may use on the thread of its request.
+/// Budget for evaluation on the request's own task.
 const INLINE: Slice = Slice { time: Duration::from_millis(1), steps_per_row: 100_000 };
-/// Maximum length of an expression that is compiled there, and memory of its patterns, in bytes.
+/// Limits for inline compilation, in bytes: expression length and pattern memory.
 const INLINE_LENGTH: usize = 2048;
 const INLINE_PATTERN_BYTES: usize = 32 * 1024;
-/// What a filter may use in one turn on a blocking thread.
+/// Budget for one turn on a blocking thread.
 const BACKGROUND: Slice = Slice { time: Duration::from_millis(5), steps_per_row: 50_000_000 };
 /// Time after which a simple filter counts as a costly one.
 const MAX_SIMPLE_TIME: Duration = Duration::from_millis(500);
-/// Maximum time of all turns of one request, without the waits between them.
+/// Maximum processing time per request, excluding time spent queued.
 const MAX_TIME: Duration = Duration::from_secs(10);
 
 /// Filters within the inline limits for their patterns and for each row.
@@ -38,11 +37,11 @@ static SIMPLE: LazyLock<Queue> = LazyLock::new(Queue::new);
 /// All other filters.
 static COSTLY_FILTERS: LazyLock<Queue> = LazyLock::new(Queue::new);
 
-/// Filters that take turns. Waiters are served in order.
+/// A FIFO queue of filters that take turns on blocking threads.
 struct Queue {
     /// Bounds the memory of compiled patterns: further filters wait before they are compiled.
     admitted: Semaphore,
-    /// Bounds the blocking threads in use, which the disk needs too.
+    /// Bounds the use of blocking threads, which disk I/O also needs.
     threads: Semaphore,
 }
 
@@ -55,7 +54,7 @@ impl Queue {
 
 #[derive(Clone, Copy)]
 struct Slice {
-    /// No further row is begun after this time.
+    /// No new row is started after this time.
     time: Duration,
     steps_per_row: u64,
 }
@@ -70,14 +69,14 @@ enum Stop {
     Failed(serde_json::Error),
 }
 
-/// The rows that `expression` is true of, in their order.
+/// Returns the rows that match `expression`, preserving their order.
 pub(super) async fn filtered<T: Serialize + Send + 'static>(
     expression: &str,
     fields: &'static [Field],
     rows: Vec<T>,
 ) -> Result<Vec<T>, Failure> {
     let mut rows = Rows { pending: rows.into(), kept: Vec::new() };
-    // Any error here is left to the second attempt, which has the real limits.
+    // Errors are ignored here; the background attempt has the full limits and reports them.
     let is_simple = expression.len() <= INLINE_LENGTH
         && Filter::for_listing(expression, fields, INLINE_PATTERN_BYTES)
             .is_ok_and(|filter| rows.advance(&filter, INLINE).is_ok());
@@ -90,7 +89,7 @@ pub(super) async fn filtered<T: Serialize + Send + 'static>(
     in_background(expression, fields, rows, MAX_TIME).await
 }
 
-/// Decides rows until one is too costly or [`MAX_SIMPLE_TIME`] is spent.
+/// Evaluates rows until one is too costly or [`MAX_SIMPLE_TIME`] is spent.
 async fn while_simple<T: Serialize + Send + 'static>(
     expression: &str,
     fields: &'static [Field],
@@ -158,8 +157,7 @@ async fn take_turn<R: Send + 'static>(
 }
 
 impl<T: Serialize> Rows<T> {
-    /// Decides at least one row, and more while the slice lasts. After an error the row is still
-    /// pending.
+    /// Evaluates at least one row, and more until the slice ends. On error, the row stays pending.
     fn advance(&mut self, filter: &Filter, slice: Slice) -> Result<(), Stop> {
         let began = Instant::now();
         while let Some(row) = self.pending.front() {
@@ -191,7 +189,7 @@ mod tests {
     /// Too costly to run inline for a name of 1,000 bytes.
     const COSTLY: &str = "Name matches `^a|[bc]{200}d`";
 
-    /// A row that notes the threads on which it is looked at.
+    /// A row that records the threads on which it is serialized.
     struct Watched(Value, Arc<Mutex<Vec<ThreadId>>>);
 
     impl Serialize for Watched {
@@ -207,25 +205,25 @@ mod tests {
     }
 
     #[test]
-    fn a_cheap_filter_needs_no_other_thread() {
+    fn cheap_filter_runs_inline() {
         let rows = vec![json!({"Name": "web-1"})];
         let kept = filtered(r"Name matches `^web-\d+$`", &FIELDS, rows.clone()).now_or_never();
         assert_eq!(kept, Some(Ok(rows)));
     }
 
     #[tokio::test]
-    async fn a_costly_filter_runs_on_other_threads_and_keeps_the_order() {
+    async fn costly_filter_runs_in_background_and_preserves_order() {
         let threads = Arc::default();
         let kept = filtered(COSTLY, &FIELDS, watched(40, &threads)).await.unwrap();
         let own =
             threads.lock().unwrap().iter().filter(|id| **id == thread::current().id()).count();
-        assert!(own <= 1, "{own} rows were looked at inline");
+        assert!(own <= 1, "{own} rows were evaluated inline");
         let expected = watched(40, &threads).into_iter().step_by(2);
         assert!(kept.into_iter().map(|row| row.0).eq(expected.map(|row| row.0)));
     }
 
     #[tokio::test]
-    async fn a_simple_filter_over_many_rows_does_not_wait_for_costly_ones() {
+    async fn simple_filter_does_not_wait_for_costly_ones() {
         let _all = COSTLY_FILTERS.admitted.acquire_many(32).await.unwrap();
         let rows: Vec<Value> = (0..3_000).map(|at| json!({"Name": at.to_string()})).collect();
         let kept = filtered("Name == `2999`", &FIELDS, rows);
@@ -234,7 +232,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_filter_ends_with_its_request() {
+    async fn dropping_request_cancels_filter() {
         let threads = Arc::<Mutex<Vec<ThreadId>>>::default();
         let mut pace = tokio::time::interval(Duration::from_millis(1));
         let begun = async {
@@ -245,7 +243,7 @@ mod tests {
         tokio::select! {
             biased;
             () = begun => {}
-            _ = filtered(COSTLY, &FIELDS, watched(20_000, &threads)) => panic!("it ran to its end"),
+            _ = filtered(COSTLY, &FIELDS, watched(20_000, &threads)) => panic!("the filter finished before it was cancelled"),
         }
         // The last slice drops the rows.
         while Arc::strong_count(&threads) > 1 {
@@ -255,7 +253,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_filter_over_a_budget_is_a_bad_request() {
+    async fn filter_over_budget_is_bad_request() {
         let rows = Rows { pending: [json!({"Name": "a"})].into(), kept: Vec::new() };
         let late = in_background(COSTLY, &FIELDS, rows, Duration::ZERO).await.unwrap_err();
         assert!(late.status == 400 && late.text.contains("processing time"), "{late:?}");

@@ -67,7 +67,7 @@ impl StreamQuota {
     /// Counts a stream against `shares` and the listener's limit.
     ///
     /// # Errors
-    /// Names the first limit that is reached.
+    /// Fails with the first limit that is exhausted.
     pub(crate) fn acquire(&self, mut shares: Vec<Share>) -> Result<StreamPermit, Failure> {
         shares.push(Share::Listener);
         let mut open = self.0.lock();

@@ -1,5 +1,5 @@
-//! The body of a request: bounded, and read as the official decoder reads it: keys in any case and
-//! spelling, unknown keys refused.
+//! Reads request bodies within size and time limits, and decodes JSON as Consul does: keys match in
+//! any case or spelling, and unknown keys are rejected.
 
 use std::{pin::pin, time::Duration};
 
@@ -16,40 +16,39 @@ use syntax::{
 
 use crate::error::Failure;
 
-/// Largest JSON body, in bytes. No entry of the log may be larger, either.
+/// Maximum size of a JSON body, in bytes. Raft log entries have the same limit.
 pub(crate) const MAX_JSON: usize = 1 << 20;
-/// Bytes that are read and thrown away from a body that is too large: a client that still sends
-/// when the connection closes would not see the answer.
+/// Maximum number of bytes drained from an oversized body. A client that is still sending when the
+/// connection closes would miss the response.
 const DISCARDED: u64 = 16 << 20;
-/// How long the body of a rejected request is read and thrown away.
+/// Maximum time spent draining the body of a rejected request.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a body that is read without further checks, in bytes.
 const MAX_SMALL_BODY: u64 = 64 << 10;
-/// How long a client may take to send its body, and for each MiB that it may have besides.
+/// Base timeout for receiving a body. It is extended for each MiB of the size limit.
 const PATIENCE: Duration = Duration::from_secs(60);
 const FOR_EACH_MIB: Duration = Duration::from_secs(1);
-/// Keys with text that programs wrote for people.
+/// Keys of free-text fields, in which invalid UTF-8 is tolerated.
 const REPORTS: [&str; 2] = ["Output", "Notes"];
 
-/// What arrived.
+/// The outcome of reading a body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Received {
-    /// The whole body.
     Whole(Bytes),
-    /// The body was larger than the limit, or its header said so.
+    /// The body or its `Content-Length` exceeds the limit.
     TooLarge {
-        /// Size in bytes: what the header said or what came, whichever is more.
+        /// The greater of the declared and the received size, in bytes.
         size: u64,
         /// The limit, in bytes.
         limit: usize,
     },
 }
 
-/// Reads a body of at most `limit` bytes. The rest of a larger one is read too, as far as
-/// [`DISCARDED`] allows, so that the client sees the refusal.
+/// Reads a body of at most `limit` bytes. A larger one is drained, up to [`DISCARDED`], so that the
+/// client sees the error.
 ///
-/// `admit` is awaited before more than [`MAX_SMALL_BODY`] is kept. It may reject the request; what
-/// it yields is held until the body has arrived.
+/// `admit` is awaited before more than [`MAX_SMALL_BODY`] is buffered, and may reject the request.
+/// Its permit is held until the body has arrived.
 pub(crate) async fn receive<B, Permit>(
     mut body: B,
     limit: usize,
@@ -105,8 +104,8 @@ where
     })
 }
 
-/// Throws away the rest of a rejected request's body, as far as [`DISCARDED`] allows, so that the
-/// client sees the response.
+/// Drains the body of a rejected request, up to [`DISCARDED`], so that the client sees the
+/// response.
 pub(crate) async fn discard<B: Body<Data = Bytes> + Unpin>(body: &mut B) {
     if body.size_hint().lower() > DISCARDED {
         return;
@@ -121,27 +120,26 @@ pub(crate) async fn discard<B: Body<Data = Bytes> + Unpin>(body: &mut B) {
     let _ = tokio::time::timeout(DISCARD_TIMEOUT, read).await;
 }
 
-/// A body that is not what it should be. No text repeats a value: it may be a token.
+/// An invalid request body. Messages never include a value, which could be a token.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BodyError {
-    /// The body is empty.
     #[error("EOF")]
     Empty,
-    /// The body is no JSON; the text names line and column.
+    /// Invalid JSON; the message includes line and column.
     #[error("{0}")]
     Syntax(serde_json::Error),
-    /// The body is in another encoding than UTF-8.
+    /// The body is not UTF-8.
     #[error("{0} at line {line} column {column}", line = .0.line, column = .0.column)]
     Encoding(EncodingError),
-    /// A key that means nothing here.
+    /// An unrecognized key.
     #[error("json: unknown field {key:?}{}", meant.map_or_else(String::new, |meant| format!("; did you mean {meant}?")))]
     UnknownField {
-        /// As it was written.
+        /// The key as the client wrote it.
         key: String,
-        /// The official name of a key that is spelled nearly so.
+        /// A known key with a similar spelling.
         meant: Option<&'static str>,
     },
-    /// A value of the wrong kind, or a key in two spellings.
+    /// A value of the wrong type, or a key given in two spellings.
     #[error("{0}")]
     Field(Problem),
 }
@@ -158,7 +156,7 @@ impl From<Problem> for BodyError {
     }
 }
 
-/// The value of a JSON text.
+/// Parses a body as JSON.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Value, BodyError> {
     if bytes.iter().all(u8::is_ascii_whitespace) {
         return Err(BodyError::Empty);
@@ -166,8 +164,8 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Value, BodyError> {
     serde_json::from_slice(bytes).or_else(|error| reread(bytes, error))
 }
 
-/// Reads a JSON text that is not plain UTF-8: one that Windows saved, one with half a surrogate
-/// pair, or one with a report in another encoding.
+/// Retries parsing JSON that is not plain UTF-8: it has a BOM, is UTF-16, contains a lone
+/// surrogate, or has free text in another encoding.
 fn reread(bytes: &[u8], error: serde_json::Error) -> Result<Value, BodyError> {
     match text::decode(bytes.to_vec()) {
         Ok(text) => {
@@ -182,8 +180,8 @@ fn reread(bytes: &[u8], error: serde_json::Error) -> Result<Value, BodyError> {
     }
 }
 
-/// Whether letters are missing in reports at most. Official agents take any text with missing
-/// letters; what a check has to say is worth having so, but a name would become another one.
+/// Returns `true` if replacement characters occur only in free-text fields. Consul accepts them
+/// anywhere; damaged check output is still useful, but a damaged name would be a different name.
 fn has_whole_names(value: &Value) -> bool {
     let is_report = |key: &str| REPORTS.iter().any(|name| is_spelling_of(key, name));
     match value {
@@ -196,8 +194,8 @@ fn has_whole_names(value: &Value) -> bool {
     }
 }
 
-/// Reads the one object of a JSON text; every key that `read` does not take is an error, and so is
-/// a value of another kind.
+/// Decodes a JSON object. Keys that `read` does not consume and values of the wrong type are
+/// errors.
 pub(crate) fn decode<T>(
     bytes: &[u8],
     read: impl FnOnce(&mut Fields<'_, '_>) -> T,
@@ -219,7 +217,7 @@ mod tests {
 
     /// peering/T-28
     #[test]
-    fn keys_are_read_in_any_spelling_and_unknown_ones_refused() {
+    fn accepts_any_key_spelling_and_rejects_unknown_keys() {
         for body in [r#"{"PeerName":"a"}"#, r#"{"peername":"a"}"#, r#" {"peer_name":"a"}"#] {
             assert_eq!(name(body), Ok("a".to_owned()), "{body}");
         }
@@ -229,14 +227,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_json_is_named_with_its_place() {
+    fn syntax_errors_report_position() {
         assert_eq!(name(" \n"), Err("EOF".to_owned()));
         assert_eq!(name("not json"), Err("expected ident at line 1 column 2".to_owned()));
         assert!(name("{\n\"PeerName\": }").unwrap_err().ends_with("at line 2 column 13"));
     }
 
     #[test]
-    fn other_encodings_are_read_or_named() {
+    fn decodes_or_reports_other_encodings() {
         let read = |body: &[u8]| {
             let read = |fields: &mut Fields<'_, '_>| (fields.text("Name"), fields.text("Notes"));
             decode(body, read).map_err(|error| error.to_string())
@@ -250,12 +248,12 @@ mod tests {
     }
 
     #[test]
-    fn values_are_not_repeated() {
+    fn errors_do_not_echo_values() {
         let error = name(r#"{"PeerName": ["hunter2"], "X": "hunter2"}"#).unwrap_err();
         assert!(!error.contains("hunter2"), "{error}");
     }
 
-    /// A body that never comes.
+    /// A body that never yields data.
     struct Stalled;
 
     impl Body for Stalled {
@@ -271,14 +269,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_body_that_does_not_come_is_given_up() {
+    async fn stalled_body_times_out() {
         let failure = receive(Stalled, 5, async { Ok(()) }).await.unwrap_err();
         assert_eq!(failure.status, StatusCode::REQUEST_TIMEOUT);
         assert_eq!(failure.text, "the request's body did not arrive within 60 s");
     }
 
     #[tokio::test]
-    async fn bodies_are_bounded() {
+    async fn enforces_size_limit() {
         let whole = receive(Full::from("12345"), 5, async { Ok(()) }).await.unwrap();
         assert_eq!(whole, Received::Whole(Bytes::from("12345")));
         let large = receive(Full::from("123456"), 5, async { Ok(()) }).await.unwrap();
@@ -287,7 +285,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_it_panic(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
+        fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
             let _ = decode(&bytes, |fields| fields.text("PeerName"));
         }
     }

@@ -1,5 +1,5 @@
-//! Limits the memory that one client's large request bodies hold while they arrive. Most
-//! permissions depend on what a body says, so they cannot be checked before it is read.
+//! Limits the memory held by one client's large request bodies while they arrive. Most permissions
+//! depend on the body's content, so they cannot be checked before it is read.
 
 use std::{
     collections::HashMap,

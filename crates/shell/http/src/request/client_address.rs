@@ -2,6 +2,6 @@
 
 use std::net::SocketAddr;
 
-/// The address of the client that sends a request, as one of its extensions.
+/// A request extension with the client's socket address.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClientAddress(pub(crate) SocketAddr);

@@ -1,5 +1,4 @@
-//! Request bodies for the catalog: nodes, services, checks, and what they consist of. Keys may have
-//! any official spelling.
+//! Decoders for JSON request bodies. Keys may use any spelling that Consul accepts.
 
 pub(crate) mod acl;
 pub(crate) mod coordinate;
@@ -18,10 +17,10 @@ use crate::{
     request::{read_options::require_own, tenancy::InBody},
 };
 
-/// Prefix of the error for a body that cannot be read, at most endpoints.
+/// The prefix that most endpoints use for body decoding errors.
 pub(crate) const UNDECODABLE: &str = "Request decode failed: ";
 
-/// The fields that say where a body's rows belong; every catalog body has them.
+/// The datacenter, tenancy and peer fields common to catalog request bodies.
 #[derive(Clone, Debug, Default)]
 struct Place {
     datacenter: model::Str,
@@ -41,12 +40,11 @@ impl Place {
         }
     }
 
-    /// The partition and namespace that the body names.
     fn names(&self) -> InBody<'_> {
         InBody::new(&self.partition, &self.namespace)
     }
 
-    /// Only our own rows may be written; imported rows belong to their peer.
+    /// Rejects writes to imported data or to another datacenter.
     fn require_ours(&self, verb: &str, datacenter: &str) -> Result<(), Failure> {
         if !self.peer.is_empty() {
             let text = format!("cannot {verb} requests with PeerName in them");

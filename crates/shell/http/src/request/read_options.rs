@@ -1,4 +1,5 @@
-//! How a read wants to be answered: `?index`, `?wait`, `?stale` and the like.
+//! Parses the blocking, consistency and caching options of a read: `?index`, `?wait`, `?stale` and
+//! so on.
 
 use std::time::Duration;
 
@@ -8,38 +9,35 @@ use syntax::duration::GoDuration;
 
 use crate::{error::Failure, uri::query::Params};
 
-/// What the agent's configuration says of blocking reads.
+/// The agent's settings for blocking queries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WaitLimits {
-    /// `default_query_time`: the wait of requests that name none.
+    /// `default_query_time`: the wait time if the request has no `?wait`.
     pub(crate) default: Duration,
-    /// `max_query_time`: the longest wait.
+    /// `max_query_time`: the maximum wait time.
     pub(crate) longest: Duration,
-    /// `http_config.use_cache`: whether `?cached` is heeded.
+    /// `http_config.use_cache`: if `false`, `?cached` is ignored.
     pub(crate) use_cache: bool,
 }
 
 /// The options of one read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ReadRequest {
-    /// The answer must have a higher index than this; 0 asks for an answer at once.
+    /// The read blocks until the result's index exceeds this; 0 returns immediately.
     pub(crate) min_index: u64,
-    /// How long to wait for a higher index, before jitter.
+    /// Maximum time to block, before jitter.
     pub(crate) wait: Duration,
-    /// Which server may answer.
     pub(crate) consistency: Consistency,
-    /// With [`Consistency::Stale`]: if this server's data may be older than this, the leader
-    /// answers instead.
+    /// With [`Consistency::Stale`], the staleness beyond which the read goes to the leader instead.
     pub(crate) max_stale: Option<Duration>,
     /// `?cached` was given.
     pub(crate) cached: bool,
-    /// `Cache-Control: max-age`: a cached answer that may be older than this does not count as a
-    /// hit.
+    /// `Cache-Control: max-age`: the maximum age of a result that counts as a cache hit.
     pub(crate) max_age: Option<Duration>,
 }
 
 impl ReadRequest {
-    /// Reads the options of a request to a server of `datacenter`.
+    /// Parses the options, and rejects a request for a datacenter other than `datacenter`.
     pub(crate) fn parse(
         params: &Params,
         headers: &HeaderMap,
@@ -91,29 +89,28 @@ impl ReadRequest {
         })
     }
 
-    /// The same options, but only the leader may answer. Reads of peerings need this.
+    /// Forces the read to go to the leader, as peering reads require.
     pub(crate) const fn by_leader(self) -> Self {
         Self { consistency: Consistency::Default, max_stale: None, ..self }
     }
 
-    /// How long to wait at an endpoint with a `default` of its own, which counts if the request
-    /// names no wait (`absent`).
+    /// Returns the wait time, or the endpoint's own `default` if `?wait` is `absent`.
     pub(crate) const fn wait_or(&self, default: Duration, absent: bool) -> Duration {
         if absent { default } else { self.wait }
     }
 
-    /// The same options, but this server answers from what it has.
+    /// Forces a stale read from the local store.
     pub(crate) const fn by_store(self) -> Self {
         Self { consistency: Consistency::Stale, max_stale: None, ..self }
     }
 
-    /// The same options, but without waiting.
+    /// Disables blocking.
     pub(crate) const fn at_once(self) -> Self {
         Self { min_index: 0, ..self }
     }
 
-    /// The options for the door. `chance` is between 0 and 1 and adds up to a sixteenth to the
-    /// wait, so that clients that were woken together do not all come back together.
+    /// Converts to options for the cluster client. `jitter`, between 0 and 1, extends the wait by
+    /// up to 1/16, so that clients woken together do not all return together.
     pub(crate) fn options(&self, chance: f64) -> ReadOptions {
         ReadOptions {
             min_index: self.min_index,
@@ -123,12 +120,12 @@ impl ReadRequest {
     }
 }
 
-/// Refuses a request for another datacenter.
+/// Rejects a request for another datacenter.
 pub(crate) fn require_datacenter(params: &Params, datacenter: &str) -> Result<(), Failure> {
     require_own(params.value("datacenter").unwrap_or_else(|| params.get("dc")), datacenter)
 }
 
-/// Refuses what names another datacenter than our `own`; nothing means ours.
+/// Rejects a datacenter name other than the local one. An empty name means the local one.
 pub(crate) fn require_own(named: &str, own: &str) -> Result<(), Failure> {
     match named.is_empty() || named.eq_ignore_ascii_case(own) {
         true => Ok(()),
@@ -136,19 +133,19 @@ pub(crate) fn require_own(named: &str, own: &str) -> Result<(), Failure> {
     }
 }
 
-/// Reads a duration; a negative one counts as not given.
+/// Parses a duration; a negative one is treated as absent.
 fn wait(text: &str) -> Option<Duration> {
     let span: GoDuration = text.parse().ok()?;
     Some(span.to_std().unwrap_or_default())
 }
 
-/// Reads a duration that is not negative.
+/// Parses a non-negative duration.
 fn wait_of(text: &str) -> Option<Duration> {
     text.parse::<GoDuration>().ok()?.to_std()
 }
 
-/// How old a cached answer may be. A `max-age` or `stale-if-error` that cannot be read is an error.
-/// Other directives have no effect: a store that follows its leader needs no revalidation.
+/// Parses `max-age` from `Cache-Control`. An invalid `max-age` or `stale-if-error` is an error.
+/// Other directives are ignored, because a replicated store needs no revalidation.
 fn max_age(headers: &HeaderMap) -> Result<Option<Duration>, Failure> {
     let Some(value) = headers.get(CACHE_CONTROL) else { return Ok(None) };
     let text = String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase();
@@ -187,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_have_a_default_and_a_cap() {
+    fn wait_has_default_and_maximum() {
         let wait = |query| parsed(query).unwrap().wait.as_secs();
         assert_eq!((wait(""), wait("wait=10s"), wait("wait=1h")), (300, 10, 600));
         assert_eq!((wait("wait=0s"), wait("wait=-5s")), (300, 300));
@@ -202,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_values_have_the_official_texts() {
+    fn invalid_values_yield_consul_errors() {
         assert_eq!(parsed("index=x"), Err((400, "Invalid index".into())));
         assert_eq!(parsed("index=-1"), Err((400, "Invalid index".into())));
         assert_eq!(parsed("wait=10"), Err((400, "Invalid wait time".into())));
@@ -212,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn consistency_has_three_grades_and_two_conflicts() {
+    fn parses_consistency_modes_and_rejects_conflicts() {
         let consistency = |query| parsed(query).unwrap().consistency;
         assert_eq!(consistency(""), Consistency::Default);
         assert_eq!(consistency("stale"), Consistency::Stale);
@@ -227,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn cached_means_nothing_where_the_cache_is_off() {
+    fn ignores_cached_if_cache_is_disabled() {
         let off = WaitLimits { use_cache: false, ..LIMITS };
         let params = Params::parse("cached&consistent").unwrap();
         let request = ReadRequest::parse(&params, &HeaderMap::new(), off, "dc1").unwrap();
@@ -235,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn cache_control_must_be_readable() {
+    fn rejects_invalid_cache_control() {
         let with = |value: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(CACHE_CONTROL, value.parse().unwrap());

@@ -1,5 +1,5 @@
-//! Which part of the store a request is about. A request that names no partition means the agent's;
-//! one that names no namespace means `default`.
+//! Resolves the part of the store that a request addresses. The partition defaults to the agent's,
+//! and the namespace to `default`.
 
 use agent::Agent;
 use model::{
@@ -12,12 +12,11 @@ use crate::{
     request::tenancy::{Asked, InBody, Named, Place},
 };
 
-/// How many namespaces a request may cover.
+/// The namespaces that a request may cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reach {
-    /// One namespace.
     One,
-    /// One namespace, or with `*` all of the partition.
+    /// One namespace, or all in the partition with `*`.
     Any,
 }
 
@@ -34,15 +33,14 @@ pub(crate) struct ScopeResolver<'a> {
 }
 
 impl ScopeResolver<'_> {
-    /// This agent's partition.
     pub(crate) fn own_partition(&self) -> Str {
         self.agent.config().node.partition.as_str().into()
     }
 
-    /// The partition that the request is about.
+    /// Returns the requested partition.
     ///
     /// # Errors
-    /// When there is none of that name.
+    /// Fails if it does not exist.
     pub(crate) fn partition(&self) -> Result<Str, Failure> {
         self.partition_of(self.asked)
     }
@@ -55,10 +53,10 @@ impl ScopeResolver<'_> {
         }
     }
 
-    /// The one namespace that the request is about.
+    /// Returns the requested partition and namespace.
     ///
     /// # Errors
-    /// When there is none of that name.
+    /// Fails if either does not exist or is `*`.
     pub(crate) fn tenancy(&self) -> Result<Tenancy, Failure> {
         self.tenancy_of(self.asked, Reach::One)
     }
@@ -68,42 +66,37 @@ impl ScopeResolver<'_> {
         self.tenancy_of(self.asked, Reach::Any)
     }
 
-    /// The namespace that the request is about, where the body may name it.
+    /// Like [`Self::tenancy`], also considering the tenancy given in the body.
     ///
     /// # Errors
-    /// When there is none of that name, or the body names another one than the rest of the request.
+    /// Also fails if the body contradicts the rest of the request.
     pub(crate) fn tenancy_with(&self, bodies: &[InBody<'_>]) -> Result<Tenancy, Failure> {
         self.tenancy_of(&self.asked_with(bodies)?, Reach::One)
     }
 
-    /// The partition that the request is about, where the body may name it.
+    /// Like [`Self::partition`], also considering the partition given in the body.
     pub(crate) fn partition_with(&self, name: &str) -> Result<Str, Failure> {
         self.partition_of(&self.asked.and(InBody::new(name, ""))?)
     }
 
-    /// The catalog rows that the request is about: ours, or with `?peer=` those imported from that
-    /// peer.
+    /// Returns the catalog scope: local, or with `?peer=` the data imported from that peer.
     pub(crate) fn catalog(&self) -> Result<Scope, Failure> {
         Ok(self.scope_in(&self.partition()?))
     }
 
-    /// The catalog rows that the request is about, in one namespace.
+    /// Returns the catalog scope and a single namespace.
     pub(crate) fn rows(&self) -> Result<(Scope, Str), Failure> {
         let Tenancy { partition, namespace } = self.tenancy()?;
         Ok((self.scope_in(&partition), namespace))
     }
 
-    /// The catalog rows that the request is about, in one namespace or, with `*`, in all.
+    /// Returns the catalog scope and a namespace, which may be `*`.
     pub(crate) fn listed_rows(&self) -> Result<(Scope, Str), Failure> {
         let Tenancy { partition, namespace } = self.listed_tenancy()?;
         Ok((self.scope_in(&partition), namespace))
     }
 
-    /// Partition and namespace for lists that cover the whole partition unless the request names a
-    /// namespace.
-    ///
-    /// # Errors
-    /// As [`Self::listed_tenancy`].
+    /// Like [`Self::listed_tenancy`], but the namespace defaults to `*`.
     pub(crate) fn partition_wide(&self) -> Result<Tenancy, Failure> {
         let tenancy = self.listed_tenancy()?;
         Ok(match self.asked.namespace {
@@ -112,8 +105,8 @@ impl ScopeResolver<'_> {
         })
     }
 
-    /// Partition and namespace of a service that a text names. Parts that the text leaves out are
-    /// those of the request. With `any`, the namespace may be `*`.
+    /// Resolves the tenancy of a qualified service name. Omitted parts default to those of the
+    /// request. With `allow_wildcard`, the namespace may be `*`.
     pub(crate) fn tenancy_of_parts(
         &self,
         parts: [(Place, &str); 2],
@@ -122,21 +115,20 @@ impl ScopeResolver<'_> {
         self.tenancy_of(&self.asked.or_parts(parts), if any { Reach::Any } else { Reach::One })
     }
 
-    /// The namespace that a request to this agent is about; `*` for all. An agent knows only the
-    /// services of its own partition.
+    /// Returns the namespace of an agent-local request, which may be `*`.
     ///
     /// # Errors
-    /// When the request names another partition.
+    /// Fails if the request names a partition other than the agent's.
     pub(crate) fn local_namespace(&self) -> Result<Str, Failure> {
         self.local_of(self.asked, Reach::Any)
     }
 
-    /// Like [`Self::one_local_namespace`], where the body may name the namespace too.
+    /// Like [`Self::one_local_namespace`], also considering the namespace given in the body.
     pub(crate) fn local_namespace_with(&self, bodies: &[InBody<'_>]) -> Result<Str, Failure> {
         self.local_of(&self.asked_with(bodies)?, Reach::One)
     }
 
-    /// Like [`Self::local_namespace`], but `*` is refused.
+    /// Like [`Self::local_namespace`], but rejects `*`.
     pub(crate) fn one_local_namespace(&self) -> Result<Str, Failure> {
         self.local_of(self.asked, Reach::One)
     }
@@ -198,8 +190,8 @@ impl ScopeResolver<'_> {
                 place.invalid("\"*\" stands for all namespaces; this needs the name of one")
             );
         }
-        // A peer's namespaces are its own, so ours need not have one of that name. Writes are
-        // always to our own rows, even with `?peer=`.
+        // A peer's namespace need not exist locally. Writes always go to local data, even with
+        // `?peer=`.
         let of_peer = self.is_read && !self.peer.is_empty();
         if of_peer || self.agent.cluster().has_namespace(&tenancy) {
             return Ok(tenancy);

@@ -1,18 +1,16 @@
-//! What a request says of its partition and its namespace: in the body, the query string or a
-//! header, which must agree.
+//! The partition and namespace of a request. They may be given in the body, the query string or a
+//! header, and all must agree.
 
 use http::HeaderMap;
 use model::Str;
 
 use crate::{error::Failure, uri::query::Params};
 
-/// The names of one level of tenancy (partition or namespace) in the places that mention it.
+/// The names by which a request refers to one tenancy level (partition or namespace).
 struct Level {
-    /// In error messages.
+    /// The name used in error messages.
     noun: &'static str,
-    /// As a parameter of the query string.
     parameter: &'static str,
-    /// As a header.
     header: &'static str,
 }
 
@@ -20,14 +18,11 @@ const PARTITION: Level =
     Level { noun: "partition", parameter: "partition", header: "X-Consul-Partition" };
 const NAMESPACE: Level = Level { noun: "namespace", parameter: "ns", header: "X-Consul-Namespace" };
 
-/// Where in a request a name stands.
+/// The query parameter, header or body field that a name came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
-    /// In the query string.
     Query(&'static str),
-    /// Among the headers.
     Header(&'static str),
-    /// In the body.
     Body(&'static str),
 }
 
@@ -40,53 +35,47 @@ impl Place {
         }
     }
 
-    /// 400: the name in this place is wrong.
+    /// Returns a 400 error that names this source.
     pub(crate) fn invalid(self, problem: &str) -> Failure {
         let (kind, name) = self.parts();
         Failure::bad_request(format!("Invalid {kind}: {name:?} - {problem}"))
     }
 }
 
-/// A name in lower case, and where the request has it.
+/// A lowercased partition or namespace name, with its source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Named {
-    /// The name.
     pub(crate) name: Str,
-    /// Where it stands.
     pub(crate) place: Place,
 }
 
-/// What a request says of its tenancy.
+/// The tenancy given explicitly in a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Asked {
-    /// The partition, if it is named.
     pub(crate) partition: Option<Named>,
-    /// The namespace, if it is named.
     pub(crate) namespace: Option<Named>,
 }
 
-/// The partition and namespace that a body names: keys and values. A value is `""` if its key is
+/// The partition and namespace in a body, as (key, value) pairs. The value is empty if the key is
 /// absent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct InBody<'b> {
-    /// The key and the value for the partition.
     pub(crate) partition: (&'static str, &'b str),
-    /// The key and the value for the namespace.
     pub(crate) namespace: (&'static str, &'b str),
 }
 
 impl<'b> InBody<'b> {
-    /// `Partition` and `Namespace`, as most bodies have them.
+    /// Uses the keys `Partition` and `Namespace`, as most bodies do.
     pub(crate) const fn new(partition: &'b str, namespace: &'b str) -> Self {
         Self { partition: ("Partition", partition), namespace: ("Namespace", namespace) }
     }
 }
 
 impl Asked {
-    /// What query string and headers say.
+    /// Parses the tenancy from the query string and headers.
     ///
     /// # Errors
-    /// When two of them name the same level differently.
+    /// Fails if they conflict.
     pub(crate) fn of(params: &Params, headers: &HeaderMap) -> Result<Self, Failure> {
         let named = |level: Level| {
             let in_query =
@@ -101,10 +90,10 @@ impl Asked {
         Ok(Self { partition: named(PARTITION)?, namespace: named(NAMESPACE)? })
     }
 
-    /// Adds what the body names.
+    /// Merges in the tenancy from a body.
     ///
     /// # Errors
-    /// When the body names another partition or namespace.
+    /// Fails if the body names a different partition or namespace.
     pub(crate) fn and(&self, body: InBody<'_>) -> Result<Self, Failure> {
         let Self { partition, namespace } = self.clone();
         let ((partition_key, partition_name), (namespace_key, namespace_name)) =
@@ -117,7 +106,7 @@ impl Asked {
 }
 
 impl Asked {
-    /// Replaces partition and namespace by those that a text names. Empty names change nothing.
+    /// Overrides the partition and namespace with the non-empty parts of a qualified name.
     pub(crate) fn or_parts(&self, [partition, namespace]: [(Place, &str); 2]) -> Self {
         let named = |(place, name): (Place, &str), rest: &Option<Named>| match name {
             "" => rest.clone(),
@@ -130,7 +119,7 @@ impl Asked {
     }
 }
 
-/// The name on which two places agree. An empty name agrees with any.
+/// Merges a name into the one seen so far, and fails if they differ. An empty name is ignored.
 fn agreed(
     level: &Level,
     known: Option<Named>,
@@ -178,14 +167,14 @@ mod tests {
     }
 
     #[test]
-    fn names_are_folded_and_empty_ones_say_nothing() {
+    fn lowercases_names_and_ignores_empty_ones() {
         let found = asked("ns=&partition=Team&partition=team", &[("x-consul-namespace", "A")]);
         assert_eq!(names(&found.unwrap()), ["team", "a"]);
         assert_eq!(names(&asked("", &[]).unwrap()), ["", ""]);
     }
 
     #[test]
-    fn places_that_disagree_are_both_named() {
+    fn conflict_error_names_both_sources() {
         assert_eq!(
             asked("partition=a", &[("x-consul-partition", "b")]).unwrap_err(),
             r#"Invalid header: "X-Consul-Partition" - partition "b" differs from partition "a" of the query parameter "partition"; name one"#

@@ -1,4 +1,4 @@
-//! The ACL token of a request: where it may stand, and in which order the places are looked at.
+//! Extracts the ACL token from a request.
 
 use http::{HeaderMap, header::AUTHORIZATION};
 use model::Secret;
@@ -8,16 +8,16 @@ use crate::uri::query::Params;
 const HEADER: &str = "x-consul-token";
 const SCHEME: &str = "bearer";
 
-/// A token and whether it stood in the query string, where logs of others may show it.
+/// A request's ACL token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Token {
-    /// The token itself.
     pub(crate) secret: Secret<String>,
-    /// The token was in the query string. That deserves a warning.
+    /// Set if the token came from the query string, where proxies may log it.
     pub(crate) in_query: bool,
 }
 
-/// `?token=`, then `X-Consul-Token`, then `Authorization: Bearer`.
+/// Returns the token from `?token=`, `X-Consul-Token` or `Authorization: Bearer`, in that order of
+/// precedence.
 pub(crate) fn find(params: &Params, headers: &HeaderMap) -> Option<Token> {
     let token = |text: &str, in_query| Token { secret: Secret::new(text.to_owned()), in_query };
     let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_is_query_header_bearer() {
+    fn precedence_is_query_then_header_then_bearer() {
         let all = [("X-Consul-Token", "b"), ("Authorization", "bEARER c")];
         assert_eq!(found("token=a", &all), Some(("a".to_owned(), true)));
         assert_eq!(found("token=", &all), Some(("b".to_owned(), false)));
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_never_printed() {
+    fn debug_output_hides_secret() {
         let token = find(&Params::parse("token=hunter2").unwrap(), &HeaderMap::new());
         assert!(!format!("{token:?}").contains("hunter2"));
     }

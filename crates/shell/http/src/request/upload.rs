@@ -1,4 +1,4 @@
-//! A request body that its handler reads chunk by chunk, after it has checked the permission.
+//! A streaming request body, which the handler reads in chunks after checking permissions.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use crate::{error::Failure, request::body};
 
-/// How long a client may send nothing.
+/// Maximum time between two chunks.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// An unread body. The mutex is never locked: it only makes a request `Sync`.
@@ -29,12 +29,12 @@ impl Upload {
         self.0.get_mut()
     }
 
-    /// The number of bytes that are still to come by `Content-Length`; 0 without that header.
+    /// Returns the remaining bytes according to `Content-Length`, or 0 without that header.
     pub(crate) fn announced_size(&mut self) -> u64 {
         self.body().size_hint().lower()
     }
 
-    /// The next bytes; `None` at the end.
+    /// Returns the next chunk, or `None` at the end of the body.
     pub(crate) async fn next_chunk(&mut self) -> Result<Option<Bytes>, Failure> {
         let Ok(frame) = tokio::time::timeout(STALL_TIMEOUT, self.body().frame()).await else {
             let text = format!("the request's body stalled for {} s", STALL_TIMEOUT.as_secs());

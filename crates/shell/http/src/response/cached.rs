@@ -1,6 +1,6 @@
-//! `?cached`. This agent is a server whose store follows the leader's, so the store itself serves
-//! as the cache. A question that was asked before is answered from the store, whoever leads: a hit.
-//! The hit's age is the time since the store last heard from the leader.
+//! Support for `?cached`. The agent is a server with a replicated store, so the store itself acts
+//! as the cache. A repeated query is served locally, even without a leader, and reported as a hit.
+//! Its age is the time since the last contact with the leader.
 
 use std::{
     collections::BTreeMap,
@@ -10,21 +10,21 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// How long a question is remembered after it was last asked.
+/// Time for which a query is remembered after its last use.
 const KEPT: Duration = Duration::from_secs(3 * 24 * 3600);
-/// Number of questions that are remembered.
+/// Maximum number of remembered queries.
 const MOST: usize = 4096;
 
-/// Whether an answer counts as cached.
+/// The cache status reported in `X-Cache`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cached {
-    /// The question is new: the answer was made for it.
+    /// The query was not seen recently.
     Miss,
-    /// The question was asked before; its answer may lag this many seconds behind the leader.
+    /// The query was seen before; the result may lag the leader by this many seconds.
     Hit(u64),
 }
 
-/// The questions that were asked with `?cached`.
+/// Hashes of recent `?cached` queries, with the time of their last use.
 #[derive(Debug, Default)]
 pub(crate) struct Questions {
     asked: Mutex<BTreeMap<u64, Instant>>,
@@ -32,7 +32,7 @@ pub(crate) struct Questions {
 }
 
 impl Questions {
-    /// Whether the question was asked before. It counts as asked from now on.
+    /// Records a query, and returns `true` if it was seen recently.
     pub(crate) fn ask(&self, question: impl Hash, now: Instant) -> bool {
         let mut asked = self.asked.lock();
         let key = self.hasher.hash_one(question);
@@ -44,7 +44,7 @@ impl Questions {
         known
     }
 
-    /// Whether an answer counts as cached that this agent has at hand anyway.
+    /// Records a query whose result is always local, and returns its cache status.
     pub(crate) fn lookup(&self, question: impl Hash) -> Cached {
         if self.ask(question, Instant::now()) { Cached::Hit(0) } else { Cached::Miss }
     }
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_second_time_is_a_hit_for_three_days() {
+    fn repeated_query_is_hit_until_ttl() {
         let (questions, now) = (Questions::default(), Instant::now());
         assert!(!questions.ask("a", now) && !questions.ask("b", now));
         let later = now + KEPT / 2;
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_asked_longest_ago_is_forgotten_first() {
+    fn evicts_least_recently_used() {
         let (questions, start) = (Questions::default(), Instant::now());
         let at = |number: usize| start + Duration::from_millis(number as u64);
         for number in 0..=MOST {

@@ -1,4 +1,4 @@
-//! Compression of large answers for clients that take it.
+//! Gzip compression of large responses.
 
 use std::io::{self, Write};
 
@@ -11,13 +11,13 @@ use http::{
 
 use crate::response::reply::{ARCHIVE, Kept, PROFILE, Reply};
 
-/// Smallest body that is compressed, in bytes. Smaller ones fit into one packet anyway.
+/// Minimum body size for compression, in bytes. Smaller bodies fit in one packet anyway.
 const THRESHOLD: usize = 1400;
-/// How hard to try, from 1 to 9, where many readers get the result, and where one does.
+/// Compression levels (1 to 9) for bodies shared by many readers, and for single-use bodies.
 const FOR_MANY: u32 = 6;
 const FOR_ONE: u32 = 4;
 
-/// Whether the client takes gzip.
+/// Returns `true` if `Accept-Encoding` allows gzip.
 pub(crate) fn is_accepted(headers: &HeaderMap) -> bool {
     let values = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split(',')).any(|coding| {
@@ -31,8 +31,7 @@ pub(crate) fn is_accepted(headers: &HeaderMap) -> bool {
     })
 }
 
-/// Compresses the body if that is worth it. A body that is kept for other readers is compressed
-/// once for all of them.
+/// Compresses the body if worthwhile. A cached body is compressed once for all readers.
 pub(crate) fn compress(reply: &mut Reply) {
     if reply.stream.is_some()
         || reply.body.len() < THRESHOLD
@@ -47,7 +46,7 @@ pub(crate) fn compress(reply: &mut Reply) {
         }
         None => packed(&reply.body, FOR_ONE).map(Bytes::from),
     };
-    // Writing to memory cannot fail. If it did, the uncompressed body would do as well.
+    // Writing to memory cannot fail; if it does, send the body uncompressed.
     if let Ok(packed) = packed {
         reply.body = packed;
         reply.headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
@@ -76,13 +75,13 @@ mod tests {
     }
 
     #[test]
-    fn clients_say_what_they_take() {
+    fn parses_accept_encoding() {
         assert!(accepted("gzip") && accepted("deflate, GZIP;q=0.5"));
         assert!(!accepted("identity") && !accepted("gzip;q=0") && !is_accepted(&HeaderMap::new()));
     }
 
     #[test]
-    fn large_bodies_are_compressed_and_small_ones_not() {
+    fn compresses_only_large_bodies() {
         let mut small = Reply::text("a".repeat(THRESHOLD - 1));
         compress(&mut small);
         assert!(!small.headers.contains_key(CONTENT_ENCODING) && small.body.len() == THRESHOLD - 1);

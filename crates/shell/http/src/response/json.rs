@@ -1,15 +1,14 @@
-//! JSON as Go's encoder prints it: `<`, `>`, `&` escaped, four spaces of indentation when it is for
-//! people.
+//! JSON encoding that matches Go's: `<`, `>` and `&` are escaped, and indentation is four spaces.
 
 use serde::Serialize;
 use serde_json::ser::{PrettyFormatter, Serializer};
 use syntax::gojson::escape_html;
 
 const INDENT: &[u8] = b"    ";
-/// Room for most answers about one thing, in bytes.
+/// Initial buffer capacity, in bytes; enough for most single-object responses.
 const USUAL_BYTES: usize = 512;
 
-/// How an answer is laid out.
+/// The whitespace style of a JSON response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Layout {
     /// One line, no final newline.
@@ -21,7 +20,6 @@ pub(crate) enum Layout {
 }
 
 impl Layout {
-    /// The layout for a request.
     pub(crate) const fn of(pretty: bool, dev: bool) -> Self {
         match (pretty, dev) {
             (true, _) => Self::Pretty,
@@ -31,10 +29,10 @@ impl Layout {
     }
 }
 
-/// The text of a value.
+/// Serializes a value.
 ///
 /// # Errors
-/// When the value refuses to be printed, as secrets do.
+/// Fails if the value cannot be serialized, as with secrets.
 pub(crate) fn to_bytes<T: Serialize + ?Sized>(
     value: &T,
     layout: Layout,
@@ -72,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn layouts_are_the_official_ones() {
+    fn layouts_match_consul() {
         let value = json!({"a": [1], "b": {}, "c": []});
         assert_eq!(text(&value, Layout::of(false, false)), r#"{"a":[1],"b":{},"c":[]}"#);
         let indented = "{\n    \"a\": [\n        1\n    ],\n    \"b\": {},\n    \"c\": []\n}";
@@ -81,14 +79,14 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_not_printed() {
+    fn secrets_cannot_be_serialized() {
         let secret = model::Secret::new("hunter2".to_owned());
         assert!(to_bytes(&secret, Layout::Compact).is_err());
     }
 
     proptest! {
         #[test]
-        fn escaping_changes_no_meaning(string in "[<>&a\u{2027}-\u{2030}\\\\\"]{0,20}") {
+        fn escaping_round_trips(string in "[<>&a\u{2027}-\u{2030}\\\\\"]{0,20}") {
             let value = json!([string]);
             for layout in [Layout::Compact, Layout::Indented, Layout::Pretty] {
                 let printed = text(&value, layout);

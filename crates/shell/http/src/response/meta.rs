@@ -1,5 +1,4 @@
-//! What a reader is told beside the data itself: its index, how fresh it is, and where it comes
-//! from.
+//! Query metadata in response headers: index, staleness and cache status.
 
 use http::{HeaderMap, HeaderName, HeaderValue, header::AGE};
 use model::Timestamp;
@@ -15,31 +14,28 @@ const BACKEND: HeaderName = HeaderName::from_static("x-consul-query-backend");
 pub(crate) const CUT: HeaderName = HeaderName::from_static("x-consul-results-filtered-by-acls");
 const CACHE: HeaderName = HeaderName::from_static("x-cache");
 
-/// The metadata of one answer.
+/// The metadata of one query result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Meta {
-    /// The answer's index, never 0. A reader gives it back in `?index=` to wait for what comes
-    /// after.
+    /// The result's index, never 0. Clients pass it as `?index=` to wait for the next change.
     pub(crate) index: u64,
-    /// Whether the cluster has a leader.
     pub(crate) known_leader: bool,
-    /// Milliseconds since the answering server last heard from the leader.
+    /// Milliseconds since the responding server's last contact with the leader.
     pub(crate) last_contact: u128,
-    /// Everything committed before this time, by the clock of the server that answered, is in the
-    /// answer.
+    /// The result includes everything committed before this time, by the responding server's clock.
     pub(crate) at: Timestamp,
-    /// When the server answered, by the same clock.
+    /// The time of the response, by the same clock.
     pub(crate) now: Timestamp,
-    /// `leader`, `stale` or `consistent`; printed only by endpoints that offer the choice.
+    /// `leader`, `stale` or `consistent`; set only by endpoints that support consistency modes.
     pub(crate) consistency: Option<&'static str>,
-    /// Whether rows were left out that the client may not see.
+    /// Set if ACLs removed rows from the result.
     pub(crate) is_cut: bool,
-    /// Whether the answer came from the cache; printed only by endpoints that know `?cached`.
+    /// The cache status; set only by endpoints that support `?cached`.
     pub(crate) cached: Option<Cached>,
 }
 
 impl Meta {
-    /// The metadata of an answer from the query door.
+    /// Extracts the metadata of a query result.
     pub(crate) fn of<T>(answer: &QueryResult<T>) -> Self {
         Self {
             index: answer.index.max(1),
@@ -53,7 +49,7 @@ impl Meta {
         }
     }
 
-    /// The same metadata with `consistency` set.
+    /// Sets the effective consistency mode.
     pub(crate) const fn made(mut self, consistency: Consistency) -> Self {
         self.consistency = Some(match consistency {
             Consistency::Default => "leader",
@@ -63,7 +59,6 @@ impl Meta {
         self
     }
 
-    /// Writes the headers.
     pub(crate) fn write(&self, headers: &mut HeaderMap) {
         let known = if self.known_leader { "true" } else { "false" };
         headers.insert(INDEX, HeaderValue::from(self.index));
@@ -83,7 +78,7 @@ impl Meta {
     }
 }
 
-/// Writes the headers that tell whether the answer came from the cache.
+/// Writes the `X-Cache` and `Age` headers.
 pub(crate) fn write_cached(cached: Cached, headers: &mut HeaderMap) {
     match cached {
         Cached::Miss => {
@@ -126,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_are_those_of_the_golden() {
+    fn headers_match_golden() {
         assert_eq!(
             printed(&meta()),
             [

@@ -1,4 +1,4 @@
-//! What a handler answers: a status, headers, and a body with its type.
+//! The response type of handlers: status, headers and body.
 
 use std::{convert::Infallible, io};
 
@@ -17,65 +17,62 @@ use crate::{
     },
 };
 
-/// Type of JSON bodies.
+/// Content type of JSON bodies.
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
-/// Type of archives, which are compressed already.
+/// Content type of snapshot archives, which are already compressed.
 pub(crate) const ARCHIVE: &str = "application/x-gzip";
-/// Type of profiles, which are compressed too.
+/// Content type of profiles, which are already compressed.
 pub(crate) const PROFILE: &str = "application/octet-stream";
-/// Type of error texts.
+/// Content type of error messages and other human-readable text.
 const ERROR_TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
-/// Name of the header for a warning. An answer may have several.
+/// The warning header, which may be repeated.
 const WARNING: HeaderName = HeaderName::from_static("x-consul-warning");
-/// How many headers an answer may have before it needs more room.
+/// Initial capacity of the header map.
 const HEADERS: usize = 12;
-/// Headers that keep browsers from rendering what somebody else wrote as a page.
+/// Headers that stop browsers from rendering untrusted content as a page.
 const NO_SNIFF: [(HeaderName, &str); 2] = [
     (HeaderName::from_static("x-content-type-options"), "nosniff"),
     (HeaderName::from_static("content-security-policy"), "sandbox"),
 ];
 
-/// A body that is sent piece by piece.
+/// A streaming body.
 pub(crate) type Stream = UnsyncBoxBody<Bytes, Infallible>;
-/// A body that is sent piece by piece and may fail. Then the response is aborted, so that the
-/// client does not take a part for the whole.
+/// A streaming body that can fail. A failure aborts the response, so that the client cannot mistake
+/// a truncated body for a complete one.
 pub(crate) type Download = UnsyncBoxBody<Bytes, io::Error>;
-/// The body of an answer: bytes, or a stream of them.
+/// A response body, either buffered or streaming.
 pub type ReplyBody = Either<Full<Bytes>, Download>;
 
-/// An answer.
+/// A handler's response.
 #[derive(Debug)]
 pub(crate) struct Reply {
-    /// Its status.
     pub(crate) status: StatusCode,
-    /// Its headers, the body's type included.
     pub(crate) headers: HeaderMap,
-    /// Its body.
     pub(crate) body: Bytes,
-    /// Sent instead of `body`, piece by piece, if it is there.
+    /// If set, streamed instead of `body`.
     pub(crate) stream: Option<Stream>,
-    /// Sent instead of `body`, if it is there.
+    /// Like `stream`, but fallible.
     pub(crate) download: Option<Download>,
-    /// Where the body is kept for the next reader, if it is.
+    /// The cache entry that holds `body`, if any.
     pub(crate) kept: Option<Kept>,
 }
 
-/// A body that was printed once for all who ask the same.
+/// The cache location of a body shared between identical requests.
 #[derive(Debug)]
 pub(crate) struct Kept {
     /// The encodings of the result that the body was serialized from.
     pub(crate) encodings: Encodings,
-    /// Its name among the forms of the answer.
+    /// The body's key in `encodings`.
     pub(crate) form: String,
 }
 
-/// A value as a body.
+/// Serializes a value as a response body.
 pub(crate) fn printed<T: Serialize + ?Sized>(
     value: &T,
     layout: Layout,
 ) -> Result<Vec<u8>, Failure> {
     json::to_bytes(value, layout)
-        .map_err(|error| Failure::internal(format!("the answer cannot be printed: {error}")))
+        .map_err(|error| Failure::internal(format!("cannot serialize the response: {error}")))
 }
 
 impl Reply {
@@ -90,76 +87,76 @@ impl Reply {
         }
     }
 
-    /// 200 with JSON that was printed before.
+    /// Returns 200 with already serialized JSON.
     pub(crate) fn encoded(body: Bytes) -> Self {
         Self::new(StatusCode::OK, body).typed(JSON)
     }
 
-    /// 200 with JSON that is kept with the answer that it was printed from.
+    /// Returns 200 with JSON that is cached with its query result.
     pub(crate) fn kept(body: Bytes, encodings: Encodings, form: String) -> Self {
         Self { kept: Some(Kept { encodings, form }), ..Self::encoded(body) }
     }
 
-    /// 200 without a body, for a request that was carried out. The type is JSON's all the same, as
-    /// officially.
+    /// Returns 200 with an empty body. The content type is still JSON, as in Consul.
     pub(crate) fn done() -> Self {
         Self::new(StatusCode::OK, Bytes::new()).typed(JSON)
     }
 
-    /// A status without a body and without a type.
+    /// Returns a response with no body and no content type.
     pub(crate) fn bare(status: StatusCode) -> Self {
         Self::new(status, Bytes::new())
     }
 
-    /// 307: method and body are sent again to another address, unlike after a 301.
+    /// Returns a 307 redirect, which unlike 301 preserves the method and body.
     pub(crate) fn moved(location: &str) -> Self {
         Self::bare(StatusCode::TEMPORARY_REDIRECT).with_header("location", location)
     }
 
-    /// 200 with a text for people.
+    /// Returns 200 with human-readable text.
     pub(crate) fn text(text: impl Into<Bytes>) -> Self {
         Self::new(StatusCode::OK, text).typed(ERROR_TEXT)
     }
 
-    /// 200 with a text for machines.
+    /// Returns 200 with `text/plain` and no charset.
     pub(crate) fn plain(text: String) -> Self {
         Self::new(StatusCode::OK, text).typed(HeaderValue::from_static("text/plain"))
     }
 
-    /// 200 with a text that has no end, such as the log.
+    /// Returns 200 with streamed text, such as the log.
     pub(crate) fn stream(stream: Stream) -> Self {
         Self { stream: Some(stream), ..Self::text(Bytes::new()) }
     }
 
-    /// 200 with a body of this type.
+    /// Returns 200 with the given content type.
     pub(crate) fn of_type(content_type: &'static str, body: impl Into<Bytes>) -> Self {
         Self::new(StatusCode::OK, body).typed(HeaderValue::from_static(content_type))
     }
 
-    /// The answer of another server. It may hold anything, so that browsers do not render it.
+    /// Relays another server's response. Its content is untrusted, so browsers are prevented from
+    /// rendering it.
     pub(crate) fn passed_on(status: StatusCode, headers: HeaderMap, stream: Stream) -> Self {
         let reply = Self { headers, stream: Some(stream), ..Self::bare(status) };
         reply.never_a_page()
     }
 
-    /// 200 with events for a page that is open.
+    /// Returns 200 with a stream of server-sent events.
     pub(crate) fn events(stream: Stream) -> Self {
         Self { stream: Some(stream), ..Self::of_type("text/event-stream", Bytes::new()) }
     }
 
-    /// 200 with a text that Prometheus reads.
+    /// Returns 200 in the Prometheus text format.
     pub(crate) fn prometheus(text: String) -> Self {
         let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
         Self::new(StatusCode::OK, text).typed(kind)
     }
 
-    /// 200 with PEM certificates.
+    /// Returns 200 with PEM certificates.
     pub(crate) fn pem(text: String) -> Self {
         let pem = HeaderValue::from_static("application/pem-certificate-chain");
         Self::new(StatusCode::OK, text).typed(pem)
     }
 
-    /// 200 with the value of a key. Its bytes may be anything that a client wrote.
+    /// Returns 200 with a raw KV value, which is untrusted content.
     pub(crate) fn raw(bytes: Vec<u8>) -> Self {
         Self::new(StatusCode::OK, bytes)
             .typed(HeaderValue::from_static("text/plain"))
@@ -173,19 +170,18 @@ impl Reply {
         self
     }
 
-    /// The same answer with another status.
     pub(crate) fn with_status(mut self, status: StatusCode) -> Self {
         self.status = status;
         self
     }
 
-    /// The same answer with the headers that describe its data.
+    /// Adds the query metadata headers.
     pub(crate) fn with_meta(mut self, meta: &Meta) -> Self {
         meta.write(&mut self.headers);
         self
     }
 
-    /// The same answer with a warning for its reader; the `consul` command prints it on stderr.
+    /// Adds a warning header, which the CLI prints to stderr.
     pub(crate) fn with_warning(mut self, warning: &str) -> Self {
         if let Ok(value) = HeaderValue::from_str(warning) {
             self.headers.append(WARNING, value);
@@ -193,14 +189,14 @@ impl Reply {
         self
     }
 
-    /// The same answer with the headers that tell whether it came from the cache.
+    /// Adds the cache status headers.
     pub(crate) fn with_cached(mut self, cached: Cached) -> Self {
         write_cached(cached, &mut self.headers);
         self
     }
 
-    /// The same answer, which says whether rows were left out that `identity` may not see. Who sent
-    /// no token is not told.
+    /// Adds `X-Consul-Results-Filtered-By-ACLs` if rows were filtered. Callers without a token
+    /// never get it.
     pub(crate) fn cut_for(mut self, identity: &Identity, is_cut: bool) -> Self {
         if is_cut && identity.token().is_some() {
             self.headers.insert(CUT, HeaderValue::from_static("true"));
@@ -208,7 +204,7 @@ impl Reply {
         self
     }
 
-    /// The same answer with one more header. A value that no header can carry is left out.
+    /// Sets a header, unless the value is not a valid header value.
     pub(crate) fn with_header(mut self, name: &'static str, value: &str) -> Self {
         if let Ok(value) = HeaderValue::from_str(value) {
             self.headers.insert(HeaderName::from_static(name), value);
@@ -221,7 +217,6 @@ impl Reply {
         self
     }
 
-    /// The answer as hyper sends it.
     pub(crate) fn into_response(self) -> Response<ReplyBody> {
         let fallible = |stream: Stream| stream.map_err(|never| match never {}).boxed_unsync();
         let body = match self.stream.map(fallible).or(self.download) {
@@ -246,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bodies_have_their_types() {
+    fn sets_content_types() {
         let kind = |reply: &Reply| {
             reply.headers.get(CONTENT_TYPE).map(|value| value.to_str().unwrap().to_owned())
         };
@@ -268,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_that_cannot_be_is_left_out() {
+    fn omits_invalid_header_value() {
         assert!(
             Reply::done()
                 .with_header("x-consul-reason", "a\nb")

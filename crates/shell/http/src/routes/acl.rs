@@ -1,4 +1,4 @@
-//! `/v1/acl/…`: the objects of access control. While it is off, every endpoint says so.
+//! `/v1/acl/…`: ACL objects. All endpoints return 401 while ACLs are disabled.
 
 mod authorize;
 mod login;
@@ -33,22 +33,22 @@ use crate::{
     response::{meta::Meta, reply::Reply},
 };
 
-/// Refuses a request while access control is off.
+/// Rejects the request if ACLs are disabled or it addresses another datacenter.
 pub(super) fn require_acl(call: &Call) -> Result<(), Failure> {
-    // A reload does not change this.
+    // This setting is not reloadable.
     match call.api.agent().first_config().acl.enabled {
         true => call.require_datacenter(),
         false => Err(Failure::new(StatusCode::UNAUTHORIZED, "ACL support disabled")),
     }
 }
 
-/// The object of a body, and the place that body and request agree on.
+/// Returns the body's object and the tenancy resolved from the body and the request.
 fn placed<T>(call: &Call, body: Placed<T>) -> Result<(T, Tenancy), Failure> {
     let tenancy = call.scope().tenancy_with(&[InBody::new(&body.partition, &body.namespace)])?;
     Ok((body.object, tenancy))
 }
 
-/// Writes an object and answers with what is stored.
+/// Writes an object and responds with the stored version.
 async fn write(call: &Call, object: AclObject) -> Result<Reply, Failure> {
     match call.operate(SetAclObject(object)).await? {
         AclObject::Policy(policy) => {
@@ -60,7 +60,7 @@ async fn write(call: &Call, object: AclObject) -> Result<Reply, Failure> {
     }
 }
 
-/// Deletes an object and answers `true`.
+/// Deletes an object and responds with `true`.
 async fn delete(call: &Call, noun: &str, command: AclCommand) -> Result<Reply, Failure> {
     match call.command(Command::Acl(command)).await {
         Ok(_) => call.json(&true),
@@ -71,7 +71,7 @@ async fn delete(call: &Call, noun: &str, command: AclCommand) -> Result<Reply, F
     }
 }
 
-/// Answers with the object that was found.
+/// Responds with the object, or 404 if it was not found.
 fn one<T: Serialize>(
     call: &Call,
     noun: &str,
@@ -87,7 +87,7 @@ fn one<T: Serialize>(
     }
 }
 
-/// Checks that a body has no other ID than the path.
+/// Rejects a body whose ID differs from the one in the path.
 fn same_id(noun: &str, path: &str, body: &str) -> Result<(), Failure> {
     if body.is_empty() || body == path {
         return Ok(());
@@ -95,7 +95,7 @@ fn same_id(noun: &str, path: &str, body: &str) -> Result<(), Failure> {
     Err(Failure::bad_request(format!("{noun} in URL and payload do not match")))
 }
 
-/// 400: what is to be read cannot be.
+/// Maps a validation error to 400.
 fn invalid(error: &InvalidObject) -> Failure {
     Failure::bad_request(error.to_string())
 }

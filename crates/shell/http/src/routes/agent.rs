@@ -1,4 +1,4 @@
-//! `/v1/agent/…` about the agent itself.
+//! `/v1/agent/…` endpoints for the agent itself.
 
 use agent::{Act, OwnToken};
 use model::{Scope, Secret, release::COMPATIBLE_VERSION, tenancy::ALL_NAMESPACES};
@@ -34,10 +34,10 @@ pub(super) async fn version(call: Call) -> Result<Reply, Failure> {
     call.json(&Version::new(COMPATIBLE_VERSION))
 }
 
-/// `GET /v1/agent/members`: a cluster is one server, in the local and in the wide area. After a
-/// restore the agents that have not joined yet count as failed.
+/// `GET /v1/agent/members`. The cluster has a single server in both the LAN and WAN pools. After a
+/// restore, agents that have not rejoined are listed as failed.
 pub(super) async fn members(call: Call) -> Result<Reply, Failure> {
-    // `_all` is what the official command sends for no segment in particular.
+    // Consul's CLI sends `_all` to mean any segment.
     let segment = call.params.value("segment").filter(|segment| *segment != "_all");
     if call.params.has("wan") && segment.is_some() {
         return Err(Failure::bad_request("Cannot provide a segment with wan=true"));
@@ -69,7 +69,7 @@ pub(super) async fn maintenance(call: Call) -> Result<Reply, Failure> {
     Ok(Reply::done())
 }
 
-/// `?enable=`, which both maintenance endpoints need.
+/// Parses `?enable=`, which both maintenance endpoints require.
 pub(super) fn enable(call: &Call) -> Result<bool, Failure> {
     if !call.params.has("enable") {
         return Err(Failure::bad_request("Missing value for enable"));
@@ -95,7 +95,7 @@ pub(super) async fn leave(call: Call) -> Result<Reply, Failure> {
     Ok(Reply::done())
 }
 
-/// `PUT /v1/agent/token/NAME`: one of the tokens that the agent has for itself.
+/// `PUT /v1/agent/token/NAME`: sets one of the agent's tokens.
 pub(super) async fn set_token(call: Call) -> Result<Reply, Failure> {
     require_acl(&call)?;
     call.permit(Act::Steer)?;
@@ -103,7 +103,7 @@ pub(super) async fn set_token(call: Call) -> Result<Reply, Failure> {
     let token = OwnToken::named(&call.rest)
         .ok_or_else(|| Failure::not_found(format!("Token {:?} is unknown", call.rest)))?;
     let agent = call.api.agent().clone();
-    // It may be written to disk.
+    // Blocking, because the token may be persisted to disk.
     let set = tokio::task::spawn_blocking(move || {
         agent.own_tokens().set(token, Secret::new(secret.to_string()))
     });

@@ -23,7 +23,7 @@ pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
     let checks = call.api.agent().local().checks(&namespace);
     let (identity, scope) = (call.identity()?, Scope::local(&call.scope().own_partition()));
     let all = checks.len();
-    // The node is this one: for a check of a service, the right to the service is enough.
+    // For a service check on the local node, `service:read` is sufficient.
     let is_seen = |check: &Arc<HealthCheck>| match &*check.service_id {
         "" => identity.sees_node(&scope, &check.node),
         _ => identity.sees_service(&scope, &check.namespace, &check.service_name),
@@ -90,7 +90,7 @@ pub(super) async fn update(call: Call) -> Result<Reply, Failure> {
     report(&call, status, &output).await
 }
 
-/// The id of the check that the request names. Refuses a client that may not change it.
+/// Returns the ID of the requested check, if the caller may modify it.
 fn permitted(call: &Call) -> Result<RowId, Failure> {
     let (agent, namespace) = (call.api.agent(), call.scope().one_local_namespace()?);
     let Some(check) = agent.local().check_called(&namespace, &call.rest) else {

@@ -1,4 +1,4 @@
-//! `/v1/agent/health/service/…`: for load balancers, which look only at the status.
+//! `/v1/agent/health/service/…`: service health as an HTTP status code, for load balancers.
 
 use agent::Act;
 use http::{StatusCode, header::ACCEPT};
@@ -60,7 +60,7 @@ fn absent<T: Serialize + ?Sized>(call: &Call, reason: &str, body: &T) -> Result<
     reply(call, StatusCode::NOT_FOUND, reason, body)
 }
 
-/// The health is in a header, and also in the body: as text if the client wants text, else as JSON.
+/// Builds the response, with the reason in `X-Consul-Reason` and a text or JSON body as requested.
 fn reply<T: Serialize + ?Sized>(
     call: &Call,
     code: StatusCode,

@@ -1,4 +1,4 @@
-//! `GET /v1/agent/metrics…`: what the agent counts.
+//! `GET /v1/agent/metrics…`: the agent's telemetry.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -17,13 +17,13 @@ use crate::{
     shape::metrics::{Metrics, prometheus},
 };
 
-/// Why there are no metrics for Prometheus. Exporters of official agents look for the first words.
+/// The reason given when Prometheus output is disabled. Consul exporters match on its first words.
 const DISABLED: &str = "Prometheus is not enabled since its retention time is not positive: set telemetry.prometheus_retention_time";
-/// Time between two documents of a stream.
+/// Interval between documents in a metrics stream.
 const PACE: Duration = Duration::from_secs(10);
 
-/// `GET /v1/agent/metrics`. In the format of Prometheus with `?format=prometheus`, or when
-/// Prometheus itself asks.
+/// `GET /v1/agent/metrics`. Uses the Prometheus format with `?format=prometheus` or an OpenMetrics
+/// `Accept` header.
 pub(super) async fn metrics(call: Call) -> Result<Reply, Failure> {
     call.permit(Act::Observe)?;
     let agent = call.api.agent();
@@ -32,16 +32,17 @@ pub(super) async fn metrics(call: Call) -> Result<Reply, Failure> {
         return call.json(&Metrics::of(agent).await);
     }
     if agent.config().telemetry.prometheus_retention_time.is_zero() {
-        // An empty page of metrics, as officially: the scraper is not to call the agent dead.
+        // Respond with an empty 200, as Consul does, so that the scraper does not mark the agent as
+        // down.
         return Ok(Reply::bare(StatusCode::OK).with_header("x-consul-reason", DISABLED));
     }
     Ok(Reply::prometheus(prometheus(agent).await))
 }
 
-/// Somebody who follows the metrics.
+/// The state of one metrics stream.
 struct Following {
     agent: Agent,
-    /// Without the right, the stream ends.
+    /// The stream ends when this caller loses permission.
     caller: Caller,
     ticks: Interval,
 }

@@ -1,4 +1,4 @@
-//! `GET /v1/agent/monitor`: the log as it is written, until the client or the agent goes.
+//! `GET /v1/agent/monitor`: streams the log until the client disconnects or the agent stops.
 
 use std::convert::Infallible;
 
@@ -13,13 +13,13 @@ use tracing::Level;
 
 use crate::{call::Call, error::Failure, response::reply::Reply};
 
-/// The state of one client that follows the log.
+/// The state of one log stream.
 struct Following {
     reader: LogReader,
     as_json: bool,
     stopping: CancellationToken,
     agent: Agent,
-    /// Who reads it. Without the right, the log ends.
+    /// The stream ends when this caller loses permission.
     caller: Caller,
 }
 
@@ -60,7 +60,7 @@ impl Following {
     }
 }
 
-/// The level that a client names.
+/// Parses a log level, ignoring case.
 fn level(name: &str) -> Option<Level> {
     match name.to_ascii_lowercase().as_str() {
         "trace" => Some(Level::TRACE),
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_are_read_in_any_case() {
+    fn log_levels_are_case_insensitive() {
         assert_eq!((level("ERR"), level("Info")), (Some(Level::ERROR), Some(Level::INFO)));
         assert_eq!(level("loud"), None);
     }

@@ -22,7 +22,7 @@ use crate::{
     routes::agent::enable,
 };
 
-/// How long a read with `?hash=` waits when it names no time.
+/// Default wait time of a blocking query with `?hash=`.
 const HASH_WAIT: Duration = Duration::from_secs(300);
 
 /// `GET /v1/agent/services`
@@ -43,8 +43,8 @@ pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
     Ok(call.json(&by_id)?.cut_for(&identity, is_cut))
 }
 
-/// The key of a service in a list. In a list of all namespaces ids may repeat, so those outside of
-/// `default` are written `NAMESPACE/ID`.
+/// Returns the map key of a service or check. IDs may repeat across namespaces, so a wildcard
+/// listing uses `NAMESPACE/ID` outside `default`.
 pub(super) fn shown_id(listed: &str, namespace: &str, id: &str) -> String {
     match listed {
         ALL_NAMESPACES => RowId::new(namespace, id).to_string(),
@@ -52,8 +52,8 @@ pub(super) fn shown_id(listed: &str, namespace: &str, id: &str) -> String {
     }
 }
 
-/// `GET /v1/agent/service/ID?hash=…`: waits until the service has another hash, or the client may
-/// not see it any more.
+/// `GET /v1/agent/service/ID?hash=…`: blocks until the service's hash changes or the caller loses
+/// access.
 pub(super) async fn one(call: Call) -> Result<Reply, Failure> {
     let namespace = call.scope().one_local_namespace()?;
     let known = call.params.get("hash");
@@ -97,8 +97,7 @@ pub(super) async fn register(call: Call) -> Result<Reply, Failure> {
     Ok(Reply::done())
 }
 
-/// Fills in what a definition leaves out: its token, partition and namespace are then those of the
-/// request.
+/// Fills in the definition's token, partition and namespace from the request, where absent.
 fn settle(call: &Call, definition: &mut ServiceDefinition) -> Result<(), Failure> {
     let mut places = vec![InBody::new(&definition.partition, &definition.namespace)];
     if let Some(sidecar) = &definition.connect.sidecar_service {

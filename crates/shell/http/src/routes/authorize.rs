@@ -1,4 +1,4 @@
-//! `POST /v1/agent/connect/authorize`: whether the holder of a certificate may connect to a
+//! `POST /v1/agent/connect/authorize`: decides whether a client certificate may connect to a
 //! service.
 
 use std::time::Instant;
@@ -15,7 +15,6 @@ use crate::{
     shape::authorization::Authorization,
 };
 
-/// Who asks, and for what.
 struct Body {
     target: Str,
     uri: Str,
@@ -49,7 +48,7 @@ pub(super) async fn authorize(call: Call) -> Result<Reply, Failure> {
     })?;
     call.permit(Act::ChangeService(&service.tenancy.namespace, &service.name))?;
     let request = call.read_request()?.at_once();
-    // Asked before, it is answered from what this agent has.
+    // A repeated request is served from the local store.
     let known = call.api.questions().ask(("authorize", &service), Instant::now());
     let request = if known { request.by_store() } else { request };
     let (callers, meta) = callers(&call, service, request).await?;
@@ -59,7 +58,7 @@ pub(super) async fn authorize(call: Call) -> Result<Reply, Failure> {
     Ok(call.json(&Authorization::from(decision))?.with_cached(cached))
 }
 
-/// A certificate of anybody else never belongs to a caller, which is a mistake of the one who asks.
+/// Rejects a URI that does not identify a service as a bad request.
 fn require_service(uri: &str) -> Result<(), Failure> {
     Err(Failure::bad_request(match SpiffeId::parse(uri) {
         Some(SpiffeId::Service(_)) => return Ok(()),

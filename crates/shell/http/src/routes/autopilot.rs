@@ -1,4 +1,4 @@
-//! `/v1/operator/autopilot/…`: how the servers are, and when they count as well.
+//! `/v1/operator/autopilot/…`: server health and its thresholds.
 
 use http::{Method, StatusCode};
 use model::AutopilotConfig;
@@ -23,7 +23,7 @@ pub(super) async fn configuration(call: Call) -> Result<Reply, Failure> {
     call.json(&*config.ok_or_else(missing)?)
 }
 
-/// What the body leaves out gets its default, not what holds now.
+/// Replaces the configuration. Omitted fields are reset to their defaults.
 async fn set(call: &Call) -> Result<Reply, Failure> {
     let config = call.decode("Error parsing autopilot config: ", read)?;
     let text = call.params.get("cas");
@@ -60,7 +60,7 @@ fn read(fields: &mut Fields<'_, '_>) -> AutopilotConfig {
     }
 }
 
-/// `GET /v1/operator/autopilot/health`: 429 if a server is not well.
+/// `GET /v1/operator/autopilot/health`: responds with 429 if any server is unhealthy.
 pub(super) async fn health(call: Call) -> Result<Reply, Failure> {
     call.require_datacenter()?;
     let health = Health::from(call.cluster().health(&call.caller).await?);

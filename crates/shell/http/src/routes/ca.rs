@@ -1,4 +1,4 @@
-//! The CA's roots, from the servers' point of view and from the agent's.
+//! The Connect CA's roots and configuration.
 
 use http::Method;
 use model::{
@@ -23,7 +23,7 @@ struct Configure {
     config: Value,
     state: Value,
     without_cross_signing: bool,
-    /// The index that the configuration must still have; 0 for any.
+    /// The check-and-set index; 0 writes unconditionally.
     modify_index: u64,
 }
 
@@ -33,7 +33,7 @@ pub(super) async fn roots(call: Call) -> Result<Reply, Failure> {
     answer(&call, call.read(&query::CaRootsGet).await?)
 }
 
-/// `/v1/agent/connect/ca/roots`: always answered from this agent's own store.
+/// `/v1/agent/connect/ca/roots`: always served from the local store.
 pub(super) async fn agent_roots(call: Call) -> Result<Reply, Failure> {
     require_connect(&call)?;
     let mut read = call.ask(&query::CaRootsGet, call.read_request()?.by_store()).await?;

@@ -1,4 +1,4 @@
-//! `/v1/catalog/…`. Every read honours `?peer=`, also where the official build ignores it.
+//! `/v1/catalog/…`. Every read honours `?peer=`, even where Consul ignores it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -80,8 +80,8 @@ pub(super) async fn services(call: Call) -> Result<Reply, Failure> {
         let reply = call.shared(&answer, "names", |names| call.printed(names))?;
         return finish(&call, reply, &meta).await;
     }
-    // The question includes the nodes, since the answer depends on them: a blocked reader must wake
-    // when one changes.
+    // The result depends on the nodes, so query them too: a blocking query must wake when one
+    // changes.
     let query = (query, query::NodeList { scope });
     let request = call.read_request()?;
     let ((_, nodes), meta) = call.ask(&query, request).await?.into_parts();
@@ -89,7 +89,7 @@ pub(super) async fn services(call: Call) -> Result<Reply, Failure> {
     finish(&call, call.json(&names)?, &telling(meta, request)).await
 }
 
-/// The instances on these nodes that `?node-meta=` and `?filter=` keep.
+/// Returns the instances on `nodes` that match `?node-meta=` and `?filter=`.
 async fn kept_instances(
     call: &Call,
     mut nodes: Vec<Arc<Node>>,
@@ -140,7 +140,7 @@ async fn instances_of(call: &Call, connect: bool) -> Result<Reply, Failure> {
         tags: call.params.all("tag").map(Str::from).collect(),
     };
     let read = match call.read_merged(query).await {
-        // Unlike health, the catalog shows nothing instead of refusing, as officially.
+        // As in Consul, the catalog returns an empty list where the health endpoint returns 403.
         Err(failure) if connect && failure.status == StatusCode::FORBIDDEN => {
             return call.json::<[ServiceNode]>(&[]);
         }
@@ -168,7 +168,7 @@ async fn printed(
     call.printed(&call.filtered(rows, SERVICE_NODE).await?)
 }
 
-/// `/v1/catalog/node/NAME`: `null` for a node that is not there.
+/// `/v1/catalog/node/NAME`: returns `null` for an unknown node.
 pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
     let (found, meta) = read_node(&call, false).await?;
     let everywhere = &*call.scope().listed_tenancy()?.namespace == ALL_NAMESPACES;
@@ -176,7 +176,7 @@ pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
     finish(&call, call.json(&body)?, &meta).await
 }
 
-/// `/v1/catalog/node-services/NAME`: both keys are `null` for a node that is not there.
+/// `/v1/catalog/node-services/NAME`: both fields are `null` for an unknown node.
 pub(super) async fn node_services(call: Call) -> Result<Reply, Failure> {
     let (found, meta) = read_node(&call, call.merges_central_config()).await?;
     finish(&call, call.json(&NodeServiceList::new(found))?, &meta).await

@@ -50,7 +50,7 @@ pub(super) async fn put(call: Call) -> Result<Reply, Failure> {
     Ok(warnings.iter().fold(call.json(&done)?, |reply, warning| reply.with_warning(warning)))
 }
 
-/// The official status for an entry of a kind that nobody writes.
+/// Returns Consul's error for a kind of entry that cannot be written.
 fn unwritable(kind: UnwritableKind) -> Failure {
     let status = match kind {
         UnwritableKind::BoundApiGateway => StatusCode::FORBIDDEN,
@@ -62,13 +62,12 @@ fn unwritable(kind: UnwritableKind) -> Failure {
     Failure::new(status, kind.to_string())
 }
 
-/// The place of an entry that all namespaces of a partition share: whatever namespace is named, it
-/// is `default`.
+/// Returns the tenancy of a partition-wide entry, whose namespace is always `default`.
 fn shared(call: &Call, entry: &ConfigEntry) -> Result<Tenancy, Failure> {
     Ok(Tenancy::of_partition(&call.scope().partition_with(entry.tenancy().partition())?))
 }
 
-/// The partition and namespace in which an entry of this kind is looked for.
+/// Returns the tenancy in which to look up an entry of this kind.
 fn place_of(call: &Call, kind: &str) -> Result<Tenancy, Failure> {
     match ConfigEntry::is_shared_kind(kind) {
         true => Ok(Tenancy::of_partition(&call.partition()?)),

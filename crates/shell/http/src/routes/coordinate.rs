@@ -1,4 +1,4 @@
-//! `/v1/coordinate/…`: where nodes are in the network.
+//! `/v1/coordinate/…`: network coordinates.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::{
     response::reply::Reply,
 };
 
-/// `/v1/coordinate/datacenters`: the servers of each datacenter. There is one of either.
+/// `/v1/coordinate/datacenters`: always lists one datacenter with one server.
 pub(super) async fn datacenters(call: Call) -> Result<Reply, Failure> {
     require_coordinates(&call)?;
     let server = json!({
@@ -37,7 +37,7 @@ pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
     Ok(call.json(&in_segment(&call, rows))?.with_meta(&meta))
 }
 
-/// `/v1/coordinate/node/NAME`: 404 without a word if nothing is known of the node.
+/// `/v1/coordinate/node/NAME`: responds with an empty 404 if the node has no coordinates.
 pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
     require_coordinates(&call)?;
     let query =
@@ -69,7 +69,7 @@ fn require_coordinates(call: &Call) -> Result<(), Failure> {
     }
 }
 
-/// The rows of the segment that `?segment=` names.
+/// Filters coordinates by `?segment=`, if given.
 fn in_segment(call: &Call, mut rows: Vec<Arc<NodeCoordinate>>) -> Vec<Arc<NodeCoordinate>> {
     if call.params.has("segment") {
         rows.retain(|row| *row.segment == *call.params.get("segment"));

@@ -1,5 +1,5 @@
-//! `/debug/pprof/`: profiles of the agent itself, under the names and in the form that
-//! `go tool pprof` and `consul debug` know.
+//! `/debug/pprof/`: profiles of the agent, with the names and formats that `go tool pprof` and
+//! `consul debug` expect.
 
 mod trace;
 
@@ -24,29 +24,29 @@ pub(crate) use trace::trace_request;
 
 use super::endpoint_of;
 
-/// The longest profile.
+/// Maximum duration of a profile.
 const LONGEST: Duration = Duration::from_secs(3600);
-/// How long the time of functions and a trace are taken, unless the client says so.
+/// Default durations of a CPU profile and of a trace.
 const CPU_SPAN: Duration = Duration::from_secs(30);
 const TRACE_SPAN: Duration = Duration::from_secs(1);
 
 const INDEX: &str = r#"<!DOCTYPE html>
 <html lang="en"><head><meta charset="utf-8"><title>/debug/pprof/</title></head><body>
 <h1>Profiles of this agent</h1>
-<p>For <code>go tool pprof URL</code>; with <code>?debug=1</code> those marked with * are text.</p>
+<p>Use with <code>go tool pprof URL</code>. Profiles marked * are text with <code>?debug=1</code>.</p>
 <dl>
-<dt><a href="profile?seconds=30">profile</a></dt><dd>The time that functions take, for <code>?seconds=</code>.</dd>
-<dt><a href="goroutine?debug=1">goroutine</a> *</dt><dd>Where each thread is, and what tasks there are. Also as <code>threadcreate</code>.</dd>
-<dt><a href="heap?debug=1">heap</a> *</dt><dd>What memory is for, and how many rows the store has. Also as <code>allocs</code>.</dd>
+<dt><a href="profile?seconds=30">profile</a></dt><dd>CPU profile over <code>?seconds=</code>.</dd>
+<dt><a href="goroutine?debug=1">goroutine</a> *</dt><dd>Thread stacks and task counts. Alias: <code>threadcreate</code>.</dd>
+<dt><a href="heap?debug=1">heap</a> *</dt><dd>OS-level memory usage and store row counts. Alias: <code>allocs</code>.</dd>
 <dt><a href="trace?seconds=5">trace</a></dt><dd>Threads, requests and the log for <code>?seconds=</code>; open it at ui.perfetto.dev.</dd>
 <dt><a href="cmdline">cmdline</a></dt><dd>The command line, without secrets.</dd>
-<dt><a href="symbol">symbol</a></dt><dd>The functions at addresses that are posted.</dd>
-<dt>block, mutex</dt><dd>Empty, as in official builds.</dd>
+<dt><a href="symbol">symbol</a></dt><dd>Function names for posted addresses.</dd>
+<dt>block, mutex</dt><dd>Empty, as in Consul.</dd>
 </dl></body></html>
 "#;
 
-/// `GET /debug/pprof/…`, for operators. Without access control it is there only where
-/// `enable_debug` is on. Refusals have no text, as officially.
+/// `GET /debug/pprof/…`. Requires `enable_debug` if ACLs are disabled. Rejections have no body, as
+/// in Consul.
 pub(super) async fn profile(call: Call) -> Result<Reply, Failure> {
     let agent = call.api.agent();
     if !agent.config().enable_debug && !agent.cluster().has_access_control() {
@@ -76,11 +76,11 @@ pub(super) async fn profile(call: Call) -> Result<Reply, Failure> {
         }
         "symbol" => symbols(&call).await,
         "trace" => Ok(trace::follow(&call, seconds(&call, TRACE_SPAN)?)),
-        _ => Err(Failure::not_found("Unknown profile; /debug/pprof/ lists those that there are\n")),
+        _ => Err(Failure::not_found("Unknown profile; see /debug/pprof/ for the available profiles\n")),
     }
 }
 
-/// A profile, unless the agent shuts down: it would wait for that.
+/// Awaits a profile, but aborts on shutdown so as not to delay it.
 async fn unless_stopping(
     call: &Call,
     profile: impl Future<Output = Result<Vec<u8>, ProfileError>>,
@@ -91,7 +91,7 @@ async fn unless_stopping(
     }
 }
 
-/// The words that this process was started with, each with a zero after it but the last.
+/// Returns the process's arguments, NUL-separated, with secrets redacted.
 fn command_line() -> String {
     let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
     let shown = config::shown_words(words).into_iter().map(|word| {
@@ -101,7 +101,7 @@ fn command_line() -> String {
     shown.collect::<Vec<_>>().join("\0")
 }
 
-/// `?seconds=`; 0 is the same as nothing.
+/// Parses `?seconds=`, using the default if it is absent or 0.
 fn seconds(call: &Call, absent: Duration) -> Result<Duration, Failure> {
     let typed = call.params.get("seconds");
     let wrong = || {
@@ -116,7 +116,7 @@ fn seconds(call: &Call, absent: Duration) -> Result<Duration, Failure> {
     Ok(if span.is_zero() { absent } else { span })
 }
 
-/// A profile as a file.
+/// Returns a profile as a file download.
 fn packed(name: &str, profile: Vec<u8>) -> Reply {
     let name = format!("attachment; filename=\"{name}\"");
     Reply::of_type(PROFILE, profile).with_header("content-disposition", &name)
@@ -132,7 +132,8 @@ impl From<ProfileError> for Failure {
     }
 }
 
-/// What the tasks of this process do, as far as anybody knows: each connection has one.
+/// Summarizes the Tokio tasks as folded stacks. Only HTTP connections, which have one task each,
+/// can be attributed.
 fn tasks(agent: &Agent) -> String {
     let uses = agent.connections().all_uses();
     let all = Handle::current().metrics().num_alive_tasks();
@@ -145,7 +146,7 @@ fn tasks(agent: &Agent) -> String {
         };
         if !used.program.is_empty() {
             request.push(';');
-            // What separates the parts of a line may not be in one.
+            // Replace the separators of the folded stack format.
             request.push_str(&used.program.replace([';', '\n'], ","));
         }
         *counts.entry(request).or_default() += 1;
@@ -155,7 +156,7 @@ fn tasks(agent: &Agent) -> String {
     connections.chain([format!("tasks;others {others}\n")]).collect()
 }
 
-/// What memory is for, and how much the store has of everything.
+/// Returns the heap profile: resident memory by category, and the store's row counts.
 fn memory(agent: &Agent, name: &str, as_text: bool) -> Result<Reply, Failure> {
     let resident = profiles::resident().map_err(|error| Failure::internal(error.to_string()))?;
     let usage = agent.cluster().usage();
@@ -188,11 +189,11 @@ fn memory(agent: &Agent, name: &str, as_text: bool) -> Result<Reply, Failure> {
             None,
         );
     }
-    profile.remark("Memory by what the system knows of it, not by function; rows as objects.");
+    profile.remark("OS-level memory usage, not allocations by function; objects are store rows.");
     Ok(packed(name, profile.packed().map_err(unprintable)?))
 }
 
-/// A `GET` asks whether there are names at all.
+/// Resolves posted addresses to symbols. A `GET` only probes for symbol support.
 async fn symbols(call: &Call) -> Result<Reply, Failure> {
     let mut answer = b"num_symbols: 1\n".to_vec();
     if call.method == Method::POST {

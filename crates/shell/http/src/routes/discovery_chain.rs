@@ -1,5 +1,4 @@
-//! `/v1/discovery-chain/NAME`: where calls to a service go. `POST` says what the caller wants
-//! otherwise than the config entries.
+//! `/v1/discovery-chain/NAME`: a service's compiled discovery chain. `POST` accepts overrides.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +16,7 @@ pub(super) async fn chain(call: Call) -> Result<Reply, Failure> {
     let overrides = match call.method {
         Method::POST => call.decode(UNDECODABLE, |fields| {
             let overrides = Overrides::read(fields);
-            // Other fields are no error here officially.
+            // Consul ignores unknown fields here.
             fields.ignore_others();
             overrides
         })?,

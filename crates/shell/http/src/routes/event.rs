@@ -1,4 +1,4 @@
-//! `/v1/event/…`: events that users fire.
+//! `/v1/event/…`: user events.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,9 +11,9 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{call::Call, error::Failure, response::reply::Reply};
 
-/// How long a request waits that does not say it.
+/// Default wait time of a blocking query.
 const LONGEST: Duration = Duration::from_secs(600);
-/// The index where there is no event: not 0, or clients would ask again at once.
+/// The index of an empty list. With 0, clients would poll without blocking.
 const NOTHING: u64 = 1;
 
 /// `PUT /v1/event/fire/NAME`. The body is the payload.
@@ -30,8 +30,8 @@ pub(super) async fn fire(call: Call) -> Result<Reply, Failure> {
     call.json(&call.api.agent().fire(&call.caller, event)?)
 }
 
-/// `GET /v1/event/list?name=…`: the last events that were for this agent. With `?index=` it waits
-/// for another one than that.
+/// `GET /v1/event/list?name=…`: recent events received by this agent. With `?index=`, blocks until
+/// the index differs.
 pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
     let request = call.read_request()?;
     let deadline = Instant::now() + request.wait_or(LONGEST, call.params.get("wait").is_empty());
@@ -59,7 +59,7 @@ pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
     }
 }
 
-/// The events that are asked for and may be seen, and whether there are others.
+/// Returns the matching events that the caller may read, and `true` if ACLs removed any.
 fn seen(call: &Call, identity: &Identity) -> (Vec<Arc<UserEvent>>, bool) {
     let name = call.params.get("name");
     let mut events = call.api.agent().events().recent();

@@ -1,4 +1,4 @@
-//! What crosses peerings: `/v1/exported-services`, `/v1/imported-services`,
+//! Exported and imported services: `/v1/exported-services`, `/v1/imported-services` and
 //! `/v1/internal/ui/exported-services`.
 
 use std::collections::BTreeSet;
@@ -37,8 +37,8 @@ pub(super) async fn to_peer(call: Call) -> Result<Reply, Failure> {
     Ok(call.json(&rows)?.with_meta(&meta))
 }
 
-/// Which exports of an entry that was just written lead nowhere yet. What cannot be read is no
-/// reason to say anything: the entry is written.
+/// Returns warnings for the exports of a newly written entry that have no effect yet. Read errors
+/// are ignored, since the write has succeeded.
 pub(super) async fn without_effect(call: &Call, entry: &ExportedServices) -> Vec<String> {
     let partition = entry.tenancy.partition().clone();
     let queries = (
@@ -48,7 +48,7 @@ pub(super) async fn without_effect(call: &Call, entry: &ExportedServices) -> Vec
     let Ok(request) = call.read_request() else { return Vec::new() };
     let Ok(read) = call.ask(&queries, request.at_once()).await else { return Vec::new() };
     let ((services, peerings), meta) = read.into_parts();
-    // What the client may not see is not missing.
+    // Do not report objects as missing when ACLs may have hidden them.
     if meta.is_cut {
         return Vec::new();
     }
@@ -57,7 +57,7 @@ pub(super) async fn without_effect(call: &Call, entry: &ExportedServices) -> Vec
     entry.without_effect(&services, &peers)
 }
 
-/// What the partition exports, or with `?ns=` one of its namespaces.
+/// Reads the exports of the partition, or with `?ns=` of one namespace.
 async fn read<Q: RpcQuery<Output = Vec<Exported>>>(
     call: &Call,
     query: impl FnOnce(Str) -> Q,
@@ -68,14 +68,14 @@ async fn read<Q: RpcQuery<Output = Vec<Exported>>>(
     Ok((exported, meta))
 }
 
-/// `/v1/imported-services`: the typical services of every peer, sorted by service and peer. Proxies
-/// and gateways are left out. The answer has the shape that the newest official client expects.
+/// `/v1/imported-services`: the services imported from all peers, excluding proxies and gateways,
+/// sorted by service and peer. The format is the one that Consul's latest client expects.
 pub(super) async fn imported(call: Call) -> Result<Reply, Failure> {
     call.cluster().require_peering()?;
     let Tenancy { partition, namespace } = call.scope().partition_wide()?;
     let query = query::AllImportedInstances { partition: partition.clone(), namespace };
     let (instances, meta) = call.read(&query).await?.into_parts();
-    // Who sees the services of a peer may know where they are from.
+    // Read as the agent: access to an imported service includes knowing its peer.
     let query = query::PeeringList { partition: partition.clone() };
     let read = call.ask_as(&Caller::Agent, &query, call.read_request()?.at_once()).await?;
     let (peers, _) = read.into_parts();

@@ -1,6 +1,5 @@
-//! `/v1/internal/federation-state…`: the mesh gateways of each datacenter, which official clusters
-//! of several datacenters tell each other. There is one here, so that nothing is copied: it is told
-//! as it is now.
+//! `/v1/internal/federation-state…`: the mesh gateways of each datacenter, which federated Consul
+//! datacenters replicate. With a single datacenter, the state is computed from the current catalog.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +19,7 @@ use crate::{
     response::{meta::Meta, reply::Reply},
 };
 
-/// What a datacenter tells the others.
+/// The federation state of one datacenter.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct FederationState {
@@ -50,7 +49,8 @@ pub(super) async fn one(call: Call) -> Result<Reply, Failure> {
     Ok(reply.with_meta(&meta))
 }
 
-/// `GET /v1/internal/federation-states/mesh-gateways`: by datacenter, without those that have none.
+/// `GET /v1/internal/federation-states/mesh-gateways`: gateways by datacenter, omitting datacenters
+/// that have none.
 pub(super) async fn gateways(call: Call) -> Result<Reply, Failure> {
     let (gateways, meta) = read(&call).await?;
     let by_datacenter: BTreeMap<&Str, Vec<CheckServiceNode>> =

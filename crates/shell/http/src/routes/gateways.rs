@@ -1,4 +1,4 @@
-//! What is behind gateways: services, their instances, and who may call them.
+//! The services behind a gateway, with their instances and intentions.
 
 use std::collections::BTreeSet;
 
@@ -25,15 +25,15 @@ pub(super) async fn services(call: Call) -> Result<Reply, Failure> {
     Ok(call.json(&services)?.with_meta(&meta))
 }
 
-/// `/v1/internal/ui/gateway-services-nodes/NAME`: the same services, summed up over their
-/// instances, with the addresses at which callers from outside the mesh find them.
+/// `/v1/internal/ui/gateway-services-nodes/NAME`: a summary of each service behind the gateway,
+/// with its external addresses.
 pub(super) async fn service_rows(call: Call) -> Result<Reply, Failure> {
     let partition = call.partition()?;
     let everywhere = Tenancy::everywhere(&partition).namespace;
     let instances = query::InstanceList { scope: Scope::local(&partition), namespace: everywhere };
     let ((mut gateways, instances), meta) =
         call.read(&(behind(&call)?, instances)).await?.into_parts();
-    // Only who sees all nodes can be told that a service has no instance.
+    // Services without instances are shown only to callers who can read all nodes.
     let (resource, tenancy) = (Resource::Node, Tenancy::of_partition(&partition));
     let all_nodes = Right { resource, access: Access::Read, names: Names::Every, tenancy };
     if !call.identity()?.allows(&all_nodes) {
@@ -48,8 +48,8 @@ pub(super) async fn service_rows(call: Call) -> Result<Reply, Failure> {
     finish(&call, call.json(&rows)?, &meta).await
 }
 
-/// `/v1/internal/ui/gateway-intentions/NAME`: who may call the services behind the gateway, each
-/// intention once.
+/// `/v1/internal/ui/gateway-intentions/NAME`: the distinct intentions whose destination is behind
+/// the gateway.
 pub(super) async fn intentions(call: Call) -> Result<Reply, Failure> {
     let everywhere = Tenancy::everywhere(&call.partition()?);
     let query = (behind(&call)?, query::IntentionList { tenancy: everywhere });

@@ -1,4 +1,4 @@
-//! `/v1/health/…`. Every read honours `?peer=`, also where the official build ignores it.
+//! `/v1/health/…`. Every read honours `?peer=`, even where Consul ignores it.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -14,8 +14,8 @@ use crate::{
 
 const MISSING_SERVICE: &str = "Missing service name";
 
-/// `/v1/health/service/NAME`. With `?peer=` and no name, it is the check of the connection: it
-/// answers everything that was imported from the peer, and 503 while the peering is not active.
+/// `/v1/health/service/NAME`. With `?peer=` and no name, it checks the peering: it returns all
+/// instances imported from the peer, or 503 if the peering is not active.
 pub(super) async fn service(call: Call) -> Result<Reply, Failure> {
     refuse_sameness_groups(&call)?;
     if call.rest.is_empty() && !call.peer().is_empty() {
@@ -36,7 +36,7 @@ async fn imported(call: &Call) -> Result<Reply, Failure> {
     let peer: Str = call.peer().into();
     let Tenancy { partition, namespace } = call.scope().partition_wide()?;
     let query = query::ImportedInstances { partition, namespace, peer: peer.clone() };
-    // Before and after the read, which may wait for minutes.
+    // Checked both before and after the read, which may block for minutes.
     call.require_active_peer().await?;
     let (instances, meta) = call.read_telling(&query).await?.into_parts();
     let Some(mut instances) = instances else {
@@ -53,8 +53,7 @@ async fn imported(call: &Call) -> Result<Reply, Failure> {
     call.with_peer_meta(reply.with_meta(&meta), &meta).await
 }
 
-/// `/v1/health/ingress/NAME`: the gateways through which callers from outside the mesh reach a
-/// service.
+/// `/v1/health/ingress/NAME`: the ingress gateways that expose a service.
 pub(super) async fn ingress(call: Call) -> Result<Reply, Failure> {
     refuse_sameness_groups(&call)?;
     let service = call.named(MISSING_SERVICE)?;
@@ -102,7 +101,6 @@ async fn printed(
 pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
     let node = call.named("Missing node name")?;
     let (scope, namespace) = call.scope().listed_rows()?;
-    // All of them are on this node, however far that is.
     let query = query::NodeChecks { scope, namespace, node };
     checks_reply(&call, call.read_telling(&query).await?).await
 }
@@ -138,7 +136,7 @@ async fn checks_reply(call: &Call, read: Read<Vec<Arc<HealthCheck>>>) -> Result<
     call.with_peer_meta(reply.with_meta(&meta), &meta).await
 }
 
-/// The checks on nodes that `?node-meta=` keeps.
+/// Returns the checks whose node matches `?node-meta=`.
 async fn on_wanted_nodes(
     call: &Call,
     mut checks: Vec<Arc<HealthCheck>>,
@@ -168,7 +166,7 @@ fn key(check: &Arc<HealthCheck>) -> (&str, &str) {
     (&check.node, &check.check_id)
 }
 
-/// `?sameness-group=` is refused: ignoring it would look like a service without instances.
+/// Rejects `?sameness-group=`. Ignoring it would look like a service without instances.
 fn refuse_sameness_groups(call: &Call) -> Result<(), Failure> {
     let group = call.params.value("sg").or_else(|| call.params.value("sameness-group"));
     match (group, call.peer()) {

@@ -1,5 +1,5 @@
-//! How the intention API names services: `name`, with namespace and partition before it, or with
-//! its peer.
+//! Parses service names in the intention API, optionally qualified by namespace and partition, or
+//! by peer.
 
 use model::{
     Str, Tenancy,
@@ -13,20 +13,18 @@ use crate::{
     request::{decode::intention::Body, tenancy::Place},
 };
 
-/// The kind of the entries that hold intentions.
+/// The config entry kind that stores intentions.
 pub(super) const KIND: &str = "service-intentions";
 
-/// The two ends of one intention.
+/// The source and destination of an intention.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Ends {
-    /// Who calls.
     pub(super) caller: Caller,
-    /// What is called.
     pub(super) destination: Service,
 }
 
 impl Ends {
-    /// `?source=` and `?destination=`.
+    /// Parses `?source=` and `?destination=`.
     pub(super) fn of(call: &Call) -> Result<Self, Failure> {
         let required = |name: &str| {
             let text =
@@ -38,8 +36,8 @@ impl Ends {
         Ok(Self { caller, destination: service(call, "destination", destination, false)? })
     }
 
-    /// The two ends as a body names them. Partition and namespace that it leaves out are those of
-    /// the request.
+    /// Reads the source and destination from a body. An omitted partition or namespace defaults to
+    /// that of the request.
     pub(super) fn in_body(call: &Call, body: &Body) -> Result<Self, Failure> {
         let source = body.source_parts();
         let caller = match &*body.peer {
@@ -58,11 +56,11 @@ impl Ends {
     }
 }
 
-/// Who calls, as `?source=` names it: a service, or `peer:NAME/` and one of that peer. With `any`,
-/// its namespace may be `*`.
+/// Parses `?source=`: a service name, optionally prefixed by `peer:NAME/`. With `allow_wildcard`,
+/// the namespace may be `*`.
 pub(super) fn caller(call: &Call, source: &str, any: bool) -> Result<Caller, Failure> {
     match source.strip_prefix("peer:").and_then(|rest| rest.split_once('/')) {
-        // Otherwise it would name the local service.
+        // An empty peer would otherwise select the local service.
         Some(("", _)) => {
             Err(Failure::bad_request("the peer in \"source\" is empty; write peer:NAME/service"))
         }
@@ -80,7 +78,7 @@ fn of_peer(peer: &str, namespace: &str, name: &str) -> Caller {
     Caller { peer: peer.into(), service: Service { name: name.into(), tenancy } }
 }
 
-/// The service that a parameter names; with `any`, its namespace may be `*`.
+/// Parses a local service name from a parameter. With `allow_wildcard`, the namespace may be `*`.
 pub(super) fn service(
     call: &Call,
     parameter: &'static str,
@@ -130,7 +128,7 @@ mod tests {
     use super::Parts;
 
     #[test]
-    fn one_to_three_parts_name_a_service() {
+    fn parses_names_with_one_to_three_parts() {
         let parts = |text| {
             let Parts { name, namespace, partition } = Parts::of("source", text).unwrap();
             (partition, namespace, name)

@@ -1,5 +1,5 @@
-//! One intention of `/v1/connect/intentions…`, read, written and deleted by its ends or its UUID.
-//! What is stored is a source of the destination's `service-intentions` entry.
+//! Reads, writes and deletes single intentions, by source and destination or by UUID. Each is
+//! stored as a source in the destination's `service-intentions` entry.
 
 use http::Method;
 use model::{
@@ -42,10 +42,11 @@ pub(super) async fn exact(call: Call) -> Result<Reply, Failure> {
             let Ends { caller, destination } = &ends;
             let Service { name, tenancy } = destination.clone();
             let query = query::ConfigEntryGet { tenancy, kind: KIND.into(), name };
-            // What is not there is 404 for everybody; the right is that to what was found.
+            // Read as the agent: a missing intention is 404 for any caller, and permissions are
+            // checked against the one found.
             let read = call.ask_as(&Asking::Agent, &query, call.read_request()?).await?;
             let (entry, meta) = read.into_parts();
-            // The entry was found regardless of case, as a write would find it.
+            // The entry lookup ignores case, as a write does.
             let mut all = unsorted(entry.as_deref());
             let one = all.find(|one| one.is_between(caller, &one.destination()));
             found(&call, one.as_ref(), &meta)
@@ -53,7 +54,7 @@ pub(super) async fn exact(call: Call) -> Result<Reply, Failure> {
     }
 }
 
-/// `GET`, `PUT`, `DELETE /v1/connect/intentions/UUID`: for intentions of the old API.
+/// `GET`, `PUT`, `DELETE /v1/connect/intentions/UUID`: legacy intentions.
 pub(super) async fn by_id(call: Call) -> Result<Reply, Failure> {
     require_connect(&call)?;
     let id = &call.rest;
@@ -82,7 +83,7 @@ pub(super) async fn by_id(call: Call) -> Result<Reply, Failure> {
     }
 }
 
-/// Answers with an intention, to those who have a right to one of its ends.
+/// Responds with the intention if the caller may read the intentions of its source or destination.
 fn found(
     call: &Call,
     intention: Option<&nouns::Intention<'_>>,
@@ -103,7 +104,7 @@ fn found(
     Ok(call.json(&Intention::from(intention))?.with_meta(meta))
 }
 
-/// `POST /v1/connect/intentions`: a new intention with a UUID.
+/// `POST /v1/connect/intentions`: creates a legacy intention with a new UUID.
 pub(super) async fn create(call: Call) -> Result<Reply, Failure> {
     call.require_datacenter()?;
     let body = call.decode("Failed to decode request body: ", intention::read)?;
@@ -114,7 +115,7 @@ pub(super) async fn create(call: Call) -> Result<Reply, Failure> {
     Ok(warn_of_jwt(call.json(&json!({ "ID": id }))?, body.has_jwt))
 }
 
-/// Changes source, action or description of an intention that has a UUID.
+/// Updates the source, action or description of a legacy intention.
 async fn update(call: &Call) -> Result<Reply, Failure> {
     call.require_datacenter()?;
     let body = call.decode(UNDECODABLE, intention::read)?;
@@ -150,19 +151,20 @@ async fn put(call: &Call, mut ends: Ends) -> Result<Reply, Failure> {
     Ok(warn_of_jwt(call.json(&true)?, body.has_jwt))
 }
 
-/// A JWT requirement is part of responses, which clients send back, so it cannot be rejected.
+/// Adds a warning if the body has a JWT requirement. It cannot be rejected, because responses
+/// include it and clients send them back.
 fn warn_of_jwt(reply: Reply, has_jwt: bool) -> Reply {
     const WARNING: &str = "JWT is ignored here; set it in the service-intentions config entry";
     if has_jwt { reply.with_warning(WARNING) } else { reply }
 }
 
 async fn change(call: &Call, change: IntentionChange) -> Result<(), Failure> {
-    // What a write says of waiting means nothing, but must be readable.
+    // Read options have no effect on a write, but must be valid.
     call.read_request()?;
     Ok(call.operate(ChangeIntention(change)).await?)
 }
 
-/// An intention as a source of a config entry, with a UUID and metadata of its own.
+/// Builds the config entry source for a legacy intention, with its UUID and metadata.
 fn source(body: &intention::Body, caller: &Caller, id: &str) -> Result<Source, Failure> {
     let source = decoded(body, caller)?;
     Ok(Source { legacy_id: id.into(), legacy_meta: body.meta.clone(), ..source })

@@ -1,5 +1,5 @@
-//! `/v1/connect/intentions…` for readers. Intentions are the sources of `service-intentions`
-//! entries.
+//! `/v1/connect/intentions…`: listing, matching and checking. Intentions are the sources of
+//! `service-intentions` entries.
 
 use std::{collections::BTreeMap, hash::Hash, sync::Arc};
 
@@ -102,8 +102,8 @@ fn only_partition(services: &[Service]) -> Result<Str, Failure> {
     }
 }
 
-/// `/v1/connect/intentions/check?source=NAME&destination=NAME`. The source may be
-/// `peer:PEER/NAME`; with `&explain` the answer says why.
+/// `/v1/connect/intentions/check?source=NAME&destination=NAME`. The source may be `peer:PEER/NAME`.
+/// With `&explain`, the response includes the reason.
 pub(super) async fn check(call: Call) -> Result<Reply, Failure> {
     require_connect(&call)?;
     let required = |name: &'static str| {
@@ -124,7 +124,7 @@ pub(super) async fn check(call: Call) -> Result<Reply, Failure> {
     })
 }
 
-/// All that decides about calls to a service.
+/// Reads everything needed to authorize connections to a service.
 pub(super) async fn callers(
     call: &Call,
     service: Service,
@@ -146,7 +146,7 @@ async fn read_matches<Q: RpcQuery>(
     Ok(read.into_parts())
 }
 
-/// What holds where no intention speaks: without a word about it, what holds where no rule speaks.
+/// Returns the policy that applies when no intention matches.
 pub(super) fn default_policy(call: &Call) -> DefaultPolicy {
     intention_policy::of(call.api.agent())
 }

@@ -1,4 +1,4 @@
-//! `/v1/operator/keyring`: the keys of gossip.
+//! `/v1/operator/keyring`: gossip encryption keys.
 
 use agent::{Act, KeyChange, Pool};
 use http::Method;
@@ -11,10 +11,10 @@ use crate::{
     shape::keyring::{PoolKeys, failure},
 };
 
-/// The most members that may pass an answer on.
+/// Maximum value of `?relay-factor`.
 const MOST_RELAYS: i64 = 5;
 
-/// Lists, adds (`POST`), uses (`PUT`) or removes (`DELETE`) keys.
+/// Lists (`GET`), installs (`POST`), activates (`PUT`) or removes (`DELETE`) keys.
 pub(super) async fn keyring(call: Call) -> Result<Reply, Failure> {
     match call.method {
         Method::POST => change(&call, KeyChange::Install),
@@ -52,7 +52,7 @@ fn change(call: &Call, change: KeyChange) -> Result<Reply, Failure> {
     Ok(Reply::done())
 }
 
-/// Through how many members answers go matters only where there are others.
+/// Validates `?relay-factor`, which has no effect in a single-member cluster.
 fn check_relays(text: &str) -> Result<(), Failure> {
     if text.is_empty() {
         return Ok(());
@@ -69,7 +69,7 @@ fn check_relays(text: &str) -> Result<(), Failure> {
     }
 }
 
-/// `?local-only`: leaves out the pool of all datacenters.
+/// Parses `?local-only`, which excludes the WAN pool.
 fn local_only(call: &Call) -> Result<bool, Failure> {
     let text = call.params.get("local-only");
     if text.is_empty() {

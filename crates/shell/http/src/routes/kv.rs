@@ -1,4 +1,4 @@
-//! `/v1/kv/…`.
+//! `/v1/kv/…`: the key/value store.
 
 use http::{Method, StatusCode};
 use model::{KvEntry, Str, Tenancy};
@@ -11,7 +11,7 @@ use crate::{
 
 const LIMIT: &str = "kv_max_value_size";
 
-/// One key, or all that begin with a text.
+/// Handles a request for one key or a key prefix.
 pub(super) async fn key(call: Call) -> Result<Reply, Failure> {
     if let Some(clean) = &call.clean
         && !is_stored(&call).await?
@@ -26,8 +26,8 @@ pub(super) async fn key(call: Call) -> Result<Reply, Failure> {
     }
 }
 
-/// Whether there is something under the path as it is written, such as `a//b`. Earlier releases
-/// stored it so, and it stays within reach.
+/// Returns `true` if data exists under a non-canonical path such as `a//b`. Earlier releases stored
+/// such keys, and they must stay reachable.
 async fn is_stored(call: &Call) -> Result<bool, Failure> {
     let (tenancy, written) = (call.tenancy()?, Str::from(&*call.rest));
     let is_stored = if call.params.has("recurse") || call.params.has("keys") {
@@ -37,7 +37,7 @@ async fn is_stored(call: &Call) -> Result<bool, Failure> {
         let read = call.read_now(&query::KvGet { tenancy, key: written }).await;
         read.map(|read| read.answer.value().is_some())
     };
-    // Who may not look is told so by what follows.
+    // Skip the redirect, so that the handler reports the permission error.
     match is_stored {
         Err(failure) if failure.status == StatusCode::FORBIDDEN => Ok(true),
         is_stored => is_stored,
@@ -66,7 +66,7 @@ async fn get(call: &Call) -> Result<Reply, Failure> {
 
 async fn keys(call: &Call) -> Result<Reply, Failure> {
     let prefix = call.rest.as_str();
-    // The first releases misspelt the parameter, and scripts still do.
+    // Early Consul releases misspelled the parameter, and some scripts still do.
     let separator = call.params.value("separator").or_else(|| call.params.value("seperator"));
     let query = query::KvListKeys {
         tenancy: call.tenancy()?,
@@ -133,7 +133,7 @@ fn name(call: &Call) -> Result<Str, Failure> {
     call.named("Missing key name")
 }
 
-/// Refuses a request with more than one of these parameters.
+/// Rejects a request with more than one of these parameters.
 fn refuse_conflicts(call: &Call, names: &[&str]) -> Result<(), Failure> {
     if names.iter().filter(|name| call.params.has(name)).count() < 2 {
         return Ok(());

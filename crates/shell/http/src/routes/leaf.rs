@@ -1,11 +1,11 @@
-//! `GET /v1/agent/connect/ca/leaf/SERVICE`: the certificate of a service beside this agent.
+//! `GET /v1/agent/connect/ca/leaf/SERVICE`: a service's leaf certificate.
 
 use model::{Tenancy, intention::Service};
 
 use super::ca::require_connect;
 use crate::{call::Call, error::Failure, response::reply::Reply, shape::leaf::ServiceLeaf};
 
-/// With `?index=`, waits until the service has another certificate.
+/// Returns the leaf certificate. With `?index=`, blocks until it is replaced.
 pub(super) async fn leaf(call: Call) -> Result<Reply, Failure> {
     require_connect(&call)?;
     let name = call.named("Missing service name")?;

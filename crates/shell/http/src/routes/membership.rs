@@ -1,5 +1,5 @@
-//! `/v1/agent/join/…` and `/v1/agent/force-leave/…`: who belongs to the cluster. A cluster is one
-//! server, which may join or expel itself without effect, and members that it lost by a restore.
+//! `/v1/agent/join/…` and `/v1/agent/force-leave/…`. A cluster has a single server, for which both
+//! are no-ops; the only other members are failed nodes left by a restore.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -9,8 +9,8 @@ use tokio::net::lookup_host;
 
 use crate::{call::Call, error::Failure, response::reply::Reply};
 
-/// `PUT /v1/agent/join/ADDRESS`, `?wan=1`. Only this agent's own address can be joined: it is a
-/// member already.
+/// `PUT /v1/agent/join/ADDRESS`, optionally with `?wan=1`. Succeeds only for this agent's own
+/// address.
 pub(super) async fn join(call: Call) -> Result<Reply, Failure> {
     call.permit(Act::Steer)?;
     let config = call.api.agent().config();
@@ -37,7 +37,8 @@ pub(super) async fn join(call: Call) -> Result<Reply, Failure> {
     Err(failed(format!("join {asked}: this version cannot form a cluster with other agents")))
 }
 
-/// Whether `address` leads to a socket bound to `own`, on a machine with these IP addresses.
+/// Returns `true` if `address` reaches a socket bound to `local`, on a machine with these IP
+/// addresses.
 fn reaches(address: SocketAddr, own: SocketAddr, machine: &[IpAddr]) -> bool {
     let (ip, bound) = (address.ip().to_canonical(), own.ip().to_canonical());
     // `::` accepts both families, `0.0.0.0` only IPv4.
@@ -46,7 +47,7 @@ fn reaches(address: SocketAddr, own: SocketAddr, machine: &[IpAddr]) -> bool {
     address.port() == own.port() && (ip == bound || (covers && is_local))
 }
 
-/// The addresses of `host`, `host:port` or an IP address.
+/// Resolves `host`, `host:port` or an IP address, with `port` as the default port.
 async fn resolved(text: &str, port: u16) -> std::io::Result<Vec<SocketAddr>> {
     if let Ok(ip) = text.parse() {
         return Ok(vec![SocketAddr::new(ip, port)]);
@@ -56,8 +57,8 @@ async fn resolved(text: &str, port: u16) -> std::io::Result<Vec<SocketAddr>> {
     Ok(lookup_host(text).await?.collect())
 }
 
-/// `PUT /v1/agent/force-leave/NODE`: expels only dead members, which are those that a restore
-/// brought and that have not joined yet. This agent is alive, so it stays.
+/// `PUT /v1/agent/force-leave/NODE`: removes a failed member, that is, a restored node that has not
+/// rejoined. Has no effect on this agent, which is alive.
 pub(super) async fn force_leave(call: Call) -> Result<Reply, Failure> {
     call.permit(Act::Expel)?;
     let node = call.api.agent().local().node();
@@ -84,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wildcard_bind_address_covers_only_the_addresses_of_this_machine() {
+    fn wildcard_bind_covers_only_local_addresses() {
         let machine = ["192.0.2.1".parse().unwrap()];
         for (address, own, expected) in [
             ("192.0.2.1:8301", "0.0.0.0:8301", true),

@@ -1,5 +1,5 @@
-//! `/v1/internal/ui/metrics-proxy/…`: metrics for web pages, from the backend that
-//! `ui_config.metrics_proxy` names.
+//! `/v1/internal/ui/metrics-proxy/…`: proxies UI requests to the backend configured in
+//! `ui_config.metrics_proxy`.
 
 use std::convert::Infallible;
 
@@ -14,7 +14,8 @@ use model::{
 
 use crate::{call::Call, error::Failure, response::reply::Reply};
 
-/// `GET /v1/internal/ui/metrics-proxy/PATH`. Whoever sees metrics sees all nodes and services.
+/// `GET /v1/internal/ui/metrics-proxy/PATH`. Requires read access to all nodes and services, since
+/// metrics reveal them.
 pub(super) async fn fetch(call: Call) -> Result<Reply, Failure> {
     let agent = call.api.agent();
     if !agent.first_config().ui.enabled {
@@ -31,7 +32,7 @@ pub(super) async fn fetch(call: Call) -> Result<Reply, Failure> {
     };
     let all = Required::All(vec![every(Resource::Node), every(Resource::Service)]);
     call.cluster().require(&call.caller, &all)?;
-    // A token is for the agent, wherever it stands.
+    // Never forward the ACL token to the backend.
     let query = call.params.pairs().filter(|(name, _)| *name != "token");
     let answer = ask(proxy, &call.rest, query, &call.headers).await.map_err(|error| {
         let status = match &error {
@@ -44,7 +45,7 @@ pub(super) async fn fetch(call: Call) -> Result<Reply, Failure> {
     })?;
     let (head, body) = answer.into_parts();
     let mut headers = passed_on(&head.headers);
-    // Where it is known, a page can tell an answer that breaks off.
+    // Keep `Content-Length`, so that the client can detect a truncated response.
     headers.extend(head.headers.get(CONTENT_LENGTH).map(|length| (CONTENT_LENGTH, length.clone())));
     let frames = BodyStream::new(body).take_while(|frame| std::future::ready(frame.is_ok()));
     let frames = frames.filter_map(|frame| std::future::ready(frame.ok().map(Ok::<_, Infallible>)));

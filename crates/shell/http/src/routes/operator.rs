@@ -1,4 +1,4 @@
-//! `/v1/operator/…`: what operators ask about the cluster as a whole.
+//! `/v1/operator/…`: Raft membership and usage.
 
 use model::tenancy::ALL_NAMESPACES;
 use server::{RemoveServer, TransferLeadership};
@@ -17,8 +17,7 @@ pub(super) async fn raft_configuration(call: Call) -> Result<Reply, Failure> {
     call.json(&RaftConfiguration::from(call.cluster().configuration(&call.caller)?))
 }
 
-/// `GET /v1/operator/usage`: how many nodes and services there are. Imported ones are counted only
-/// with `?peer=`.
+/// `GET /v1/operator/usage`: node and service counts. Imported ones are counted only with `?peer=`.
 pub(super) async fn usage(call: Call) -> Result<Reply, Failure> {
     let scope = call.scope().catalog()?;
     let query = CatalogOverview { scope, namespace: ALL_NAMESPACES.into() };
@@ -30,7 +29,8 @@ pub(super) async fn usage(call: Call) -> Result<Reply, Failure> {
     Ok(call.json(&usage)?.with_meta(&meta))
 }
 
-/// `DELETE /v1/operator/raft/peer?id=…` or `?address=…`: takes a server out of the cluster.
+/// `DELETE /v1/operator/raft/peer?id=…` or `?address=…`: removes a server from the Raft
+/// configuration.
 pub(super) async fn remove_peer(call: Call) -> Result<Reply, Failure> {
     call.require_datacenter()?;
     let typed = |name: &str| call.params.has(name).then(|| call.params.get(name));

@@ -17,7 +17,7 @@ use crate::{
     shape::{peering_details::KnownPeering, peering_token::TokenAnswer},
 };
 
-/// The parameter with which a row also says what is known of its stream.
+/// The query parameter that adds stream details to each peering.
 const DETAILS: &str = "details";
 
 const UNDECODABLE: &str = "Body decoding failed: ";
@@ -45,7 +45,7 @@ pub(super) async fn token(call: Call) -> Result<Reply, Failure> {
     Ok(warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
 }
 
-/// `PeerName`, or `Peer` as some guides have it.
+/// Reads `PeerName`, or its alias `Peer`, which some guides use.
 fn peer_name(fields: &mut Fields<'_, '_>) -> Str {
     let (peer_name, peer) = (fields.text("PeerName"), fields.text("Peer"));
     if !peer.is_empty() && !peer_name.is_empty() && peer != peer_name {
@@ -129,7 +129,7 @@ pub(super) async fn list(call: Call) -> Result<Reply, Failure> {
     Ok(call.json(&peerings)?.with_meta(&meta))
 }
 
-/// Only the leader knows how streams stand: `?stale` and `?consistent` change nothing.
+/// Reads from the leader, which alone has the stream state. `?stale` and `?consistent` are ignored.
 async fn read_by_leader<Q: RpcQuery>(call: &Call, query: &Q) -> Result<Read<Q::Output>, Failure> {
     call.ask(query, call.read_request()?.by_leader()).await
 }

@@ -1,5 +1,5 @@
-//! `/v1/peering/doctor/` and `/v1/peering/retry/`: why a peering is not well, and dialing it now.
-//! Both are ours; official builds have nothing like them.
+//! `/v1/peering/doctor/` and `/v1/peering/retry/`: diagnose a peering, and redial it immediately.
+//! Both are Proconsul extensions.
 
 use mesh::DefaultPolicy;
 use model::{Str, peering::Finding};
@@ -8,8 +8,8 @@ use server::{ExaminePeerings, RetryPeering};
 use super::intentions::default_policy;
 use crate::{call::Call, error::Failure, response::reply::Reply};
 
-/// `GET /v1/peering/doctor/NAME`: a [`model::peering::Diagnosis`]. Without a name, a list of all of
-/// them in the partition.
+/// `GET /v1/peering/doctor/NAME`: returns a [`model::peering::Diagnosis`], or without a name those
+/// of all peerings in the partition.
 pub(super) async fn examine(call: Call) -> Result<Reply, Failure> {
     let config = call.api.agent().config();
     let name: Str = call.rest.as_str().into();
@@ -31,7 +31,8 @@ pub(super) async fn examine(call: Call) -> Result<Reply, Failure> {
     }
 }
 
-/// `PUT /v1/peering/retry/NAME`: 200 when there is a stream; else 500 with the reason.
+/// `PUT /v1/peering/retry/NAME`: responds with 200 once the stream is connected, or 500 with the
+/// reason.
 pub(super) async fn retry(call: Call) -> Result<Reply, Failure> {
     let name = call.named("Must specify a name to retry.")?;
     let wanted = RetryPeering { partition: call.partition()?, name: name.clone() };

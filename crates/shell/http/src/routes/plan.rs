@@ -1,5 +1,5 @@
-//! `/v1/agent/connect/plan`: what a proxy beside this agent is to do. The built-in proxy follows it
-//! by blocking reads; the shape is its own, and may change with it.
+//! `/v1/agent/connect/plan`: the configuration of a local proxy. The built-in proxy watches it with
+//! blocking queries; the format is internal and may change.
 
 use mesh::{NoPlan, Sidecar, Who};
 use model::Tenancy;
@@ -12,7 +12,7 @@ use crate::{
     response::reply::Reply,
 };
 
-/// `GET /v1/agent/connect/plan/ID`: of the proxy that is registered here under this id.
+/// `GET /v1/agent/connect/plan/ID`: returns the plan of a proxy registered with this agent.
 pub(super) async fn registered(call: Call) -> Result<Reply, Failure> {
     let id = call.named("Missing proxy ID")?;
     let tenancy = Tenancy {
@@ -23,7 +23,7 @@ pub(super) async fn registered(call: Call) -> Result<Reply, Failure> {
     answer(&call, Who::Registered { tenancy, node, id }).await
 }
 
-/// `POST /v1/agent/connect/plan`: of a proxy that describes itself in the body.
+/// `POST /v1/agent/connect/plan`: returns the plan of the unregistered proxy described in the body.
 pub(super) async fn described(call: Call) -> Result<Reply, Failure> {
     let sidecar: Sidecar = serde_json::from_slice(call.bytes()?)
         .map_err(|error| Failure::undecodable(UNDECODABLE, &error))?;

@@ -38,7 +38,7 @@ async fn create(call: &Call) -> Result<Reply, Failure> {
     call.json(&BTreeMap::from([("ID", id)]))
 }
 
-/// The query in the body, in the partition that the request names.
+/// Decodes the query in the body and resolves its partition.
 fn decoded(call: &Call) -> Result<PreparedQuery, Failure> {
     let query = call.decode(UNDECODABLE, prepared_query::read)?;
     call.require_datacenter()?;
@@ -78,7 +78,8 @@ pub(super) async fn one(call: Call) -> Result<Reply, Failure> {
 }
 
 async fn read(call: &Call, query: query::PreparedQueryGet) -> Result<Reply, Failure> {
-    // Everybody may hear that there is none, and nobody waits for one that is gone.
+    // Check existence first, as the agent: a missing query is 404 for any caller, and must not
+    // block.
     let request = call.read_request()?.at_once();
     let known = call.ask_as(&Caller::Agent, &query, request).await?;
     known.into_parts().0.map_err(refused)?;
@@ -121,7 +122,7 @@ async fn execute(call: &Call, name: &str) -> Result<Reply, Failure> {
     }
 }
 
-/// `?limit=`: a number that is not positive limits nothing.
+/// Parses `?limit=`. Zero or a negative number means no limit.
 fn limit(call: &Call) -> Result<usize, Failure> {
     let text = call.params.get("limit");
     if text.is_empty() {
@@ -133,7 +134,7 @@ fn limit(call: &Call) -> Result<usize, Failure> {
     Ok(usize::try_from(limit).unwrap_or_default())
 }
 
-/// `?connect=`: whether instances are meant that accept calls through the mesh.
+/// Parses `?connect=`, which selects mesh-capable instances.
 fn connect(call: &Call) -> Result<bool, Failure> {
     let text = call.params.get("connect");
     let invalid = || {
@@ -159,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn queries_that_are_not_there_have_the_official_statuses() {
+    fn lookup_errors_have_consul_statuses() {
         let told = |error: NoQuery| {
             let Failure { status, text } = refused(error);
             (status.as_u16(), text)

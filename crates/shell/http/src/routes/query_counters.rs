@@ -1,5 +1,5 @@
-//! Consul's counters of service lookups. They have no `service` label here: any caller could create
-//! series without limit by asking for made-up names.
+//! Consul's service lookup counters. They have no `service` label here, because any caller could
+//! create unlimited series by querying arbitrary names.
 
 use model::CheckServiceNode;
 

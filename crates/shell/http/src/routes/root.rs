@@ -1,10 +1,10 @@
-//! `/`: where a person is led who points a browser at the agent.
+//! `/`: redirects browsers to the UI.
 
 use http::StatusCode;
 
 use crate::{call::Call, error::Failure, response::reply::Reply};
 
-/// What a person is told where the UI is off.
+/// The message shown when the UI is disabled.
 pub(crate) const UI_OFF: &str = "Consul Agent: UI disabled. To enable, set ui_config.enabled=true in the agent configuration and restart.";
 
 pub(super) async fn page(call: Call) -> Result<Reply, Failure> {
@@ -13,6 +13,6 @@ pub(super) async fn page(call: Call) -> Result<Reply, Failure> {
         return Ok(Reply::text(UI_OFF));
     }
     let moved = Reply::bare(StatusCode::MOVED_PERMANENTLY);
-    // Without this a browser would never ask again, even when the UI has been turned off.
+    // Browsers would otherwise cache the redirect, even after the UI is disabled.
     Ok(moved.with_header("location", &ui.content_path).with_header("cache-control", "no-cache"))
 }

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use crate::{call::Call, error::Failure, response::reply::Reply};
 
-/// What somebody is told who may not see all services of an export.
+/// The error for a caller that cannot read all services of an export.
 const UNREADABLE: &str =
     "Permission denied: exports need 'service:read' on every service that they name";
 
@@ -64,7 +64,7 @@ async fn put(call: &Call, name: Str) -> Result<Reply, Failure> {
     get(call, name).await
 }
 
-/// The v2 API is stricter about names than others.
+/// Returns `true` if `name` is a valid v2 resource name, which is stricter than other names.
 fn is_resource_name(name: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     name.len() < 64 && name.bytes().all(is_plain) && !name.starts_with('-') && !name.ends_with('-')
@@ -81,11 +81,11 @@ async fn written(call: &Call, command: Command) -> Result<(), Failure> {
     if call.command(command).await?.is_done() {
         return Ok(());
     }
-    let text = "another version is stored than the request names: read it again";
+    let text = "the stored version differs from the requested one; read the resource again";
     Err(Failure::new(StatusCode::CONFLICT, text))
 }
 
-/// The resource in the official JSON. Its version is the index of the last change.
+/// Converts an export to Consul's resource JSON. The version is its modify index.
 fn printed(export: &ServiceExport) -> Value {
     let consumer = |Consumer { peer, partition }: &Consumer| match partition.is_empty() {
         true => json!({"peer": peer}),

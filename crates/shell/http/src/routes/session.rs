@@ -1,4 +1,4 @@
-//! `/v1/session/…`.
+//! `/v1/session/…`: sessions.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -29,7 +29,7 @@ pub(super) async fn create(call: Call) -> Result<Reply, Failure> {
     call.json(&BTreeMap::from([("ID", id)]))
 }
 
-/// `PUT /v1/session/destroy/ID`. One that is not there is no error.
+/// `PUT /v1/session/destroy/ID`. Succeeds even if the session does not exist.
 pub(super) async fn destroy(call: Call) -> Result<Reply, Failure> {
     let id = call.named(MISSING_SESSION)?;
     call.require_datacenter()?;

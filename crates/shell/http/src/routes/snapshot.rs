@@ -1,4 +1,4 @@
-//! `/v1/snapshot`: an archive of all that the cluster knows.
+//! `/v1/snapshot`: saves and restores the cluster state.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use crate::{
 const MAX_WARNING_HEADERS: usize = 20;
 const MAX_WARNING_HEADER_BYTES: usize = 3_000;
 
-/// `GET` takes an archive, `PUT` restores one.
+/// Saves a snapshot on `GET`, and restores one on `PUT`.
 pub(super) async fn archive(call: Call) -> Result<Reply, Failure> {
     match call.method {
         Method::GET => save(&call).await,
@@ -36,7 +36,7 @@ async fn save(call: &Call) -> Result<Reply, Failure> {
     let saved = call.cluster().save_archive(&call.caller, wanted).await?;
     let knows_leader = call.cluster().status().leader.is_some();
     let download = Some(StreamBody::new(saved.chunks.map_ok(Frame::data)).boxed_unsync());
-    // The official client wants these three.
+    // Consul's client requires these three headers.
     let reply = Reply { download, ..Reply::of_type(ARCHIVE, "") }
         .with_header("x-consul-index", &saved.index.to_string())
         .with_header("x-consul-knownleader", &knows_leader.to_string())
@@ -81,7 +81,8 @@ async fn receive(
     Ok((upload, wanted))
 }
 
-/// The response to a restore: all warnings in the body, a line each, and the first ones in headers.
+/// Builds the response to a restore: all warnings in the body, one per line, and the first few also
+/// in headers.
 fn restored(warnings: &[String]) -> Reply {
     if warnings.is_empty() {
         return Reply::bare(StatusCode::OK);
@@ -100,7 +101,7 @@ fn restored(warnings: &[String]) -> Reply {
     reply
 }
 
-/// How long nodes are kept whose agents do not join.
+/// Parses `?node-grace`: the time for which restored nodes are kept if their agents do not rejoin.
 fn grace(text: &str) -> Result<Duration, Failure> {
     text.parse().ok().and_then(GoDuration::to_std).ok_or_else(|| {
         Failure::bad_request(format!("Invalid node-grace {text:?}: write a duration such as 24h"))

@@ -1,4 +1,4 @@
-//! `/v1/status/…`: who leads, who votes.
+//! `/v1/status/…`: the Raft leader and voters.
 
 use crate::{call::Call, error::Failure, response::reply::Reply};
 

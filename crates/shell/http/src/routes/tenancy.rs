@@ -21,7 +21,7 @@ pub(super) async fn partitions(call: Call) -> Result<Reply, Failure> {
     Ok(call.json(&partitions)?.with_meta(&meta))
 }
 
-/// `PUT /v1/partition`: creates a partition; an error if there is one of that name.
+/// `PUT /v1/partition`: creates a partition, and fails if it already exists.
 pub(super) async fn create_partition(call: Call) -> Result<Reply, Failure> {
     let partition = call.decode(UNDECODABLE, tenancy::partition)?;
     put_partition(&call, partition, true).await
@@ -59,7 +59,7 @@ pub(super) async fn namespaces(call: Call) -> Result<Reply, Failure> {
     Ok(call.json(&namespaces)?.with_meta(&meta))
 }
 
-/// `PUT /v1/namespace`: creates a namespace; an error if there is one of that name.
+/// `PUT /v1/namespace`: creates a namespace, and fails if it already exists.
 pub(super) async fn create_namespace(call: Call) -> Result<Reply, Failure> {
     let namespace = call.decode(UNDECODABLE, tenancy::namespace)?;
     put_namespace(&call, namespace, true).await
@@ -95,7 +95,7 @@ async fn put_namespace(call: &Call, namespace: Namespace, create: bool) -> Resul
     one(call, found, &meta)
 }
 
-/// The row as it is stored after a write.
+/// Reads an object back from the leader after a write.
 async fn stored<Q: RpcQuery>(
     call: &Call,
     query: &Q,
@@ -103,7 +103,7 @@ async fn stored<Q: RpcQuery>(
     call.ask(query, call.read_request()?.by_leader().at_once()).await
 }
 
-/// Answers with the row, or 404 without a body if there is none.
+/// Responds with the object, or an empty 404.
 fn one<T: Serialize>(call: &Call, found: Option<Arc<T>>, meta: &Meta) -> Result<Reply, Failure> {
     let reply = match &found {
         Some(row) => call.json(row)?,
@@ -116,7 +116,7 @@ fn named(call: &Call, missing: &str) -> Result<Str, Failure> {
     Ok(call.named(missing)?.to_lowercase().into())
 }
 
-/// The name in the path, which the body may repeat but not contradict.
+/// Returns the name from the path, which the body may repeat but not contradict.
 fn agreed(path: &Str, body: &Str) -> Result<Str, Failure> {
     if body.is_empty() || body == path {
         return Ok(path.clone());
@@ -124,7 +124,7 @@ fn agreed(path: &Str, body: &Str) -> Result<Str, Failure> {
     Err(Failure::bad_request(format!("Name of the body is {body:?}, but that of the URL {path:?}")))
 }
 
-/// Carries out a command. What the store refuses is a 400 here: the client's mistake.
+/// Applies a command. A rejection by the store is a client error, and maps to 400.
 async fn written(call: &Call, command: Command) -> Result<Reply, Failure> {
     call.require_datacenter()?;
     match call.command(command).await {

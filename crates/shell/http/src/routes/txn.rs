@@ -14,7 +14,7 @@ use crate::{
 
 const LIMIT: &str = "txn_max_req_len";
 
-/// Carries out all operations of the body, or none.
+/// Applies the operations in the body atomically.
 pub(super) async fn transact(call: Call) -> Result<Reply, Failure> {
     let operations = match &call.body {
         Received::Whole(bytes) => txn::read(bytes)?,
@@ -46,8 +46,8 @@ pub(super) async fn transact(call: Call) -> Result<Reply, Failure> {
     answered(&call, &outcome.map(|done| done.results), read)
 }
 
-/// `read` is for a transaction that has only read: whether there is a leader, and whether rows were
-/// left out that the client may not see.
+/// Builds the response. `read` is set for a read-only transaction and holds `(known_leader,
+/// filtered_by_acls)`.
 fn answered(
     call: &Call,
     outcome: &Result<Vec<TxnResult>, Vec<TxnError>>,
@@ -63,7 +63,7 @@ fn answered(
     Ok(if outcome.is_ok() { reply } else { reply.with_status(StatusCode::CONFLICT) })
 }
 
-/// A value may not be longer than one that is written alone.
+/// Rejects a KV value that exceeds `kv_max_value_size`.
 fn require_small(call: &Call, operation: &TxnOperation) -> Result<(), Failure> {
     let TxnOperation::Kv(_, entry) = operation else { return Ok(()) };
     let (size, limit) = (entry.value.len(), call.api.agent().config().limits.kv_max_value_size);

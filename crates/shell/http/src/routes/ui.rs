@@ -1,5 +1,5 @@
-//! `/v1/internal/ui/…`: reads from which the web UI makes its pages. Without `?peer=`, lists hold
-//! local and imported rows; with it, those of that peer alone.
+//! `/v1/internal/ui/…`: catalog summaries for UIs. Lists include local and imported data, or with
+//! `?peer=` only that peer's.
 
 use http::StatusCode;
 use model::{Scope, Tenancy};
@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// `/v1/internal/ui/services`. `?filter=` is applied to instances, before they are summed up.
+/// `/v1/internal/ui/services`. `?filter=` applies to instances, before they are summarized.
 pub(super) async fn services(call: Call) -> Result<Reply, Failure> {
     let tenancy = call.scope().listed_tenancy()?;
     let gateways = query::AllGatewayServices { partition: tenancy.partition.clone() };
@@ -46,7 +46,7 @@ pub(super) async fn nodes(call: Call) -> Result<Reply, Failure> {
     finish(call, reply, &meta).await
 }
 
-/// `/v1/internal/ui/node/NAME`: 404 without a body for a node that is not there.
+/// `/v1/internal/ui/node/NAME`: responds with an empty 404 for an unknown node.
 pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
     let ((scope, namespace), node) =
         (call.scope().listed_rows()?, call.named("Missing node name")?);
@@ -59,7 +59,7 @@ pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
         query::NodeChecks { scope, namespace, node },
     );
     let ((found, checks), mut meta) = call.read(&query).await?.into_parts();
-    // The header would tell a hidden node from one that is not there.
+    // The header would reveal that a hidden node exists.
     meta.is_cut &= found.is_some();
     let reply = match found {
         Some((node, services)) => call.json(&NodeRow::new(node, services, checks))?,
@@ -68,8 +68,8 @@ pub(super) async fn node(call: Call) -> Result<Reply, Failure> {
     finish(&call, reply, &meta).await
 }
 
-/// `/v1/internal/ui/catalog-overview`: counts local rows, or with `?peer=` those of that peer; it
-/// never waits.
+/// `/v1/internal/ui/catalog-overview`: counts local objects, or with `?peer=` that peer's. Never
+/// blocks.
 pub(super) async fn catalog_overview(call: Call) -> Result<Reply, Failure> {
     let Tenancy { partition, namespace } = call.scope().partition_wide()?;
     let scope = Scope { partition, peer: call.peer().into() };

@@ -1,5 +1,5 @@
-//! The rows for the lists of the web UI: from the catalogs of this cluster and all its peers, or
-//! with `?peer=` from one.
+//! Shared catalog reads for UI lists, covering the local cluster and all peers, or with `?peer=`
+//! one peer.
 
 use model::Tenancy;
 use server::RpcQuery;
@@ -11,8 +11,8 @@ use crate::{
     response::{meta::Meta, reply::Reply},
 };
 
-/// Reads rows, and answers 200 with what `print` makes of them, once for all who ask for the same;
-/// `shape` names what it does.
+/// Runs a query and responds with the output of `serialize`, cached for identical requests. `shape`
+/// identifies the serializer in the cache key.
 pub(super) async fn shared<Q: RpcQuery, F: Future<Output = Result<Vec<u8>, Failure>>>(
     call: &Call,
     query: Q,
@@ -25,13 +25,13 @@ pub(super) async fn shared<Q: RpcQuery, F: Future<Output = Result<Vec<u8>, Failu
     Ok((reply, meta))
 }
 
-/// Asks for these rows: of this cluster and all its peers, or with `?peer=` of that one.
+/// Builds the query for `tables`, limited to one peer with `?peer=`.
 pub(super) fn about(call: &Call, tenancy: &Tenancy, tables: CatalogTables) -> CatalogDump {
     let (partition, namespace) = (tenancy.partition.clone(), tenancy.namespace.clone());
     CatalogDump { partition, peer: call.peer().into(), namespace, tables }
 }
 
-/// The answer with the headers that describe its data, and with `?peer=` the peer.
+/// Adds the query metadata headers, and with `?peer=` the peering headers.
 pub(super) async fn finish(call: &Call, reply: Reply, meta: &Meta) -> Result<Reply, Failure> {
     call.with_peer_meta(reply.with_meta(meta), meta).await
 }

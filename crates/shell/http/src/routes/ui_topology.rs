@@ -15,8 +15,8 @@ use super::{
 };
 use crate::{call::Call, error::Failure, response::reply::Reply, shape::ui_topology::World};
 
-/// The service with its callers and the services that it calls. With `?peer=`, an imported service
-/// with its local callers.
+/// Returns a service's upstreams and downstreams. With `?peer=`, returns the local downstreams of
+/// an imported service.
 pub(super) async fn service(call: Call) -> Result<Reply, Failure> {
     let name = call.named("Missing service name")?;
     if !call.params.has("kind") {
@@ -48,23 +48,22 @@ pub(super) async fn service(call: Call) -> Result<Reply, Failure> {
     finish(&call, call.json(&topology)?, &meta).await
 }
 
-/// Asks for everything that the topology needs: intentions, the entries that set the service's
-/// protocol, and instances. Callers are always local, so with `?peer=` the local instances are read
-/// as well.
+/// Builds the query for intentions, the entries that set the service's protocol, and instances.
+/// Downstreams are always local, so local instances are read even with `?peer=`.
 fn question(call: &Call, tenancy: &Tenancy, name: &Str) -> TopologyQuery {
     let entry = |tenancy: &Tenancy, kind: &str, name: &str| query::ConfigEntryGet {
         tenancy: tenancy.clone(),
         kind: kind.into(),
         name: name.into(),
     };
-    // Callers may live in other namespaces than the service.
+    // Downstreams may be in other namespaces.
     let partition = &tenancy.partition;
     let everywhere = Tenancy::everywhere(partition);
     let global = entry(&Tenancy::of_partition(partition), "proxy-defaults", "global");
     let service = match call.peer() {
         "" => entry(tenancy, "service-defaults", name),
-        // An imported service says itself what it speaks. Our entry of that name, and the right to
-        // it, are about another one.
+        // An imported service carries its own protocol. A local entry of that name, and its ACL
+        // check, would concern a different service.
         _ => global.clone(),
     };
     let is_local = call.peer().is_empty();
@@ -77,7 +76,7 @@ fn question(call: &Call, tenancy: &Tenancy, name: &Str) -> TopologyQuery {
     ((query::IntentionList { tenancy: everywhere }, service, global), (gateways, local, catalogs))
 }
 
-/// The protocol of a local service, by its config entries.
+/// Returns the protocol of a local service from its config entries.
 fn of_entries(service: Option<&ConfigEntry>, global: Option<&ConfigEntry>) -> Str {
     let own = match service {
         Some(ConfigEntry::ServiceDefaults(entry)) => Some(entry),
@@ -90,7 +89,7 @@ fn of_entries(service: Option<&ConfigEntry>, global: Option<&ConfigEntry>) -> St
     discovery_chain::protocol(own, general).into()
 }
 
-/// The protocol of an imported service, as its instances tell it.
+/// Returns the protocol of an imported service from its instances' peer metadata.
 fn of_imported(instances: &[CheckServiceNode], name: &str, namespace: &str, peer: &str) -> Str {
     let said = |instance: &CheckServiceNode| {
         let service = &instance.service;
@@ -109,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_service_says_what_it_speaks_before_the_proxies_do() {
+    fn service_defaults_override_proxy_defaults_protocol() {
         let entry = |json: Value| ConfigEntry::decode(&json).unwrap();
         let service = |protocol: &str| {
             entry(json!({"Kind": "service-defaults", "Name": "web", "Protocol": protocol}))
@@ -123,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn an_imported_service_says_it_by_its_instances() {
+    fn imported_protocol_comes_from_peer_meta() {
         let instance: CheckServiceNode = serde_json::from_value(json!({
             "Node": {"Node": "n"},
             "Service": {"ID": "db", "Service": "db", "PeerName": "east",

@@ -1,5 +1,5 @@
-//! `/v1/internal/service-virtual-ip`: virtual addresses that people give to services, besides the
-//! one that each has of its own.
+//! `/v1/internal/service-virtual-ip`: manually assigned virtual IPs, in addition to a service's
+//! automatic one.
 
 use model::{Str, catalog::PeeredName};
 use serde::Serialize;

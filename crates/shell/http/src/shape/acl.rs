@@ -1,4 +1,4 @@
-//! JSON of tokens, and of lists that hold less than their objects.
+//! JSON formats of tokens, and the abridged list formats of other ACL objects.
 
 use std::sync::Arc;
 
@@ -12,8 +12,7 @@ use state::query::ExpandedToken;
 
 use super::is_default;
 
-/// A token with its secret, which whoever answered the question has hidden from those who may not
-/// see it.
+/// A token in a response. The query has already redacted the secret if the caller may not see it.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ShownToken<'t> {
@@ -46,7 +45,7 @@ pub(crate) struct ShownToken<'t> {
 }
 
 impl<'t> ShownToken<'t> {
-    /// Those of a list. A token whose time is over is as good as deleted.
+    /// Converts tokens for a list, omitting expired ones.
     pub(crate) fn listed(tokens: &'t [Arc<Token>], now: Timestamp) -> Vec<Self> {
         let valid = tokens.iter().filter(|token| !token.is_expired(now));
         valid.map(|token| (&**token).into()).collect()
@@ -64,7 +63,7 @@ impl<'t> From<&'t Token> for ShownToken<'t> {
             secret_id: token.secret_id.expose(),
             name: &token.name,
             description: &token.description,
-            // Before the roles, as officially.
+            // Policies precede roles, as in Consul.
             policies: &token.grants.policies,
             roles: &token.roles,
             identities: Grants { policies: Vec::new(), ..token.grants.clone() },
@@ -81,7 +80,7 @@ impl<'t> From<&'t Token> for ShownToken<'t> {
     }
 }
 
-/// The first token, whose secret old clients look for under `ID`.
+/// The bootstrap token. Legacy clients read its secret from `ID`.
 #[derive(Debug, Serialize)]
 pub(crate) struct FirstToken<'t> {
     #[serde(rename = "ID")]
@@ -96,7 +95,7 @@ impl<'t> From<&'t Token> for FirstToken<'t> {
     }
 }
 
-/// A token with what it gives rights by, and what holds where that is silent.
+/// A token with its resolved policies and roles, and the agent's default policy.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ShownExpandedToken<'t> {
@@ -135,7 +134,7 @@ impl<'t> ShownExpandedToken<'t> {
     }
 }
 
-/// A policy in a list: without its rules.
+/// A policy in a list, without its rules.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ListedPolicy<'p> {
@@ -143,7 +142,7 @@ pub(crate) struct ListedPolicy<'p> {
     id: &'p str,
     name: &'p str,
     description: &'p str,
-    /// `null` if it holds everywhere.
+    /// `null` if the policy is valid in all datacenters.
     datacenters: Option<&'p [Str]>,
     hash: &'p ContentHash,
     #[serde(skip_serializing_if = "is_default")]
@@ -170,7 +169,7 @@ impl<'p> From<&'p Policy> for ListedPolicy<'p> {
     }
 }
 
-/// An auth method in a list: without its settings.
+/// Serializes an auth method for a list, without its `Config`.
 pub(crate) fn listed_method(method: &AuthMethod) -> Value {
     let mut value = json!(method);
     if let Some(fields) = value.as_object_mut() {
@@ -179,7 +178,6 @@ pub(crate) fn listed_method(method: &AuthMethod) -> Value {
     value
 }
 
-/// A template.
 pub(crate) fn template(template: &Template) -> Value {
     json!({
         "TemplateName": template.name,
@@ -189,7 +187,7 @@ pub(crate) fn template(template: &Template) -> Value {
     })
 }
 
-/// All templates by their names.
+/// Returns all templates, keyed by name.
 pub(crate) fn templates() -> Value {
     TEMPLATES.iter().map(|one| (one.name.to_owned(), template(one))).collect()
 }
@@ -202,7 +200,7 @@ mod tests {
 
     /// acl/A-34
     #[test]
-    fn a_token_whose_time_is_over_is_in_no_list() {
+    fn list_omits_expired_tokens() {
         let token = Token::new(&Tenancy::default(), "a".into(), Secret::default());
         let ending = Token { expiration_time: Some(Timestamp(5)), ..token.clone() };
         let tokens = [Arc::new(token), Arc::new(ending)];

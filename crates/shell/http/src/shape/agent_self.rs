@@ -1,4 +1,4 @@
-//! The answer of `/v1/agent/self`.
+//! The response of `/v1/agent/self`.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use super::{
     stats::{Stats, stats},
 };
 
-/// What the agent tells about itself.
+/// The agent's configuration, membership and statistics.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct AgentSelf {
@@ -44,7 +44,7 @@ struct SelfConfig {
     server: bool,
     version: &'static str,
     build_date: &'static str,
-    /// Printed when not `default`.
+    /// Omitted for `default`.
     #[serde(skip_serializing_if = "Option::is_none")]
     partition: Option<String>,
 }

@@ -1,9 +1,9 @@
-//! The answer of `/v1/agent/connect/authorize`.
+//! The response of `/v1/agent/connect/authorize`.
 
 use mesh::Decision;
 use serde::Serialize;
 
-/// Whether a connection is let in, and what decided.
+/// An authorization decision and its reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Authorization {

@@ -1,4 +1,4 @@
-//! What `/v1/operator/autopilot/health` and `…/state` say of the servers.
+//! The responses of `/v1/operator/autopilot/health` and `…/state`.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -10,7 +10,7 @@ use syntax::duration::GoDuration;
 const ALIVE: &str = "alive";
 const SECOND: i64 = 1_000_000_000;
 
-/// The answer of `…/health`.
+/// The response of `…/health`.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Health {
@@ -37,7 +37,7 @@ struct HealthRow {
     stable_since: Timestamp,
 }
 
-/// The answer of `…/state`.
+/// The response of `…/state`.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct State {
@@ -69,7 +69,7 @@ struct StateRow {
     node_type: &'static str,
 }
 
-/// Whether all are well, and how many may fail.
+/// Returns the overall health and the failure tolerance.
 fn summary(servers: &[ServerHealth]) -> (bool, usize) {
     let voters = servers.iter().filter(|one| one.server.is_voter);
     let healthy = voters.clone().filter(|one| one.is_healthy).count();

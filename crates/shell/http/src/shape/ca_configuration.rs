@@ -1,12 +1,11 @@
-//! The answer of `/v1/connect/ca/configuration`.
+//! The response of `/v1/connect/ca/configuration`.
 
 use model::connect::{CA_STATE, CaConfiguration};
 use serde_json::{Value, json};
 
-/// The name of the built-in CA, the only one.
+/// The name of the built-in CA, which is the only supported provider.
 pub(crate) const PROVIDER: &str = "consul";
 
-/// What the CA is set to.
 pub(crate) fn ca_configuration(stored: CaConfiguration) -> Value {
     json!({
         "Provider": PROVIDER,

@@ -1,5 +1,5 @@
-//! `DebugConfig` of `/v1/agent/self`: the settings in force under their official names, which
-//! programs beside an agent and operators look up there. It must not contain secrets.
+//! `DebugConfig` in `/v1/agent/self`: the effective settings under Consul's names, for tools and
+//! operators. It must not contain secrets.
 
 mod keys;
 
@@ -12,14 +12,14 @@ use syntax::duration::GoDuration;
 
 use keys::KEYS;
 
-/// What official builds show beside the settings, with the values that hold here.
+/// Additional fields that Consul reports, with their fixed values in Proconsul.
 const FIXED: &str = include_str!("debug_config/fixed.json");
-/// What stands for a secret.
+/// The placeholder for a redacted value.
 const HIDDEN: &str = "hidden";
 
-/// The settings in force.
+/// Returns the effective settings.
 pub(crate) fn debug_config(agent: &Agent) -> Map<String, Value> {
-    // The text is our own: it is an object.
+    // The embedded file is always a valid JSON object.
     let mut all: Map<String, Value> = serde_json::from_str(FIXED).unwrap_or_default();
     let config = agent.config();
     for (name, key) in KEYS {
@@ -32,7 +32,7 @@ pub(crate) fn debug_config(agent: &Agent) -> Map<String, Value> {
     all
 }
 
-/// Puts a value at its place: the part of `name` before a dot is an object.
+/// Inserts a value at a dotted path, creating nested objects as needed.
 fn put(object: &mut Map<String, Value>, name: &str, value: Value) {
     let Some((outer, inner)) = name.split_once('.') else {
         object.insert(name.to_owned(), value);
@@ -45,8 +45,8 @@ fn put(object: &mut Map<String, Value>, name: &str, value: Value) {
     }
 }
 
-/// Hides the secrets that texts may hold, such as `provider=aws secret_access_key=…` for finding
-/// other agents, and the user and password of an address.
+/// Redacts secrets in strings: cloud auto-join credentials such as `provider=aws
+/// secret_access_key=…`, and the user info of URLs.
 pub(crate) fn without_secrets(value: Value) -> Value {
     let word = |word: &str| match word.split_once('=') {
         _ if word.contains("://") => without_user(word),
@@ -66,7 +66,7 @@ pub(crate) fn without_secrets(value: Value) -> Value {
     }
 }
 
-/// `https://hidden@host/path` of `https://me:password@host/path`.
+/// Turns `https://me:password@host/path` into `https://hidden@host/path`.
 fn without_user(address: &str) -> String {
     let (scheme, rest) = address.split_once("://").unwrap_or_default();
     let (host, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
@@ -83,7 +83,7 @@ fn tcp(address: impl Display) -> String {
 fn addresses(agent: &Agent) -> Vec<(&'static str, Value)> {
     let config = agent.config();
     let (cluster, listeners, ports) = (&config.cluster, &config.listeners, &config.ports);
-    // Unix sockets have their own form.
+    // Unix socket addresses already have a scheme.
     let listed = |list: &[_]| {
         let shown = list.iter().map(ToString::to_string);
         shown
@@ -153,7 +153,7 @@ fn identity(agent: &Agent) -> Vec<(&'static str, Value)> {
 
 fn rules(agent: &Agent) -> Vec<(&'static str, Value)> {
     let config = agent.config();
-    // Official builds scale these times by the setting.
+    // Consul scales these timeouts by `raft_multiplier`.
     let raft = |millis: u32| {
         let multiplier = config.settings.shown("performance.raft_multiplier").as_u64();
         let scale = multiplier.and_then(|it| u32::try_from(it).ok()).unwrap_or(1);
@@ -180,7 +180,7 @@ fn rules(agent: &Agent) -> Vec<(&'static str, Value)> {
         ("RequestLimitsReadRate", json!(config.limits.requests.read_rate.unwrap_or(f64::MAX))),
         ("RequestLimitsWriteRate", json!(config.limits.requests.write_rate.unwrap_or(f64::MAX))),
         ("ServerMode", json!(config.server)),
-        // What they are made of may be secret. Official builds show as little.
+        // Watch definitions may contain secrets; Consul omits their content too.
         ("Watches", config.watches.iter().map(|_| json!({})).collect()),
         ("Services", definitions.services.iter().map(|service| named(&service.object)).collect()),
         ("SkipLeaveOnInt", json!(config.leave.skip_on_interrupt)),
@@ -197,7 +197,8 @@ fn rules(agent: &Agent) -> Vec<(&'static str, Value)> {
     ]
 }
 
-/// A service or check of a file, by its name only: the rest may hold tokens, also in headers.
+/// Summarizes a configured service or check by ID and name. Other fields, including headers, may
+/// contain tokens.
 fn named(definition: &Map<String, Value>) -> Value {
     let text = |name: &str| {
         let typed = definition.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
@@ -206,7 +207,7 @@ fn named(definition: &Map<String, Value>) -> Value {
     json!({"ID": text("id"), "Name": text("name"), "Token": HIDDEN})
 }
 
-/// The settings of one kind of TLS; what its section lacks is in the defaults.
+/// Returns the settings of one `tls` section, falling back to `tls.defaults`.
 fn tls(agent: &Agent, section: &str) -> Value {
     let config = agent.config();
     let setting = |name: &str| {
@@ -236,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_for_finding_agents_are_hidden() {
+    fn redacts_auto_join_and_url_secrets() {
         let typed =
             json!(["10.0.0.1", "provider=aws tag_key=x secret_access_key=hunter2 region=r"]);
         let shown =
@@ -251,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn names_with_a_dot_stand_within_the_others() {
+    fn dotted_names_create_nested_objects() {
         let mut all = Map::new();
         put(&mut all, "A.B.C", json!(1));
         put(&mut all, "A.D", json!(2));

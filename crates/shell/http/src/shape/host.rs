@@ -1,4 +1,4 @@
-//! The answer of `/v1/agent/host`: what the machine says of itself, as far as `/proc` tells it.
+//! The response of `/v1/agent/host`, read from `/proc`.
 
 use std::{
     fs,
@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-/// Facts about the machine. What cannot be found out is listed under `Errors`.
+/// Collects host information. Read failures are listed under `Errors`.
 pub(crate) fn host() -> Value {
     let mut errors = Vec::new();
     let mut read = |path: &str| {
@@ -39,7 +39,7 @@ pub(crate) fn host() -> Value {
     })
 }
 
-/// A value of `/proc/meminfo` in bytes. The file gives it in kB.
+/// Returns a field of `/proc/meminfo`, converted from kB to bytes.
 fn bytes(memory: &str, name: &str) -> u64 {
     memory
         .lines()
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_has_the_official_sections() {
+    fn response_has_consul_sections() {
         let host = host();
         for section in ["Memory", "CPU", "Host", "Disk", "CollectionTime", "Errors"] {
             assert!(host.get(section).is_some(), "{section}");

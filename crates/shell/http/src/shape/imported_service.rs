@@ -3,15 +3,14 @@
 use model::Str;
 use serde::Serialize;
 
-/// A service and the peer that it comes from. Rows are sorted by their fields, in this order.
+/// An imported service and its source peer. The field order defines the sort order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ImportedService {
     pub(crate) service: Str,
-    /// Our partition, into which the service is imported.
+    /// The local partition into which the service is imported.
     #[serde(skip_serializing_if = "super::is_default")]
     pub(crate) partition: Str,
-    /// The namespace in which it is imported.
     #[serde(skip_serializing_if = "super::is_default")]
     pub(crate) namespace: Str,
     pub(crate) source_peer: Str,

@@ -1,4 +1,4 @@
-//! An intention: one source of a `service-intentions` entry, as the intention API prints it.
+//! The intention API's format for one source of a `service-intentions` entry.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,6 @@ use model::{
 use serde::Serialize;
 use serde_json::json;
 
-/// Who may or may not call whom.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Intention {
@@ -57,7 +56,7 @@ impl From<&intention::Intention<'_>> for Intention {
     fn from(intention: &intention::Intention<'_>) -> Self {
         let intention::Intention { entry, source } = *intention;
         let (caller, destination) = (intention.caller().service, intention.destination());
-        // An intention of the old API has metadata of its own; others share that of their entry.
+        // A legacy intention has its own metadata; others share that of their entry.
         let meta = if source.legacy_id.is_empty() { &entry.meta } else { &source.legacy_meta };
         let hash = (!source.legacy_id.is_empty()).then(|| {
             let (peer, description) = (&source.peer, &source.description);
@@ -97,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_shape_is_that_of_the_golden() {
+    fn json_matches_golden() {
         let source = json!([{"Name": "frontend-service", "Peer": "cluster-02", "Action": "allow"}]);
         let json =
             json!({"Kind": "service-intentions", "Name": "backend-service", "Sources": source});

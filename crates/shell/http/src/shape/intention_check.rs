@@ -1,18 +1,19 @@
-//! The answer of `/v1/connect/intentions/check`.
+//! The response of `/v1/connect/intentions/check`.
 
 use mesh::{Callers, Decision};
 use model::intention::Caller;
 use serde::Serialize;
 
-/// Whether the call would be let through.
+/// The result of an intention check.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct CheckAnswer {
     allowed: bool,
-    /// Only for those who ask for an explanation, as the rest.
+    /// Present only with `?explain`, like `intentions`.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
-    /// The intentions that speak of the caller. The first one decides, if the caller is known here.
+    /// The intentions that match the source. The first one decides, provided the source is known to
+    /// this cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     intentions: Option<Vec<String>>,
 }

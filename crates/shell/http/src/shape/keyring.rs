@@ -1,4 +1,4 @@
-//! The answers of `/v1/operator/keyring`.
+//! The responses of `/v1/operator/keyring`.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::error::Failure;
 
-/// The keys of a pool, each with the number of its agents that have it.
+/// The keys of a gossip pool, each with the number of members that have it.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct PoolKeys {
@@ -22,7 +22,7 @@ pub(crate) struct PoolKeys {
 }
 
 impl PoolKeys {
-    /// The pool's only agent has these, the first one in use.
+    /// Describes a single-member pool. The first of `keys` is the primary key.
     pub(crate) fn new(pool: Pool, datacenter: &Str, keys: &[GossipKey]) -> Self {
         let counted = |keys: &[GossipKey]| keys.iter().map(|key| (key.expose(), 1)).collect();
         Self {
@@ -36,7 +36,7 @@ impl PoolKeys {
     }
 }
 
-/// Fails if a pool did, in the official form: a list of what went wrong in each.
+/// Fails if any pool failed, listing the errors in Consul's multi-error format.
 pub(crate) fn failure<'e>(
     pools: impl Iterator<Item = (Pool, Option<&'e PoolError>)>,
     node: &Node,

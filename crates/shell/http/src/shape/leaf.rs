@@ -1,10 +1,10 @@
-//! The answer of `/v1/agent/connect/ca/leaf/SERVICE`.
+//! The response of `/v1/agent/connect/ca/leaf/SERVICE`.
 
 use agent::Leaf;
 use model::Timestamp;
 use serde::Serialize;
 
-/// A service's certificate with its key: the only answer that has a key in it.
+/// A service's leaf certificate, including its private key.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ServiceLeaf<'l> {

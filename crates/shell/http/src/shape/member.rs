@@ -1,4 +1,4 @@
-//! A member of the cluster as `/v1/agent/members` prints it.
+//! JSON representation of a cluster member in `/v1/agent/members`.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,11 @@ use agent::Agent;
 use model::{Node, release::COMPATIBLE_VERSION, tenancy::DEFAULT};
 use serde::Serialize;
 
-/// The number that stands for `alive`.
+/// Serf status code for `alive`.
 const ALIVE: u8 = 1;
-/// The number that stands for `failed`.
+/// Serf status code for `failed`.
 const FAILED: u8 = 4;
 
-/// One agent of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Member {
@@ -29,7 +28,7 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// The agent itself as a member of the other datacenters' pool, if it takes part in it.
+    /// Returns this agent as a member of the WAN pool, or `None` if WAN gossip is disabled.
     pub(crate) fn own_in_wan(agent: &Agent) -> Option<Self> {
         let config = agent.config();
         config.ports.serf_wan?;
@@ -41,7 +40,7 @@ impl Member {
         Some(Self { name, addr: address.ip().to_string(), port: address.port(), tags, ..own })
     }
 
-    /// The agent itself, which is alive when it answers.
+    /// Returns this agent as a LAN member, always `alive`.
     pub(crate) fn own(agent: &Agent) -> Self {
         let config = agent.config();
         let address = config.cluster.serf_lan_advertise;
@@ -55,7 +54,8 @@ impl Member {
         }
     }
 
-    /// The agent of a node that does not answer. Nobody knows the port of its gossip.
+    /// Returns a `failed` member for an unreachable node. Its gossip port is unknown and reported
+    /// as 0.
     pub(crate) fn failed(node: &Node) -> Self {
         let version = node.meta.get("consul-version").map(|version| format!("{version}:"));
         let mut tags: BTreeMap<&'static str, String> = [
@@ -74,7 +74,7 @@ impl Member {
         Self { name, addr, tags, ..Self::silent() }
     }
 
-    /// What all members have in common, of one that does not answer.
+    /// Returns a `failed` member with only the protocol versions set.
     fn silent() -> Self {
         Self {
             name: String::new(),

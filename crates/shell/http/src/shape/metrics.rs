@@ -1,5 +1,4 @@
-//! The answer of `/v1/agent/metrics`, in the shape that official clients know or in the format of
-//! Prometheus.
+//! Response of `/v1/agent/metrics`, in Consul's JSON format or the Prometheus text format.
 
 mod dump;
 mod prometheus;
@@ -15,20 +14,18 @@ use model::Timestamp;
 use serde::Serialize;
 use serde_json::Value;
 
-/// Names and values.
 type Labels = BTreeMap<&'static str, String>;
 
-/// Length of the time that rates are about, in seconds.
+/// Aggregation interval for rates, in seconds.
 const INTERVAL: f64 = 10.0;
 
-/// All metrics: gauges as they are now, and what was counted and measured in the last ten seconds
-/// that are over.
+/// Current gauges, plus the counters and samples of the last completed 10-second interval.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Metrics {
     timestamp: String,
     gauges: Vec<GaugeRow>,
-    /// Always empty, as in official agents.
+    /// Always empty, as in Consul.
     points: [(); 0],
     counters: Vec<Sample>,
     samples: Vec<Sample>,
@@ -47,7 +44,7 @@ struct GaugeRow {
 struct Sample {
     name: String,
     count: u64,
-    /// Their sum per second.
+    /// Sum per second.
     rate: f64,
     sum: f64,
     min: f64,
@@ -58,7 +55,7 @@ struct Sample {
 }
 
 impl Metrics {
-    /// What `agent` counts now.
+    /// Collects the current metrics of `agent`.
     pub(crate) async fn of(agent: &Agent) -> Self {
         let names = agent.metric_names();
         let (began, readings) = agent.metrics().read();
@@ -100,7 +97,7 @@ impl Sample {
     }
 }
 
-/// `2006-01-02 15:04:05 +0000 UTC`.
+/// Formats a Unix time as `2006-01-02 15:04:05 +0000 UTC`.
 fn timestamp(millis: u64) -> String {
     match serde_json::to_value(Timestamp::from_millis(millis)) {
         Ok(Value::String(text)) => text.replace('T', " ").replace('Z', " +0000 UTC"),
@@ -117,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sample_has_what_official_clients_read() {
+    fn sample_has_consul_fields() {
         let counted = Counted::default();
         for millis in [1, 3] {
             counted.measure(Series::of_request("GET", "/v1/kv/"), Duration::from_millis(millis));

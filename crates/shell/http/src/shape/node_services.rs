@@ -1,11 +1,11 @@
-//! The answers of `/v1/catalog/node/…` and `/v1/catalog/node-services/…`.
+//! Responses of `/v1/catalog/node/…` and `/v1/catalog/node-services/…`.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use model::{Node, NodeService, Str, agent::RowId};
 use serde::Serialize;
 
-/// A node and its instances by id.
+/// A node and its service instances, keyed by ID.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct NodeServiceMap {
@@ -14,8 +14,8 @@ pub(crate) struct NodeServiceMap {
 }
 
 impl NodeServiceMap {
-    /// With instances of all namespaces ids may repeat, so those outside of `default` are written
-    /// `NAMESPACE/ID`.
+    /// Builds the map. IDs can collide across namespaces, so with `everywhere` set, keys outside
+    /// `default` are `NAMESPACE/ID`.
     pub(crate) fn new(node: Arc<Node>, services: Vec<Arc<NodeService>>, everywhere: bool) -> Self {
         let key = |service: &NodeService| match everywhere {
             true => RowId::of_service(service).to_string().into(),
@@ -26,7 +26,7 @@ impl NodeServiceMap {
     }
 }
 
-/// A node and its instances in a list.
+/// A node and the list of its service instances.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct NodeServiceList {

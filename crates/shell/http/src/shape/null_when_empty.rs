@@ -1,15 +1,15 @@
-//! Rows with `null` for an empty list of tags: officially only the UI's endpoints print them so.
-//! They are printed directly, since there may be a hundred thousand.
+//! Serializes an empty tag list as `null`, which Consul does on its UI endpoints. Avoids an
+//! intermediate `Value`, because a response can have 100,000 rows.
 
 use serde::{
     Serialize, Serializer,
     ser::{Error as _, Impossible, SerializeStruct},
 };
 
-/// A row that prints `null` for one of its lists if that is empty.
+/// Wrapper that serializes one list field of `row` as `null` if it is empty.
 pub(super) struct NullWhenEmpty<'r, T> {
     pub(super) row: &'r T,
-    /// The list's name in JSON.
+    /// JSON name of the list field.
     pub(super) list: &'static str,
     pub(super) is_empty: bool,
 }
@@ -23,7 +23,7 @@ impl<T: Serialize> Serialize for NullWhenEmpty<'_, T> {
     }
 }
 
-/// Passes the fields of a struct on, but `null` for one of them.
+/// Serializer adapter that forwards struct fields, replacing one with `null`.
 struct Fields<S> {
     to: S,
     null: &'static str,
@@ -53,11 +53,11 @@ impl<S: SerializeStruct> SerializeStruct for Fields<S> {
     }
 }
 
-/// A row is a struct, so nothing else is ever asked for.
+/// Implements `Serializer` methods that fail, because rows are always structs.
 macro_rules! not_a_struct {
     ($($method:ident $([$($generic:tt)*])? ($($value:ty),*) -> $made:ty;)*) => {
         $(fn $method $(<$($generic)*>)? (self, $(_: $value),*) -> Result<$made, S::Error> {
-            Err(S::Error::custom("a row is a struct"))
+            Err(S::Error::custom("expected a struct"))
         })*
     };
 }

@@ -1,4 +1,4 @@
-//! A peering with what is known of its stream beyond the official fields: `?details` asks for it.
+//! A peering with stream details beyond Consul's fields, returned for `?details`.
 
 use model::{
     Timestamp,
@@ -6,28 +6,28 @@ use model::{
 };
 use serde::Serialize;
 
-/// The official row, and more.
+/// Consul's peering fields plus our extensions.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct KnownPeering<'a> {
     #[serde(flatten)]
     peering: &'a Peering,
-    /// Why the last stream broke, or what was refused; `null` if all is well.
+    /// Reason for the last stream failure or rejection; `null` if healthy.
     trouble: Option<&'a str>,
-    /// Whether all that either side exports has arrived at the other.
+    /// `true` once each side has received all of the other's exports.
     synced: bool,
-    /// `null` before anything was heard.
+    /// `null` until the first message from the peer.
     freshness: Option<Freshness>,
 }
 
-/// How current the imported rows are.
+/// Age of the imported data.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Freshness {
     /// `verified` or `heard`.
     kind: &'static str,
     age_ms: i64,
-    /// The peer's index of a proof.
+    /// The peer's index at the last proof.
     #[serde(skip_serializing_if = "Option::is_none")]
     index: Option<u64>,
 }

@@ -1,10 +1,10 @@
-//! The answer of `/v1/peering/token`. The one place where a token is written into an answer.
+//! Response of `/v1/peering/token`, the only response that contains a peering token.
 
 use std::fmt;
 
 use serde::Serialize;
 
-/// A new token. `Debug` does not show it.
+/// A newly generated token, redacted in `Debug` output.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct TokenAnswer {

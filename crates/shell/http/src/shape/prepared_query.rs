@@ -1,4 +1,4 @@
-//! JSON of prepared queries and of what they find.
+//! JSON representations of prepared queries and their results.
 
 use model::{
     CheckServiceNode, PreparedQuery, Str,
@@ -11,8 +11,8 @@ use state::Executed;
 use super::{is_default, query_meta::QueryMeta};
 use crate::response::meta::Meta;
 
-/// A query with its token, which whoever answered the question has hidden from those who may not
-/// see it.
+/// A prepared query including its token, which the server has already redacted if the caller may
+/// not read it.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ShownQuery<'q> {
@@ -48,7 +48,7 @@ impl<'q> From<&'q PreparedQuery> for ShownQuery<'q> {
     }
 }
 
-/// `Service`, with `[]` or `{}` instead of `null` where the client wrote that.
+/// Serializes `Service`, preserving `[]` or `{}` instead of `null` where the client sent them.
 fn service_of(query: &PreparedQuery) -> Value {
     let mut service = json!(query.service);
     for name in &query.empty_fields {
@@ -68,7 +68,7 @@ fn show_empty(service: &mut Value, name: &str) {
     }
 }
 
-/// The query that answers a name.
+/// Response of the explain endpoint: the query that a name resolves to.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Explained<'q> {
@@ -87,7 +87,7 @@ impl<'q> Explained<'q> {
     }
 }
 
-/// What an execution found.
+/// Result of executing a prepared query.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Found<'e> {
@@ -99,7 +99,7 @@ pub(crate) struct Found<'e> {
     nodes: &'e [CheckServiceNode],
     #[serde(rename = "DNS")]
     dns: QueryDns,
-    /// Empty if the instances are those of a peer.
+    /// Empty if the instances were imported from a peer.
     datacenter: &'e str,
     peer_name: &'e str,
     failovers: usize,

@@ -1,10 +1,10 @@
-//! The answer of `/v1/operator/raft/configuration`.
+//! Response of `/v1/operator/raft/configuration`.
 
 use model::Str;
 use serde::Serialize;
 use server::{ClusterStatus, ServerStatus};
 
-/// The servers of the cluster as the log knows them.
+/// The servers in the Raft configuration.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct RaftConfiguration {

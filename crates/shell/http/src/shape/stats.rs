@@ -1,15 +1,14 @@
-//! `Stats` of `/v1/agent/self`, which `consul info` prints: sections of texts.
+//! The `Stats` field of `/v1/agent/self`, which `consul info` prints.
 
 use std::collections::BTreeMap;
 
 use agent::Agent;
 use model::release::COMPATIBLE_VERSION;
 
-/// Sections by name, values by name.
+/// String values, keyed by section and then by name.
 pub(crate) type Stats = BTreeMap<&'static str, BTreeMap<&'static str, String>>;
 
-/// Everything for `Stats`. `services` and `checks` are the numbers of this agent's own services and
-/// checks.
+/// Collects the stats. `services` and `checks` count the agent's local registrations.
 pub(crate) fn stats(agent: &Agent, services: usize, checks: usize) -> Stats {
     let (status, node_id) = (agent.cluster().status(), agent.node_id());
     let own = status.servers.iter().find(|server| &*server.id == node_id);
@@ -92,7 +91,7 @@ pub(crate) fn stats(agent: &Agent, services: usize, checks: usize) -> Stats {
     ])
 }
 
-/// Go's names for processor architectures, which clients know.
+/// Maps a Rust architecture name to the `GOARCH` name that clients expect.
 fn go_arch(arch: &'static str) -> &'static str {
     match arch {
         "x86_64" => "amd64",

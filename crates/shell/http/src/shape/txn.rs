@@ -1,28 +1,26 @@
-//! What a transaction answers.
+//! Response body of a transaction.
 
 use model::{TxnError, TxnResult};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-/// The results of all operations, or what was wrong with some.
+/// The results of all operations, or the errors of those that failed.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Outcome<'a> {
     results: Option<Vec<Row<'a>>>,
     errors: Option<&'a [TxnError]>,
-    /// Only of a transaction that has read and changed nothing.
+    /// Present only for read-only transactions.
     #[serde(flatten)]
     read: Option<Reading>,
 }
 
-/// How a reading transaction was answered: what others tell in headers, as the official servers
-/// tell it to each other.
+/// Query metadata of a read-only transaction, which Consul embeds in the body.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Reading {
     index: u64,
     last_contact: u64,
-    /// Whether the cluster has a leader.
     known_leader: bool,
     consistency_level: &'static str,
     not_modified: bool,
@@ -31,7 +29,7 @@ struct Reading {
     is_filtered: bool,
 }
 
-/// A row that stands in the answer as it is stored, or nearly so.
+/// An operation result, either as stored or adjusted for Consul compatibility.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Row<'a> {
@@ -49,7 +47,7 @@ impl<'a> Outcome<'a> {
         }
     }
 
-    /// The same for a transaction that has only read.
+    /// Adds the query metadata of a read-only transaction.
     pub(crate) fn read(self, known_leader: bool, is_filtered: bool) -> Self {
         let read = Reading {
             index: 1,
@@ -64,7 +62,7 @@ impl<'a> Outcome<'a> {
     }
 }
 
-/// Here, and only here, a check without tags of a service has none at all.
+/// Converts a result. In transactions, a check's empty `ServiceTags` is serialized as `null`.
 fn row(result: &TxnResult) -> Row<'_> {
     match result {
         TxnResult::Check(check) if check.service_tags.is_empty() => {

@@ -1,4 +1,4 @@
-//! A node as the UI shows it: with its instances and its checks.
+//! UI representation of a node, with its service instances and checks.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -14,7 +14,7 @@ use crate::filter::fields::{HEALTH_CHECK, NODE_SERVICE};
 
 const TEXT: Kind = Kind::String;
 
-/// The fields of a row of `/v1/internal/ui/nodes` that a filter expression may name.
+/// Filterable fields of a `/v1/internal/ui/nodes` row.
 pub(crate) const NODE_ROW: &[Field] = &[
     Field::new("ID", TEXT),
     Field::new("Node", TEXT),
@@ -27,7 +27,7 @@ pub(crate) const NODE_ROW: &[Field] = &[
     Field::new("Checks", List(&Object(HEALTH_CHECK))),
 ];
 
-/// A node, local or imported, with all that is on it.
+/// A local or imported node with its service instances and checks.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeRow {
     node: Arc<Node>,
@@ -48,7 +48,7 @@ impl NodeRow {
     }
 }
 
-/// Builds the rows of several nodes, in the order of the nodes.
+/// Groups instances and checks by node, preserving the order of `nodes`.
 pub(crate) fn join(
     nodes: Vec<Arc<Node>>,
     instances: Vec<CheckServiceNode>,
@@ -70,8 +70,7 @@ pub(crate) fn join(
     nodes.into_iter().map(row).collect()
 }
 
-/// The keys in the order in which they are printed. A key that [`Node`] leaves out is left out here
-/// too.
+/// Serialized form of a row, in output order. Omits the same keys as [`Node`].
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Printed<'r> {
@@ -144,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_of_one_name_keep_what_is_theirs() {
+    fn separates_same_named_nodes_by_peer() {
         let printed = serde_json::to_value(rows()).unwrap();
         let ids = |row: usize, list: &str, id: &str| -> Vec<String> {
             let rows = printed[row][list].as_array().unwrap();
@@ -159,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn the_shape_is_that_of_the_golden() {
+    fn json_matches_golden() {
         let printed = serde_json::to_value(rows()).unwrap();
         let keys = |row: &Value| row.as_object().unwrap().keys().cloned().collect::<Vec<_>>();
         let local = ["ID", "Node", "Address", "TaggedAddresses", "Meta", "Services", "Checks"];
@@ -171,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn expressions_see_what_is_on_the_node() {
+    fn filter_matches_nested_services_and_checks() {
         let has = |expression: &str| {
             let filter = Filter::new(expression, NODE_ROW).unwrap();
             let row = serde_json::to_value(&rows()[0]).unwrap();

@@ -1,4 +1,4 @@
-//! The catalog in numbers: `/v1/internal/ui/catalog-overview`.
+//! Catalog health counts for `/v1/internal/ui/catalog-overview`.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -11,7 +11,7 @@ use super::ui_service::status;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct CatalogOverview {
-    /// One row, for all nodes.
+    /// A single row covering all nodes.
     nodes: Vec<Count>,
     /// A row for each service name, sorted.
     services: Vec<Count>,
@@ -42,7 +42,7 @@ impl Count {
 }
 
 impl CatalogOverview {
-    /// The status of a node is that of its worst check, and so is that of an instance.
+    /// Computes the counts. Each node and instance takes the status of its worst check.
     pub(crate) fn new(
         nodes: &[Arc<Node>],
         instances: &[CheckServiceNode],
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_and_instances_stand_as_the_worst_of_their_own_checks() {
+    fn nodes_and_instances_take_worst_status_of_own_checks() {
         let checks = json!([
             {"Node": "n", "CheckID": "serf", "Name": "Serf", "Status": "passing"},
             {"Node": "n", "CheckID": "w1", "Name": "Web", "Status": "warning", "ServiceID": "w1"},

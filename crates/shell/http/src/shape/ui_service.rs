@@ -1,4 +1,4 @@
-//! Services as the web UI lists them: one row for each name and peer, summed up over its instances.
+//! Service summaries for the web UI: one row per service and peer, aggregated over its instances.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ pub(crate) struct ServiceRow {
     connect_native: bool,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub(crate) peer_name: Str,
-    /// Only lists of all services have this and the next one.
+    /// This field and the next are present only in the full service list.
     #[serde(skip_serializing_if = "Option::is_none")]
     connected_with_proxy: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -37,14 +37,14 @@ pub(crate) struct ServiceRow {
     pub(crate) namespace: Str,
 }
 
-/// What a service is as a gateway, or behind one.
+/// Gateway details of a gateway or of a service linked to one.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct GatewayConfig {
-    /// How many services are behind it.
+    /// Number of services linked to the gateway.
     #[serde(skip_serializing_if = "is_zero")]
     associated_service_count: usize,
-    /// Where callers from outside the mesh find it.
+    /// Ingress addresses at which the service is reachable from outside the mesh.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     addresses: Vec<String>,
 }
@@ -54,7 +54,7 @@ const fn is_zero(count: &usize) -> bool {
 }
 
 impl ServiceRow {
-    /// The name of a local service; `None` for an imported one.
+    /// Returns the name of a local service, or `None` for an imported one.
     fn own_name(&self) -> Option<ServiceName> {
         self.peer_name.is_empty().then(|| ServiceName {
             name: self.name.clone(),
@@ -63,12 +63,12 @@ impl ServiceRow {
         })
     }
 
-    /// The same beside a service or a gateway.
+    /// Clears the fields that only appear in the full service list.
     pub(crate) fn unlisted(self) -> Self {
         Self { connected_with_proxy: None, connected_with_gateway: None, ..self }
     }
 
-    /// The row of an exported service. Officially it has little more than the name.
+    /// Builds the row of an exported service. As in Consul, it holds little more than the name.
     pub(crate) fn exported(service: &Exported, datacenter: &Str) -> Self {
         Self {
             name: service.service.clone(),
@@ -82,8 +82,7 @@ impl ServiceRow {
     }
 }
 
-/// Notes in rows of services which of them are gateways, and which are behind one that has an
-/// instance.
+/// Counts the services linked to each gateway, and marks services whose gateway is in `rows`.
 pub(crate) fn link_gateways(rows: &mut [ServiceRow], links: &[GatewayService]) {
     let position: BTreeMap<ServiceName, usize> =
         rows.iter().enumerate().filter_map(|(at, row)| Some((row.own_name()?, at))).collect();
@@ -97,14 +96,14 @@ pub(crate) fn link_gateways(rows: &mut [ServiceRow], links: &[GatewayService]) {
     }
 }
 
-/// The rows of the services behind one gateway, also of those without an instance. `domains` are
-/// those of the DNS server, with the datacenter before them.
+/// Returns rows for the services linked to a gateway, including those without instances. `domains`
+/// are the DNS domains, prefixed with the datacenter.
 pub(crate) fn behind_gateway(
     instances: &[CheckServiceNode],
     links: &[GatewayService],
     domains: &[String],
 ) -> Vec<ServiceRow> {
-    // Gateways call the services themselves, not their proxies.
+    // Gateways link to the services, not to their proxies.
     let instances: Vec<CheckServiceNode> =
         instances.iter().filter(|instance| !is_proxy(instance)).cloned().collect();
     let mut rows: BTreeMap<ServiceName, ServiceRow> = summarise(&instances)
@@ -136,16 +135,15 @@ pub(crate) fn behind_gateway(
     rows.into_values().map(ServiceRow::unlisted).collect()
 }
 
-/// The instances of a service, before they are counted.
+/// The instances of a service, collected for aggregation.
 #[derive(Default)]
 struct Draft<'i> {
     instances: Vec<&'i CheckServiceNode>,
-    /// The proxies of the service.
     proxies: Vec<&'i CheckServiceNode>,
 }
 
-/// The rows for these instances, sorted by name, namespace and peer, local ones first. A service of
-/// which there are only proxies is listed too.
+/// Aggregates instances into rows, sorted by name, namespace and peer (local first). Includes
+/// services that have only proxies.
 pub(crate) fn summarise(instances: &[CheckServiceNode]) -> Vec<ServiceRow> {
     let mut drafts: BTreeMap<[&Str; 3], Draft<'_>> = BTreeMap::new();
     for instance in instances {
@@ -162,7 +160,7 @@ pub(crate) fn summarise(instances: &[CheckServiceNode]) -> Vec<ServiceRow> {
     drafts.into_iter().map(|(key, draft)| draft.row(key)).collect()
 }
 
-/// Whether the instance is the proxy of another service.
+/// Returns `true` if the instance is a sidecar proxy.
 pub(crate) fn is_proxy(instance: &CheckServiceNode) -> bool {
     &*instance.service.kind == "connect-proxy"
 }
@@ -200,8 +198,8 @@ impl Draft<'_> {
         }
     }
 
-    /// The status of each check, by node and check id. So each counts once: instances on one node
-    /// share the node's checks, and a proxy has the checks of the instance beside it.
+    /// Returns check statuses keyed by node and check ID. This deduplicates checks: instances on a
+    /// node share its checks, and a proxy shares those of its service instance.
     fn statuses(&self) -> BTreeMap<(&str, &str), CheckStatus> {
         self.instances
             .iter()
@@ -212,8 +210,8 @@ impl Draft<'_> {
     }
 }
 
-/// The status that the UI counts a check under. Unknown statuses are critical, and so is
-/// maintenance at a peer.
+/// Parses a check status for UI counts. Unknown statuses, including a peer's `maintenance`, count
+/// as critical.
 pub(crate) fn status(word: &str) -> CheckStatus {
     CheckStatus::parse_settable(word).unwrap_or(CheckStatus::Critical)
 }
@@ -241,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_is_counted_with_its_proxies_and_each_check_once() {
+    fn counts_service_with_proxies_and_deduplicates_checks() {
         let rows = summarise(&[
             instance(
                 "n",
@@ -268,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_name_from_a_peer_is_another_service() {
+    fn imported_service_with_same_name_gets_own_row() {
         let rows = summarise(&[
             instance(
                 "n",
@@ -285,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn only_transparent_proxies_make_a_service_transparent() {
+    fn service_is_transparent_only_if_all_proxies_are() {
         let proxy = |id: &str, mode: &str| {
             instance(
                 "n",

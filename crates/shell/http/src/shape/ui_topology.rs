@@ -1,5 +1,5 @@
-//! Who calls a service, and whom it calls: `/v1/internal/ui/service-topology/…`. The source is the
-//! upstreams with which proxies are registered.
+//! Upstreams and downstreams for `/v1/internal/ui/service-topology/…`, derived from proxy
+//! registrations.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use super::ui_service::{ServiceRow, is_proxy, summarise};
 
-/// A service between its callers and those that it calls.
+/// The upstreams and downstreams of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ServiceTopology {
@@ -25,14 +25,14 @@ pub(crate) struct ServiceTopology {
     pub(crate) filtered_by_acls: bool,
 }
 
-/// The service at the other end of a call.
+/// An upstream or downstream service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Link {
     #[serde(flatten)]
     service: ServiceRow,
     source: &'static str,
-    /// Absent for calls to an imported service, because the peer decides about those.
+    /// Absent if the destination is imported, because the peer's intentions apply.
     #[serde(skip_serializing_if = "Option::is_none")]
     intention: Option<Decision>,
 }
@@ -47,17 +47,17 @@ struct Decision {
     has_exact: bool,
 }
 
-/// The facts from which links are found.
+/// Catalog and intention data from which a topology is computed.
 pub(crate) struct World<'w> {
     /// All instances, local and imported.
     pub(crate) instances: &'w [CheckServiceNode],
-    /// All intentions, in the order of their precedence.
+    /// All intentions, in precedence order.
     pub(crate) intentions: &'w [Intention<'w>],
-    /// Whether a call is allowed that no intention matches.
+    /// Default decision when no intention matches.
     pub(crate) default_allows: bool,
-    /// What is behind gateways.
+    /// Gateway-to-service links.
     pub(crate) gateways: &'w [GatewayService],
-    /// Name of our datacenter.
+    /// Name of the local datacenter.
     pub(crate) datacenter: &'w str,
     /// The partition of all local services.
     pub(crate) partition: &'w Str,
@@ -67,7 +67,7 @@ pub(crate) struct World<'w> {
 type ServiceKey<'w> = [&'w str; 3];
 
 impl World<'_> {
-    /// The links of a service. `own` names it, with its peer if it is imported.
+    /// Computes the topology of the service `own`, which may be imported.
     pub(crate) fn around(&self, own: ServiceKey<'_>, protocol: Str) -> ServiceTopology {
         let rows = summarise(self.instances);
         let (mut above, mut below) = (BTreeSet::new(), BTreeSet::new());
@@ -98,7 +98,7 @@ impl World<'_> {
         }
     }
 
-    /// Caller and called service for every upstream of a local proxy.
+    /// Returns a (source, destination) pair for each upstream of a local proxy.
     fn calls(&self) -> impl Iterator<Item = (ServiceKey<'_>, ServiceKey<'_>)> {
         let is_local_proxy = |instance: &&CheckServiceNode| {
             is_proxy(instance) && instance.service.peer_name.is_empty()
@@ -129,7 +129,7 @@ impl World<'_> {
         })
     }
 
-    /// The same for the gateways that let callers from outside the mesh in.
+    /// Returns a (gateway, service) pair for each ingress gateway link.
     fn calls_from_outside(&self) -> impl Iterator<Item = (ServiceKey<'_>, ServiceKey<'_>)> {
         let is_ingress = |link: &&GatewayService| &*link.gateway_kind == INGRESS_GATEWAY;
         let links = self.gateways.iter().filter(is_ingress);
@@ -138,8 +138,8 @@ impl World<'_> {
         })
     }
 
-    /// What intentions say of a call between local services. One with permissions decides request
-    /// by request.
+    /// Evaluates intentions for a connection between local services. Intentions with L7 permissions
+    /// are enforced per request.
     fn decision(&self, source: ServiceKey<'_>, destination: ServiceKey<'_>) -> Decision {
         let service = |[name, namespace, _]: ServiceKey<'_>| Service {
             name: name.into(),
@@ -162,7 +162,7 @@ fn key(row: &ServiceRow) -> ServiceKey<'_> {
     [&row.name, &row.namespace, &row.peer_name]
 }
 
-/// Whether two keys name one service. Names of peers are compared without case.
+/// Returns `true` if both keys identify the same service. Peer names are case-insensitive.
 fn is_same([name, namespace, peer]: ServiceKey<'_>, other: ServiceKey<'_>) -> bool {
     let [other_name, other_namespace, other_peer] = other;
     name == other_name && namespace == other_namespace && peer.eq_ignore_ascii_case(other_peer)
@@ -220,14 +220,14 @@ mod tests {
     }
 
     #[test]
-    fn a_service_alone_has_the_shape_of_the_golden() {
+    fn isolated_service_matches_golden() {
         let expected = json!({"Protocol": "tcp", "TransparentProxy": false, "Upstreams": [],
             "Downstreams": [], "FilteredByACLs": false});
         assert_eq!(around("alone", "", &[]), expected);
     }
 
     #[test]
-    fn upstreams_are_those_of_the_proxies_and_imported_ones_have_no_decision_of_ours() {
+    fn lists_proxy_upstreams_without_intention_for_imports() {
         let web = around("web", "", &[]);
         assert_eq!((&web["TransparentProxy"], &web["Downstreams"]), (&json!(true), &json!([])));
         let [ours, easts] = web["Upstreams"].as_array().unwrap().as_slice() else {
@@ -241,14 +241,14 @@ mod tests {
     }
 
     #[test]
-    fn an_imported_service_has_our_callers() {
+    fn imported_service_lists_local_downstreams() {
         let db = around("db", "EAST", &[]);
         assert_eq!(db["Downstreams"][0]["Name"], "web");
         assert_eq!(db["Downstreams"][0].get("Intention"), None);
     }
 
     #[test]
-    fn the_most_exact_intention_decides() {
+    fn most_specific_intention_wins() {
         let intentions = json!([
             {"Kind": "service-intentions", "Name": "*",
                 "Sources": [{"Name": "web", "Action": "allow"}]},
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn an_upstream_is_in_its_callers_namespace_unless_it_names_another() {
+    fn upstream_defaults_to_source_namespace() {
         let upstreams = json!([
             {"DestinationName": "db"},
             {"DestinationName": "db", "DestinationNamespace": "default"},

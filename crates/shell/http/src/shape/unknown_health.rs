@@ -1,8 +1,9 @@
-//! The health of an instance that this agent does not have: critical, without checks.
+//! Health response for an instance that is not registered with this agent: critical, without
+//! checks.
 
 use serde::Serialize;
 
-/// Printed in the shape of the health of one instance.
+/// Placeholder with the same JSON shape as an instance's health.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct UnknownHealth {

@@ -1,4 +1,4 @@
-//! The answer of `/v1/operator/usage`.
+//! Response of `/v1/operator/usage`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,12 +8,12 @@ use serde::Serialize;
 use super::query_meta::QueryMeta;
 use crate::response::meta::Meta;
 
-/// The kinds of mesh instances that are counted one by one, beside `connect-native`.
+/// Mesh service kinds that are counted separately, in addition to `connect-native`.
 const KINDS: [&str; 5] =
     ["api-gateway", "connect-proxy", "ingress-gateway", "mesh-gateway", "terminating-gateway"];
 const NATIVE: &str = "connect-native";
 
-/// How much there is in each datacenter, with the answer's metadata.
+/// Usage counts per datacenter, with query metadata.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Usage {
@@ -33,7 +33,7 @@ struct Counts {
 }
 
 impl Usage {
-    /// Counts one datacenter.
+    /// Computes the usage of one datacenter.
     pub(crate) fn new(
         datacenter: &Str,
         nodes: usize,

@@ -1,10 +1,9 @@
-//! The answer of `/v1/agent/version`. Clients parse it, so it names the official release that we
-//! are compatible with.
+//! Response of `/v1/agent/version`. Clients parse it, so it reports the compatible Consul version.
 
 use model::release::Build;
 use serde::Serialize;
 
-/// What clients want to know of the release.
+/// Version and build information.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Version {
     #[serde(rename = "SHA")]

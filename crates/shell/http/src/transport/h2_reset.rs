@@ -13,40 +13,40 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Length of a frame's head, in bytes (RFC 9113, 4.1).
+/// Length of a frame header, in bytes (RFC 9113, 4.1).
 const HEAD: usize = 9;
-/// The frame that breaks a request off: its type, and the length of what follows its head.
+/// Frame type and payload length of `RST_STREAM`.
 const RST_STREAM: (u8, usize) = (3, 4);
-/// Reasons to do so (RFC 9113, 7).
+/// HTTP/2 error codes (RFC 9113, 7).
 const PROTOCOL_ERROR: u8 = 0x1;
 const HTTP_1_1_REQUIRED: u8 = 0xd;
 
-/// A byte stream with a client who speaks HTTP/2. What is read is left alone.
+/// HTTP/2 connection adapter that rewrites outgoing resets. Reads pass through unchanged.
 #[derive(Debug)]
 pub(crate) struct Resets<S> {
     stream: S,
     written: Place,
 }
 
-/// A place in the frames that are written.
+/// Position in the outgoing frame stream.
 #[derive(Clone, Copy, Debug, Default)]
 struct Place {
     head: [u8; HEAD],
-    /// Number of bytes of the frame before this place, with its head.
+    /// Offset within the current frame, including its header, in bytes.
     passed: usize,
-    /// Whether all bytes behind the head have been zero.
+    /// `true` if all payload bytes so far were zero.
     is_small: bool,
 }
 
 impl<S> Resets<S> {
-    /// Wraps a stream to which nothing was written yet.
+    /// Wraps a stream that has not been written to yet.
     pub(crate) fn new(stream: S) -> Self {
         Self { stream, written: Place::default() }
     }
 }
 
 impl Place {
-    /// Length of what follows the frame's head.
+    /// Returns the payload length of the current frame.
     fn length(&self) -> usize {
         let [high, middle, low, ..] = self.head;
         usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low)
@@ -56,8 +56,8 @@ impl Place {
         self.passed >= HEAD && (self.head[3], self.length()) == RST_STREAM
     }
 
-    /// Passes these bytes, but none whose place is that of a protocol error. The number of bytes
-    /// that it passed.
+    /// Advances over `bytes`, stopping before the last byte of a `PROTOCOL_ERROR` code. Returns the
+    /// number of bytes consumed.
     fn pass(&mut self, bytes: &[u8]) -> usize {
         let mut done = 0;
         while let Some(&byte) = bytes.get(done) {
@@ -70,7 +70,7 @@ impl Place {
         done
     }
 
-    /// Passes one byte, or all that are left of a frame that is no reset, but at most `most`.
+    /// Advances by one byte, or by up to `most` payload bytes of a frame other than `RST_STREAM`.
     fn step(&mut self, byte: u8, most: usize) -> usize {
         let mut step = 1;
         if let Some(place) = self.head.get_mut(self.passed) {
@@ -145,7 +145,7 @@ mod tests {
         \0\0\x04\x03\0\0\0\0\x07\0\0\0\x0d\0\0\0\x04\x01\0\0\0\0";
 
     #[tokio::test]
-    async fn only_protocol_errors_become_calls_for_http_1_however_they_are_written() {
+    async fn rewrites_only_protocol_errors_for_any_write_size() {
         for piece in 1..=SENT.len() {
             let mut resets = Resets::new(Vec::new());
             for bytes in SENT.chunks(piece) {

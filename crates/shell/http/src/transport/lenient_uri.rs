@@ -23,33 +23,33 @@ use tokio::{
 
 use self::scanner::Heads;
 
-/// A byte stream with a client who speaks HTTP/1, read with escaped targets. Nothing is copied
-/// unless there is something to escape.
+/// HTTP/1 connection adapter that percent-encodes request targets on read. Copies only if there is
+/// something to escape.
 #[derive(Debug)]
 pub(crate) struct Targets<S> {
     stream: S,
     heads: Heads,
-    /// Read and escaped, but longer than the room that the reader had.
+    /// Escaped bytes that did not fit in the caller's buffer.
     left: Bytes,
-    /// Longest time for a head, and for the first one to begin. Between requests a client may be
-    /// silent for as long as it likes.
+    /// Timeout for reading a request head, and for the first request to start. Idle time between
+    /// requests is unlimited.
     patience: Duration,
-    /// The end of that time; `None` while there is nothing to wait for.
+    /// Deadline of the current request head; `None` otherwise.
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> Targets<S> {
-    /// Wraps a stream from which nothing was read yet. Reads fail as timed out when a head takes
-    /// longer than `patience`. Must be called within a tokio runtime.
+    /// Wraps a stream that has not been read from yet. Reads fail with `TimedOut` if a request head
+    /// takes longer than `patience`. Must be called within a tokio runtime.
     pub(crate) fn within(patience: Duration, stream: S) -> Self {
         let deadline = Some(Box::pin(sleep(patience)));
         Self { stream, heads: Heads::default(), left: Bytes::new(), patience, deadline }
     }
 
-    /// What a reader is told that must wait.
+    /// Returns `Pending`, or a `TimedOut` error once the deadline has passed.
     fn wait(&mut self, cx: &mut Context<'_>) -> Poll<Result<()>> {
         let Some(deadline) = &mut self.deadline else { return Poll::Pending };
-        let late = || Err(Error::new(ErrorKind::TimedOut, "the request's head took too long"));
+        let late = || Err(Error::new(ErrorKind::TimedOut, "timed out reading the request head"));
         deadline.as_mut().poll(cx).map(|()| late())
     }
 }
@@ -87,7 +87,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Targets<S> {
     }
 }
 
-/// The bytes with `%3C` and the like at these places, which are in order.
+/// Percent-encodes the bytes at the given ascending offsets.
 fn escaped(bytes: &[u8], places: &[usize]) -> Vec<u8> {
     let mut escaped = Vec::with_capacity(bytes.len() + 2 * places.len());
     let mut done = 0;
@@ -140,7 +140,7 @@ mod tests {
     const PATIENCE: Duration = Duration::from_secs(120);
 
     #[tokio::test(start_paused = true)]
-    async fn only_between_requests_a_client_may_be_silent() {
+    async fn times_out_except_between_requests() {
         let (mut client, ours) = tokio::io::duplex(4096);
         let mut targets = Targets::within(PATIENCE, ours);
         let mut buffer = [0; 4096];
@@ -154,10 +154,10 @@ mod tests {
         assert_eq!(late.kind(), ErrorKind::TimedOut);
         let (_client, ours) = tokio::io::duplex(64);
         let late = Targets::within(PATIENCE, ours).read(&mut buffer).await.unwrap_err();
-        assert_eq!(late.kind(), ErrorKind::TimedOut, "nothing was ever asked");
+        assert_eq!(late.kind(), ErrorKind::TimedOut, "client never sent a request");
     }
 
-    /// Two requests with bodies that look like heads, and a third one behind them.
+    /// Two requests whose bodies look like request heads, followed by a third request.
     const SENT: &[u8] =
         b"PUT /v1/kv/a<b>?c=\"d\" HTTP/1.1\r\nHost: \"x\"\r\nContent-Length: 17\r\n\r\n\
         GET /<\">\r\n\r\nGET <\
@@ -171,7 +171,8 @@ mod tests {
         8;x=\"y\"\r\nGET /<> \r\n2\r\n<>\r\n0\r\nX: <\r\n\r\n\
         GET /v1/agent/services?filter=Service==%22web%22 HTTP/1.1\r\nHost: x\r\n\r\n";
 
-    /// What is read, `room` bytes at a time, of pieces that end at these places.
+    /// Reads `SENT`, split at the offsets `ends`, through the adapter with a buffer of `room`
+    /// bytes.
     fn read(ends: &[usize], room: usize) -> Vec<u8> {
         let mut stream: Box<dyn AsyncRead + Unpin> = Box::new(tokio::io::empty());
         let mut begin = 0;
@@ -191,14 +192,14 @@ mod tests {
     }
 
     #[test]
-    fn targets_are_escaped_and_nothing_else() {
+    fn escapes_only_request_targets() {
         let (read, wanted) = (read(&[], 4096), String::from_utf8_lossy(READ));
         assert_eq!(String::from_utf8_lossy(&read), wanted);
     }
 
     proptest! {
         #[test]
-        fn it_does_not_matter_how_the_bytes_come(
+        fn output_is_independent_of_chunking(
             mut ends in proptest::collection::vec(0..SENT.len(), 0..12),
             room in 1..64_usize,
         ) {
@@ -207,7 +208,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_it_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+        fn arbitrary_input_does_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             let mut heads = Heads::default();
             let places = heads.follow(&bytes);
             prop_assert!(escaped(&bytes, &places).len() == bytes.len() + 2 * places.len());

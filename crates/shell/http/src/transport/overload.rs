@@ -1,5 +1,5 @@
-//! When one address holds as many connections as it may: who that is goes to the log, and commands
-//! on this machine still get an answer, or nobody could look for the cause.
+//! Handles a client address that reaches its connection limit: logs the main consumer, and keeps
+//! serving the local CLI so that operators can diagnose the cause.
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
@@ -8,19 +8,18 @@ use tokio::{net::TcpStream, time::Instant};
 
 use crate::routes::endpoint_of;
 
-/// Number of connections of each address beyond its limit: for commands on this machine, and for
-/// refusals that are to be read.
+/// Extra connections allowed per address beyond its limit, for the local CLI and for delivering 429
+/// responses.
 pub(crate) const KEPT: usize = 20;
-/// Time between two lines of the log about one address.
+/// Minimum interval between warnings about the same address.
 const PAUSE: Duration = Duration::from_secs(60);
-/// How long a command may take to send the head of its request, and the size of the longest that is
-/// looked at, in bytes.
+/// Timeout for peeking at the request head of a possible CLI client.
 const HEAD_PATIENCE: Duration = Duration::from_secs(1);
 const LONGEST_HEAD: usize = 4096;
-/// What our commands call themselves, in lower case.
+/// Lowercase `User-Agent` header prefix of our CLI.
 const COMMAND: &str = "user-agent: proconsul/";
 
-/// Tells the operator who holds the connections of `address`, which may have `limit` of them.
+/// Logs a rate-limited warning that names the main consumer of the connections from `address`.
 pub(crate) fn report(connections: &Connections, address: IpAddr, limit: usize) {
     if connections.may_tell(address, Instant::now(), PAUSE) {
         let address = address.to_canonical();
@@ -28,7 +27,8 @@ pub(crate) fn report(connections: &Connections, address: IpAddr, limit: usize) {
     }
 }
 
-/// `holds 200 HTTP connections (limit 200), most of them GET /v1/kv/ by cron/1.0`
+/// Summarizes connection usage, e.g. `holds 200 HTTP connections (limit 200), most of them GET
+/// /v1/kv/ by cron/1.0`.
 fn described(uses: &[Use], limit: usize) -> String {
     let mut counts = BTreeMap::<_, usize>::new();
     for used in uses {
@@ -46,14 +46,14 @@ fn described(uses: &[Use], limit: usize) -> String {
     format!("holds {} HTTP connections (limit {limit}), most of them {most}", uses.len())
 }
 
-/// Whether a client comes from this machine.
+/// Returns `true` if the client is on this host.
 fn is_local(stream: &TcpStream) -> bool {
     let ends = [stream.local_addr(), stream.peer_addr()].map(|end| end.map(|end| end.ip()));
     matches!(ends, [Ok(own), Ok(client)] if own == client)
 }
 
-/// Whether a client is one of our commands, on this machine, that wants an answer at once. Nothing
-/// is taken from the stream.
+/// Returns `true` if the client is our CLI on this host with a non-blocking request. Only peeks at
+/// the stream.
 pub(crate) async fn is_command(stream: &TcpStream) -> bool {
     if !is_local(stream) {
         return false;
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_frequent_use_is_named_and_no_key() {
+    fn reports_most_frequent_endpoint_without_key() {
         let cron = || used("GET", "/v1/kv/secret", "cron/1.0");
         let other = || used("GET", "/v1/kv/another", "cron/1.0");
         let uses = [used("PUT", "/v1/kv/a", "x"), cron(), other(), Use::default()];
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_known_by_their_name_and_do_not_wait() {
+    fn recognizes_only_nonblocking_cli_requests() {
         let head = |target: &str, name: &str| {
             asks_at_once(&format!("GET {target} HTTP/1.1\r\nHost: x\r\nUser-Agent: {name}\r\n\r\n"))
         };

@@ -1,8 +1,8 @@
-//! Polling a connection again at once when it has woken itself.
+//! Immediately re-polls a connection that woke itself.
 //!
-//! hyper hands a request's body to its handler through a channel, though both are in one task. So
-//! that task wakes itself for each body; tokio takes this for a sign of much work and wakes another
-//! thread, which costs more than a small request does.
+//! hyper passes a request body to its handler through a channel, although both run in one task, so
+//! the task wakes itself for each body. tokio treats that as a sign of load and unparks another
+//! worker, which costs more than a small request.
 
 use std::{
     future::poll_fn,
@@ -16,7 +16,7 @@ use std::{
 
 use futures_util::task::AtomicWaker;
 
-/// Number of polls in a row after which other tasks get their turn.
+/// Maximum number of consecutive polls before yielding to other tasks.
 const MAX_POLLS: usize = 4;
 
 /// Bit of [`Wakes::state`]: the future is being polled.
@@ -24,7 +24,7 @@ const POLLING: u8 = 1;
 /// Bit of [`Wakes::state`]: the future was woken since that poll began.
 const WOKEN: u8 = 2;
 
-/// Notes wakes that come during a poll, and passes the others on to the task.
+/// Waker that records wakeups during a poll and forwards all others to the task.
 #[derive(Default)]
 struct Wakes {
     state: AtomicU8,
@@ -43,7 +43,7 @@ impl Wake for Wakes {
     }
 }
 
-/// Awaits `future`. When it is woken while it runs, it goes on without the scheduler.
+/// Awaits `future`, re-polling it without going through the scheduler if it is woken during a poll.
 pub(crate) fn repolled<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = F::Output> {
     let wakes = Arc::<Wakes>::default();
     let waker = Waker::from(wakes.clone());
@@ -69,7 +69,7 @@ mod tests {
 
     use super::*;
 
-    /// Counts how often it is woken.
+    /// Waker that counts its wakeups.
     #[derive(Default)]
     struct Task(AtomicU8);
 
@@ -94,19 +94,19 @@ mod tests {
     }
 
     #[test]
-    fn a_future_that_wakes_itself_goes_on_without_waking_its_task() {
+    fn self_wake_repolls_without_waking_task() {
         let future = pin!(waking_itself(MAX_POLLS - 1));
         assert_eq!(poll(&Arc::default(), pin!(repolled(future))), (Poll::Ready(()), 0));
     }
 
     #[test]
-    fn a_future_that_never_rests_gives_way_and_is_not_forgotten() {
+    fn yields_and_reschedules_after_max_polls() {
         let future = pin!(waking_itself(usize::MAX));
         assert_eq!(poll(&Arc::default(), pin!(repolled(future))), (Poll::Pending, 1));
     }
 
     #[test]
-    fn a_wake_between_two_polls_reaches_the_task() {
+    fn wake_between_polls_reaches_task() {
         let (task, (give, given)) = (Arc::default(), oneshot::channel());
         let given = pin!(given);
         let mut future = pin!(repolled(given));

@@ -1,4 +1,9 @@
-//! The accept loop: connections are bounded by client address, and drained when the agent stops.
+//! The HTTP accept loop.
+//!
+//! Each connection runs in its own task and holds a permit that counts against
+//! `http_max_conns_per_client`. Plaintext connections use HTTP/1; TLS connections negotiate HTTP/1
+//! or HTTP/2. Over the limit, plaintext clients get a 429, except for the local CLI, and TLS
+//! connections are closed. On shutdown the loop stops accepting and drains in-flight requests.
 
 use std::{
     convert::Infallible,
@@ -37,47 +42,46 @@ use crate::{
     transport::{h2_reset::Resets, lenient_uri::Targets, overload, self_wake::repolled},
 };
 
-/// Size of all headers of a request together, in bytes. A filter expression alone may have 64 KiB.
+/// Maximum total size of a request's headers, in bytes. A filter expression alone can be 64 KiB.
 const MAX_HEADERS: usize = 128 * 1024;
-/// Number of headers of a request. hyper takes 100 unless it is told otherwise, and clears the room
-/// for all of them for each request, 32 bytes each. That room must not be as large as a
-/// connection's buffers, 8 KiB: the allocator would give it to the next connection as a buffer, and
-/// each waiting reader would hold 16 kB of memory that were touched for nothing.
+/// Maximum number of request headers (hyper's default is 100). hyper initializes a 32-byte slot per
+/// header for every request. That allocation must stay below the 8 KiB of a connection buffer, or
+/// the allocator reuses it as the next connection's buffer and each blocking query holds 16 kB of
+/// needlessly resident memory.
 const MAX_HEADER_COUNT: usize = 200;
-/// How long a connection may be idle before its first request, and each head may take.
+/// Timeout for the first request to start, and for reading each request head.
 const HEADER_PATIENCE: Duration = Duration::from_secs(120);
-/// How long after its handshake an HTTP/2 client may take for its first bytes.
+/// Timeout for the HTTP/2 preface after the TLS handshake.
 const PREFACE_PATIENCE: Duration = Duration::from_secs(10);
-/// How often a silent HTTP/2 client is asked whether it is still there, and how long it may take to
-/// answer.
+/// Interval between HTTP/2 keepalive pings.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 const KEEPALIVE_ANSWER: Duration = Duration::from_secs(20);
-/// Number of concurrent requests on one HTTP/2 connection.
+/// Maximum number of concurrent streams per HTTP/2 connection.
 const MAX_STREAMS: u32 = 250;
-/// How long running requests may take to end once the agent stops.
+/// Grace period for in-flight requests at shutdown.
 const DRAIN: Duration = Duration::from_secs(5);
-/// Pause after a failed accept, for instance because no file descriptor is left.
+/// Backoff after a failed accept, e.g. when out of file descriptors.
 const PAUSE: Duration = Duration::from_millis(50);
-/// How long a client with too many connections may take to read the refusal.
+/// Timeout for delivering the 429 response to a client over its limit.
 const REFUSAL_PATIENCE: Duration = Duration::from_secs(1);
-/// Number of bytes that are read from such a client at most.
+/// Maximum number of bytes drained from a rejected client.
 const REFUSAL_BYTES: u64 = 64 * 1024;
 
 const TOO_MANY: &[u8] = b"HTTP/1.1 429 Too Many Requests\r\n\
     Content-Type: text/plain; charset=utf-8\r\nContent-Length: 57\r\nConnection: close\r\n\r\n\
     too many open connections from this address: close some.\n";
 
-/// A byte stream with a client.
+/// A client connection of any transport.
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Stream for S {}
 
-/// Answers the HTTP API of `agent` on one socket until the agent stops. Requests that run then have
-/// another five seconds.
+/// Serves the HTTP API on `listener` until the agent stops, then gives in-flight requests five
+/// seconds to finish.
 pub async fn serve(listener: Listener, agent: Agent) {
     serve_by(listener, agent, Transport::Clear).await;
 }
 
-/// The same over TLS, by the rules of the agent's `tls.https`.
+/// Like [`serve`], but over TLS as configured by `tls.https`.
 pub async fn serve_tls(listener: Listener, agent: Agent) {
     serve_by(listener, agent, Transport::Tls).await;
 }
@@ -100,7 +104,7 @@ async fn serve_by(listener: Listener, agent: Agent, transport: Transport) {
             () = shutdown.cancelled() => break,
             Some(ended) = tasks.join_next() => {
                 if let Err(error) = ended {
-                    tracing::error!(%error, "answering an HTTP request failed");
+                    tracing::error!(%error, "HTTP connection task failed");
                 }
             }
             accepted = accept(&listener, &agent) => match accepted {
@@ -118,8 +122,8 @@ async fn serve_by(listener: Listener, agent: Agent, transport: Transport) {
                         drop(client);
                     });
                 }
-                // A refusal could be read only after a TLS handshake, and saving handshakes is the
-                // point of the limit. So the connection is just closed.
+                // Sending a 429 would need a TLS handshake, the cost that the limit is meant to
+                // avoid, so just close the connection.
                 Ok(Accepted::TooMany(..)) if transport == Transport::Tls => {}
                 Ok(Accepted::TooMany(stream, client)) => {
                     let (api, shutdown) = (api.clone(), shutdown.clone());
@@ -135,7 +139,7 @@ async fn serve_by(listener: Listener, agent: Agent, transport: Transport) {
                     });
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "accepting an HTTP connection failed");
+                    tracing::warn!(%error, "failed to accept HTTP connection");
                     tokio::time::sleep(PAUSE).await;
                 }
             },
@@ -144,26 +148,25 @@ async fn serve_by(listener: Listener, agent: Agent, transport: Transport) {
     drop(listener);
     let drained = tokio::time::timeout(DRAIN, async { while tasks.join_next().await.is_some() {} });
     if drained.await.is_err() {
-        tracing::warn!(open = tasks.len(), "HTTP connections were cut");
+        tracing::warn!(open = tasks.len(), "aborting HTTP connections still open after the drain timeout");
         tasks.shutdown().await;
     }
 }
 
-/// Who is at the other end of a connection.
+/// The remote end of a connection.
 struct Client {
-    /// Counts the connection against its address's limit. It is given back when the connection
-    /// ends. Clients of a Unix socket have none.
+    /// Counts against the per-address limit until the connection ends. `None` on Unix sockets.
     seat: Option<Seat>,
     address: Option<SocketAddr>,
 }
 
 enum Accepted {
     Connection(Box<dyn Stream>, Client),
-    /// One more than its address may have, with one of the places that are kept, if there is one.
+    /// A connection over the limit, holding a reserved permit if one was available.
     TooMany(TcpStream, Client),
 }
 
-/// Accepts the next connection. Clients of a Unix socket have no address, and so no limit.
+/// Accepts the next connection. Unix socket clients have no address and are not limited.
 async fn accept(listener: &Listener, agent: &Agent) -> io::Result<Accepted> {
     let (stream, address) = match listener {
         Listener::Tcp(listener) => listener.accept().await?,
@@ -172,8 +175,7 @@ async fn accept(listener: &Listener, agent: &Agent) -> io::Result<Accepted> {
             return Ok(Accepted::Connection(Box::new(listener.accept().await?.0), client));
         }
     };
-    // This fails if the client is gone already. Its own task finds that out; the accept loop goes
-    // on.
+    // Fails if the client has already disconnected, which the connection task will detect.
     let _ = stream.set_nodelay(true);
     let client = |seat| Client { seat, address: Some(address) };
     let (address, connections) = (address.ip(), agent.connections());
@@ -186,7 +188,7 @@ async fn accept(listener: &Listener, agent: &Agent) -> io::Result<Accepted> {
     Ok(Accepted::TooMany(stream, client(kept)))
 }
 
-/// One connection of a TLS client: the handshake, and then the protocol that was agreed on.
+/// Performs the TLS handshake and serves the negotiated protocol.
 async fn secured(
     stream: Box<dyn Stream>,
     client: &Client,
@@ -205,20 +207,20 @@ async fn secured(
         Ok(secured) => {
             over_http1(Box::new(secured.stream), client, api, shutdown, Requests::Many).await;
         }
-        // Not worth a warning: anybody can connect and send garbage.
-        Err(error) => tracing::debug!(%error, "a TLS handshake of the HTTPS API failed"),
+        // Debug level only: any client can connect and send garbage.
+        Err(error) => tracing::debug!(%error, "HTTPS handshake failed"),
     }
 }
 
-/// How many requests a connection may have.
+/// Number of requests allowed on a connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Requests {
     One,
     Many,
 }
 
-/// Remembers what a connection is used for, so that the operator can be told, and tells the request
-/// where it comes from.
+/// Records the connection's latest request for overload reports, and attaches the client address to
+/// the request.
 fn note<B>(client: &Client, request: &mut Request<B>) {
     if let Some(seat) = &client.seat {
         let program = request.headers().get(USER_AGENT).and_then(|name| name.to_str().ok());
@@ -230,7 +232,7 @@ fn note<B>(client: &Client, request: &mut Request<B>) {
     }
 }
 
-/// One connection from its first request to its last.
+/// Serves an HTTP/1 connection until it closes.
 async fn over_http1(
     stream: Box<dyn Stream>,
     client: &Client,
@@ -251,7 +253,7 @@ async fn over_http1(
         .title_case_headers(true)
         .keep_alive(requests == Requests::Many)
         .timer(TokioTimer::new())
-        // hyper would count the silence between two requests too; `Targets` does not.
+        // hyper's timeout would also count idle time between requests; `Targets` does not.
         .header_read_timeout(None)
         .max_buf_size(MAX_HEADERS)
         .max_headers(MAX_HEADER_COUNT);
@@ -260,7 +262,8 @@ async fn over_http1(
     until_ended(connection, shutdown).await;
 }
 
-/// Whether a request has the one `Host` that HTTP/1.1 demands (RFC 9112, 3.2).
+/// Returns `true` if the request has exactly one `Host` header, or none before HTTP/1.1 (RFC 9112,
+/// 3.2).
 fn names_its_host<B>(request: &Request<B>) -> bool {
     let hosts = request.headers().get_all(HOST).iter().count();
     hosts == 1 || (hosts == 0 && request.version() < Version::HTTP_11)
@@ -271,7 +274,7 @@ fn without_host() -> Response<ReplyBody> {
     Reply::from(Failure::bad_request(text)).with_header("connection", "close").into_response()
 }
 
-/// Serves one HTTP/2 connection from its first request to its last.
+/// Serves an HTTP/2 connection until it closes.
 async fn over_http2(
     stream: impl Stream,
     client: &Client,
@@ -294,9 +297,8 @@ async fn over_http2(
     until_ended(connection, shutdown).await;
 }
 
-/// Runs a connection to its end. When the agent stops, the request that runs is answered, and no
-/// other. The caller pins the connection, so that it is not moved and takes its memory only once:
-/// it may be open for days.
+/// Drives a connection to completion. On shutdown, finishes in-flight requests and accepts no more.
+/// The caller pins the connection so that the long-lived future holds only one copy of it.
 async fn until_ended<C>(mut connection: Pin<&mut C>, shutdown: CancellationToken)
 where
     C: GracefulConnection<Error = hyper::Error>,
@@ -309,13 +311,13 @@ where
         }
     };
     if let Err(error) = ended {
-        // Clients may hang up at any time, so this is no warning.
-        tracing::debug!(%error, "an HTTP connection ended early");
+        // Debug level only: clients may disconnect at any time.
+        tracing::debug!(%error, "HTTP connection closed with an error");
     }
 }
 
-/// Refuses a connection. A client that `has_time` is read from until it has understood; otherwise
-/// its system might drop the refusal.
+/// Sends a 429 and closes the connection. With `has_time` set, drains the client's input first, so
+/// that a TCP reset does not discard the response.
 async fn refuse(mut stream: TcpStream, has_time: bool) {
     let refusal = async {
         stream.write_all(TOO_MANY).await?;
@@ -323,6 +325,6 @@ async fn refuse(mut stream: TcpStream, has_time: bool) {
         let most = if has_time { REFUSAL_BYTES } else { 0 };
         tokio::io::copy(&mut stream.take(most), &mut tokio::io::sink()).await
     };
-    // Errors do not matter: the connection is closed anyway.
+    // Ignore errors: the connection is closing anyway.
     let _ = tokio::time::timeout(REFUSAL_PATIENCE, refusal).await;
 }

@@ -1,20 +1,20 @@
-//! The path of a request: what is redirected, what is refused, what an endpoint sees of it.
+//! Request path normalization, validation and decoding.
 
 use crate::uri::percent::{EscapeError, decode_path};
 
-/// A path that no endpoint may see.
+/// An invalid request path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PathError {
-    /// A broken escape.
+    /// A malformed percent-escape.
     #[error(transparent)]
     Escape(#[from] EscapeError),
-    /// A control character, or another character that cannot be printed.
-    #[error("the path holds a character that cannot be printed")]
+    /// A control or other non-printable character.
+    #[error("the path contains a character that cannot be printed")]
     Unprintable,
 }
 
-/// The path to redirect to when `raw` holds empty, `.` or `..` segments. What is escaped is part of
-/// a name: `a%2F%2Fb` and `%2E%2E` stay.
+/// Returns the redirect target if `raw` has empty, `.` or `..` segments. Escaped forms such as
+/// `a%2F%2Fb` and `%2E%2E` are preserved.
 pub(crate) fn cleaned(raw: &str) -> Option<String> {
     if !needs_cleaning(raw) {
         return None;
@@ -44,14 +44,14 @@ fn needs_cleaning(raw: &str) -> bool {
         || (!inner.is_empty() && inner.split('/').any(|part| matches!(part, "" | "." | "..")))
 }
 
-/// What follows the endpoint's own path, decoded.
+/// Decodes and validates the path suffix after the endpoint prefix.
 pub(crate) fn rest(raw: &str) -> Result<String, PathError> {
     let decoded = decode_path(raw)?;
     if decoded.chars().all(is_printable) { Ok(decoded) } else { Err(PathError::Unprintable) }
 }
 
-/// Whether a character may stand in a path: a letter, mark, digit, punctuation or symbol, or the
-/// common space.
+/// Returns `true` for characters allowed in a path: letters, marks, digits, punctuation, symbols
+/// and the ASCII space.
 fn is_printable(c: char) -> bool {
     let invisible = matches!(
         c,
@@ -68,8 +68,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn empty_and_dotted_segments_are_redirected() {
-        let to = |raw: &str| cleaned(raw).unwrap_or_else(|| "as it is".to_owned());
+    fn redirects_empty_and_dot_segments() {
+        let to = |raw: &str| cleaned(raw).unwrap_or_else(|| "unchanged".to_owned());
         assert_eq!(to("/v1//catalog/nodes"), "/v1/catalog/nodes");
         assert_eq!(to("//evil.example/x"), "/evil.example/x");
         assert_eq!(to("/v1/catalog/../status/leader"), "/v1/status/leader");
@@ -86,19 +86,19 @@ mod tests {
             "/v1/kv/%2E%2E/a",
             "/v1/kv/...",
         ] {
-            assert_eq!(to(fine), "as it is", "{fine}");
+            assert_eq!(to(fine), "unchanged", "{fine}");
         }
     }
 
     #[test]
-    fn the_rest_is_decoded_once() {
+    fn decodes_suffix_once() {
         assert_eq!(rest("a%2Fb//c%20d").unwrap(), "a/b//c d");
         assert_eq!(rest("100%2525").unwrap(), "100%25");
         assert_eq!(rest("gr%C3%BCn").unwrap(), "grün");
     }
 
     #[test]
-    fn what_cannot_be_printed_is_refused() {
+    fn rejects_non_printable_characters() {
         for bad in ["%00", "a%0Ab", "%E2%80%8B", "%C2%A0"] {
             assert_eq!(rest(bad), Err(PathError::Unprintable), "{bad}");
         }
@@ -107,7 +107,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_cleaned_path_is_clean(raw in "(/|[.a%]|//|\\.\\.){0,12}") {
+        fn cleaning_is_idempotent(raw in "(/|[.a%]|//|\\.\\.){0,12}") {
             if let Some(path) = cleaned(&raw) {
                 prop_assert!(path.starts_with('/') && !path.starts_with("//"));
                 prop_assert!(cleaned(&path).is_none(), "{} -> {}", raw, path);

@@ -8,18 +8,18 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 const QUERY: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b' ');
 
-/// Text that cannot be decoded.
+/// A percent-decoding error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum EscapeError {
     /// `%` without two hexadecimal digits after it.
     #[error("invalid URL escape: % must be followed by two hexadecimal digits")]
     Digits,
-    /// Bytes that are no UTF-8.
+    /// The decoded bytes are not valid UTF-8.
     #[error("invalid URL escape: the escaped bytes are not UTF-8")]
     Utf8,
 }
 
-/// Decodes a part of a path: `+` stands for itself.
+/// Decodes a path component; `+` is literal.
 pub(crate) fn decode_path(text: &str) -> Result<String, EscapeError> {
     decode(text, false)
 }
@@ -29,8 +29,7 @@ pub(crate) fn decode_query(text: &str) -> Result<String, EscapeError> {
     decode(text, true)
 }
 
-/// Like [`decode_query`], for text that programs report: bytes that are no UTF-8 become `\u{fffd}`,
-/// as in official answers.
+/// Like [`decode_query`], but replaces invalid UTF-8 with `\u{fffd}`, as Consul does in responses.
 pub(crate) fn decode_report(text: &str) -> Result<String, EscapeError> {
     Ok(String::from_utf8_lossy(&bytes(text, true)?).into_owned())
 }
@@ -55,8 +54,7 @@ fn bytes(text: &str, plus_is_space: bool) -> Result<Vec<u8>, EscapeError> {
     Ok(Cow::from(percent_decode_str(&text)).into_owned())
 }
 
-/// The same path without the escapes that nobody needs: those of letters, digits, `-`, `_` and `~`
-/// (RFC 3986, 6.2.2.2). Endpoints are found in it.
+/// Decodes escaped letters, digits, `-`, `_` and `~` (RFC 3986, 6.2.2.2). Routing uses the result.
 pub(crate) fn unescaped_names(path: &str) -> Cow<'_, str> {
     if !path.contains('%') {
         return path.into();
@@ -97,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn only_needless_escapes_are_undone() {
+    fn decodes_only_unreserved_escapes() {
         let plain = unescaped_names;
         assert_eq!(plain("/v1/cata%6Cog/%6eodes"), "/v1/catalog/nodes");
         for meant in ["/v1/kv/%2F%2E%2e%20", "%2541", "%C3%BC", "a%", "a%4", "%zz", "%\u{fc}41"] {
@@ -106,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_escapes_are_errors() {
+    fn rejects_malformed_escapes() {
         for broken in ["%", "%4", "%zz", "a%4"] {
             assert_eq!(decode_path(broken), Err(EscapeError::Digits), "{broken}");
         }
@@ -115,7 +113,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_makes_it_panic(text in ".*") {
+        fn arbitrary_input_does_not_panic(text in ".*") {
             let _ = decode_path(&text);
             let _ = decode_query(&text);
             if let Ok(decoded) = decode_path(&text) {
@@ -124,7 +122,7 @@ mod tests {
         }
 
         #[test]
-        fn what_is_encoded_is_decoded(text in ".*") {
+        fn query_encoding_round_trips(text in ".*") {
             prop_assert_eq!(decode_query(&encode_query(&text)).unwrap(), text);
         }
     }

@@ -1,24 +1,24 @@
-//! The query string: name-value pairs in their order. Names are compared byte for byte.
+//! Query string parsing into ordered name-value pairs. Names are case-sensitive.
 
 use crate::uri::percent::{EscapeError, decode_query, decode_report};
 
-/// A query string that cannot be read.
+/// A malformed query string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum QueryError {
-    /// A broken escape.
+    /// A malformed percent-escape.
     #[error(transparent)]
     Escape(#[from] EscapeError),
-    /// `;`, which some programs take for `&`.
+    /// An unescaped `;`, which some parsers treat as a separator.
     #[error("invalid semicolon separator in the query string: write it as %3B")]
     Semicolon,
 }
 
-/// The pairs of a query string. Never printed whole: one of them may be a token.
+/// Decoded query parameters. Must not be logged, because they may include a token.
 #[derive(Clone, Default)]
 pub(crate) struct Params(Vec<(String, String)>);
 
 impl Params {
-    /// Reads what stands behind the `?`.
+    /// Parses a query string without the leading `?`.
     pub(crate) fn parse(raw: &str) -> Result<Self, QueryError> {
         let mut pairs = Vec::new();
         for pair in raw.split('&').filter(|pair| !pair.is_empty()) {
@@ -27,40 +27,40 @@ impl Params {
             }
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = decode_query(name)?;
-            // What a check has to say may be in any encoding.
+            // Check output may be in any encoding.
             let value = if name == "note" { decode_report(value) } else { decode_query(value) }?;
             pairs.push((name, value));
         }
         Ok(Self(pairs))
     }
 
-    /// Every pair, in order.
+    /// Returns all pairs in order.
     pub(crate) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// Whether the name is there, with or without a value.
+    /// Returns `true` if the parameter is present, with or without a value.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.0.iter().any(|(found, _)| found == name)
     }
 
-    /// The first value of a name; `""` when it is absent.
+    /// Returns the first value of `name`, or `""` if absent.
     pub(crate) fn get(&self, name: &str) -> &str {
         let pair = self.0.iter().find(|(found, _)| found == name);
         pair.map(|(_, value)| value.as_str()).unwrap_or_default()
     }
 
-    /// The first value of a name that is not empty.
+    /// Returns the first value of `name`, or `None` if it is absent or empty.
     pub(crate) fn value(&self, name: &str) -> Option<&str> {
         Some(self.get(name)).filter(|value| !value.is_empty())
     }
 
-    /// Every value of a name, in order.
+    /// Returns all values of `name` in order.
     pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         self.0.iter().filter(move |(found, _)| found == name).map(|(_, value)| value.as_str())
     }
 
-    /// The names that are there, sorted, each once.
+    /// Returns the parameter names, sorted and deduplicated.
     pub(crate) fn names(&self) -> Vec<&str> {
         let mut names: Vec<&str> = self.0.iter().map(|(name, _)| name.as_str()).collect();
         names.sort_unstable();
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pairs_are_found_by_name() {
+    fn looks_up_parameters_by_name() {
         let params = Params::parse("passing&tag=a&tag=b+c&near=&x=1%262").unwrap();
         assert!(params.has("passing") && params.has("near") && !params.has("Passing"));
         assert_eq!(params.all("tag").collect::<Vec<_>>(), ["a", "b c"]);
@@ -87,14 +87,14 @@ mod tests {
     }
 
     #[test]
-    fn broken_strings_are_errors() {
+    fn rejects_malformed_query_strings() {
         assert!(matches!(Params::parse("a=%zz"), Err(QueryError::Escape(_))));
         assert!(matches!(Params::parse("a=1;b=2"), Err(QueryError::Semicolon)));
     }
 
     proptest! {
         #[test]
-        fn no_text_makes_it_panic(text in ".*") {
+        fn arbitrary_input_does_not_panic(text in ".*") {
             let _ = Params::parse(&text);
         }
     }

@@ -1,15 +1,15 @@
-//! The style sheet, the script and the icon.
+//! Static UI assets: style sheet, script and icon.
 
 use bytes::Bytes;
 
 use super::Visit;
 use crate::response::{gzip, reply::Reply};
 
-/// An address with the hash of its content never gets another content.
+/// `Cache-Control` value for content-hashed asset names.
 const FOR_EVER: &str = "public, max-age=31536000, immutable";
 
 impl Visit {
-    /// The file of this name, packed if the client takes that. It was packed once for all.
+    /// Returns the named asset, precompressed if the client accepts gzip.
     pub(super) fn file(&self, name: &str) -> Option<Reply> {
         let asset = ui::asset(name)?;
         let (body, coding) = match gzip::is_accepted(&self.headers) {

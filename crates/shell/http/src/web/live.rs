@@ -1,7 +1,7 @@
-//! The updates of an open page: `live?page=PATH&mark=MARK`, a stream of events.
+//! Server-sent events that update an open page: `live?page=PATH&mark=MARK`.
 //!
-//! Nothing is queued: an update is made when the client can take it, from what the page shows then.
-//! So a slow client skips states, and costs no more than a quick one.
+//! Updates are not queued. Each is rendered from the current state when the client is ready for it,
+//! so a slow client skips intermediate states and costs no more than a fast one.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -26,22 +26,22 @@ use crate::{
     uri::query::Params,
 };
 
-/// How often a silent stream says that the server is there.
+/// Interval between heartbeat events.
 const BEAT: Duration = Duration::from_secs(10);
-/// Time between two updates at least. A change after a quiet time is sent at once.
+/// Minimum interval between updates. The first change after an idle period is sent immediately.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// One who follows a page.
+/// State of one client's update stream.
 struct Following {
     api: HttpApi,
     caller: Caller,
     page: Page,
-    /// Tells this page from others in [`crate::live_views::Views::view`].
+    /// Cache key of the page in [`crate::live_views::Views::view`].
     name: String,
     shell: Shell,
-    /// What the client showed when it came.
+    /// Fingerprint of the content that the client had when it connected.
     mark: String,
-    /// What it shows now, and to whom; `None` before the first look.
+    /// Last view sent and the identity it was read with; `None` before the first update.
     shown: Option<(Arc<View>, Arc<Identity>)>,
     next_beat: Instant,
     next_update: Instant,
@@ -63,7 +63,7 @@ impl Visit {
         }
         let Guest { caller, visitor } = self.guest();
         if visitor == Visitor::Former {
-            // The page says so, and what everybody may see.
+            // The page itself reports the invalid token and shows the anonymous view.
             return Err(Failure::new(StatusCode::FORBIDDEN, "ACL not found"));
         }
         let permit = self.api.views().streams().acquire(match &visitor {
@@ -73,7 +73,7 @@ impl Visit {
             Visitor::Anybody => vec![Share::Address(self.client)],
             _ => vec![Share::Address(self.client), Share::Anonymous],
         })?;
-        // A refusal is an answer of its own, and no stream that ends at once.
+        // Query once up front, so that a rejection is an HTTP error instead of an empty stream.
         page::ask(&self.api, &caller, &page).await?;
         let (now, shell) = (Instant::now(), self.shell(visitor));
         let following = Following {
@@ -93,13 +93,13 @@ impl Visit {
             Some((Ok::<_, Infallible>(Frame::data(Bytes::from(events))), following))
         });
         let reply = Reply::events(StreamBody::new(events).boxed_unsync());
-        // The second is for proxies that would keep events until there are many.
+        // `X-Accel-Buffering` stops reverse proxies from buffering events.
         Ok(reply.with_header("cache-control", "no-store").with_header("x-accel-buffering", "no"))
     }
 }
 
-/// Identifies what the live parts of a page depend on beside its facts. Only the ACL pages depend
-/// on which token reads them: they mark the reader's own.
+/// Returns the cache key of a page's live parts. Only ACL pages depend on the specific token,
+/// because they highlight the caller's own.
 fn view_name(shell: &Shell, page: &Page) -> String {
     let mut shell = shell.clone();
     if matches!(shell.visitor, Visitor::Holder { .. }) && !matches!(page.topic, Topic::Acl(_)) {
@@ -109,7 +109,8 @@ fn view_name(shell: &Shell, page: &Page) -> String {
 }
 
 impl Following {
-    /// The next events; `None` when the agent stops or cannot answer. The client comes again then.
+    /// Returns the next events, or `None` on shutdown or a failed query, after which the client
+    /// reconnects.
     async fn next(&mut self) -> Option<String> {
         let api = self.api.clone();
         loop {
@@ -129,10 +130,10 @@ impl Following {
         }
     }
 
-    /// Waits until the page may have changed, and enough time has passed since the last update.
+    /// Waits until the page may have changed and the minimum update interval has elapsed.
     async fn due(&self) {
         if let Some((view, identity)) = &self.shown {
-            // Other rights are another page.
+            // A permission change can also change the page.
             tokio::select! {
                 () = view.changed() => {}
                 () = identity.changed() => {}
@@ -141,10 +142,10 @@ impl Following {
         }
     }
 
-    /// What brings the client to the newest state.
+    /// Returns the events that bring the client up to date.
     async fn update(&mut self) -> Option<String> {
-        // Found out before the page is read, so that no later change of the rights is missed.
-        // Nobody with an unknown token has a page.
+        // Resolve the identity before reading the page, so that no permission change is missed. An
+        // unknown token ends the stream.
         let identity = self.api.agent().cluster().identify(&self.caller).ok()?;
         let read = page::ask(&self.api, &self.caller, &self.page).await.ok()?;
         let view = self.api.views().view(&self.name, &read.result);
@@ -167,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_share_a_view_unless_the_page_marks_the_readers_own() {
+    fn tokens_share_view_except_on_acl_pages() {
         let name = |accessor: &str, path: &str| {
             let visitor = Visitor::Holder { name: "n".into(), accessor: accessor.into() };
             view_name(&Shell { visitor, ..Shell::new("dc1", "1") }, &Page::parse(path, "").unwrap())

@@ -1,4 +1,4 @@
-//! One page as HTML, with the headers that keep it from loading or telling anything else.
+//! Renders a UI page as HTML, with its security and caching headers.
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -9,7 +9,7 @@ use ui::{CONTENT_SECURITY_POLICY, Facts, Page, Shell};
 use super::{Visit, visitor::Guest};
 use crate::{api::HttpApi, error::Failure, response::reply::Reply};
 
-/// Where OpenID providers send browsers back to, as in the official UI.
+/// OIDC redirect path, the same as in Consul's UI.
 const CALLBACK: &str = "oidc/callback";
 
 impl Visit {
@@ -33,16 +33,17 @@ impl Visit {
         let read = ask(&self.api, caller, &page).await?;
         let facts = read.result.value();
         let status = if facts.is_found() { StatusCode::OK } else { StatusCode::NOT_FOUND };
-        // Readers who came by the same address see the same page, so it is drawn once for them.
+        // Cache the rendered HTML, which is identical for clients with the same key.
         let body = read
             .result
             .encoded(&form(shell), |_| Ok::<_, Failure>(facts.html(shell).into_bytes()))?;
         Ok(html(body).with_status(status))
     }
 
-    /// The page of this cluster that a path and a query name.
+    /// Resolves a path and query string to a page of the local datacenter.
     pub(super) fn named(&self, path: &str, query: &str) -> Option<Page> {
-        // Providers are told one address for all datacenters, and add what is meant for the script.
+        // The OIDC callback has no datacenter in its path, and its query string is for the
+        // client-side script.
         if path == CALLBACK {
             return Page::parse(&format!("{}/login", self.datacenter()), "");
         }
@@ -50,7 +51,7 @@ impl Visit {
     }
 }
 
-/// Asks for a page.
+/// Queries the data of a page.
 pub(super) async fn ask(
     api: &HttpApi,
     caller: &Caller,
@@ -63,7 +64,7 @@ pub(super) async fn ask(
     }
 }
 
-/// What the HTML of one page depends on beside its facts.
+/// Returns the cache key for the inputs of a page's HTML other than its data.
 pub(super) fn form(shell: &Shell) -> String {
     format!("html {} {} {:?}", shell.address, shell.peering == ui::Switch::On, shell.visitor)
 }
@@ -72,6 +73,6 @@ fn html(body: impl Into<Bytes>) -> Reply {
     Reply::of_type("text/html; charset=utf-8", body)
         .with_header("content-security-policy", &CONTENT_SECURITY_POLICY)
         .with_header("referrer-policy", "no-referrer")
-        // Values of keys may be on it; they are not to stay on the reader's disk.
+        // Pages may contain KV values, which must not be cached on disk.
         .with_header("cache-control", "no-store")
 }

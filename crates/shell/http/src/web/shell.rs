@@ -1,4 +1,4 @@
-//! What a page says of the agent that serves it.
+//! Agent-level context for rendering UI pages.
 
 use http::{HeaderMap, Uri, header::HOST, uri::Authority};
 use mesh::DefaultPolicy;
@@ -7,7 +7,7 @@ use ui::{IntentionPolicy, Shell, Switch, Visitor};
 use super::Visit;
 use crate::intention_policy;
 
-/// The host and port that the client asked for, if it named one that could be.
+/// Returns the request's host and port, if present and valid.
 pub(super) fn host(uri: &Uri, headers: &HeaderMap) -> Option<String> {
     let named = || headers.get(HOST)?.to_str().ok()?.parse::<Authority>().ok();
     let authority = uri.authority().cloned().or_else(named)?;

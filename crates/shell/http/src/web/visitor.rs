@@ -1,4 +1,4 @@
-//! Who asks for a page.
+//! Identifies the client of a UI request.
 
 use model::Caller;
 use server::RpcError;
@@ -7,7 +7,7 @@ use ui::Visitor;
 use super::Visit;
 use crate::{request::token, uri::query::Params};
 
-/// Whose rights count, and what the page says of them.
+/// The caller for ACL checks, and its identity as shown on the page.
 #[derive(Clone, Debug)]
 pub(super) struct Guest {
     pub(super) caller: Caller,
@@ -15,8 +15,8 @@ pub(super) struct Guest {
 }
 
 impl Visit {
-    /// A token counts in a header only. In an address it would stay in histories and logs, and so
-    /// pages take none from there.
+    /// Identifies the client from its headers. Tokens in the URL are ignored, because they would
+    /// persist in browser histories and logs.
     pub(super) fn guest(&self) -> Guest {
         let (cluster, own) = (self.api.agent().cluster(), self.api.agent().own_tokens());
         let anonymous = |visitor| Guest { caller: own.caller(None), visitor };
@@ -33,7 +33,7 @@ impl Visit {
                 (identity.accessor().clone(), name.unwrap_or_default())
             }
             Err(RpcError::TokenNotFound { .. }) => return anonymous(Visitor::Former),
-            // What is wrong is said in place of the page.
+            // The page query reports the error.
             Err(_) => Default::default(),
         };
         Guest { caller, visitor: Visitor::Holder { name, accessor } }

@@ -1,5 +1,4 @@
-//! Access control's objects over HTTP: the answers and refusals that the official build was
-//! recorded with.
+//! Tests the ACL endpoints against responses and errors recorded from Consul.
 
 mod login;
 mod rules;
@@ -10,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Answer, Cluster};
 
-/// A cluster whose agent checks tokens, and the secret of one with all rights.
+/// A cluster with ACLs enabled, and the secret of its management token.
 pub(super) struct Guarded {
     pub(super) cluster: Cluster,
     secret: String,
@@ -25,7 +24,7 @@ impl Guarded {
         Self { cluster, secret: first["SecretID"].as_str().unwrap().to_owned() }
     }
 
-    /// Asks with a secret.
+    /// Sends a request with the given token secret.
     pub(super) async fn call_as(
         &self,
         secret: &str,
@@ -43,7 +42,7 @@ impl Guarded {
         self.call_as(&self.secret, method, path, &body).await
     }
 
-    /// Writes something that must be accepted.
+    /// Sends a `PUT` and asserts that it succeeds.
     pub(super) async fn put(&self, path: &str, body: Value) -> Value {
         let answer = self.call("PUT", path, body).await;
         assert_eq!(answer.status, 200, "{path}: {answer:?}");
@@ -56,14 +55,14 @@ impl Guarded {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_token_is_made_once() {
+async fn bootstrap_succeeds_only_once() {
     let guarded = Guarded::start().await;
     let again = guarded.cluster.put("/v1/acl/bootstrap", "").await;
     assert_eq!(again.status, 403);
     let text = "Permission denied: ACL bootstrap no longer allowed (reset index: ";
     assert!(again.body.starts_with(text), "{again:?}");
     let mut tokens = guarded.get("/v1/acl/tokens").await;
-    // The leader writes the anonymous token after its election, which may be a moment ago.
+    // The leader creates the anonymous token after its election, so it may not exist yet.
     for _ in 0..10 {
         if !tokens.body.contains("Anonymous Token") {
             let path = format!("/v1/acl/tokens?index={}&wait=1m", tokens.index());
@@ -87,7 +86,7 @@ async fn the_first_token_is_made_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn policies_and_roles_are_written_read_changed_and_deleted() {
+async fn policy_and_role_crud() {
     let guarded = Guarded::start().await;
     let rules = "node_prefix \"\" { policy = \"read\" }";
     let body =
@@ -147,7 +146,7 @@ async fn policies_and_roles_are_written_read_changed_and_deleted() {
 
 /// acl/A-38
 #[tokio::test(flavor = "multi_thread")]
-async fn tokens_are_made_changed_copied_and_deleted() {
+async fn token_crud_and_clone() {
     let guarded = Guarded::start().await;
     let body = json!({
         "Description": "all",
@@ -210,7 +209,7 @@ async fn tokens_are_made_changed_copied_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn templates_and_what_they_stand_for_are_shown() {
+async fn lists_and_previews_templated_policies() {
     let guarded = Guarded::start().await;
     let all = guarded.get("/v1/acl/templated-policies").await.json();
     assert_eq!(all.as_object().unwrap().len(), 6);
@@ -227,7 +226,7 @@ async fn templates_and_what_they_stand_for_are_shown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_statistics_of_the_agent_say_that_access_control_is_on() {
+async fn agent_stats_report_acls_enabled() {
     let guarded = Guarded::start().await;
     assert_eq!(guarded.get("/v1/agent/self").await.json()["Stats"]["consul"]["acl"], "enabled");
     guarded.cluster.agent.shutdown().await;

@@ -1,4 +1,4 @@
-//! Who may call a service: the cases that hold for the proxies hold for the API.
+//! Runs the proxies' table of authorization cases against the HTTP API.
 
 use model::Caller;
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ async fn authorized(cluster: &Cluster, uri: &str) -> crate::cluster::Answer {
     cluster.call("POST", "/v1/agent/connect/authorize", &body.to_string()).await
 }
 
-/// Peers with a cluster that sent its roots, and has no stream.
+/// Creates a peering that has a trust bundle but no stream.
 async fn peer(cluster: &Cluster, name: &str) {
     let row = json!({"ID": name, "Name": name, "Partition": "default", "State": "PENDING"});
     let generate =
@@ -37,7 +37,7 @@ async fn run(cluster: &Cluster, command: &Value) -> Accepted {
     cluster.agent.cluster().command(&Caller::Server, command).await.unwrap()
 }
 
-/// The same caller as `?source=` names it; none for one that no name leads to.
+/// Converts a SPIFFE ID to a `?source=` value, or returns `None` if it has no such form.
 fn by_name(uri: &str) -> Option<String> {
     let (host, path) = uri.strip_prefix("spiffe://")?.split_once('/')?;
     let name = path.rsplit('/').next()?;
@@ -49,7 +49,7 @@ fn by_name(uri: &str) -> Option<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_call_of_the_table_is_decided_as_it_says() {
+async fn authorization_matches_shared_case_table() {
     let table: Value = serde_json::from_str(TABLE).unwrap();
     for group in table["groups"].as_array().unwrap() {
         let policy = group["policy"].as_str();
@@ -93,7 +93,7 @@ async fn every_call_of_the_table_is_decided_as_it_says() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_certificates_of_services_are_asked_about() {
+async fn authorize_requires_service_certificate_uri() {
     let cluster = Cluster::with("").await;
     let roots = cluster.get("/v1/connect/ca/roots").await.json();
     let uri =

@@ -1,4 +1,4 @@
-//! Where calls go and what proxies do, as the config entries say together.
+//! Tests discovery chains and the merging of central config into proxies.
 
 use serde_json::{Value, json};
 
@@ -12,7 +12,7 @@ async fn write(cluster: &Cluster, entry: Value) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chain_follows_the_entries_and_wakes_who_waits_for_it() {
+async fn config_entry_updates_chain_and_wakes_blocking_query() {
     let cluster = Cluster::with("").await;
     let first = cluster.get(CHAIN).await;
     let chain = first.json()["Chain"].take();
@@ -31,7 +31,7 @@ async fn a_chain_follows_the_entries_and_wakes_who_waits_for_it() {
 }
 
 #[tokio::test]
-async fn a_caller_may_want_it_otherwise() {
+async fn post_applies_chain_overrides() {
     let cluster = Cluster::with("").await;
     let body = json!({"OverrideMeshGateway": {"Mode": "local"}, "OverrideProtocol": "grpc",
         "OverrideConnectTimeout": "22s"});
@@ -53,7 +53,7 @@ async fn a_caller_may_want_it_otherwise() {
 }
 
 #[tokio::test]
-async fn proxies_are_shown_with_all_their_settings_if_somebody_wants_them() {
+async fn merge_central_config_includes_proxy_defaults() {
     let cluster = Cluster::with("").await;
     let proxy = json!({"Node": "n1", "Address": "10.0.0.1", "Service": {"Kind": "connect-proxy",
         "ID": "web-proxy", "Service": "web-proxy", "Port": 21000,

@@ -1,4 +1,4 @@
-//! A cluster of one agent, asked without a socket in between.
+//! Test fixture: a single-agent cluster whose HTTP API is called in process.
 
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
@@ -12,11 +12,11 @@ use product_tests::{poll::PATIENCE, ports};
 use serde_json::Value;
 use tokio::time::{Instant, interval};
 
-/// What an agent answered.
+/// A buffered HTTP response.
 #[derive(Clone, Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
-    /// Headers by name in lower case.
+    /// Headers keyed by lowercase name.
     pub(crate) headers: BTreeMap<String, String>,
     pub(crate) body: String,
 }
@@ -30,13 +30,13 @@ impl Answer {
         self.headers["x-consul-index"].parse().unwrap()
     }
 
-    /// Status and text of an error.
+    /// Returns the status and body.
     pub(crate) fn error(&self) -> (u16, &str) {
         (self.status, &self.body)
     }
 }
 
-/// One agent, and how its ports are called in recordings.
+/// One agent, with a mapping from its real ports to those in the recordings.
 pub(crate) struct Cluster {
     pub(crate) agent: Agent,
     pub(crate) api: HttpApi,
@@ -44,7 +44,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// `alpha` or `beta` of the recordings.
+    /// Starts the `alpha` or `beta` cluster of the recordings.
     pub(crate) async fn recorded(name: &str) -> Self {
         let (datacenter, digit) = if name == "alpha" { ("dc1", 1) } else { ("dc2", 2) };
         let id = "8-4-4-4-12"
@@ -57,12 +57,12 @@ impl Cluster {
         Self::start(datacenter, base, &identity).await
     }
 
-    /// An agent with these settings in addition.
+    /// Starts an agent with additional HCL settings.
     pub(crate) async fn with(settings: &str) -> Self {
         Self::start("dc1", 18_000, settings).await
     }
 
-    /// An agent of this datacenter that checks tokens, with its first one.
+    /// Starts a default-deny agent with `secret` as its initial management token.
     pub(crate) async fn with_token(datacenter: &str, secret: &str) -> Self {
         let mut acl = AclSettings { enabled: true, ..AclSettings::default() };
         acl.default_policy = DefaultPolicy::Deny;
@@ -74,12 +74,12 @@ impl Cluster {
         cluster
     }
 
-    /// An agent that checks tokens and denies what no rule allows.
+    /// Starts a default-deny agent whose ACLs are not yet bootstrapped.
     pub(crate) async fn guarded() -> Self {
         let mut acl = AclSettings { enabled: true, ..AclSettings::default() };
         acl.default_policy = DefaultPolicy::Deny;
         let cluster = Self::launch("dc1", 18_000, "", Some(acl)).await;
-        // Lists are open to everybody, and without rights they are empty.
+        // The CA roots are readable without a token, whereas node lists would be filtered to empty.
         cluster.eventually("/v1/connect/ca/roots", |answer| answer.body.contains("BEGIN")).await;
         cluster
     }
@@ -92,7 +92,7 @@ impl Cluster {
         cluster
     }
 
-    /// An agent with a configuration file, which a reload reads again.
+    /// Starts an agent with a reloadable configuration file.
     pub(crate) async fn of_file(file: &Path) -> Self {
         let ports = (ports::one(), ports::one());
         let hcl = format!(
@@ -135,12 +135,12 @@ impl Cluster {
         Self { agent, api, ports }
     }
 
-    /// Answers may name the other cluster's ports too.
+    /// Also maps the ports of `other` in responses.
     pub(crate) fn knows(&mut self, other: &Self) {
         self.ports.extend(other.ports.iter().copied());
     }
 
-    /// Asks once.
+    /// Sends a single request.
     pub(crate) async fn call(&self, method: &str, path: &str, body: &str) -> Answer {
         let request = Request::builder().method(method).uri(path);
         self.send(request.body(Full::from(body.to_owned())).unwrap()).await
@@ -164,7 +164,7 @@ impl Cluster {
         Answer { status: parts.status.as_u16(), headers, body: self.recorded_ports(body) }
     }
 
-    /// Asks until the answer is as it should be.
+    /// Polls `path` until the response satisfies the predicate.
     pub(crate) async fn eventually(
         &self,
         path: &str,
@@ -178,7 +178,7 @@ impl Cluster {
             if is_right(&answer) {
                 return answer;
             }
-            assert!(Instant::now() < deadline, "{path} did not become right: {answer:?}");
+            assert!(Instant::now() < deadline, "timed out polling {path}: {answer:?}");
         }
     }
 

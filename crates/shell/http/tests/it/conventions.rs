@@ -1,4 +1,4 @@
-//! What holds for every endpoint.
+//! Tests behaviour common to all endpoints.
 
 use bytes::Bytes;
 use http::Request;
@@ -20,7 +20,7 @@ async fn methods_paths_and_redirects() {
         ("/v1//catalog/nodes?x=1", "/v1/catalog/nodes?x=1"),
         ("/v1/kv", "/v1/kv/"),
         ("//evil.example/", "/evil.example/"),
-        // Browsers read `/\\` as `//`, and what follows as a host.
+        // Browsers treat `/\\` as `//` and the rest as a host.
         ("//\\evil.example/", "/%5Cevil.example/"),
     ] {
         let answer = cluster.get(path).await;
@@ -38,7 +38,7 @@ async fn methods_paths_and_redirects() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn layouts_headers_and_tenancy() {
+async fn json_formatting_headers_and_tenancy() {
     let cluster = Cluster::with(
         r#"http_config { response_headers { "Access-Control-Allow-Origin" = "*" "Bad Name" = "x" } }"#,
     )
@@ -62,7 +62,7 @@ async fn layouts_headers_and_tenancy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bodies_and_tokens() {
+async fn limits_body_size_and_never_echoes_tokens() {
     let cluster = Cluster::with("limits { kv_max_value_size = 16 }").await;
     let large = cluster.put("/v1/kv/a", &"x".repeat(17)).await;
     let text = "Request body(17 bytes) too large, max size: 16 bytes. See https://developer.hashicorp.com/docs/agent/config/config-files#kv_max_value_size.";
@@ -86,7 +86,7 @@ async fn bodies_and_tokens() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bodies_are_strictly_typed_and_config_entries_are_not() {
+async fn bodies_are_strictly_typed_except_config_entries() {
     let cluster = Cluster::with("").await;
     let service = "/v1/agent/service/register";
     let check = "/v1/agent/check/register";
@@ -162,7 +162,7 @@ async fn bodies_are_strictly_typed_and_config_entries_are_not() {
 }
 
 #[tokio::test]
-async fn the_catalog_takes_any_metadata_of_a_service_and_a_transaction_does_not() {
+async fn catalog_accepts_service_meta_that_txn_rejects() {
     let cluster = Cluster::with("").await;
     let meta = json!({"app.version": "1", "consul-own": "x".repeat(600)});
     let service = json!({"Service": "web", "Meta": meta});

@@ -1,4 +1,4 @@
-//! `{}` and `[]` come back as they were written, as in Consul 1.22; and the exceptions.
+//! Tests that `{}` and `[]` round-trip as in Consul 1.22, and the exceptions.
 
 use serde_json::{Value, json};
 
@@ -14,7 +14,7 @@ async fn put_json(cluster: &Cluster, path: &str, body: &Value) -> Value {
     serde_json::from_str(&put(cluster, path, body).await).unwrap()
 }
 
-/// Asserts that each pointer is present, which indexing does not tell from `null`.
+/// Asserts the value at each JSON pointer. Unlike indexing, distinguishes absent from `null`.
 #[track_caller]
 fn assert_at(response: &Value, pointers: &[&str], expected: &Value) {
     for pointer in pointers {
@@ -31,7 +31,7 @@ fn registration(map: &Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_catalog_prints_maps_as_written_and_only_a_change_raises_an_index() {
+async fn catalog_preserves_empty_maps_and_index_on_rewrite() {
     let cluster = Cluster::with("").await;
     let mut last_index = 0;
     for map in [Value::Null, json!({}), Value::Null] {
@@ -58,7 +58,7 @@ async fn the_catalog_prints_maps_as_written_and_only_a_change_raises_an_index() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_prints_maps_as_written() {
+async fn txn_preserves_empty_maps() {
     let cluster = Cluster::with("").await;
     for map in [Value::Null, json!({})] {
         let node =
@@ -74,7 +74,7 @@ async fn a_transaction_prints_maps_as_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_service_keeps_its_empty_meta_and_tags_and_its_sidecar_inherits_neither() {
+async fn service_preserves_empty_meta_and_tags_but_sidecar_does_not() {
     let cluster = Cluster::with("").await;
     let node_check = json!({"Name": "z", "TTL": "1h"});
     put(&cluster, "/v1/agent/check/register", &node_check).await;
@@ -96,7 +96,7 @@ async fn an_agent_service_keeps_its_empty_meta_and_tags_and_its_sidecar_inherits
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sessions_and_config_entries_print_lists_as_written() {
+async fn sessions_and_config_entries_preserve_empty_lists() {
     let cluster = Cluster::with("").await;
     let defaults =
         json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}});
@@ -147,9 +147,9 @@ async fn sessions_and_config_entries_print_lists_as_written() {
     cluster.agent.shutdown().await;
 }
 
-/// Consul prints `null` for each of these.
+/// Consul returns `null` for each of these.
 #[tokio::test(flavor = "multi_thread")]
-async fn some_absent_lists_are_printed_empty() {
+async fn some_absent_lists_serialize_as_empty() {
     let (cluster, empty) = (Cluster::with("").await, json!([]));
     put(&cluster, "/v1/catalog/register", &registration(&Value::Null)).await;
     let query = json!({"Name": "q", "Service": {"Service": "web"}});
@@ -166,9 +166,9 @@ async fn some_absent_lists_are_printed_empty() {
     cluster.agent.shutdown().await;
 }
 
-/// Consul prints `null` for both.
+/// Consul returns `null` for both.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_expanded_token_without_policies_or_roles_has_empty_lists() {
+async fn expanded_token_has_empty_policy_and_role_lists() {
     let cluster = Cluster::with_token("dc1", "root").await;
     let token = put_json(&cluster, "/v1/acl/token?token=root", &json!({})).await;
     let id = token["AccessorID"].as_str().unwrap();
@@ -177,9 +177,9 @@ async fn an_expanded_token_without_policies_or_roles_has_empty_lists() {
     cluster.agent.shutdown().await;
 }
 
-/// Consul prints `[]` for each of these. The catalog stores absent tags as `[]` too.
+/// Consul returns `[]` for each of these. The catalog stores absent tags as `[]` too.
 #[tokio::test(flavor = "multi_thread")]
-async fn empty_tags_are_null_in_checks_of_a_transaction_and_in_internal_node_rows() {
+async fn empty_tags_are_null_in_txn_checks_and_ui_nodes() {
     let cluster = Cluster::with("").await;
     let mut body = registration(&Value::Null);
     body["Service"]["Tags"] = json!([]);

@@ -1,4 +1,4 @@
-//! Configuration entries on whose settings nothing acts yet, and those that nobody writes.
+//! Tests config entries that have no effect yet or that clients may not write.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::cluster::Cluster;
 
 #[tokio::test]
-async fn an_entry_without_effect_is_kept_and_its_writer_is_told() {
+async fn stores_ineffective_entry_with_warning() {
     let cluster = Cluster::with("").await;
     let entry =
         json!({"Kind": "terminating-gateway", "Name": "edge", "Services": [{"Name": "db"}]});
@@ -23,7 +23,7 @@ async fn an_entry_without_effect_is_kept_and_its_writer_is_told() {
 }
 
 #[tokio::test]
-async fn a_stray_space_is_named() {
+async fn reports_stray_whitespace() {
     let cluster = Cluster::with("").await;
     let kept = cluster.put("/v1/config", r#"{"Kind": "service-defaults", "Name": "e "}"#).await;
     assert!(
@@ -34,7 +34,7 @@ async fn a_stray_space_is_named() {
 }
 
 #[tokio::test]
-async fn kinds_that_nobody_writes_are_refused_as_by_official_agents() {
+async fn rejects_unwritable_kinds_like_consul() {
     let cluster = Cluster::with("").await;
     for (kind, status, text) in [
         ("sameness-group", 500, "sameness-groups are an enterprise-only feature"),
@@ -53,7 +53,7 @@ async fn kinds_that_nobody_writes_are_refused_as_by_official_agents() {
 }
 
 #[tokio::test]
-async fn a_gateways_certificate_is_refused_with_the_key_of_another() {
+async fn rejects_inline_certificate_with_mismatched_key() {
     let cluster = Cluster::with("").await;
     let pair = || {
         let wanted = pki::AgentAuthority {
@@ -78,7 +78,7 @@ async fn a_gateways_certificate_is_refused_with_the_key_of_another() {
 }
 
 #[tokio::test]
-async fn gateways_and_routes_say_what_became_of_them() {
+async fn gateways_and_routes_report_status_conditions() {
     let cluster = Cluster::with("").await;
     let status = async |path: &str| {
         let entry = cluster.get(&format!("/v1/config/{path}")).await.json();
@@ -109,7 +109,7 @@ async fn gateways_and_routes_say_what_became_of_them() {
             "ResolvedRefs=True ResolvedRefs main"
         ]
     );
-    // A client may write back what it has read.
+    // Writing back a read entry leaves it unchanged.
     let read = cluster.get("/v1/config/api-gateway/edge").await.json();
     assert_eq!(cluster.put("/v1/config", &read.to_string()).await.status, 200);
     assert_eq!(cluster.get("/v1/config/api-gateway/edge").await.json(), read);

@@ -1,4 +1,4 @@
-//! Events that users fire.
+//! Tests user events.
 
 use serde_json::{Value, json};
 use tokio::time::{Duration, timeout};
@@ -6,7 +6,7 @@ use tokio::time::{Duration, timeout};
 use crate::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_event_is_heard_by_those_who_are_meant() {
+async fn event_is_delivered_only_if_filters_match() {
     let cluster = Cluster::with("node_name = \"here\"").await;
     assert_eq!(cluster.get("/v1/event/list").await.json(), json!([]));
     let fired = cluster.put("/v1/event/fire/deploy?node=^h", "7").await.json();
@@ -36,7 +36,7 @@ async fn an_event_is_heard_by_those_who_are_meant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_waits_hears_of_the_next_event_of_the_name() {
+async fn blocking_list_wakes_on_next_event_with_name() {
     let cluster = Cluster::with("").await;
     cluster.put("/v1/event/fire/deploy", "1").await;
     let first = cluster.get("/v1/event/list?name=deploy").await;
@@ -50,7 +50,7 @@ async fn whoever_waits_hears_of_the_next_event_of_the_name() {
     let same = cluster.get(&format!("{path}&wait=1ms")).await;
     assert_ne!(same.index(), first.index());
     let last = format!("/v1/event/list?index={}&wait=1ms", same.index());
-    assert_eq!(cluster.get(&last).await.index(), same.index(), "the time is up");
+    assert_eq!(cluster.get(&last).await.index(), same.index(), "the wait times out");
     let path = format!("/v1/event/list?index={}", same.index());
     let waits = cluster.get(&path);
     let ended = async {
@@ -59,12 +59,12 @@ async fn whoever_waits_hears_of_the_next_event_of_the_name() {
     };
     let (answer, ()) = timeout(Duration::from_secs(60), async { tokio::join!(waits, ended) })
         .await
-        .expect("the agent waits for a reader");
+        .expect("shutdown must not wait for a blocking query");
     assert_eq!(answer.status, 503);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_fired_is_refused_in_the_official_words() {
+async fn rejects_invalid_events_with_consul_messages() {
     let cluster = Cluster::with("").await;
     let large = "x".repeat(500);
     for (path, body, status, text) in [

@@ -1,4 +1,4 @@
-//! Gateways and what is behind them.
+//! Tests gateways and their linked services.
 
 use serde_json::{Value, json};
 
@@ -14,7 +14,8 @@ async fn register(cluster: &Cluster, service: Value) {
     assert_eq!(cluster.put("/v1/catalog/register", &body.to_string()).await.status, 200);
 }
 
-/// A cluster with `web` in the mesh and `redis` outside of it, and a gateway in front of each.
+/// Starts a cluster with `web` behind an ingress gateway and the non-mesh `redis` behind a
+/// terminating gateway.
 async fn edges() -> Cluster {
     let cluster = Cluster::with("").await;
     register(&cluster, json!({"Service": "redis", "Port": 6379})).await;
@@ -29,7 +30,7 @@ async fn edges() -> Cluster {
 }
 
 #[tokio::test]
-async fn a_gateway_names_services_or_all_that_it_can_lead_to() {
+async fn gateway_services_expand_wildcard() {
     let cluster = edges().await;
     let named = |rows: &Value| -> Vec<(String, bool)> {
         let rows = rows.as_array().unwrap().iter();
@@ -53,7 +54,7 @@ async fn a_gateway_names_services_or_all_that_it_can_lead_to() {
 }
 
 #[tokio::test]
-async fn callers_from_outside_find_the_gateway_of_a_service() {
+async fn ingress_lookup_returns_gateway_of_service() {
     let cluster = edges().await;
     let found = cluster.get("/v1/health/ingress/web").await.json();
     assert_eq!(
@@ -74,7 +75,7 @@ async fn callers_from_outside_find_the_gateway_of_a_service() {
 }
 
 #[tokio::test]
-async fn a_gateway_shows_who_may_call_what_is_behind_it() {
+async fn lists_intentions_of_gateway_services() {
     let cluster = edges().await;
     for (name, source) in [("redis", "web"), ("web", "in"), ("*", "cron")] {
         let sources = json!([{"Name": source, "Action": "allow"}]);
@@ -92,7 +93,7 @@ async fn a_gateway_shows_who_may_call_what_is_behind_it() {
 }
 
 #[tokio::test]
-async fn a_datacenter_tells_of_its_mesh_gateways() {
+async fn federation_state_lists_mesh_gateways() {
     let cluster = Cluster::with("").await;
     let gateways = "/v1/internal/federation-states/mesh-gateways";
     assert_eq!(cluster.get(gateways).await.json(), json!({}));

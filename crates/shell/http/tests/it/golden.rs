@@ -1,4 +1,4 @@
-//! The recorded walkthrough of the official 1.22 over two clusters, step by step.
+//! Replays a two-cluster walkthrough recorded from Consul 1.22.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -23,11 +23,11 @@ const CHAPTERS: [(&str, &str); 8] = [
     ("08-delete", include_str!("../data/08-delete.txt")),
 ];
 
-/// Headers that depend on the transport, and headers in which ours say more.
+/// Headers excluded from comparison: transport-dependent ones and our extensions.
 const UNCOMPARED: [&str; 11] = [
     "content-length",
     "date",
-    // The recorder left it out.
+    // Not captured by the recorder.
     "vary",
     "x-consul-peer-state",
     "x-consul-peer-freshness",
@@ -40,14 +40,14 @@ const UNCOMPARED: [&str; 11] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_walkthrough_answers_as_the_official_build() {
+async fn walkthrough_matches_consul_recording() {
     let mut clusters = [Cluster::recorded("alpha").await, Cluster::recorded("beta").await];
     let [alpha, beta] = &mut clusters;
     beta.knows(alpha);
     let mut tokens: BTreeMap<String, String> = BTreeMap::new();
     let mut wrong = Vec::new();
     let mut steps = 0;
-    // One deadline for all steps, so that many wrong answers do not take forever.
+    // A shared deadline bounds the run time when many steps mismatch.
     let deadline = Instant::now() + PATIENCE;
     for (chapter, text) in CHAPTERS {
         for mut step in parse(text) {
@@ -72,7 +72,7 @@ async fn the_walkthrough_answers_as_the_official_build() {
     }
 }
 
-/// Sends a write once. Repeats a read until it is right or the deadline has passed.
+/// Sends a write once, or retries a read until it matches or the deadline passes.
 async fn carry_out(cluster: &Cluster, step: &Step, deadline: Instant) -> Answer {
     let mut pace = interval(Duration::from_millis(25));
     loop {
@@ -85,7 +85,7 @@ async fn carry_out(cluster: &Cluster, step: &Step, deadline: Instant) -> Answer 
     }
 }
 
-/// What differs from the recording; `None` if nothing does.
+/// Describes the difference from the recording, if any.
 fn difference(step: &Step, answer: &Answer) -> Option<String> {
     let (recorded, ours) = (recorded_headers(step), our_headers(answer));
     if answer.status != step.status {

@@ -1,4 +1,4 @@
-//! Intentions one by one, as the intention API writes them into config entries.
+//! Tests the intention endpoints, which are backed by config entries.
 
 use serde_json::json;
 
@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 const EXACT: &str = "/v1/connect/intentions/exact?source=web&destination=db";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_intention_is_written_read_and_deleted_by_its_ends() {
+async fn exact_intention_crud() {
     let cluster = Cluster::with("").await;
     assert_eq!(cluster.get(EXACT).await.error(), (404, "Intention not found"));
     let put = cluster.put(EXACT, r#"{"Action": "deny"}"#).await;
@@ -38,7 +38,7 @@ async fn one_intention_is_written_read_and_deleted_by_its_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn intentions_of_the_old_api_have_an_id() {
+async fn legacy_intention_crud_by_id() {
     let cluster = Cluster::with("").await;
     let create = |source: &str| {
         let body = json!({
@@ -69,7 +69,7 @@ async fn intentions_of_the_old_api_have_an_id() {
     let updated = cluster.get(&path).await.json();
     assert_eq!((&updated["SourceName"], &updated["Action"]), (&json!("ui"), &json!("deny")));
     assert_eq!((&updated["CreatedAt"], updated.get("Meta")), (&read["CreatedAt"], None));
-    assert_eq!(update(&path, "api", "db").await.status, 500, "there is one from api already");
+    assert_eq!(update(&path, "api", "db").await.status, 500, "an intention from api already exists");
     let moved = update(&path, "ui", "cache").await;
     assert!(moved.body.starts_with("Cannot modify Destination"), "{moved:?}");
     let nobody = "/v1/connect/intentions/00000000-0000-0000-0000-000000000000";

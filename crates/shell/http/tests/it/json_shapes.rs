@@ -1,4 +1,4 @@
-//! Empty and absent values in responses, as Consul 1.22 prints them.
+//! Tests that empty and absent values are serialized as in Consul 1.22.
 
 use serde_json::{Value, json};
 
@@ -12,7 +12,7 @@ async fn service_of(cluster: &Cluster, query: &Value, name: &str) -> (Value, Val
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_prepared_query_keeps_empty_apart_from_absent() {
+async fn prepared_query_distinguishes_empty_from_absent() {
     let cluster = Cluster::with("").await;
     let service = json!({
         "Service": "web", "SamenessGroup": "",
@@ -31,7 +31,7 @@ async fn a_prepared_query_keeps_empty_apart_from_absent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_legacy_intention_has_a_hash_that_follows_its_content() {
+async fn legacy_intention_hash_tracks_content() {
     let cluster = Cluster::with("").await;
     let mut body = json!({"SourceName": "web", "DestinationName": "db", "Action": "allow"});
     let created = cluster.call("POST", "/v1/connect/intentions", &body.to_string()).await.json();

@@ -1,4 +1,5 @@
-//! Large request bodies: the permission is checked first, and their memory is bounded.
+//! Tests that large request bodies are authorized before they are read, and that their memory use
+//! is bounded.
 
 use std::{
     convert::Infallible,
@@ -18,7 +19,7 @@ use crate::{acl::Guarded, cluster::Cluster};
 
 const TOKEN: &str = "5e11f00d-0000-4000-8000-00000000c0de";
 
-/// A body that announces a size, reports when it is first read, and then waits for its content.
+/// A body that declares a size, signals its first poll, and then waits for its content.
 struct Announced {
     size: u64,
     on_read: Option<oneshot::Sender<()>>,
@@ -56,7 +57,7 @@ fn put<B>(path: &str, token: &str, body: B) -> Request<B> {
     Request::put(path).header("x-consul-token", token).body(body).unwrap()
 }
 
-/// The status for a body of this size, and whether any of it was read.
+/// Sends a body of this size. Returns the status and whether the body was polled.
 async fn attempt(cluster: &Cluster, path: &str, token: &str, size: u64) -> (u16, bool) {
     let (body, read, send) = announced(size);
     drop(send);
@@ -64,7 +65,7 @@ async fn attempt(cluster: &Cluster, path: &str, token: &str, size: u64) -> (u16,
     (status.as_u16(), read.await.is_ok())
 }
 
-/// An agent that denies by default and accepts values of 32 MiB.
+/// Starts a default-deny agent that accepts values of 32 MiB.
 async fn guarded() -> Cluster {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("agent.json");
@@ -80,7 +81,7 @@ async fn guarded() -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_archive_or_a_value_is_not_read_without_the_permission() {
+async fn does_not_read_snapshot_or_value_without_permission() {
     let cluster = guarded().await;
     assert_eq!(attempt(&cluster, "/v1/snapshot", "", 100 << 20).await, (403, false));
     assert_eq!(attempt(&cluster, "/v1/kv/a", "", 32 << 20).await, (403, false));
@@ -95,7 +96,7 @@ async fn an_archive_or_a_value_is_not_read_without_the_permission() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_large_bodies_of_one_client_are_limited_and_others_are_served() {
+async fn limits_large_bodies_per_client() {
     let cluster = guarded().await;
     let mut stalled = Vec::new();
     for _ in 0..8 {
@@ -111,12 +112,12 @@ async fn the_large_bodies_of_one_client_are_limited_and_others_are_served() {
     let (request, send) = stalled.pop().unwrap();
     drop(send);
     request.await.unwrap();
-    assert!(attempt(&cluster, "/v1/txn", "", 32 << 20).await.1, "the budget is given back");
+    assert!(attempt(&cluster, "/v1/txn", "", 32 << 20).await.1, "the budget is released");
     cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_that_is_deleted_during_the_upload_restores_nothing() {
+async fn rejects_restore_if_token_is_deleted_during_upload() {
     let guarded = Guarded::start().await;
     let policies = json!({"Policies": [{"Name": "global-management"}]});
     let token = guarded.put("/v1/acl/token", policies).await;

@@ -1,5 +1,4 @@
-//! The limits on requests (docs/reference/limits.md), and bodies that Go's decoder reads
-//! differently.
+//! Tests request limits (docs/reference/limits.md) and compatibility with Go's decoders.
 
 use std::fs;
 
@@ -78,7 +77,7 @@ async fn request_limits_are_enforced_counted_and_reloaded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dns_request_is_one_read_and_fails_over_the_limit() {
+async fn dns_query_counts_as_one_read_and_servfails_over_limit() {
     const NO_ERROR: u8 = 0;
     const SERVFAIL: u8 = 2;
     let scratch = Scratch::new("dns-limits").unwrap();
@@ -100,7 +99,7 @@ async fn a_dns_request_is_one_read_and_fails_over_the_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn filters_and_templates_read_the_patterns_of_go_within_limits() {
+async fn filters_and_templates_accept_go_regexes_within_limits() {
     let cluster = Cluster::with("").await;
     let node = json!({"Node": "n", "Address": "192.0.2.1", "Service": {"Service": "web"}});
     assert_eq!(cluster.put("/v1/catalog/register", &node.to_string()).await.status, 200);
@@ -124,7 +123,7 @@ async fn filters_and_templates_read_the_patterns_of_go_within_limits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn half_a_surrogate_pair_becomes_a_replacement_character() {
+async fn lone_surrogate_becomes_replacement_character() {
     let cluster = Cluster::with("").await;
     cluster.put("/v1/agent/check/register", r#"{"Name": "disk", "TTL": "10m"}"#).await;
     let report = r#"{"Status": "passing", "Output": "\ud83d\ude00 \ud83d"}"#;
@@ -133,7 +132,7 @@ async fn half_a_surrogate_pair_becomes_a_replacement_character() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_that_cannot_be_decoded_is_no_conflict() {
+async fn undecodable_txn_returns_400() {
     let cluster = Cluster::with("").await;
     let set = |value: &str| json!({"KV": {"Verb": "set", "Key": "a", "Value": value}});
     let bad = cluster.put("/v1/txn", &json!([set("YQ=="), set("plain text")]).to_string()).await;

@@ -1,4 +1,4 @@
-//! Over real sockets: what clients see of connections, and how they end.
+//! Tests connection handling and shutdown over real sockets.
 
 use std::net::SocketAddr;
 
@@ -14,14 +14,14 @@ use tokio::{
 
 use crate::cluster::Cluster;
 
-/// A cluster with its API on a socket.
+/// Starts a cluster that serves its API on a TCP socket.
 async fn served(settings: &str) -> (Cluster, SocketAddr) {
     let cluster = Cluster::with(settings).await;
     let address = serve(&cluster).await;
     (cluster, address)
 }
 
-/// Puts the API of a cluster on a socket.
+/// Serves the cluster's API on a new TCP socket.
 async fn serve(cluster: &Cluster) -> SocketAddr {
     let listener = TcpListener::bind(("127.0.0.1", ports::one())).await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -33,7 +33,7 @@ async fn serve(cluster: &Cluster) -> SocketAddr {
 async fn exchange(stream: &mut TcpStream, request: &[u8]) -> String {
     stream.write_all(request).await.unwrap();
     let mut answer = Vec::new();
-    // An error only means that the connection was cut; what came before it counts.
+    // An error only means a connection reset; keep the bytes read before it.
     let _ = timeout(PATIENCE, stream.read_to_end(&mut answer)).await.expect("the connection ends");
     String::from_utf8_lossy(&answer).into_owned()
 }
@@ -41,7 +41,7 @@ async fn exchange(stream: &mut TcpStream, request: &[u8]) -> String {
 const LAST: &str = "Host: x\r\nConnection: close\r\n\r\n";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_are_kept_and_headers_spelled_as_go_does() {
+async fn keeps_connections_alive_and_title_cases_headers() {
     let (cluster, address) = served("").await;
     let mut stream = TcpStream::connect(address).await.unwrap();
     let two =
@@ -61,7 +61,7 @@ async fn connections_are_kept_and_headers_spelled_as_go_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_are_read_as_people_type_them() {
+async fn accepts_unescaped_targets_and_validates_host() {
     let (cluster, address) = served("").await;
     let service = r#"{"Name":"grün","Tags":["<1>"],"Port":80}"#;
     assert_eq!(cluster.put("/v1/agent/service/register", service).await.status, 200);
@@ -86,13 +86,13 @@ async fn requests_are_read_as_people_type_them() {
     }
     let mut stream = TcpStream::connect(address).await.unwrap();
     let answer = exchange(&mut stream, b"GET /v1/status/leader HTTP/1.0\r\n\r\n").await;
-    assert!(answer.starts_with("HTTP/1.0 200 "), "load balancers check so: {answer}");
+    assert!(answer.starts_with("HTTP/1.0 200 "), "load balancers use HTTP/1.0 health checks: {answer}");
     cluster.agent.shutdown().await;
 }
 
-/// Runs on one thread with virtual time, which jumps to the next moment that somebody waits for.
+/// Runs single-threaded on paused time, which auto-advances to the next timer.
 #[tokio::test]
-async fn a_head_that_does_not_come_is_given_up_after_two_minutes() {
+async fn incomplete_head_times_out_after_two_minutes() {
     let (cluster, address) = served("").await;
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\nX-Ha").await.unwrap();
@@ -108,13 +108,13 @@ async fn a_head_that_does_not_come_is_given_up_after_two_minutes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_client_cannot_take_all_connections() {
+async fn enforces_per_client_connection_limit() {
     let (cluster, address) = served("limits { http_max_conns_per_client = 1 }").await;
     let request = format!("GET /v1/status/leader HTTP/1.1\r\n{LAST}");
     let mut first = TcpStream::connect(address).await.unwrap();
     first.write_all(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     first.read_exact(&mut [0; 12]).await.unwrap();
-    // The limit is for the whole API, however many sockets it has.
+    // The limit is shared by all listeners of the API.
     for address in [address, serve(&cluster).await] {
         let mut second = TcpStream::connect(address).await.unwrap();
         let refused = exchange(&mut second, b"").await;
@@ -127,7 +127,7 @@ async fn one_client_cannot_take_all_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stopping_ends_blocked_reads_and_idle_connections() {
+async fn shutdown_ends_blocking_queries_and_idle_connections() {
     let (cluster, address) = served("").await;
     let index = cluster.get("/v1/kv/a").await.index();
     let mut idle = TcpStream::connect(address).await.unwrap();
@@ -139,5 +139,5 @@ async fn stopping_ends_blocked_reads_and_idle_connections() {
     let (answer, ()) = stopped.await.expect("the agent stops");
     assert_eq!(answer.error(), (503, "the agent is shutting down"));
     exchange(&mut idle, b"").await;
-    assert!(TcpStream::connect(address).await.is_err(), "nobody listens any more");
+    assert!(TcpStream::connect(address).await.is_err(), "the listener is closed");
 }

@@ -1,5 +1,5 @@
-//! The HTTP API over real agents that keep everything in memory: against recorded answers of the
-//! official build, and where ours must differ or says more.
+//! Integration tests of the HTTP API against in-memory agents, covering compatibility with recorded
+//! Consul responses and our deliberate differences.
 
 mod acl;
 mod callers;

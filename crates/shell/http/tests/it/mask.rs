@@ -1,20 +1,19 @@
-//! Masks what differs between any two recordings, on both sides: identifiers, indexes, times,
-//! certificates, tokens, versions.
+//! Masks values that vary between runs: IDs, indexes, times, certificates, tokens and versions.
 
 use serde_json::{Map, Value};
 
-/// Stands for a masked text.
+/// Placeholder for a masked string.
 const MASKED: &str = "*";
 /// Keys whose values are indexes.
 const INDEXES: [&str; 4] = ["CreateIndex", "ModifyIndex", "LastIndex", "Index"];
-/// Keys whose values depend on the moment or are random.
+/// Keys whose values are time-dependent or random.
 const MOMENTS: [&str; 5] =
     ["LastHeartbeat", "LastReceive", "LastSend", "PeeringToken", "SerialNumber"];
-/// The hash of a config entry is over structs of the official build; virtual addresses are not here
-/// yet.
+/// Keys dropped before comparison: Consul hashes its own Go structs, and virtual IPs are not
+/// compared.
 const LEFT_OUT: [&str; 2] = ["Hash", "consul-virtual"];
 
-/// A body for comparing: JSON is masked, any other text only loses its identifiers.
+/// Normalizes a body for comparison. JSON is fully masked; in plain text, only UUIDs are.
 pub(crate) fn body(text: &str, sort_lists: bool) -> Value {
     match serde_json::from_str(text) {
         Ok(json) => value(json, sort_lists),
@@ -40,8 +39,7 @@ fn value(json: Value, sort_lists: bool) -> Value {
 
 /// Masks an object; its keys are sorted.
 fn object(map: Map<String, Value>, sort_lists: bool) -> Map<String, Value> {
-    // Whether this is the check of a proxy's port. It first runs at a random moment, so its output
-    // differs.
+    // A proxy's port check first runs at a random time, so its output varies.
     let runs =
         map.get("CheckID").and_then(Value::as_str).is_some_and(|id| id.ends_with("-proxy:1"));
     let mut pairs: Vec<(String, Value)> = map
@@ -74,7 +72,7 @@ fn masked(text: &str) -> String {
     }
 }
 
-/// Every UUID becomes a star.
+/// Replaces every UUID with `*`.
 fn identifiers(text: &str) -> String {
     let mut rest = text;
     let mut result = String::new();
@@ -107,7 +105,7 @@ fn is_time(text: &str) -> bool {
 }
 
 #[test]
-fn only_what_varies_is_masked() {
+fn masks_only_volatile_values() {
     let a = r#"{"ID":"1f8caec7-8465-d58c-2783-68251ea7f217","CreateIndex":7,"Name":"x","Hash":1}"#;
     let b = r#"{"Name":"x","ID":"00000000-8465-d58c-2783-68251ea7f217","CreateIndex":9}"#;
     assert_eq!(body(a, false), body(b, false));

@@ -1,9 +1,9 @@
-//! Joining and expelling where a cluster is one server.
+//! Tests join and force-leave on a single-server cluster.
 
 use crate::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_can_join_and_expel_itself_only() {
+async fn join_and_force_leave_accept_only_local_server() {
     let cluster = Cluster::with("node_name = \"alpha\"").await;
     for path in [
         "/v1/agent/join/127.0.0.1",
@@ -24,7 +24,7 @@ async fn a_server_can_join_and_expel_itself_only() {
     assert_eq!(unknown.error(), (500, "agent: No node found with name 'beta'"));
     let members = cluster.get("/v1/agent/members").await.json();
     assert_eq!((members[0]["Name"].as_str(), &members[0]["Status"]), (Some("alpha"), &1.into()));
-    // What `consul members -wan` sends.
+    // The request that `consul members -wan` sends.
     let wan = cluster.get("/v1/agent/members?segment=_all&wan=1").await;
     assert_eq!((wan.status, wan.json()[0]["Name"].as_str()), (200, Some("alpha.dc1")));
     let segment = cluster.get("/v1/agent/members?segment=a&wan=1").await;

@@ -1,4 +1,4 @@
-//! What stands ready for a service's proxy: its certificate and its plan.
+//! Tests the leaf certificate and plan endpoints used by proxies.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 const LEAF: &str = "/v1/agent/connect/ca/leaf/web";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_is_kept_until_there_is_another_root() {
+async fn leaf_is_cached_until_root_rotation() {
     let cluster = Cluster::with("").await;
     let first = cluster.get(LEAF).await;
     let leaf = first.json();
@@ -23,7 +23,7 @@ async fn a_certificate_is_kept_until_there_is_another_root() {
     assert_eq!(identity.uri(), leaf["ServiceURI"]);
     assert_eq!(cluster.get(LEAF).await.json(), leaf);
 
-    // A blocked reader hears of the next one.
+    // A blocking query returns the renewed certificate.
     let blocked = format!("{LEAF}?index={}&wait=60s", first.index());
     let rotated =
         json!({"Provider": "consul", "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": 384}});
@@ -39,7 +39,7 @@ async fn a_certificate_is_kept_until_there_is_another_root() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_plan_follows_the_registration_and_the_intentions() {
+async fn plan_tracks_registration_and_intentions() {
     let cluster = Cluster::with("").await;
     let path = "/v1/agent/connect/plan/web-sidecar-proxy";
     let none = cluster.get(path).await;
@@ -71,7 +71,7 @@ async fn a_plan_follows_the_registration_and_the_intentions() {
         tokio::join!(blocked(plan.index()), cluster.put(exact, r#"{"Action": "deny"}"#));
     assert_eq!(next["Inbound"]["Rules"][0]["Source"]["Name"], "api");
 
-    // A proxy may say itself what it does.
+    // A proxy can also post its own configuration.
     let mut sidecar = json!({
         "Service": "web", "Tenancy": next["Tenancy"], "Listen": null,
         "Application": next["Inbound"]["Application"],

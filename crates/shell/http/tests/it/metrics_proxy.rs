@@ -1,4 +1,4 @@
-//! Metrics for web pages, from a backend that the agent asks for them.
+//! Tests the UI metrics proxy.
 
 use std::sync::{Arc, Mutex};
 
@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 
 const PROXY: &str = "/v1/internal/ui/metrics-proxy";
 
-/// A backend that notes what it is asked, and its port.
+/// Starts a mock backend. Returns its port and the recorded requests.
 async fn backend(tasks: &mut JoinSet<()>) -> (u16, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -34,7 +34,7 @@ async fn backend(tasks: &mut JoinSet<()>) -> (u16, Arc<Mutex<Vec<String>>>) {
 }
 
 #[tokio::test]
-async fn only_the_configured_backend_is_asked_and_only_for_what_is_allowed() {
+async fn proxies_only_allowed_paths_to_configured_backend() {
     let mut tasks = JoinSet::new();
     let (port, seen) = backend(&mut tasks).await;
     let cluster = Cluster::with(&format!(
@@ -55,7 +55,7 @@ async fn only_the_configured_backend_is_asked_and_only_for_what_is_allowed() {
 }
 
 #[tokio::test]
-async fn without_a_backend_nothing_is_fetched() {
+async fn returns_404_when_proxy_or_ui_is_disabled() {
     let cluster = Cluster::with("").await;
     let off = cluster.get(&format!("{PROXY}/x")).await;
     assert_eq!(off.error(), (404, "Metrics proxy is not enabled"));

@@ -1,4 +1,4 @@
-//! What operators look at: the metrics, the log, the CA's settings.
+//! Tests the metrics, log monitor, CA configuration and usage endpoints.
 
 use std::time::SystemTime;
 
@@ -12,7 +12,7 @@ use tracing::Level;
 
 use crate::{cluster::Cluster, peers::peered};
 
-/// The rows of a list of metrics that have this name.
+/// Returns the rows of `list` with this metric name.
 fn named(metrics: &Value, list: &str, name: &str) -> Vec<Value> {
     let rows = metrics[list].as_array().unwrap().iter();
     rows.filter(|row| row["Name"] == name).cloned().collect()
@@ -24,7 +24,7 @@ async fn metrics_count_requests_commands_and_rows() {
     let cluster = Cluster::with(settings).await;
     cluster.put("/v1/kv/a", "1").await;
     let is_put = |row: &Value| row["Labels"] == json!({"method": "PUT", "path": "v1_kv_"});
-    // What was counted is told until the next ten seconds are over.
+    // Samples are reported until the next 10-second interval ends.
     let path = "/v1/agent/metrics";
     let metrics = cluster.eventually(path, |answer| {
         named(&answer.json(), "Samples", "consul.api.http").iter().any(is_put)
@@ -55,14 +55,14 @@ async fn metrics_count_requests_commands_and_rows() {
     assert!(reason.starts_with("Prometheus is not enabled since its retention time"), "{reason}");
     let metrics = cluster.get(path).await;
     assert!(!metrics.body.contains("consul.api.http"), "{metrics:?}");
-    // Gauges have the machine's name in theirs.
+    // Gauge names include the host name.
     assert!(metrics.body.contains(".runtime.alloc_bytes"), "{metrics:?}");
     assert!(!metrics.body.contains("\"consul.runtime.alloc_bytes"), "{metrics:?}");
     cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broken_peering_shows_in_the_metrics() {
+async fn metrics_report_unhealthy_peering() {
     let (alpha, beta) = peered().await;
     let gauge = |metrics: &Value, name: &str| {
         let all = metrics["Gauges"].as_array().unwrap().iter();
@@ -86,7 +86,7 @@ async fn a_broken_peering_shows_in_the_metrics() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_log_is_followed_until_the_agent_stops() {
+async fn monitor_streams_log_until_shutdown() {
     let cluster = Cluster::with("").await;
     let feed = LogFeed::default();
     cluster.agent.publishes_log_to(feed.clone());
@@ -107,7 +107,7 @@ async fn the_log_is_followed_until_the_agent_stops() {
     assert!(answer.body_mut().frame().await.is_none(), "the stream ends with the agent");
 }
 
-/// Settings with a root of the operator's own.
+/// Builds a CA configuration with an operator-supplied root.
 fn own_root(without_cross_signing: Option<bool>) -> String {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
     let own = pki::new_root("elsewhere", &CaSettings::default(), now).unwrap();
@@ -119,7 +119,7 @@ fn own_root(without_cross_signing: Option<bool>) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_authority_says_how_it_is_set_and_takes_other_settings() {
+async fn reads_and_updates_ca_configuration() {
     let cluster = Cluster::with("").await;
     let answer = cluster.get("/v1/connect/ca/configuration").await;
     assert!(!answer.headers.contains_key("x-consul-index"), "{answer:?}");
@@ -131,9 +131,9 @@ async fn the_authority_says_how_it_is_set_and_takes_other_settings() {
 
     let set = async |body: &str| cluster.put("/v1/connect/ca/configuration", body).await;
     let read = answer.json()["ModifyIndex"].as_u64().unwrap();
-    // What was read can be written back. Only a change of the key's settings makes a new root.
+    // The configuration round-trips. Only a change of key settings rotates the root.
     assert_eq!(set(&answer.body).await.status, 200);
-    // Also with a default that was left out: nothing is written, and the index stays good.
+    // Spelling out a default is also a no-op that leaves the index unchanged.
     let mut named = answer.json();
     named["Config"]["PrivateKeyBits"] = 256.into();
     assert_eq!(set(&named.to_string()).await.status, 200);
@@ -160,7 +160,7 @@ async fn the_authority_says_how_it_is_set_and_takes_other_settings() {
     assert_eq!(own.status, 200, "{own:?}");
     let third = roots().await;
     assert_eq!(third["Roots"].as_array().map(Vec::len), Some(3));
-    // The second root has signed the third, and the first the second.
+    // The second root cross-signed the third, and the first cross-signed the second.
     assert_eq!(third["Roots"][2]["IntermediateCerts"].as_array().map(Vec::len), Some(2));
     let shown = cluster.get("/v1/connect/ca/configuration").await;
     assert!(shown.body.contains("(kept)") && !shown.body.contains("PRIVATE KEY"), "{shown:?}");
@@ -203,7 +203,7 @@ async fn the_authority_says_how_it_is_set_and_takes_other_settings() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn usage_counts_instances_by_what_they_are_to_the_mesh() {
+async fn usage_counts_instances_by_mesh_kind() {
     let cluster = Cluster::with("").await;
     for (id, service, more) in [
         ("redis1", "redis", "{}"),
@@ -223,7 +223,7 @@ async fn usage_counts_instances_by_what_they_are_to_the_mesh() {
     }
     let answer = cluster.get("/v1/operator/usage").await;
     let usage = &answer.json()["Usage"]["dc1"];
-    // The server itself counts as a service, but is not billed.
+    // The server counts as a service but is not billable.
     assert_eq!((&usage["Services"], &usage["ServiceInstances"]), (&4.into(), &5.into()));
     assert_eq!((&usage["BillableServiceInstances"], &usage["Nodes"]), (&3.into(), &2.into()));
     let of_mesh = &usage["ConnectServiceInstances"];

@@ -1,4 +1,4 @@
-//! What operators ask about the servers, and what they change.
+//! Tests the autopilot, Raft and keyring operator endpoints.
 
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 const CONFIGURATION: &str = "/v1/operator/autopilot/configuration";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_settings_of_autopilot_begin_as_configured_and_are_the_clusters_own() {
+async fn autopilot_config_starts_from_agent_config_and_supports_cas() {
     let cluster =
         Cluster::with("autopilot { min_quorum = 3 last_contact_threshold = \"1s\" }").await;
     let first = cluster.eventually(CONFIGURATION, |answer| answer.status == 200).await.json();
@@ -21,7 +21,7 @@ async fn the_settings_of_autopilot_begin_as_configured_and_are_the_clusters_own(
     let changed = cluster.put(&current, r#"{"MaxTrailingLogs": 500, "ModifyIndex": 1}"#).await;
     assert_eq!(changed.json(), json!(true));
     let second = cluster.get(CONFIGURATION).await.json();
-    // What is left out gets its default, not what held before.
+    // Omitted fields reset to their defaults.
     assert_eq!((&second["MaxTrailingLogs"], &second["MinQuorum"]), (&500.into(), &0.into()));
     assert_eq!(second["CreateIndex"], first["CreateIndex"]);
 
@@ -42,7 +42,7 @@ async fn the_settings_of_autopilot_begin_as_configured_and_are_the_clusters_own(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_only_server_is_well_and_stays() {
+async fn single_server_is_healthy_and_cannot_be_removed() {
     let cluster = Cluster::with("node_name = \"s1\"").await;
     let health = cluster.get("/v1/operator/autopilot/health").await;
     let server = &health.json()["Servers"][0];
@@ -72,7 +72,7 @@ async fn the_only_server_is_well_and_stays() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_of_gossip_are_changed_in_both_pools() {
+async fn keyring_operations_apply_to_lan_and_wan() {
     const PATH: &str = "/v1/operator/keyring";
     const OLD: &str = "d8wu8CSUrqgtjVsvcBPmhQ==";
     const NEW: &str = "qxycTi/SsePj/TZzCBmNXw==";
@@ -114,7 +114,7 @@ async fn keys_of_gossip_are_changed_in_both_pools() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restored_archive_without_settings_of_autopilot_leaves_them_as_they_are() {
+async fn restore_applies_autopilot_config_from_consul_snapshot() {
     let cluster = Cluster::with("autopilot { min_quorum = 3 }").await;
     let before = cluster.eventually(CONFIGURATION, |answer| answer.status == 200).await.json();
     let archive = include_bytes!("../../../../pure/state/tests/archives/1.22-accepts.snap");
@@ -122,7 +122,7 @@ async fn a_restored_archive_without_settings_of_autopilot_leaves_them_as_they_ar
     let restored = cluster.send(request).await;
     assert_eq!(restored.status, 200, "{restored:?}");
     let after = cluster.get(CONFIGURATION).await.json();
-    // Official archives have settings of their own, which count.
+    // Consul snapshots carry their own autopilot settings, which take effect.
     assert_eq!((&before["MinQuorum"], &after["MinQuorum"]), (&3.into(), &0.into()));
     assert_eq!(after["LastContactThreshold"], "200ms");
     let left_out = restored.headers.get("x-consul-warning").cloned().unwrap_or_default();

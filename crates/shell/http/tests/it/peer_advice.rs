@@ -1,9 +1,9 @@
-//! Errors about peers name the cause and the remedy.
+//! Tests that errors about peers state the cause and the fix.
 
 use crate::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_destination_in_a_peer_is_decided_by_that_cluster() {
+async fn rejects_intention_with_peer_destination() {
     let cluster = Cluster::with("").await;
     for (method, endpoint) in [("GET", "check"), ("PUT", "exact"), ("DELETE", "exact")] {
         let path =
@@ -18,7 +18,7 @@ async fn a_destination_in_a_peer_is_decided_by_that_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_intention_is_found_by_every_spelling_that_would_replace_it() {
+async fn exact_intention_lookup_is_case_insensitive() {
     let cluster = Cluster::with("").await;
     let exact =
         |name| format!("/v1/connect/intentions/exact?source=peer:east/web&destination={name}");

@@ -1,10 +1,10 @@
-//! What the official build does not answer, or answers about the wrong cluster.
+//! Tests peering behaviour that Consul lacks or reports for the wrong cluster.
 
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 
-/// `beta` imports `web` of `alpha`, which it calls `east`.
+/// Starts two peered clusters: `beta` imports `web` from `alpha`, under the peer name `east`.
 pub(crate) async fn peered() -> (Cluster, Cluster) {
     let (alpha, beta) = (Cluster::recorded("alpha").await, Cluster::recorded("beta").await);
     let service =
@@ -22,9 +22,9 @@ pub(crate) async fn peered() -> (Cluster, Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_read_honours_the_peer() {
+async fn all_reads_honor_peer_parameter() {
     let (alpha, beta) = peered().await;
-    // The proof that the rows are current arrives a moment after them.
+    // The freshness proof arrives shortly after the rows.
     let proved = "/v1/health/service/?peer=east";
     beta.eventually(proved, |answer| {
         answer.headers.get("x-consul-peer-freshness").is_some_and(|kind| kind == "verified")
@@ -56,7 +56,7 @@ async fn every_read_honours_the_peer() {
     }
     assert_eq!(rows("/v1/catalog/services?peer=east").await, json!({"web": ["t"]}));
     assert_eq!(rows("/v1/catalog/node/alpha-node?peer=east").await["Node"]["PeerName"], "east");
-    // Imported services do not show up among our own.
+    // Imported services do not appear in local queries.
     assert_eq!(rows("/v1/catalog/service/web").await, json!([]));
     assert_eq!(rows("/v1/catalog/node/alpha-node").await, Value::Null);
 
@@ -75,7 +75,7 @@ async fn every_read_honours_the_peer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peering_that_is_off_says_how_to_turn_it_on() {
+async fn endpoints_fail_when_peering_is_disabled() {
     let cluster = Cluster::with("peering { enabled = false }").await;
     for (method, path, body) in [
         ("GET", "/v1/peerings", ""),
@@ -94,7 +94,7 @@ async fn peering_that_is_off_says_how_to_turn_it_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_that_names_an_address_without_a_listener_says_so() {
+async fn warns_when_token_address_has_no_listener() {
     let there = Cluster::with("advertise_addr = \"198.51.100.7\"").await;
     let request = r#"{"PeerName":"west"}"#;
     let answer = there.call("POST", "/v1/peering/token", request).await;
@@ -106,7 +106,7 @@ async fn a_token_that_names_an_address_without_a_listener_says_so() {
     );
     assert!(warning.starts_with(&expected), "{warning}");
     assert!(warning.contains("-server-external-addresses"), "{warning}");
-    // No warning for an address that the operator names: there may be a proxy behind it.
+    // No warning for an explicit external address, which may be a proxy.
     let request = r#"{"PeerName":"west","ServerExternalAddresses":["lb.example.com:8503"]}"#;
     let answer = there.call("POST", "/v1/peering/token", request).await;
     assert_eq!((answer.status, answer.headers.get("x-consul-warning")), (200, None));
@@ -118,7 +118,7 @@ async fn a_token_that_names_an_address_without_a_listener_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_export_that_leads_nowhere_is_written_and_pointed_out() {
+async fn warns_on_export_of_unknown_service_or_peer() {
     let cluster = Cluster::with("").await;
     assert_eq!(cluster.put("/v1/agent/service/register", r#"{"Name":"web"}"#).await.status, 200);
     assert_eq!(
@@ -144,7 +144,7 @@ async fn an_export_that_leads_nowhere_is_written_and_pointed_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_external_address_without_a_port_is_refused_where_it_is_typed() {
+async fn rejects_external_address_without_port() {
     let cluster = Cluster::with("").await;
     let request = r#"{"PeerName":"west","ServerExternalAddresses":["lb.example.com"]}"#;
     let answer = cluster.call("POST", "/v1/peering/token", request).await;
@@ -156,9 +156,9 @@ async fn an_external_address_without_a_port_is_refused_where_it_is_typed() {
     cluster.agent.shutdown().await;
 }
 
-/// `curl -f` on this path is the check of the connection.
+/// `curl -f` on this path serves as a health check of the peering.
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_service_name_health_answers_for_the_connection() {
+async fn health_without_service_name_reports_peering_status() {
     let (alpha, beta) = peered().await;
     let check = "/v1/health/service/?peer=east";
     assert_eq!(beta.get(check).await.status, 200);
@@ -167,18 +167,18 @@ async fn without_a_service_name_health_answers_for_the_connection() {
     assert_eq!(lost.status, 503);
     assert!(lost.body.starts_with("peering east is FAILING: "), "{lost:?}");
     assert_eq!(lost.body.trim_end().lines().count(), 1);
-    // What is there goes on being served.
+    // Data that was already imported is still served.
     let served = beta.get("/v1/health/service/web?peer=east").await;
     assert!(served.status == 200 && served.body.contains("web"), "{served:?}");
     beta.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peerings_are_listed_with_a_slash_and_of_every_partition() {
+async fn lists_peerings_with_trailing_slash_and_across_partitions() {
     let cluster = Cluster::with("").await;
     assert_eq!(cluster.put("/v1/partition", r#"{"Name":"team"}"#).await.status, 200);
     for partition in ["default", "team"] {
-        // `Peer` is taken for `PeerName`.
+        // `Peer` is an alias for `PeerName`.
         let body = json!({"Peer": "west", "Partition": partition}).to_string();
         assert_eq!(cluster.call("POST", "/v1/peering/token", &body).await.status, 200);
     }
@@ -202,7 +202,7 @@ async fn peerings_are_listed_with_a_slash_and_of_every_partition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_names_the_plain_port_behind_the_other_where_it_can_be_reached() {
+async fn token_lists_plaintext_port_last_if_reachable() {
     for (settings, ports) in [("", 1), ("client_addr = \"0.0.0.0\"", 2)] {
         let cluster = Cluster::with(&format!("advertise_addr = \"198.51.100.7\" {settings}")).await;
         let answer = cluster.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
@@ -218,7 +218,7 @@ async fn a_token_names_the_plain_port_behind_the_other_where_it_can_be_reached()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_address_for_other_networks_is_in_the_token_and_in_the_catalog() {
+async fn wan_address_appears_in_token_and_catalog() {
     let settings = "advertise_addr_wan = \"198.51.100.7\" advertise_addr_ipv6 = \"2001:db8::7\"";
     let cluster = Cluster::with(settings).await;
     let answer = cluster.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
@@ -236,12 +236,12 @@ async fn the_address_for_other_networks_is_in_the_token_and_in_the_catalog() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_for_this_machine_only_says_so_and_so_does_who_dials_itself() {
+async fn warns_on_loopback_token_and_rejects_self_dial() {
     let (here, there) = (Cluster::recorded("alpha").await, Cluster::recorded("beta").await);
     let answer = there.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
     let warning = &answer.headers["x-consul-warning"];
     assert!(warning.contains("which no other machine can reach"), "{warning}");
-    // As if both had the same port, on two machines.
+    // Simulates two hosts that use the same port.
     let text = answer.json()["PeeringToken"].as_str().unwrap().to_owned();
     let mut token = model::PeeringToken::decode(&text).unwrap();
     let port = here.agent.config().ports.grpc_tls.unwrap();

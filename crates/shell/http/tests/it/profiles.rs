@@ -1,5 +1,5 @@
-//! `/debug/pprof/`, as far as the agent answers by itself. What its observer sees needs the real
-//! binary: see the tests of the whole product.
+//! Tests the in-process parts of `/debug/pprof/`. Profiles that need the observer process are
+//! covered by the end-to-end tests.
 
 use std::{
     fs,
@@ -16,7 +16,7 @@ use tracing::Level;
 use crate::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn profiles_are_there_where_they_are_switched_on() {
+async fn serves_profiles_only_with_enable_debug() {
     let cluster = Cluster::with("enable_debug = false").await;
     for path in ["/debug/pprof/", "/debug/pprof/heap", "/debug/pprof/nothing"] {
         assert_eq!(cluster.get(path).await.error(), (404, ""), "{path}");
@@ -47,7 +47,7 @@ async fn profiles_are_there_where_they_are_switched_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reload_switches_profiles_off() {
+async fn reload_disables_profiles() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("debug.hcl");
     let write = |on: bool| fs::write(&file, format!("enable_debug = {on}")).unwrap();
@@ -61,7 +61,7 @@ async fn a_reload_switches_profiles_off() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_trace_has_threads_requests_and_the_log() {
+async fn trace_contains_threads_requests_and_logs() {
     let cluster = Cluster::with("").await;
     let feed = LogFeed::default();
     cluster.agent.publishes_log_to(feed.clone());

@@ -1,4 +1,4 @@
-//! Prepared queries and network coordinates as clients see them.
+//! Tests prepared queries and network coordinates.
 
 use serde_json::{Value, json};
 
@@ -19,7 +19,7 @@ async fn register(cluster: &Cluster, nodes: &[&str]) {
 }
 
 #[tokio::test]
-async fn a_query_is_made_read_changed_executed_and_deleted() {
+async fn prepared_query_crud_and_execute() {
     let cluster = Cluster::with("").await;
     register(&cluster, &["n1"]).await;
     let id = create(&cluster, &json!({"Name": "geo", "Service": {"Service": "web"}})).await;
@@ -40,7 +40,7 @@ async fn a_query_is_made_read_changed_executed_and_deleted() {
     assert_eq!(read.json(), wanted);
     assert_eq!(cluster.get("/v1/query").await.json(), wanted);
 
-    // An answer can be changed and sent back.
+    // A read result can be modified and written back.
     let mut changed = wanted[0].clone();
     changed["DNS"]["TTL"] = "10s".into();
     let updated = cluster.put(&path, &changed.to_string()).await;
@@ -64,7 +64,7 @@ async fn a_query_is_made_read_changed_executed_and_deleted() {
 }
 
 #[tokio::test]
-async fn queries_that_cannot_be_are_refused_in_one_line() {
+async fn rejects_invalid_queries_with_one_line_errors() {
     let cluster = Cluster::with("").await;
     let id = "bb402b62-edb1-4e2a-ad54-bdec1d4a27c8";
     let path = format!("/v1/query/{id}");
@@ -91,7 +91,7 @@ async fn queries_that_cannot_be_are_refused_in_one_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_query_fails_over_to_a_peer_and_says_how_fresh_that_is() {
+async fn query_fails_over_to_peer_and_reports_its_state() {
     let (alpha, beta) = peered().await;
     let targets = json!([{"Datacenter": "dc9"}, {"Peer": "east"}]);
     let service = json!({"Service": "web", "Failover": {"Targets": targets}});
@@ -102,7 +102,7 @@ async fn a_query_fails_over_to_a_peer_and_says_how_fresh_that_is() {
     let told = ["PeerName", "Datacenter", "Failovers"].map(|name| &found[name]);
     assert_eq!(told, [&json!("east"), &json!(""), &json!(1)]);
     assert_eq!(answer.headers["x-consul-peer-state"], "ACTIVE");
-    // What is here goes before what is there.
+    // Local instances take precedence over failover targets.
     register(&beta, &["n1"]).await;
     let found = beta.get("/v1/query/web/execute").await.json();
     assert_eq!(
@@ -123,7 +123,7 @@ async fn place(cluster: &Cluster, node: &str, place: f64) {
 }
 
 #[tokio::test]
-async fn coordinates_are_kept_and_order_what_is_near() {
+async fn stores_coordinates_and_sorts_by_near() {
     let cluster = Cluster::with("node_name = \"own\"").await;
     register(&cluster, &["a", "b", "c", "unknown"]).await;
     for (node, at) in [("a", 1.0), ("b", 9.0), ("c", 2.0), ("own", 10.0), ("nobody", 1.0)] {
@@ -163,7 +163,7 @@ async fn coordinates_are_kept_and_order_what_is_near() {
 }
 
 #[tokio::test]
-async fn coordinates_that_mean_nothing_are_refused_and_so_are_all_when_they_are_off() {
+async fn rejects_invalid_or_disabled_coordinates() {
     let cluster = Cluster::with("").await;
     for (coordinate, text) in [
         (json!({"Vec": [0]}), "incompatible coordinate"),
@@ -183,7 +183,7 @@ async fn coordinates_that_mean_nothing_are_refused_and_so_are_all_when_they_are_
 }
 
 #[tokio::test]
-async fn an_agent_tells_after_a_while_where_it_is() {
+async fn agent_publishes_its_coordinate_after_delay() {
     let cluster = Cluster::with("node_name = \"own\"").await;
     assert_eq!(cluster.get("/v1/coordinate/nodes").await.json(), json!([]));
     tokio::time::pause();
@@ -196,7 +196,7 @@ async fn an_agent_tells_after_a_while_where_it_is() {
 }
 
 #[tokio::test]
-async fn each_partition_has_its_own_queries() {
+async fn queries_are_scoped_to_partition() {
     let cluster = Cluster::with("").await;
     assert_eq!(cluster.put("/v1/partition", r#"{"Name":"team"}"#).await.status, 200);
     let row = json!({"Node": "n", "Address": "10.0.0.1", "Service": {"Service": "web"}});

@@ -1,4 +1,4 @@
-//! Reading and writing: waiting for changes, keys, filters, the agent's own rows.
+//! Tests KV, catalog, config and agent endpoints, including blocking queries and filters.
 
 use std::io::Read;
 
@@ -18,7 +18,7 @@ fn names(json: &Value, key: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_survive_as_they_are_written() {
+async fn kv_keys_round_trip_verbatim() {
     let cluster = Cluster::with("").await;
     for key in ["a/b", "a%2Fc", "a%2F%2Fd", "a/%2E%2E/e", "a/gr%C3%BCn", "100%25"] {
         let put = cluster.put(&format!("/v1/kv/{key}?flags=7"), key).await;
@@ -50,7 +50,7 @@ async fn keys_survive_as_they_are_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_after_a_slash_too_many_is_redirected_unless_it_is_stored_so() {
+async fn redirects_unclean_kv_path_unless_key_exists() {
     let cluster = Cluster::with("").await;
     for (path, to) in [
         ("/v1/kv//app/name?cas=0", "/v1/kv/app/name?cas=0"),
@@ -64,7 +64,7 @@ async fn a_key_after_a_slash_too_many_is_redirected_unless_it_is_stored_so() {
     }
     assert_eq!(cluster.get("/v1/kv/?keys").await.json(), json!([]), "nothing was written");
 
-    // Earlier releases took the path as it was written, and so stored a key with the slash.
+    // Earlier releases did not clean the path, so stored keys may have a leading slash.
     assert_eq!(cluster.put("/v1/kv/%2Fapp/name", "old").await.json(), json!(true));
     assert_eq!(cluster.get("/v1/kv//app/name?raw").await.body, "old");
     assert_eq!(cluster.get("/v1/kv//app?keys").await.json(), json!(["/app/name"]));
@@ -75,9 +75,9 @@ async fn a_key_after_a_slash_too_many_is_redirected_unless_it_is_stored_so() {
     cluster.agent.shutdown().await;
 }
 
-/// Compressing costs more than all else that a read does, and Go's clients always ask for it.
+/// Compression dominates the cost of a read, and Go clients always request it.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_is_compressed_once_for_all_its_readers() {
+async fn caches_compressed_response() {
     let cluster = Cluster::with("").await;
     for number in 0..20 {
         let service = json!({"ID": format!("web-{number}"), "Name": "web", "Port": 8000 + number});
@@ -99,7 +99,7 @@ async fn an_answer_is_compressed_once_for_all_its_readers() {
     };
     let client = cluster.agent.cluster();
     let read = client.query(&Caller::Client(None), &query, ReadOptions::default()).await;
-    let kept = read.unwrap().result.encoded("gzip health", |_| Err("it was not kept")).unwrap();
+    let kept = read.unwrap().result.encoded("gzip health", |_| Err("not cached")).unwrap();
     let mut text = String::new();
     GzDecoder::new(&*kept).read_to_string(&mut text).unwrap();
     assert_eq!(text, plain.body);
@@ -108,7 +108,7 @@ async fn an_answer_is_compressed_once_for_all_its_readers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_blocked_reader_wakes_for_its_own_rows() {
+async fn blocking_query_wakes_only_for_watched_key() {
     let cluster = Cluster::with("").await;
     let first = cluster.get("/v1/kv/watched").await;
     assert_eq!((first.status, &*first.body), (404, ""));
@@ -127,7 +127,7 @@ async fn a_blocked_reader_wakes_for_its_own_rows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_catalog_is_written_and_filtered() {
+async fn catalog_register_filter_and_deregister() {
     let cluster = Cluster::with(r#"node_name = "own""#).await;
     for (node, rack, status) in [("n1", "7", "passing"), ("n2", "8", "critical")] {
         let body = json!({
@@ -167,7 +167,7 @@ async fn the_catalog_is_written_and_filtered() {
     cluster.agent.shutdown().await;
 }
 
-/// Every key of an official answer has one of the same kind in ours.
+/// Asserts that each key of Consul's response exists in ours with the same JSON type.
 fn assert_has_keys_of(official: &Value, ours: &Value, place: &str) {
     let kind = |value: &Value| match value {
         Value::Null | Value::Object(_) => "object",
@@ -184,7 +184,7 @@ fn assert_has_keys_of(official: &Value, ours: &Value, place: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_settings_of_official_agents_are_shown_and_no_secret() {
+async fn debug_config_has_all_consul_keys_and_no_secrets() {
     let cluster = Cluster::with(
         r#"log_json = true retry_join = ["provider=aws secret_access_key=hunter2"]
            acl { tokens { default = "hunter2" } } service { name = "web" token = "hunter2" }"#,
@@ -204,7 +204,7 @@ async fn all_settings_of_official_agents_are_shown_and_no_secret() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_agent_shows_itself() {
+async fn agent_endpoints_describe_local_agent() {
     let cluster = Cluster::with(r#"node_name = "own""#).await;
     let own = cluster.get("/v1/agent/self").await.json();
     assert_eq!(own["Config"]["NodeName"], "own");
@@ -230,7 +230,7 @@ async fn the_agent_shows_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cached_reads_are_hits_from_the_second_time_and_never_old() {
+async fn cached_reads_hit_after_first_and_are_never_stale() {
     let cluster = Cluster::with("").await;
     let body = |port: u16| {
         json!({"Node": "n", "Address": "10.0.0.1", "Locality": {"Region": "r", "Zone": "z"},
@@ -264,11 +264,11 @@ async fn cached_reads_are_hits_from_the_second_time_and_never_old() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn services_of_the_agent_are_reported_and_waited_for() {
+async fn agent_service_lifecycle_and_hash_blocking() {
     let cluster = Cluster::with("").await;
     let body = r#"{"Name":"web","Port":80,"Check":{"TTL":"10m","Status":"passing"}}"#;
     assert_eq!(cluster.put("/v1/agent/service/register", body).await.status, 200);
-    // A client that registers and then reads finds its service.
+    // A registration is immediately visible in the catalog.
     assert_eq!(cluster.get("/v1/catalog/service/web").await.json().as_array().unwrap().len(), 1);
 
     let hash = cluster.get("/v1/agent/service/web").await.headers["x-consul-contenthash"].clone();
@@ -339,7 +339,7 @@ async fn config_entries_and_intentions() {
     let entry = json!({"Kind": "service-intentions", "Name": "db",
         "Sources": [{"Name": "web", "Action": "allow"}, {"Name": "*", "Action": "deny"}]});
     assert_eq!(cluster.put("/v1/config?cas=0", &entry.to_string()).await.json(), json!(true));
-    // Writing the same entry again succeeds; another one is refused by `cas=0`.
+    // With `cas=0`, rewriting an identical entry succeeds and a different one fails.
     assert_eq!(cluster.put("/v1/config?cas=0", &entry.to_string()).await.json(), json!(true));
     let other = json!({"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "x", "Action": "deny"}]});
     assert_eq!(cluster.put("/v1/config?cas=0", &other.to_string()).await.json(), json!(false));
@@ -372,7 +372,7 @@ async fn config_entries_and_intentions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn entries_of_configuration_files_are_written_once() {
+async fn bootstrap_config_entries_are_written_once() {
     let entry = |protocol| {
         format!(
             "config_entries {{ bootstrap {{ kind = \"service-defaults\" name = \"web\" protocol = \"{protocol}\" }} }}"
@@ -385,8 +385,7 @@ async fn entries_of_configuration_files_are_written_once() {
     let changed = r#"{"Kind": "service-defaults", "Name": "web", "Protocol": "grpc"}"#;
     assert_eq!(cluster.put("/v1/config", changed).await.json(), json!(true));
     cluster.agent.reload().await.unwrap();
-    // The key is written after the entries of the files, so they have been dealt with when this
-    // returns.
+    // This write is ordered after the bootstrap entries, so it acts as a barrier.
     cluster.put("/v1/kv/a", "").await;
     assert_eq!(cluster.get(path).await.json()["Protocol"], "grpc");
     cluster.agent.shutdown().await;

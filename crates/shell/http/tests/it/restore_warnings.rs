@@ -1,4 +1,4 @@
-//! What a restore leaves out or changes is in its response, and the cluster works afterwards.
+//! Tests that a restore reports skipped or changed data and leaves a working cluster.
 
 use http::Request;
 use http_body_util::{BodyExt, Full};
@@ -6,7 +6,7 @@ use http_body_util::{BodyExt, Full};
 use crate::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consul_archive_with_a_p224_root_and_keys_that_are_not_utf8_is_restored() {
+async fn restores_consul_snapshot_with_p224_root_and_non_utf8_keys() {
     // Saved from Consul 1.22 with `private_key_bits = 224`, the key `plain`, and the 120 keys
     // `caf%E9/1` to `caf%E9/120`.
     let archive = include_bytes!("../data/archives/1.22-p224-latin1.snap");

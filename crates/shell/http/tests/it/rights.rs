@@ -1,4 +1,5 @@
-//! Who may do what: every request of `data/rights.txt` with a token for each right.
+//! Tests ACL enforcement by sending every request in `data/rights.txt` with a token for each
+//! permission.
 
 mod audit;
 mod cluster;
@@ -24,11 +25,12 @@ use tokio::time::timeout;
 
 const TABLE: &str = include_str!("../data/rights.txt");
 
-/// Names from "What there is" in the table. Who has no right in their partition never reads them.
+/// Names from the table's fixtures that must never be visible to a token without permissions in
+/// their partition.
 const HIDDEN: [&str; 6] =
     ["\"n2\"", "\"db-1\"", "\"api-1\"", "app/a", "web-ttl", "web-sidecar-proxy"];
 
-/// What somebody was answered, in the words of the table.
+/// Classifies a response using the table's outcome names.
 fn outcome(answer: &crate::cluster::Answer) -> String {
     let lacks = |text: &str| {
         let (_, right) = text.split_once(" lacks permission ")?;
@@ -54,7 +56,7 @@ fn outcome(answer: &crate::cluster::Answer) -> String {
 
 /// acl/A-10, acl/A-19, acl/A-20, acl/A-21, acl/A-26, acl/A-41, peering/I-28
 #[tokio::test(flavor = "multi_thread")]
-async fn every_request_needs_the_right_that_it_needs_officially() {
+async fn every_request_requires_same_permission_as_consul() {
     let mut closed = Closed::start().await;
     closed.make_tokens().await;
     let mut wrong = Vec::new();
@@ -86,19 +88,19 @@ async fn every_request_needs_the_right_that_it_needs_officially() {
             wrong.push(format!("{} {} {}: {seen:#?}", request.method, request.path, request.body));
         }
     }
-    timeout(PATIENCE, closed.agent.left()).await.expect("the last row makes it leave");
+    timeout(PATIENCE, closed.agent.left()).await.expect("the last row makes the agent leave");
     closed.agent.shutdown().await;
     assert!(wrong.is_empty(), "{} rows:\n{}", wrong.len(), wrong.join("\n"));
 }
 
-/// Reads with `?index=`, as long as the answer stays the same.
+/// Runs a blocking query on `path` from its current index.
 async fn waiting(closed: &Closed, path: &str, secret: &str) -> crate::cluster::Answer {
     let first = closed.call("GET", path, String::new(), Some(secret)).await;
     assert_eq!(first.status, 200, "{first:?}");
     let joint = if path.contains('?') { '&' } else { '?' };
     let path = format!("{path}{joint}index={}&wait=10m", first.index());
     let change = async {
-        // The reader is registered by the time that another request is answered.
+        // A round trip of another request ensures that the blocking query is registered.
         closed.call("GET", "/v1/status/leader", String::new(), None).await;
         closed.call("PUT", "/v1/kv/elsewhere", "x".into(), Some(MANAGEMENT)).await;
     };
@@ -108,7 +110,7 @@ async fn waiting(closed: &Closed, path: &str, secret: &str) -> crate::cluster::A
 
 /// acl/A-24, acl/A-46, acl/A-47
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_of_rights_reaches_those_who_wait() {
+async fn permission_change_wakes_blocking_queries() {
     let closed = Closed::start().await;
     closed.call("PUT", "/v1/kv/a/1", "x".into(), Some(MANAGEMENT)).await;
     let reads = "key_prefix \"\" { policy = \"read\" }";
@@ -144,7 +146,7 @@ async fn a_change_of_rights_reaches_those_who_wait() {
 
 /// acl/A-24, acl/A-47
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_and_its_proxy_hear_of_a_change_of_rights_too() {
+async fn permission_change_wakes_service_plan_and_leaf_queries() {
     let closed = Closed::start().await;
     let web = json!({"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}}).to_string();
     closed.call("PUT", "/v1/agent/service/register", web, Some(MANAGEMENT)).await;
@@ -163,10 +165,10 @@ async fn a_service_and_its_proxy_hear_of_a_change_of_rights_too() {
     }
     let wait = async |path: &str| {
         let waiting = closed.call("GET", path, String::new(), Some(&secret));
-        timeout(PATIENCE, waiting).await.unwrap_or_else(|_| panic!("{path} goes on waiting"))
+        timeout(PATIENCE, waiting).await.unwrap_or_else(|_| panic!("{path} is still blocking"))
     };
     let change = async {
-        // The readers wait by the time that another request is answered.
+        // A round trip of another request ensures that the blocking queries are registered.
         closed.call("GET", "/v1/status/leader", String::new(), None).await;
         closed.call("PUT", &own, "{}".to_owned(), Some(MANAGEMENT)).await
     };
@@ -178,7 +180,7 @@ async fn a_service_and_its_proxy_hear_of_a_change_of_rights_too() {
 
 /// acl/A-47
 #[tokio::test(flavor = "multi_thread")]
-async fn the_log_is_followed_for_as_long_as_there_is_the_right() {
+async fn monitor_stream_ends_when_permission_is_revoked() {
     let closed = Closed::start().await;
     let feed = LogFeed::default();
     closed.agent.publishes_log_to(feed.clone());
@@ -190,7 +192,7 @@ async fn the_log_is_followed_for_as_long_as_there_is_the_right() {
         let put = closed.call("PUT", &own, change.to_string(), Some(MANAGEMENT)).await;
         assert_eq!(put.status, 200, "{put:?}");
     };
-    // Other rights may still be enough.
+    // The stream survives a token update that keeps the permission.
     put(json!({"Description": "changed", "Policies": [{"Name": "follows"}]})).await;
     let (module, message) = ("a.b".to_owned(), "news".to_owned());
     let (at, level) = (SystemTime::now(), tracing::Level::INFO);
@@ -198,12 +200,12 @@ async fn the_log_is_followed_for_as_long_as_there_is_the_right() {
     assert!(timeout(PATIENCE, log.body_mut().frame()).await.unwrap().is_some());
     let next = timeout(PATIENCE, log.body_mut().frame());
     let (next, ()) = tokio::join!(next, put(json!({})));
-    assert!(next.unwrap().is_none(), "it ends while nothing is written");
+    assert!(next.unwrap().is_none(), "the stream ends without a new log line");
     closed.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tokens_of_a_namespace_see_what_is_in_it() {
+async fn namespace_tokens_can_read_their_namespace() {
     let closed = Closed::start().await;
     let put = async |path: &str, body: serde_json::Value| {
         let answer = closed.call("PUT", path, body.to_string(), Some(MANAGEMENT)).await;
@@ -240,7 +242,7 @@ async fn tokens_of_a_namespace_see_what_is_in_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn roles_among_the_defaults_of_a_namespace_count_for_each_of_its_tokens() {
+async fn namespace_role_defaults_apply_to_its_tokens() {
     let closed = Closed::start().await;
     let put = async |path: &str, body: serde_json::Value| {
         let answer = closed.call("PUT", path, body.to_string(), Some(MANAGEMENT)).await;
@@ -250,7 +252,8 @@ async fn roles_among_the_defaults_of_a_namespace_count_for_each_of_its_tokens() 
     put("/v1/namespace", json!({"Name": "team"})).await;
     let own = "key \"own\" { policy = \"read\" }";
     let shared = "namespace \"team\" { key \"shared\" { policy = \"read\" } }";
-    // One role is there, the other in the default namespace, which may speak about all.
+    // One role is in the namespace; the other is in `default`, whose policies can cover any
+    // namespace.
     for (place, name, rules) in [("?ns=team", "own", own), ("", "shared", shared)] {
         put(&format!("/v1/acl/policy{place}"), json!({"Name": name, "Rules": rules})).await;
         let role = json!({"Name": name, "Policies": [{"Name": name}]});
@@ -280,7 +283,7 @@ async fn roles_among_the_defaults_of_a_namespace_count_for_each_of_its_tokens() 
 
 /// acl/A-29
 #[tokio::test(flavor = "multi_thread")]
-async fn who_sends_the_anonymous_token_is_nobody_else_than_who_sends_none() {
+async fn anonymous_secret_is_equivalent_to_no_token() {
     let closed = Closed::start().await;
     for secret in [Some("anonymous"), None] {
         let answer = closed.call("GET", "/v1/catalog/nodes", String::new(), secret).await;
@@ -289,7 +292,7 @@ async fn who_sends_the_anonymous_token_is_nobody_else_than_who_sends_none() {
     let own = closed.call("GET", "/v1/acl/token/self", String::new(), Some("anonymous")).await;
     assert_eq!(own.json()["Description"], "Anonymous Token");
 
-    // What the token gets, everybody without one has, over DNS too.
+    // Policies of the anonymous token apply to all requests without a token, including DNS.
     let lookups = json!({"Name": "lookups", "Rules": "node_prefix \"\" { policy = \"read\" }"});
     let token = format!("/v1/acl/token/{}", own.json()["AccessorID"].as_str().unwrap());
     let links = json!({"Policies": [{"Name": "lookups"}]});
@@ -309,7 +312,7 @@ async fn who_sends_the_anonymous_token_is_nobody_else_than_who_sends_none() {
 
 /// acl/A-22
 #[tokio::test(flavor = "multi_thread")]
-async fn a_filter_tells_nothing_of_hidden_rows() {
+async fn filter_does_not_reveal_hidden_rows() {
     let closed = Closed::start().await;
     let node = json!({"Node": "n2", "Address": "10.0.0.2"}).to_string();
     closed.call("PUT", "/v1/catalog/register", node, Some(MANAGEMENT)).await;
@@ -319,7 +322,7 @@ async fn a_filter_tells_nothing_of_hidden_rows() {
         let answer = closed.call("GET", &path, String::new(), Some(&secret)).await;
         (answer.json().as_array().unwrap().len(), outcome(&answer))
     };
-    // The header is the same whatever is looked for.
+    // The filtered-by-ACLs header does not depend on the filter expression.
     assert_eq!(ask("alpha-node").await, (1, "cut".to_owned()));
     assert_eq!(ask("n2").await, (0, "cut".to_owned()));
     assert_eq!(ask("absent").await, (0, "cut".to_owned()));
@@ -327,7 +330,7 @@ async fn a_filter_tells_nothing_of_hidden_rows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_finds_the_same_intentions_cached_or_not() {
+async fn intention_match_is_identical_with_and_without_cache() {
     let closed = Closed::start().await;
     for (source, destination) in [("web", "db"), ("shop", "web"), ("shop", "db"), ("*", "*")] {
         let path =
@@ -339,7 +342,7 @@ async fn a_service_finds_the_same_intentions_cached_or_not() {
     for (by, other_end, wanted) in
         [("source", "DestinationName", ["db", "*"]), ("destination", "SourceName", ["shop", "*"])]
     {
-        // The second one with `?cached` is answered without the leader.
+        // The second `?cached` request is served without the leader.
         for cached in ["", "&cached", "&cached"] {
             let path = format!("/v1/connect/intentions/match?by={by}&name=web{cached}");
             let answer = closed.call("GET", &path, String::new(), Some(&secret)).await.json();
@@ -353,7 +356,7 @@ async fn a_service_finds_the_same_intentions_cached_or_not() {
 
 /// acl/A-32
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_without_tokens_keeps_the_catalog_in_step() {
+async fn agent_without_tokens_syncs_catalog() {
     let closed = Closed::start().await;
     let secret = closed.token("shop", "service \"shop\" { policy = \"write\" }", json!({})).await;
     let is_there = async || {
@@ -367,7 +370,7 @@ async fn an_agent_without_tokens_keeps_the_catalog_in_step() {
     };
     put("/v1/agent/service/register", &service, &secret).await;
     assert!(is_there().await);
-    // The token that registered a service may be gone by the time that it ends.
+    // Deregistration must work after the registering token was deleted.
     let path = closed.own_token(&secret).await;
     let deleted = closed.call("DELETE", &path, String::new(), Some(MANAGEMENT)).await;
     assert_eq!(deleted.status, 200, "{deleted:?}");

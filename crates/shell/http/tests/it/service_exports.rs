@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 const PATH: &str = "/api/multicluster/v2/exportedservices/e1";
 
 #[tokio::test]
-async fn an_export_is_written_read_and_deleted() {
+async fn exported_services_resource_crud() {
     let cluster = Cluster::with("").await;
     let data = json!({"services": ["s1"], "consumers": [{"peer": "p1"}]});
     let written = cluster.put(PATH, &json!({"data": data}).to_string()).await;
@@ -18,7 +18,7 @@ async fn an_export_is_written_read_and_deleted() {
     assert_eq!(entry["Services"], json!([{"Name": "s1", "Consumers": [{"Peer": "p1"}]}]));
     let all = cluster.get("/api/multicluster/v2/exportedservices?name_prefix=e").await.json();
     assert_eq!(all["resources"], json!([read]));
-    // What was read can be written back, and only over what was read.
+    // A read resource can be written back, but not with a stale version.
     assert_eq!(cluster.put(PATH, &read.to_string()).await.status, 200);
     let stale = format!("{PATH}?version={}", read["version"].as_str().unwrap());
     assert_eq!(cluster.put(&stale, &read.to_string()).await.status, 409);

@@ -14,7 +14,7 @@ async fn put(cluster: &Cluster, path: &str, body: Value) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn named_ports_are_served_by_the_agent_the_catalog_and_a_peer() {
+async fn named_ports_appear_in_agent_catalog_and_peer() {
     let (alpha, beta) = peered().await;
     let ports = json!([{"Name": "metrics", "Port": 9102, "Default": false},
         {"Name": "http", "Port": 8080, "Default": true}]);
@@ -43,7 +43,7 @@ async fn named_ports_are_served_by_the_agent_the_catalog_and_a_peer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sidecars_get_their_ports_from_the_configured_range() {
+async fn allocates_sidecar_ports_from_configured_range() {
     let cluster =
         Cluster::with("ports { sidecar_min_port = 30000 sidecar_max_port = 30000 }").await;
     let service =
@@ -56,7 +56,7 @@ async fn sidecars_get_their_ports_from_the_configured_range() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_renamed_node_is_found_by_its_id_under_its_new_name_only() {
+async fn node_id_resolves_to_renamed_node() {
     let cluster = Cluster::recorded("alpha").await;
     let id = "ab12cd34-2222-3333-4444-555555555555";
     for name in ["old", "new"] {
@@ -71,7 +71,7 @@ async fn a_renamed_node_is_found_by_its_id_under_its_new_name_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_auto_reload_a_changed_file_takes_effect_by_itself() {
+async fn auto_reload_applies_changed_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("agent.hcl");
     fs::write(&file, "auto_reload_config = true").unwrap();

@@ -1,4 +1,4 @@
-//! Sessions, locks and transactions as clients see them.
+//! Tests sessions, locks and transactions.
 
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ async fn txn(cluster: &Cluster, operations: &Value) -> Answer {
 }
 
 #[tokio::test]
-async fn a_session_is_made_read_renewed_and_ended() {
+async fn session_create_read_renew_and_destroy() {
     let cluster = cluster().await;
     let id = session(&cluster, "").await;
     let info = cluster.get(&format!("/v1/session/info/{id}")).await;
@@ -42,7 +42,7 @@ async fn a_session_is_made_read_renewed_and_ended() {
 }
 
 #[tokio::test]
-async fn sessions_that_cannot_be_are_refused_in_one_line() {
+async fn rejects_invalid_sessions() {
     let cluster = cluster().await;
     for (body, status, text) in [
         (r#"{"Node": "there"}"#, 500, "Missing node registration"),
@@ -60,7 +60,7 @@ async fn sessions_that_cannot_be_are_refused_in_one_line() {
 }
 
 #[tokio::test]
-async fn a_lock_passes_from_one_session_to_the_next_who_waits_for_it() {
+async fn lock_release_wakes_waiter_and_allows_acquire() {
     let cluster = cluster().await;
     let [one, two] = [session(&cluster, "").await, session(&cluster, "").await];
     let lock = |verb: &str, id: &str| format!("/v1/kv/leader?{verb}={id}&flags=7");
@@ -83,7 +83,7 @@ async fn a_lock_passes_from_one_session_to_the_next_who_waits_for_it() {
 }
 
 #[tokio::test]
-async fn a_transaction_answers_with_rows_or_with_every_error() {
+async fn txn_returns_results_or_errors() {
     let cluster = cluster().await;
     let set = json!([
         {"KV": {"Verb": "set", "Key": "a", "Value": "aGk=", "Flags": 7}},
@@ -107,11 +107,11 @@ async fn a_transaction_answers_with_rows_or_with_every_error() {
     let answer = txn(&cluster, &wrong).await;
     let errors = json!([{"OpIndex": 1, "What": "key \"nothing\" doesn't exist"}]);
     assert_eq!((answer.status, answer.json()), (409, json!({"Results": null, "Errors": errors})));
-    assert_eq!(cluster.get("/v1/kv/b").await.status, 404, "nothing of it was carried out");
+    assert_eq!(cluster.get("/v1/kv/b").await.status, 404, "the transaction was rolled back");
 }
 
 #[tokio::test]
-async fn transactions_have_limits() {
+async fn txn_enforces_limits() {
     let cluster = Cluster::with("limits { kv_max_value_size = 100 txn_max_req_len = 9000 }").await;
     let operation = json!({"KV": {"Verb": "get", "Key": "a"}});
     let many = txn(&cluster, &vec![operation; 129].into()).await;

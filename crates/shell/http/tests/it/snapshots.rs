@@ -1,4 +1,4 @@
-//! Archives of all that a cluster knows.
+//! Tests snapshot save and restore.
 
 use std::{collections::BTreeMap, net::TcpListener};
 
@@ -25,7 +25,7 @@ async fn restore(cluster: &Cluster, token: &str, archive: Vec<u8>) -> crate::clu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_cluster_goes_on_where_the_archive_was_taken() {
+async fn restores_snapshot_into_another_cluster() {
     let old = Cluster::with("node_name = \"old\"").await;
     old.put("/v1/kv/a", "kept").await;
     old.put(
@@ -47,19 +47,19 @@ async fn another_cluster_goes_on_where_the_archive_was_taken() {
     let warning = "former servers lose the service consul, and their nodes are removed unless they \
                    have other services, checks or sessions: old\n";
     assert_eq!((restored.status, &*restored.body), (200, warning));
-    assert_eq!(woken.json(), json!(["a"]), "who waits is told");
+    assert_eq!(woken.json(), json!(["a"]), "the blocking query wakes");
     assert!(woken.index() > keys.index().max(old.get("/v1/kv/a").await.index()));
     assert_eq!(new.get("/v1/kv/a?raw").await.body, "kept");
     assert_eq!(new.get("/v1/connect/ca/roots").await.json()["Roots"], roots["Roots"]);
     let nodes = new.get("/v1/catalog/nodes").await.json();
     let names: Vec<&str> =
         nodes.as_array().unwrap().iter().map(|n| n["Node"].as_str().unwrap()).collect();
-    assert_eq!(names, ["n", "new"], "the old server is gone, and the new one is there");
+    assert_eq!(names, ["n", "new"], "the new server replaces the old one");
     let servers = new.get("/v1/catalog/service/consul").await.json();
     assert_eq!((servers.as_array().unwrap().len(), &servers[0]["Node"]), (1, &json!("new")));
 }
 
-/// What can be waited for, with something there and without.
+/// Blocking endpoints, with both existing and absent resources.
 const WAITED_FOR: [&str; 16] = [
     "/v1/kv/gone",
     "/v1/kv/absent",
@@ -80,7 +80,7 @@ const WAITED_FOR: [&str; 16] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_who_wait_are_woken_by_a_restore_and_no_index_falls() {
+async fn restore_wakes_blocking_queries_with_higher_index() {
     let old = Cluster::with("node_name = \"own\"").await;
     let archive = saved(&old, "").await;
     let new = Cluster::with("node_name = \"own\"").await;
@@ -112,7 +112,7 @@ async fn all_who_wait_are_woken_by_a_restore_and_no_index_falls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn agents_that_did_not_come_along_are_failed_members_until_somebody_expels_them() {
+async fn restored_agents_are_failed_members_until_force_leave() {
     let old = Cluster::with("node_name = \"old\"").await;
     for name in ["one", "two"] {
         let service = json!({"Service": "web", "Port": 80});
@@ -164,7 +164,7 @@ async fn agents_that_did_not_come_along_are_failed_members_until_somebody_expels
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn services_of_an_agent_of_the_same_name_are_missed_if_this_one_does_not_have_them() {
+async fn restore_warns_about_services_missing_from_local_agent() {
     let old = Cluster::with("node_name = \"own\"").await;
     for name in ["web", "db"] {
         let service = json!({"Name": name}).to_string();
@@ -173,7 +173,7 @@ async fn services_of_an_agent_of_the_same_name_are_missed_if_this_one_does_not_h
     old.eventually("/v1/catalog/services", |answer| answer.json().get("db").is_some()).await;
     let archive = saved(&old, "").await;
     let in_place = restore(&old, "", archive.clone()).await;
-    assert_eq!(in_place.headers.get("x-consul-warning"), None, "it has both itself");
+    assert_eq!(in_place.headers.get("x-consul-warning"), None, "the agent has both services");
 
     let new = Cluster::with("node_name = \"own\"").await;
     new.put("/v1/agent/service/register", r#"{"Name": "WEB"}"#).await;
@@ -186,7 +186,7 @@ async fn services_of_an_agent_of_the_same_name_are_missed_if_this_one_does_not_h
 
 /// acl/A-42
 #[tokio::test(flavor = "multi_thread")]
-async fn the_tokens_of_the_archive_count_and_no_others() {
+async fn restore_replaces_acl_tokens() {
     let (old, new) = (Guarded::start().await, Guarded::start().await);
     let own = async |guarded: &Guarded| {
         let own = guarded.get("/v1/acl/token/self").await.json();
@@ -214,7 +214,7 @@ async fn the_tokens_of_the_archive_count_and_no_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bad_archive_changes_nothing_and_says_why() {
+async fn rejects_corrupt_snapshot_without_changes() {
     let cluster = Cluster::with("").await;
     cluster.put("/v1/kv/a", "x").await;
     let whole = saved(&cluster, "").await;
@@ -222,8 +222,8 @@ async fn a_bad_archive_changes_nothing_and_says_why() {
     damaged[whole.len() / 2] ^= 1;
     let before = cluster.get("/v1/kv/a").await;
     for (archive, text) in [
-        (Vec::new(), "this is no snapshot archive: it is empty"),
-        (b"nope".to_vec(), "this is no snapshot archive: it is not compressed with gzip"),
+        (Vec::new(), "not a snapshot archive: it is empty"),
+        (b"nope".to_vec(), "not a snapshot archive: it is not compressed with gzip"),
         (whole[..whole.len() - 9].to_vec(), "the archive is truncated: copy or save it again"),
         (damaged, "the archive is damaged: it cannot be unpacked; copy or save it again"),
     ] {
@@ -236,10 +236,10 @@ async fn a_bad_archive_changes_nothing_and_says_why() {
     assert_eq!((after.index(), after.json()), (before.index(), before.json()));
 }
 
-/// The token with all rights in the archives.
+/// Secret of the management token in the recorded snapshots.
 const TOKEN: &str = "5e11f00d-0000-4000-8000-00000000c0de";
 
-/// Questions about what has no place here, or about the agent that is asked.
+/// Path prefixes that are not compared: unsupported or agent-specific data.
 const PASSED_OVER: [&str; 7] = [
     "/v1/operator/",
     "/v1/status/peers",
@@ -250,11 +250,10 @@ const PASSED_OVER: [&str; 7] = [
     "/v1/peerings",
 ];
 
-/// Fields that say how something goes, which begins anew, or that each program makes in its own
-/// way.
+/// Fields that are not compared: runtime state and implementation-specific values.
 const LIVE: [&str; 5] = ["State", "StreamStatus", "Hash", "Locality", "SkipNodeUpdate"];
 
-/// What an answer says, whatever the order of its lists.
+/// Normalizes a response by dropping volatile data and sorting lists.
 fn content(value: &Value) -> Value {
     match value {
         Value::Object(fields) => {
@@ -263,7 +262,8 @@ fn content(value: &Value) -> Value {
             json!(kept)
         }
         Value::Array(items) => {
-            // The new server is there. Tokens with an end and former roots go by the date.
+            // Skip the new server's node, and expiring tokens and inactive roots, which depend on
+            // the date.
             let ends =
                 |item: &Value| item.get("ExpirationTime").is_some() || item["Active"] == false;
             let is_kept = |item: &&Value| item["Node"] != "own" && !ends(item);
@@ -276,11 +276,12 @@ fn content(value: &Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_official_archive_gives_the_answers_that_its_cluster_gave() {
+async fn consul_snapshot_reproduces_recorded_responses() {
     let archives = concat!(env!("CARGO_MANIFEST_DIR"), "/../../pure/state/tests/archives");
     let answers = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/archives");
     let mut wrong = Vec::new();
-    // Two of the archives look for their peers at these ports: nobody else is to be called there.
+    // Two snapshots dial their peers on these ports. Hold them so that no other process is
+    // contacted.
     let hold = |port: u16| poll::until(PATIENCE, || TcpListener::bind(("127.0.0.1", port)));
     let _peers = product_tests::ports::ARCHIVED.map(|port| hold(port).unwrap());
     for name in ["1.16-accepts", "1.16-dials", "1.22-accepts", "1.22-dials"] {
@@ -303,7 +304,7 @@ async fn an_official_archive_gives_the_answers_that_its_cluster_gave() {
             }
             let now = ask("GET", path, Vec::new()).await;
             let mut body = if now.status == 200 { now.json() } else { json!(now.body) };
-            // Dropping a former root counts as a change of the authority.
+            // Pruning an old root bumps the CA configuration's index.
             if now.status == 200 && path == "/v1/connect/ca/configuration" {
                 assert!(body["ModifyIndex"].as_u64() >= before["body"]["ModifyIndex"].as_u64());
                 body["ModifyIndex"] = before["body"]["ModifyIndex"].clone();
@@ -318,11 +319,11 @@ async fn an_official_archive_gives_the_answers_that_its_cluster_gave() {
         }
         cluster.agent.shutdown().await;
     }
-    assert!(wrong.is_empty(), "{} answers:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(wrong.is_empty(), "{} responses differ:\n{}", wrong.len(), wrong.join("\n"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_dialed_the_official_cluster_is_missed_and_an_unused_token_waits() {
+async fn restored_acceptor_is_failing_and_unused_token_is_pending() {
     let cluster = Cluster::with_token("amber", TOKEN).await;
     let archive = include_bytes!("../../../../pure/state/tests/archives/1.22-accepts.snap");
     assert_eq!(restore(&cluster, TOKEN, archive.to_vec()).await.status, 200);

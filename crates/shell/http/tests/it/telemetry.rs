@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 
 const PROMETHEUS: &str = "/v1/agent/metrics?format=prometheus";
 
-/// The values of all series of a metric.
+/// Returns the values of all series of a metric.
 fn values(page: &str, name: &str) -> Vec<f64> {
     let of_name = |line: &&str| line.split(['{', ' ']).next() == Some(name);
     page.lines()
@@ -17,7 +17,7 @@ fn values(page: &str, name: &str) -> Vec<f64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_metrics_of_common_dashboards_are_there() {
+async fn exposes_metrics_used_by_common_dashboards() {
     let cluster = Cluster::with("telemetry { prometheus_retention_time = \"60s\" }").await;
     cluster.put("/v1/kv/a", "1").await;
     for path in ["health/service/consul", "health/service/none", "catalog/service/consul"] {
@@ -43,7 +43,7 @@ async fn the_metrics_of_common_dashboards_are_there() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn gauges_keep_the_names_of_both_releases_with_and_without_the_host_name() {
+async fn gauge_names_are_stable_with_and_without_hostname() {
     for disable in [false, true] {
         let settings = format!(
             "telemetry {{ prometheus_retention_time = \"60s\" disable_hostname = {disable} }}"
@@ -84,7 +84,7 @@ async fn gauges_keep_the_names_of_both_releases_with_and_without_the_host_name()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dogstatsd_gets_gauges_without_the_host_name_through_its_unix_socket() {
+async fn dogstatsd_unix_socket_gets_gauges_without_hostname() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("dsd.socket");
     let daemon = UnixDatagram::bind(&path).unwrap();

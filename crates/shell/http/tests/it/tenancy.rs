@@ -1,4 +1,4 @@
-//! Partitions and namespaces: what is in one never meets what is in another.
+//! Tests isolation between partitions and namespaces.
 
 use bytes::Bytes;
 use http::Request;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::cluster::{Answer, Cluster};
 
 #[tokio::test]
-async fn what_has_no_effect_in_a_partition_or_namespace_is_given_back() {
+async fn partition_and_namespace_fields_round_trip() {
     let cluster = Cluster::with("").await;
     fine(&cluster.put("/v1/partition", r#"{"Name":"ops","DisableGossip":true}"#).await);
     assert_eq!(cluster.get("/v1/partition/ops").await.json()["DisableGossip"], true);
@@ -18,7 +18,7 @@ async fn what_has_no_effect_in_a_partition_or_namespace_is_given_back() {
     assert_eq!(blue["ACLs"], json!({"PolicyDefaults": [{"Name": "readers"}]}));
 }
 
-/// A cluster with the partition `team` and in it and in `default` the namespace `blue`.
+/// Starts a cluster with the partition `team`, and a namespace `blue` in both `team` and `default`.
 async fn divided() -> Cluster {
     let cluster = Cluster::with("").await;
     let created = cluster.put("/v1/partition", r#"{"Name":"Team","Description":"a team"}"#).await;
@@ -53,7 +53,7 @@ async fn with_header(cluster: &Cluster, path: &str, header: (&str, &str)) -> Ans
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn partitions_and_namespaces_are_created_read_changed_and_deleted() {
+async fn partition_and_namespace_crud() {
     let cluster = divided().await;
     let names = |answer: &Answer| -> Vec<String> {
         let rows = answer.json();
@@ -107,12 +107,12 @@ async fn partitions_and_namespaces_are_created_read_changed_and_deleted() {
     fine(&cluster.call("DELETE", "/v1/partition/team", "").await);
     cluster.eventually("/v1/partition/team", |answer| answer.status == 404).await;
     fine(&cluster.put("/v1/partition", r#"{"Name":"team"}"#).await);
-    assert_eq!(cluster.get("/v1/kv/a?partition=team").await.status, 404, "it begins empty");
+    assert_eq!(cluster.get("/v1/kv/a?partition=team").await.status, 404, "a recreated partition is empty");
     cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_names_a_place_names_it_once_and_it_must_exist() {
+async fn rejects_conflicting_or_unknown_tenancy() {
     let cluster = divided().await;
     let both = with_header(
         &cluster,
@@ -209,7 +209,7 @@ async fn who_names_a_place_names_it_once_and_it_must_exist() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn services_keys_and_entries_of_one_name_never_meet() {
+async fn same_named_resources_are_isolated_by_tenancy() {
     let cluster = divided().await;
     let places = ["", "?ns=blue", "?partition=team", "?partition=team&ns=blue"];
     for (number, place) in places.iter().enumerate() {
@@ -302,7 +302,7 @@ async fn services_keys_and_entries_of_one_name_never_meet() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn intentions_are_about_services_of_their_place() {
+async fn intentions_are_scoped_by_tenancy() {
     let cluster = divided().await;
     let exact = "/v1/connect/intentions/exact?source=web&destination=db";
     let in_team = "/v1/connect/intentions/exact?source=team/default/web&destination=team/blue/db";
@@ -332,7 +332,7 @@ async fn intentions_are_about_services_of_their_place() {
     assert_eq!(check("web", "db", "&partition=team&ns=blue").await, Some(true));
     assert_eq!(check("default/web", "blue/db", "&partition=team").await, Some(false));
     assert_eq!(check("team/blue/web", "team/blue/db", "").await, Some(true));
-    assert_eq!(check("web", "db", "&partition=team").await, Some(true), "nothing is said of it");
+    assert_eq!(check("web", "db", "&partition=team").await, Some(true), "no intention matches");
 
     let matched =
         cluster.get("/v1/connect/intentions/match?by=destination&name=team/blue/db").await.json();
@@ -366,7 +366,7 @@ async fn intentions_are_about_services_of_their_place() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_keeps_services_of_one_id_in_several_namespaces() {
+async fn agent_allows_same_service_id_in_several_namespaces() {
     let cluster = divided().await;
     for place in ["", "?ns=blue"] {
         let service =
@@ -455,7 +455,7 @@ async fn peerings_belong_to_a_partition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_that_name_no_partition_mean_the_agents() {
+async fn partition_defaults_to_agent_partition() {
     let cluster = Cluster::with("partition = \"Team\"").await;
     refused(&cluster.get("/v1/catalog/services").await, &["own partition \"team\" does not exist"]);
     fine(&cluster.put("/v1/partition", r#"{"Name":"team"}"#).await);

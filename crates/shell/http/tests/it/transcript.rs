@@ -1,17 +1,17 @@
-//! Reads transcripts: `# note`, `>>> cluster METHOD path`, the body, `<<< status`, headers, an
-//! empty line, the answer.
+//! Parses transcripts: `# note`, `>>> cluster METHOD path`, request body, `<<< status`, headers, an
+//! empty line, response body.
 
-/// One request with its recorded answer.
+/// A request with its recorded response.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Step {
-    /// What somebody noted above it.
+    /// The `#` comment preceding the request.
     pub(crate) note: String,
     pub(crate) cluster: String,
     pub(crate) method: String,
     pub(crate) path: String,
     pub(crate) body: String,
     pub(crate) status: u16,
-    /// `Name: value`
+    /// Response headers, as `Name: value` lines.
     pub(crate) headers: Vec<String>,
     pub(crate) answer: String,
 }

@@ -1,4 +1,4 @@
-//! Virtual addresses that people give to services.
+//! Tests manually and automatically assigned virtual IPs.
 
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 const PATH: &str = "/v1/internal/service-virtual-ip";
 
 #[tokio::test]
-async fn an_address_moves_from_one_service_to_another() {
+async fn manual_vip_moves_between_services() {
     let cluster = Cluster::with("").await;
     for name in ["one", "two"] {
         let entry = json!({"Kind": "service-resolver", "Name": name}).to_string();
@@ -32,7 +32,7 @@ async fn an_address_moves_from_one_service_to_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_agent_leaves_the_address_of_a_sidecar_alone() {
+async fn reregistration_preserves_sidecar_virtual_ip() {
     let cluster = Cluster::with("").await;
     let web = json!({"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}}).to_string();
     assert_eq!(cluster.put("/v1/agent/service/register", &web).await.status, 200);
@@ -40,7 +40,7 @@ async fn the_agent_leaves_the_address_of_a_sidecar_alone() {
     let address = |body: &Value| body[0]["Service"]["TaggedAddresses"]["consul-virtual"].clone();
     let first = cluster.eventually(path, |answer| answer.json()[0].is_object()).await;
     assert_eq!(address(&first.json()), json!({"Address": "240.0.0.1", "Port": 21000}));
-    // Registered again, it is the same row.
+    // Re-registering leaves the row unchanged.
     assert_eq!(cluster.put("/v1/agent/service/register", &web).await.status, 200);
     let index = |body: &Value| body[0]["Service"]["ModifyIndex"].clone();
     assert_eq!(index(&cluster.get(path).await.json()), index(&first.json()));

@@ -1,4 +1,4 @@
-//! The watches of the configuration, on a real agent.
+//! Tests configured watches on a running agent.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -7,7 +7,7 @@ use tokio::time::{Instant, interval};
 
 use crate::cluster::Cluster;
 
-/// Waits until a program has written this many lines.
+/// Waits until `file` has at least `count` lines, and returns them.
 async fn lines(file: &Path, count: usize) -> Vec<String> {
     let (deadline, mut pace) = (Instant::now() + PATIENCE, interval(Duration::from_millis(10)));
     loop {
@@ -21,7 +21,7 @@ async fn lines(file: &Path, count: usize) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_hears_of_a_key_and_a_reload_replaces_it() {
+async fn key_watch_invokes_handler_and_reload_replaces_it() {
     let folder = tempfile::tempdir().unwrap();
     let (file, record) = (folder.path().join("watches.hcl"), folder.path().join("record"));
     let write = |key: &str| {

@@ -1,4 +1,4 @@
-//! The web UI as a browser gets it, without one.
+//! Tests the web UI at the HTTP level, without a browser.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::{acl::Guarded, cluster::Cluster};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_load_nothing_from_elsewhere_and_stay_on_no_disk() {
+async fn pages_set_csp_and_no_store_headers() {
     let cluster = Cluster::with("").await;
     let root = cluster.get("/").await;
     assert_eq!((root.status, &*root.headers["location"]), (301, "/ui/"));
@@ -35,7 +35,7 @@ async fn pages_load_nothing_from_elsewhere_and_stay_on_no_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn files_may_be_kept_for_ever_by_the_name_that_pages_use() {
+async fn hashed_assets_are_cached_as_immutable() {
     let cluster = Cluster::with("").await;
     let page = cluster.get("/ui/dc1/nodes").await.body;
     let (_, link) = page.split_once("type=\"module\" src=\"").unwrap();
@@ -53,7 +53,7 @@ async fn files_may_be_kept_for_ever_by_the_name_that_pages_use() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_ui_is_where_the_configuration_says_or_nowhere() {
+async fn ui_honors_content_path_and_enabled() {
     let cluster = Cluster::with(r#"ui_config { content_path = "own/place" }"#).await;
     assert_eq!(cluster.get("/").await.headers["location"], "/own/place/");
     let page = cluster.get("/own/place/dc1/services").await;
@@ -69,19 +69,19 @@ async fn the_ui_is_where_the_configuration_says_or_nowhere() {
     cluster.agent.shutdown().await;
 }
 
-/// Follows a page that shows nothing yet.
+/// Opens a page's update stream with no initial content.
 async fn follow(cluster: &Cluster, page: &str) -> Response<ReplyBody> {
     follow_as("", cluster, page).await
 }
 
-/// The same with a token.
+/// Like [`follow`], with a token.
 async fn follow_as(secret: &str, cluster: &Cluster, page: &str) -> Response<ReplyBody> {
     let request = Request::get(format!("/ui/live?page={page}&mark="));
     let request = request.header("x-consul-token", secret).body(Full::default());
     cluster.api.answer(request.unwrap()).await
 }
 
-/// Reads events until one has this text; `None` at the stream's end.
+/// Reads events until one contains `text`. Returns `None` if the stream ends.
 async fn read_until(stream: &mut Response<ReplyBody>, text: &str) -> Option<String> {
     let reading = async {
         loop {
@@ -92,11 +92,11 @@ async fn read_until(stream: &mut Response<ReplyBody>, text: &str) -> Option<Stri
             }
         }
     };
-    timeout(PATIENCE, reading).await.unwrap_or_else(|_| panic!("{text} did not come"))
+    timeout(PATIENCE, reading).await.unwrap_or_else(|_| panic!("timed out waiting for {text}"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_page_hears_of_changes_until_the_agent_stops() {
+async fn streams_page_updates_until_shutdown() {
     let cluster = Cluster::with("").await;
     let mut stream = follow(&cluster, "dc1%2Fkv%2F%3Ffilter%3Dgree").await;
     assert_eq!(stream.headers()["content-type"], "text/event-stream");
@@ -113,7 +113,7 @@ async fn an_open_page_hears_of_changes_until_the_agent_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_open_pages_cost_one_answer_and_it_is_never_old() {
+async fn open_pages_share_one_fresh_result() {
     let cluster = Cluster::with("").await;
     let question = || ui::Page::parse("dc1/kv/", "").unwrap();
     let server = cluster.agent.server();
@@ -130,7 +130,7 @@ async fn ten_open_pages_cost_one_answer_and_it_is_never_old() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_has_the_rights_of_the_token_in_its_header_and_of_none_in_its_address() {
+async fn page_uses_header_token_and_ignores_query_token() {
     let guarded = Guarded::start().await;
     guarded.put("/v1/kv/greeting", json!("hello")).await;
     let page = "/ui/dc1/kv/greeting/edit";
@@ -156,7 +156,7 @@ async fn a_page_has_the_rights_of_the_token_in_its_header_and_of_none_in_its_add
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_page_ends_with_its_token() {
+async fn update_stream_ends_when_token_is_deleted() {
     let guarded = Guarded::start().await;
     let rules = json!({"Name": "p", "Rules": "key_prefix \"\" { policy = \"read\" }"});
     guarded.put("/v1/acl/policy", rules).await;
@@ -176,7 +176,7 @@ async fn an_open_page_ends_with_its_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_provider_sends_people_back_to_the_official_address() {
+async fn serves_oidc_callback_at_consul_path() {
     let guarded = Guarded::start().await;
     let page = guarded.cluster.get("/ui/oidc/callback?code=only-once&state=s").await;
     assert!(page.status == 200 && page.body.contains("data-login"), "{page:?}");

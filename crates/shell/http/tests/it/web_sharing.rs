@@ -1,4 +1,4 @@
-//! Open UI pages under ACLs: what they share, and their quota of update streams.
+//! Tests result sharing and update stream quotas for UI pages under ACLs.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ fn shows(page: &CachedResult<ui::Facts>, key: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_is_shared_by_equal_permissions_and_by_no_others() {
+async fn page_is_shared_only_between_equal_permissions() {
     let guarded = Guarded::start().await;
     allow(&guarded, "red").await;
     allow(&guarded, "blue").await;
@@ -61,7 +61,7 @@ async fn a_page_is_shared_by_equal_permissions_and_by_no_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn anonymous_clients_cannot_take_the_streams_of_a_token() {
+async fn anonymous_clients_cannot_exhaust_token_stream_quota() {
     let guarded = Guarded::start().await;
     allow(&guarded, "red").await;
     let secret = token(&guarded, "red").await;
@@ -84,7 +84,7 @@ async fn anonymous_clients_cannot_take_the_streams_of_a_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_page_ends_with_the_default_policy_of_the_agent() {
+async fn service_page_shows_default_intention_policy() {
     let default_of = |html: &str| {
         let row = html.split_once("id=\"default-local\"").unwrap().1.split_once("</tr>").unwrap().0;
         (row.contains("Allow"), row.contains("Deny"))

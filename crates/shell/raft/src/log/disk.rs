@@ -1,8 +1,8 @@
-//! The log's files: segments that are only appended to ([`segment`]). A commit is one write and one
-//! sync. Entries that a snapshot holds go by removing files, which holds up no write.
+//! On-disk log storage in append-only segments ([`segment`]). A commit is one write and one sync.
+//! Purging deletes whole files and does not block writes.
 //!
-//! `raft.db` is the segment that is written; the ones before it are `raft.db.1`, `raft.db.2` and so
-//! on. `raft.db.watermark` says how far the log must reach ([`watermark`]).
+//! `raft.db` is the active segment; older ones are `raft.db.1`, `raft.db.2` and so on.
+//! `raft.db.watermark` records the minimum expected end of the log ([`watermark`]).
 
 pub(super) mod folder;
 mod frame;
@@ -34,26 +34,26 @@ use plan::Plan;
 use segment::{Rows, Segment};
 use watermark::Watermark;
 
-/// [`Disk::segment_bytes`] of every log but those of tests.
+/// Default for [`Disk::segment_bytes`]; only tests override it.
 const SEGMENT_BYTES: u64 = 8 << 20;
 
-/// Number of segments that are removed after one commit, at most.
+/// Maximum number of segments removed per commit.
 const REMOVED_AT_ONCE: usize = 4;
 
-/// What the log says of itself.
+/// Key of a Raft log metadata record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum About {
-    /// This server's number, written when the log is made.
+    /// This server's Raft ID, written when the log is created.
     Server,
-    /// The vote that this server gave last.
+    /// This server's latest vote.
     Vote,
-    /// Index up to which entries are known to be committed. It is a hint and may lag behind.
+    /// Last entry known to be committed. A hint that may lag.
     Committed,
-    /// Index up to which entries were removed, because a snapshot holds them.
+    /// Last entry purged after a snapshot.
     Purged,
 }
 
-/// One change of a commit.
+/// A single mutation within a commit.
 #[derive(Debug)]
 pub(super) enum Change {
     Append(u64, Vec<u8>),
@@ -67,28 +67,28 @@ pub(super) enum Change {
 /// The open log. It is locked against other processes until [`Self::close`].
 #[derive(Debug)]
 pub(crate) struct Disk {
-    /// The name of the file in errors.
+    /// Path used in error messages.
     name: PathBuf,
-    /// Size after which a segment is followed by another, in bytes.
+    /// Size at which the active segment is rotated, in bytes.
     segment_bytes: u64,
-    /// `None` when the log is closed. Held for moments only: readers never wait for the disk.
+    /// `None` once closed. The lock is never held across I/O.
     log: Mutex<Option<Log>>,
     reclaimer: Reclaimer<Arc<Segment>>,
     watermark: Watermark,
-    /// Whether the log was created when it was opened.
+    /// `true` if opening created the log.
     is_new: bool,
 }
 
-/// What recovery finds in an opened log.
+/// Result of recovering an opened log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Recovered {
-    /// This server's number.
+    /// This server's Raft ID.
     pub(crate) server: u64,
-    /// Total size of the entries that the newest snapshot does not hold, in bytes.
+    /// Total size of the entries after the latest snapshot, in bytes.
     pub(crate) unsnapshotted: u64,
 }
 
-/// What is in the files.
+/// In-memory index of the log files.
 #[derive(Clone, Debug)]
 struct Log {
     folder: Arc<dyn Folder>,
@@ -96,13 +96,13 @@ struct Log {
     older: Vec<Arc<Segment>>,
     current: Segment,
     rows: Rows,
-    /// Whether the file of the current segment may go on after its last whole frame.
+    /// `true` if the active segment may have bytes after its last complete frame.
     has_rest: bool,
 }
 
 impl Log {
-    /// The index that the next entry gets: after the last entry, or after the purged ones if there
-    /// are no others.
+    /// Returns the next entry's index, which follows the last entry or, in an empty log, the purged
+    /// index.
     const fn end(&self) -> u64 {
         self.current.entries.end
     }
@@ -112,24 +112,24 @@ impl Log {
     }
 }
 
-/// The index up to which entries were removed, because a snapshot holds them.
+/// Returns the index of the last purged entry.
 fn purged(rows: &Rows) -> Option<u64> {
     let id = stored::decode::<StoredLogId>(rows.get(&About::Purged)?).ok()?;
     Some(LogId::from(id).index)
 }
 
 impl Disk {
-    /// A log in memory, which is gone when this value is dropped.
+    /// Creates a log that is held only in memory.
     pub(crate) fn in_memory() -> Result<Self, OpenError> {
         Self::over("raft log in memory".into(), Arc::new(Memory::default()))
     }
 
-    /// Opens the log whose current segment is at `path`, or makes one.
+    /// Opens or creates the log whose active segment is at `path`.
     pub(crate) fn open(path: &Path) -> Result<Self, OpenError> {
         Self::over(path.into(), Arc::new(Directory::of(path)))
     }
 
-    /// Opens the log in `folder`, or makes one. `name` is its name in errors.
+    /// Opens or creates the log in `folder`. `name` is used in error messages.
     pub(crate) fn over(name: PathBuf, folder: Arc<dyn Folder>) -> Result<Self, OpenError> {
         let found = load(&folder, &name)?;
         watermark::check(&*folder, found.as_ref(), &name)?;
@@ -146,8 +146,8 @@ impl Disk {
         Ok(Self { name, segment_bytes: SEGMENT_BYTES, log, reclaimer, watermark, is_new })
     }
 
-    /// Reads what the log holds. `snapshot` is the index of the newest snapshot; a log that does
-    /// not fit it is refused.
+    /// Recovers the log's state and rejects a log inconsistent with `snapshot`, the index of the
+    /// latest snapshot.
     pub(crate) fn recover(&self, snapshot: Option<u64>) -> Result<Recovered, OpenError> {
         let log = self.log().map_err(|source| refused("read", &self.name, source))?;
         if let Some((number, lost)) = missing_segment(&log) {
@@ -165,7 +165,7 @@ impl Disk {
     fn recovered(&self, snapshot: Option<u64>) -> io::Result<Result<Recovered, String>> {
         let view = self.view()?;
         let Some(server) = view.about(About::Server)? else {
-            return Ok(Err("the number of this server is missing".into()));
+            return Ok(Err("the server ID is missing".into()));
         };
         let vote: Option<StoredVote> = view.about(About::Vote)?;
         if let (Some(index), None) = (snapshot, vote) {
@@ -181,8 +181,8 @@ impl Disk {
         Ok(Ok(Recovered { server, unsnapshotted: view.bytes_after(snapshot)? }))
     }
 
-    /// Refuses a log that has lost its end: it must reach up to `snapshot`, the index of a snapshot
-    /// that this server made of its own log.
+    /// Checks that the log extends to `snapshot`, the index of a snapshot taken locally. A shorter
+    /// log has lost entries.
     pub(crate) fn reaches(&self, snapshot: Option<u64>) -> Result<(), OpenError> {
         let end = self.end().map_err(|source| refused("read", &self.name, source))?;
         match snapshot {
@@ -194,16 +194,16 @@ impl Disk {
         }
     }
 
-    /// The index that the next entry gets: after the last entry, or after the purged ones if there
-    /// are no others.
+    /// Returns the next entry's index, which follows the last entry or, in an empty log, the purged
+    /// index.
     pub(crate) fn end(&self) -> io::Result<u64> {
         Ok(self.log()?.end())
     }
 
-    /// Reads the files again after an error, since part of a commit may be there. Every entry
-    /// before `on_disk` was acknowledged, so it must be there.
+    /// Reloads the files after an error, which may have left a partial commit. All entries before
+    /// `on_disk` were acknowledged and must be present.
     ///
-    /// An error of kind `InvalidData` means that trying again does not help.
+    /// An `InvalidData` error is not retryable.
     pub(crate) fn reopen(&self, on_disk: u64) -> io::Result<()> {
         let log = self.log()?;
         log.current.file.distrust_cache();
@@ -232,15 +232,17 @@ impl Disk {
         self.is_new
     }
 
-    /// Makes all changes durable, or none. After an error, [`Self::reopen`] has to come first.
+    /// Makes all changes durable atomically. After an error, call [`Self::reopen`] before
+    /// committing again.
     pub(super) fn commit(&self, changes: &[Change]) -> io::Result<()> {
         let mut log = self.log()?;
         let plan = Plan::of(changes, log.end());
         if log.has_rest {
-            // Otherwise, what is left of a frame might follow a shorter one that is written now.
+            // Truncate, or the remains of an old frame could follow a shorter new one.
             log.current.file.set_len(log.current.end)?;
         }
-        // Before a segment that begins after the purged entries, since it has to say so.
+        // Update the metadata before rotating: a segment that starts after purged entries must
+        // record the purge.
         log.rows.extend(plan.rows.iter().map(|(row, data)| (*row, (*data).into())));
         if plan.begins.is_some() || log.current.end >= self.segment_bytes {
             log.follow(plan.begins)?;
@@ -261,8 +263,7 @@ impl Disk {
         Ok(())
     }
 
-    /// The log as it is now. Later commits do not change what is read through it. Never waits for
-    /// the disk.
+    /// Returns a point-in-time view that later commits do not affect. Never blocks on I/O.
     pub(super) fn view(&self) -> io::Result<View> {
         self.log().map(View)
     }
@@ -286,7 +287,7 @@ impl Disk {
 }
 
 impl Log {
-    /// Lets another segment follow the current one. Its first entry is `first`, or else the next.
+    /// Starts a new active segment at index `first`, or at the next index if `None`.
     fn follow(&mut self, first: Option<u64>) -> io::Result<()> {
         let first = first.unwrap_or_else(|| self.end());
         let (number, next_frame) = (self.current.number, self.current.next_frame);
@@ -301,8 +302,8 @@ impl Log {
         Ok(())
     }
 
-    /// Removes the oldest segments if all that they hold is purged, but only some at once. The rest
-    /// goes after later commits. Returns those that were removed; their files are still open.
+    /// Unlinks a bounded number of fully purged segments, leaving the rest to later commits.
+    /// Returns the removed segments, whose files are still open.
     fn forget(&mut self) -> Vec<Arc<Segment>> {
         let mut removed = Vec::new();
         let Some(purged) = self.purged() else { return removed };
@@ -311,9 +312,9 @@ impl Log {
             if !oldest.entries.is_empty() && oldest.entries.end > purged.saturating_add(1) {
                 break;
             }
-            // It only takes room; the next commit tries again.
+            // This only wastes disk space; the next commit retries.
             if let Err(error) = self.folder.remove(Name::Older(oldest.number)) {
-                tracing::debug!(%error, "a part of the raft log that is not needed is left");
+                tracing::debug!(%error, "failed to remove an obsolete raft log segment");
                 break;
             }
             removed.push(self.older.remove(0));
@@ -323,13 +324,13 @@ impl Log {
 }
 
 impl Removed for Arc<Segment> {
-    /// A segment is one piece. It is not cut, since a [`View`] may still read it.
+    /// Frees the segment in one step. It is not truncated, since a [`View`] may still read it.
     fn free_piece(self) -> Option<Self> {
         None
     }
 }
 
-/// Entries from `first` on do not count any more in segments that were written before.
+/// Invalidates the entries from `first` on in older segments.
 fn limit(older: &mut [Arc<Segment>], first: u64) {
     for segment in older.iter_mut().filter(|segment| segment.entries.end > first) {
         let segment = Arc::make_mut(segment);
@@ -337,12 +338,11 @@ fn limit(older: &mut [Arc<Segment>], first: u64) {
     }
 }
 
-/// The log at one moment.
+/// A point-in-time view of the log.
 pub(super) struct View(Log);
 
 impl View {
-    /// Entries from `start` to `end` (exclusive), in order and without a gap: as many as fit in
-    /// `limit` bytes, but at least one.
+    /// Reads consecutive entries in `start..end`, up to `limit` bytes but at least one.
     pub(super) fn entries(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
         let mut entries: Vec<Entry> = Vec::new();
         let mut size = 0;
@@ -362,7 +362,6 @@ impl View {
         Ok(entries)
     }
 
-    /// The last entry.
     pub(super) fn last(&self) -> io::Result<Option<Entry>> {
         let last = self.segments().rev().find(|segment| !segment.entries.is_empty());
         let Some(last) = last.map(|segment| segment.entries.end - 1) else { return Ok(None) };
@@ -372,7 +371,7 @@ impl View {
         Ok(self.entries(last, last + 1, usize::MAX)?.pop())
     }
 
-    /// Total size of the entries after `index`, in bytes.
+    /// Returns the total size of the entries after `index`, in bytes.
     pub(super) fn bytes_after(&self, index: Option<u64>) -> io::Result<u64> {
         let mut total = 0;
         self.visit(index.map_or(0, |index| index.saturating_add(1)), |_, bytes| {
@@ -382,7 +381,7 @@ impl View {
         Ok(total)
     }
 
-    /// The value of a row about the log.
+    /// Reads a metadata record.
     pub(super) fn about<T: serde::de::DeserializeOwned>(
         &self,
         row: About,
@@ -397,7 +396,7 @@ impl View {
         self.0.older.iter().map(|segment| &**segment).chain([&self.0.current])
     }
 
-    /// Visits entries from `start` on, but none that is purged, until `each` returns false.
+    /// Visits unpurged entries from `start` until `each` returns `false`.
     fn visit(
         &self,
         start: u64,

@@ -1,5 +1,5 @@
-//! The newest entries, kept in memory: all that are not on disk yet, and about a megabyte of those
-//! that are. New entries are soon read again, to be applied or sent.
+//! In-memory cache of the newest entries: all unflushed ones and about a megabyte of flushed ones.
+//! New entries are read back soon, to be applied or replicated.
 
 use std::collections::VecDeque;
 
@@ -7,23 +7,22 @@ use openraft::EntryPayload;
 
 use crate::types::{Entry, LogId};
 
-/// Total size of the entries that stay in memory after they are on disk, in bytes.
+/// Size above which flushed entries are evicted, in bytes.
 const KEPT_BYTES: usize = 1 << 20;
 
-/// Consecutive entries. The last one is the last of the log.
+/// A contiguous suffix of the log.
 #[derive(Debug, Default)]
 pub(super) struct Tail {
     entries: VecDeque<Entry>,
     bytes: usize,
     /// The index of the first entry that is not on disk.
     unflushed: u64,
-    /// The last entry that was removed since the start because a snapshot holds it. It and earlier
-    /// ones may still be on disk.
+    /// Last entry purged since startup. It and earlier entries may still be on disk.
     purged: Option<LogId>,
 }
 
 impl Tail {
-    /// The tail of a log that was just opened. `on_disk` is the index after its last entry.
+    /// Creates an empty tail for a log whose next index is `on_disk`.
     pub(super) const fn after(on_disk: u64) -> Self {
         Self { entries: VecDeque::new(), bytes: 0, unflushed: on_disk, purged: None }
     }
@@ -33,17 +32,17 @@ impl Tail {
         self.entries.push_back(entry);
     }
 
-    /// The last entry that was removed since the start because a snapshot holds it.
+    /// Returns the last entry purged since startup.
     pub(super) const fn purged(&self) -> Option<LogId> {
         self.purged
     }
 
-    /// The index of the first entry in memory.
+    /// Returns the index of the first cached entry.
     pub(super) fn first_index(&self) -> Option<u64> {
         self.entries.front().map(|entry| entry.log_id.index)
     }
 
-    /// The index of the first entry that is not known to be on disk.
+    /// Returns the index of the first entry not known to be durable.
     pub(super) const fn on_disk(&self) -> u64 {
         self.unflushed
     }
@@ -52,8 +51,7 @@ impl Tail {
         self.entries.back()
     }
 
-    /// Entries from `start` to `end` (exclusive): as many as fit in `limit` bytes, but at least
-    /// one.
+    /// Returns entries in `start..end`, up to `limit` bytes but at least one.
     pub(super) fn entries(&self, start: u64, end: u64, limit: usize) -> Vec<Entry> {
         let before = self.entries.partition_point(|entry| entry.log_id.index < start);
         let mut bytes = 0;
@@ -102,7 +100,7 @@ impl Tail {
     }
 }
 
-/// The size for which an entry counts, in bytes.
+/// Returns the size charged for an entry, in bytes.
 pub(super) fn size(entry: &Entry) -> usize {
     const FRAME: usize = 64;
     match &entry.payload {
@@ -136,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_stop_at_the_limit_but_give_one() {
+    fn reads_respect_limit_but_return_at_least_one_entry() {
         let tail = tail((5..10).map(|index| entry(index, 1000)));
         assert_eq!(indexes(&tail.entries(6, 9, usize::MAX)), [6, 7, 8]);
         assert_eq!(indexes(&tail.entries(6, 9, 2200)), [6, 7]);
@@ -145,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_on_disk_is_forgotten() {
+    fn evicts_only_flushed_entries() {
         let mut tail = tail((0..8).map(|index| entry(index, KEPT_BYTES / 2)));
         assert_eq!(tail.first_index(), Some(0), "nothing is on disk");
         tail.flushed(3);

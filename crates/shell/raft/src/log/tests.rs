@@ -1,5 +1,4 @@
-//! The log: acknowledged entries survive a crash at any moment, and damage is refused with a clear
-//! error.
+//! Log store tests: acknowledged entries survive any crash, and corruption yields a clear error.
 
 pub(crate) mod simulated_disk;
 
@@ -44,7 +43,7 @@ fn indexes(entries: &[Entry]) -> Vec<u64> {
     entries.iter().map(|entry| entry.log_id.index).collect()
 }
 
-/// Appends entries without waiting. The receiver gets the result once they are on disk.
+/// Appends entries without waiting. The returned future resolves once they are durable.
 async fn append(
     store: &mut LogStore,
     entries: Vec<Entry>,
@@ -55,7 +54,7 @@ async fn append(
 }
 
 #[tokio::test]
-async fn everything_is_there_after_reopening() {
+async fn state_survives_reopen() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("raft.db");
     let disk = Disk::open(&path).unwrap();
@@ -84,7 +83,7 @@ async fn everything_is_there_after_reopening() {
 }
 
 #[tokio::test]
-async fn a_purged_log_remembers_its_last_entry() {
+async fn purged_log_retains_last_log_id() {
     let mut log = store(Disk::in_memory().unwrap());
     log.blocking_append((0..3).map(|index| entry(index, 10))).await.unwrap();
     log.purge(log_id(1, 2)).await.unwrap();
@@ -95,7 +94,7 @@ async fn a_purged_log_remembers_its_last_entry() {
 }
 
 #[tokio::test]
-async fn reads_join_disk_and_memory() {
+async fn reads_span_disk_and_memory() {
     let mut log = store(Disk::in_memory().unwrap());
     // 3 MB of entries, of which about the last third stays in memory.
     for index in 0..300 {
@@ -129,7 +128,7 @@ async fn reads_join_disk_and_memory() {
 }
 
 #[tokio::test]
-async fn what_is_queued_during_an_fsync_is_one_commit() {
+async fn appends_queued_during_fsync_share_one_commit() {
     let disk = SimulatedDisk::default();
     let mut log = store(made(&disk));
     disk.hold_syncs();
@@ -147,12 +146,12 @@ async fn what_is_queued_during_an_fsync_is_one_commit() {
     assert_eq!(log.counters().entries.load(Ordering::Relaxed), 101);
 }
 
-/// Waits until the writer reports that the disk fails, and returns the reason.
+/// Waits until the writer reports a disk failure and returns the reason.
 async fn hindered(log: &LogStore) -> Arc<str> {
     tokio::time::timeout(Duration::from_secs(60), log.shared.failure.refuses()).await.unwrap()
 }
 
-/// A log of 40 entries, the older ones only on disk, and one more entry that waits for a full disk.
+/// Builds a log of 40 entries, the older ones only on disk, plus one append blocked by a full disk.
 async fn filled() -> (SimulatedDisk, LogStore, impl Future<Output = Option<io::Result<()>>>) {
     let disk = SimulatedDisk::default();
     let mut log = store(made(&disk));
@@ -166,7 +165,7 @@ async fn filled() -> (SimulatedDisk, LogStore, impl Future<Output = Option<io::R
 }
 
 #[tokio::test]
-async fn a_full_disk_holds_writes_up_and_room_lets_them_go_on() {
+async fn full_disk_blocks_writes_until_space_is_freed() {
     let disk = SimulatedDisk::default();
     let mut log = store(made(&disk));
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
@@ -175,12 +174,12 @@ async fn a_full_disk_holds_writes_up_and_room_lets_them_go_on() {
     let mut on_disk = Box::pin(append(&mut log, vec![entry(10, 5000)]).await);
     let reason = hindered(&log).await;
     assert!(reason.starts_with("cannot write \"raft.db\": "), "{reason}");
-    assert!(reason.ends_with("; make room or mend the disk, then writes go on by themselves"));
+    assert!(reason.ends_with("; free disk space or fix the disk, and writes will resume automatically"));
     log.purge(log_id(1, 3)).await.unwrap();
     let later = append(&mut log, vec![entry(11, 10)]).await;
     assert!(futures_util::poll!(&mut on_disk).is_pending(), "nothing is acknowledged");
     let there = log.get_log_reader().await.try_get_log_entries(4..12).await.unwrap();
-    assert_eq!(indexes(&there), (4..12).collect::<Vec<_>>(), "reads go on");
+    assert_eq!(indexes(&there), (4..12).collect::<Vec<_>>(), "reads still work");
 
     disk.make_room();
     on_disk.await.unwrap().unwrap();
@@ -200,7 +199,7 @@ async fn a_full_disk_holds_writes_up_and_room_lets_them_go_on() {
 }
 
 #[tokio::test]
-async fn reads_of_what_is_only_on_disk_wait_for_no_write() {
+async fn disk_reads_do_not_wait_for_writes() {
     let (disk, mut log, on_disk) = filled().await;
     assert_eq!(all(&mut log).await.len(), 41, "while the disk is full");
     disk.hold_syncs();
@@ -216,7 +215,7 @@ async fn reads_of_what_is_only_on_disk_wait_for_no_write() {
 }
 
 #[tokio::test]
-async fn a_read_does_not_wait_for_a_disk_that_is_given_up() {
+async fn read_fails_promptly_after_permanent_failure() {
     let (_disk, mut log, on_disk) = filled().await;
     let mut reader = log.get_log_reader().await;
     log.stop_retrying();
@@ -227,7 +226,7 @@ async fn a_read_does_not_wait_for_a_disk_that_is_given_up() {
 }
 
 #[tokio::test]
-async fn what_is_truncated_with_its_append_is_not_taken_for_being_on_disk() {
+async fn entries_truncated_in_same_batch_are_not_marked_flushed() {
     let disk = SimulatedDisk::default();
     let mut log = store(made(&disk));
     disk.hold_syncs();
@@ -236,7 +235,7 @@ async fn what_is_truncated_with_its_append_is_not_taken_for_being_on_disk() {
     let appended = append(&mut log, (1..10).map(|index| entry(index, 10)).collect()).await;
     let mut other = log.clone();
     let truncated = tokio::spawn(async move { other.truncate_after(Some(log_id(1, 4))).await });
-    // Wait until the job is queued: the tail is cut before that.
+    // Wait until the job is queued; the tail is truncated just before that.
     while log.shared.tail().last().is_some_and(|last| last.log_id.index > 4) {
         tokio::task::yield_now().await;
     }
@@ -248,13 +247,13 @@ async fn what_is_truncated_with_its_append_is_not_taken_for_being_on_disk() {
     assert_eq!(log.shared.tail().on_disk(), 5);
 }
 
-/// The size of all files of a log, in bytes.
+/// Returns the total size of the log files, in bytes.
 fn size(directory: &tempfile::TempDir) -> u64 {
     fs::read_dir(directory).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).sum()
 }
 
 #[tokio::test]
-async fn a_log_that_is_purged_again_and_again_is_not_much_larger_than_what_it_holds() {
+async fn repeated_purges_bound_disk_usage() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("raft.db");
     let mut log = store(Disk::open(&path).unwrap());
@@ -266,7 +265,7 @@ async fn a_log_that_is_purged_again_and_again_is_not_much_larger_than_what_it_ho
             .await
             .unwrap();
         largest = largest.max(length());
-        // Removes what the older of two snapshots holds. There is one after every 16 MB.
+        // Simulate a snapshot every 16 MB, purging up to the previous one.
         if index % 20 == 19 && index > 20 {
             log.purge(log_id(1, 2 * (index - 20))).await.unwrap();
             log.save_vote(&Vote::new(index, 1)).await.unwrap();
@@ -279,7 +278,7 @@ async fn a_log_that_is_purged_again_and_again_is_not_much_larger_than_what_it_ho
 }
 
 #[tokio::test]
-async fn a_server_that_ends_while_the_disk_is_full_acknowledges_nothing_more() {
+async fn shutdown_on_full_disk_fails_pending_appends() {
     let disk = SimulatedDisk::default();
     let mut log = store(made(&disk));
     log.blocking_append((0..3).map(|index| entry(index, 1000))).await.unwrap();
@@ -290,7 +289,7 @@ async fn a_server_that_ends_while_the_disk_is_full_acknowledges_nothing_more() {
     log.stop_retrying();
     let error = on_disk.await.unwrap().unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::StorageFull);
-    // There is room now, but the entry before this one is missing.
+    // The disk has space again, but the preceding entry is missing.
     disk.make_room();
     assert!(later.await.unwrap().is_err());
     log.close().await;
@@ -299,7 +298,7 @@ async fn a_server_that_ends_while_the_disk_is_full_acknowledges_nothing_more() {
 }
 
 #[tokio::test]
-async fn a_log_that_lost_acknowledged_entries_is_not_written_on() {
+async fn losing_acknowledged_entries_is_fatal() {
     let disk = SimulatedDisk::default();
     let mut log = store(made(&disk));
     log.blocking_append([entry(0, 10)]).await.unwrap();
@@ -339,7 +338,7 @@ async fn a_transaction_is_bounded_in_bytes() {
 /// Crashes between any two writes to the file, and in the middle of them. Any part of the unsynced
 /// data may be lost.
 #[tokio::test]
-async fn a_crash_at_any_moment_loses_nothing_that_was_acknowledged() {
+async fn acknowledged_entries_survive_any_crash() {
     for seed in 0..4 {
         let acknowledged = Arc::new(AtomicU64::new(0));
         let disk = SimulatedDisk::default();
@@ -384,7 +383,7 @@ async fn a_crash_at_any_moment_loses_nothing_that_was_acknowledged() {
             let there = all(&mut log).await;
             let state = log.get_log_state().await.unwrap();
             let end = state.last_log_id.map_or(0, |last| last.index + 1);
-            assert!(end >= acknowledged, "{acknowledged} were acknowledged, {end} are there");
+            assert!(end >= acknowledged, "{acknowledged} entries were acknowledged, but only {end} exist");
             for read in &there {
                 let index = read.log_id.index;
                 assert_eq!(*read, entry(index, 20 + (index as usize * 97) % 3000));
@@ -396,7 +395,7 @@ async fn a_crash_at_any_moment_loses_nothing_that_was_acknowledged() {
 }
 
 #[tokio::test]
-async fn what_is_purged_takes_no_room() {
+async fn purge_frees_disk_space() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("raft.db");
     let mut log = store(Disk::open(&path).unwrap());
@@ -418,7 +417,7 @@ async fn what_is_purged_takes_no_room() {
 }
 
 #[test]
-fn what_a_crash_left_of_making_the_file_is_made_anew() {
+fn leftover_temporary_file_is_replaced() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("raft.db");
     let unfinished = directory.path().join("raft.db.tmp");
@@ -440,7 +439,7 @@ fn open_error(path: &Path) -> String {
 }
 
 #[test]
-fn a_file_that_is_no_log_is_refused_by_name() {
+fn foreign_file_error_names_the_file() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("raft.db");
     fs::write(&path, "certainly not a database. ".repeat(1000)).unwrap();
@@ -463,7 +462,7 @@ fn a_file_that_is_no_log_is_refused_by_name() {
 }
 
 #[test]
-fn a_second_open_is_refused() {
+fn rejects_second_open() {
     let directory = tempfile::tempdir().unwrap();
     let raft = directory.path().join("raft");
     fs::create_dir(&raft).unwrap();
@@ -478,7 +477,7 @@ fn a_second_open_is_refused() {
 }
 
 #[tokio::test]
-async fn a_log_that_does_not_fit_the_snapshots_is_refused() {
+async fn rejects_log_inconsistent_with_snapshot() {
     let path = |directory: &tempfile::TempDir| directory.path().join("raft.db");
     let directory = tempfile::tempdir().unwrap();
     fs::write(path(&directory), "").unwrap();
@@ -505,7 +504,7 @@ async fn a_log_that_does_not_fit_the_snapshots_is_refused() {
     disk.recover(Some(5)).unwrap();
 }
 
-/// The bytes of a complete log.
+/// Returns the disk image of a cleanly closed log.
 async fn image() -> Image {
     let disk = SimulatedDisk::default();
     let mut log = store(made(&disk));
@@ -516,7 +515,7 @@ async fn image() -> Image {
 }
 
 #[test]
-fn damage_anywhere_is_refused_or_harmless_and_never_a_panic() {
+fn corruption_is_rejected_or_harmless_and_never_panics() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let image = runtime.block_on(image());
     let damage = (any::<prop::sample::Index>(), 1..=255_u8, 1..64_usize, any::<bool>());
@@ -560,7 +559,7 @@ async fn growth_is_counted_in_bytes() {
 }
 
 #[tokio::test]
-async fn what_is_recovered_is_known_to_be_on_disk() {
+async fn recovered_entries_count_as_flushed() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("raft.db");
     let reopened = || store(Disk::open(&path).unwrap());

@@ -1,9 +1,9 @@
-//! The log's writing thread. It takes all queued jobs, commits them as one transaction with one
-//! fsync, and then tells everybody who waits (group commit).
+//! The log's writer thread. It drains the queued jobs, commits them with one fsync, and then
+//! notifies all waiters (group commit).
 //!
-//! If the disk refuses a commit, it is tried again until it succeeds: later entries must not be
-//! written without it, and Raft cannot take it back. Meanwhile nothing is acknowledged, and new
-//! writes are refused before they get here.
+//! A failed commit is retried until it succeeds: later entries must not be written without it, and
+//! Raft cannot withdraw it. Meanwhile nothing is acknowledged, and new writes are rejected
+//! upstream.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -19,13 +19,13 @@ use crate::{
     types::{Entry, LogId, TypeConfig, Vote},
 };
 
-/// Pause between two attempts at a commit that the disk refuses: the first, and the longest.
+/// Initial and maximum backoff between retries of a failed commit.
 const RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
-/// Size of the entries after which a transaction is committed, in bytes.
+/// Batch size that triggers a commit, in bytes.
 const COMMIT_BYTES: usize = 4 << 20;
 
-/// The jobs of the writer, which it does in the order of sending.
+/// A request to the writer. Jobs run in submission order.
 pub(super) enum Job {
     Append {
         entries: Vec<Entry>,
@@ -35,20 +35,20 @@ pub(super) enum Job {
         vote: Vote,
         done: Done,
     },
-    /// Written with the next commit, since it is only a hint; nobody is woken for it.
+    /// Only a hint, so it is written with the next commit and does not wake the writer.
     SaveCommitted(Option<LogId>),
     Truncate {
         from: u64,
         done: Done,
     },
-    /// Nobody waits for its end.
+    /// Has no completion notification.
     Purge(LogId),
 }
 
-/// Tells Raft that entries are on disk, or never will be.
+/// Callback that reports an append's result to Raft; reports an error if dropped.
 pub(super) struct Flushed(Option<IOFlushed<TypeConfig>>);
 
-/// Tells one caller the result.
+/// Completion channel of a job.
 pub(super) type Done = oneshot::Sender<io::Result<()>>;
 
 impl Flushed {
@@ -71,10 +71,10 @@ impl Drop for Flushed {
     }
 }
 
-/// The writer's state, which its thread owns.
+/// State owned by the writer thread.
 pub(super) struct Writer {
     shared: Arc<Shared>,
-    /// The last committed entry, if that is known but not saved yet.
+    /// Last committed log ID, if not yet persisted.
     committed: Option<Option<LogId>>,
 }
 
@@ -88,7 +88,7 @@ impl Writer {
         Self { shared, committed: None }
     }
 
-    /// Commits jobs in transactions of limited size, and tells the waiting callers after each.
+    /// Commits jobs in batches of bounded size, notifying waiters after each.
     pub(super) fn write(&mut self, jobs: Vec<Job>) {
         let mut batch = Batch::default();
         for job in jobs {
@@ -119,14 +119,14 @@ impl Writer {
             let result = result.as_ref().copied().map_err(copy);
             match waiting {
                 Waiting::Raft(flushed) => flushed.tell(result),
-                // The caller may have gone; then nobody needs the result.
+                // The caller may have been cancelled.
                 Waiting::Caller(done) => drop(done.send(result)),
             }
         }
     }
 
-    /// Commits, and tries again until the disk accepts it. An error is for good: the file is
-    /// damaged, or this server is shutting down.
+    /// Commits, retrying until the disk accepts the write. An error is permanent: the file is
+    /// corrupt or the server is shutting down.
     fn commit(&mut self, changes: Vec<Change>) -> io::Result<()> {
         let changes = self.with_mark(changes);
         let shared = &self.shared;
@@ -143,7 +143,7 @@ impl Writer {
                 return Err(shared.failure.keep(io::Error::new(error.kind(), text)));
             }
             let text = format!(
-                "cannot write \"{name}\": {error}; make room or mend the disk, then writes go on by themselves"
+                "cannot write \"{name}\": {error}; free disk space or fix the disk, and writes will resume automatically"
             );
             shared.failure.hinder(&text);
             if shared.retries.wait(pause) {
@@ -157,7 +157,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Adds the mark up to where entries are committed, if it has changed.
+    /// Adds the committed log ID to `changes` if it has changed.
     fn with_mark(&mut self, mut changes: Vec<Change>) -> Vec<Change> {
         if let Some(committed) = self.committed.take() {
             let row = committed.as_ref().map(StoredLogId::from);
@@ -208,7 +208,7 @@ impl Batch {
                 self.changes.push(Change::Set(About::Purged, stored::encode(&upto)));
                 self.changes.push(Change::RemoveTo(id.index));
             }
-            // Kept in [`Writer::committed`] until the next commit.
+            // Held in [`Writer::committed`] until the next commit.
             Job::SaveCommitted(_) => {}
         }
     }
@@ -217,15 +217,15 @@ impl Batch {
 impl Drop for Writer {
     fn drop(&mut self) {
         if self.committed.is_some() && self.shared.failure.refusal().is_none() {
-            // Errors do not matter: without this mark, the next start applies these entries a
-            // moment later.
+            // Best effort: without this hint, the next startup applies these entries slightly
+            // later.
             let changes = self.with_mark(Vec::new());
             let _ = self.shared.disk.commit(&changes);
         }
     }
 }
 
-/// A copy of the error, because several callers may wait for one commit.
+/// Copies an error, because several callers may wait for one commit.
 fn copy(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), error.to_string())
 }

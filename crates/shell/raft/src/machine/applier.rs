@@ -1,5 +1,4 @@
-//! Applying entries in order. They become versions, which are published before the entries'
-//! proposers get their replies.
+//! Applies entries in order and publishes the resulting version before replying to proposers.
 
 use std::{io, sync::Arc};
 
@@ -16,31 +15,31 @@ use crate::{
     version::Version,
 };
 
-/// A longer command is not applied in passing, in bytes.
+/// Maximum size of a command that is applied inline, in bytes.
 const BRIEF_BYTES: usize = 4096;
 
 pub(super) type Responder = Option<ApplyResponder<TypeConfig>>;
 pub(super) type Done = oneshot::Sender<io::Result<()>>;
 
-/// A job for the thread.
+/// A request to the apply thread.
 pub(super) enum Job {
     Apply { entries: Vec<(Entry, Responder)>, done: Done },
     Install { version: Version, done: Done },
 }
 
-/// What entries are applied to, by the thread or in passing.
+/// Mutable apply state, used by the apply thread or inline.
 pub(super) struct Applier {
-    /// The version to which entries are applied.
+    /// Working copy of the store.
     store: Store,
     newest: Version,
     publisher: Arc<Publisher>,
     failure: Failure,
-    /// The newest version of commands that this release knows.
+    /// Highest apply version that this release supports.
     apply_version: u32,
     metrics: Arc<Metrics>,
 }
 
-/// Refuses a store whose cluster agreed on newer commands than this release knows.
+/// Rejects a store whose apply version is newer than this release supports.
 pub(crate) fn check_agreed(store: &Store, known: u32) -> Result<(), String> {
     let agreed = store.apply_version();
     if agreed > known {
@@ -52,7 +51,7 @@ pub(crate) fn check_agreed(store: &Store, known: u32) -> Result<(), String> {
 }
 
 impl Applier {
-    /// Continues from a published version.
+    /// Creates an applier that continues from a published version.
     pub(super) fn new(
         newest: Version,
         publisher: Arc<Publisher>,
@@ -67,18 +66,17 @@ impl Applier {
         self.metrics = metrics;
     }
 
-    /// Does these jobs in order.
     pub(super) fn work(&mut self, jobs: Vec<Job>) {
         for job in jobs {
             match job {
-                // The caller may have gone; then nobody needs the result.
+                // The caller may have been cancelled.
                 Job::Apply { entries, done } => drop(done.send(self.apply(entries))),
                 Job::Install { version, done } => drop(done.send(self.install(version))),
             }
         }
     }
 
-    /// Whether applying the entry takes so little time that no task notices.
+    /// Returns `true` if the entry is cheap enough to apply inline.
     pub(super) fn is_brief(entry: &Entry) -> bool {
         match &entry.payload {
             EntryPayload::Normal(write) if write.0.len() <= BRIEF_BYTES => {
@@ -134,12 +132,12 @@ impl Applier {
         result
     }
 
-    /// Checks that `id` is the next entry. None may be skipped.
+    /// Checks that `id` directly follows the last applied entry.
     fn follows(&self, id: LogId) -> io::Result<()> {
         match self.newest.applied {
             Some(last) if id.index != last.index + 1 => {
                 let (missing, came) = (last.index + 1, id.index);
-                let text = format!("committed log entry {missing} is missing: {came} came next");
+                let text = format!("committed log entry {missing} is missing: found {came} instead");
                 Err(self.failure.keep(io::Error::new(io::ErrorKind::NotFound, text)))
             }
             _ => Ok(()),
@@ -154,7 +152,7 @@ impl Applier {
     ) -> io::Result<Outcome> {
         let began = rt::now();
         let (envelope, wall_clock) = Envelope::decode_with_wall_clock(&write.0).map_err(|error| {
-            // The decoder's own text is left out, because it may quote a secret.
+            // Omit the decoder's message, which may quote a secret.
             let what = match error {
                 StoredBytesError::Damaged(_) => "it is damaged".to_owned(),
                 newer @ (StoredBytesError::Newer { .. } | StoredBytesError::UnknownCommand { .. }) => {

@@ -1,4 +1,4 @@
-//! Building a snapshot while everything else goes on.
+//! Background snapshot building.
 
 use std::{
     io,
@@ -20,7 +20,7 @@ use crate::{
     version::Version,
 };
 
-/// Writes one version as a snapshot while newer versions are made.
+/// Writes a snapshot of one version while later entries are applied.
 #[derive(Clone)]
 pub(crate) struct Builder {
     version: Option<Arc<Version>>,
@@ -37,7 +37,7 @@ impl Builder {
         Self { version: None, snapshots, finished, built: Arc::default(), running: Arc::default() }
     }
 
-    /// A builder for a snapshot of this version.
+    /// Returns a builder that snapshots `version`.
     pub(super) fn of(&self, version: Arc<Version>) -> Self {
         Self { version: Some(version), ..self.clone() }
     }
@@ -46,12 +46,12 @@ impl Builder {
         &self.snapshots
     }
 
-    /// The number of attempts that have ended, successfully or not.
+    /// Subscribes to the count of finished attempts, including failures.
     pub(super) fn finished(&self) -> watch::Receiver<u64> {
         self.finished.subscribe()
     }
 
-    /// The number of snapshots that were written since the start.
+    /// Returns the number of snapshots written since startup.
     pub(super) fn built(&self) -> u64 {
         self.built.load(Ordering::Relaxed)
     }
@@ -65,8 +65,8 @@ impl Builder {
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = SnapshotData;
 
-    /// Never fails because of the disk: the log still has everything. Raft is then given the
-    /// previous snapshot, and the next attempt is made when the log has grown again.
+    /// Builds the snapshot. A disk error is not fatal, because the log is still complete: Raft gets
+    /// the previous snapshot, and compaction retries later.
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotData>> {
         let running = self.running.clone().lock_owned().await;
         let (version, snapshots) =
@@ -81,9 +81,9 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
                 self.built.fetch_add(1, Ordering::Relaxed);
             }
             Ok(Err(error)) => {
-                tracing::error!(%error, "no snapshot was written; the log is kept, and it is tried again; make room or mend the disk");
+                tracing::error!(%error, "failed to write a snapshot; the log is retained and the snapshot will be retried; free disk space or fix the disk");
             }
-            Err(closed) => tracing::error!(%closed, "no snapshot was written"),
+            Err(closed) => tracing::error!(%closed, "failed to write a snapshot"),
         }
         let (meta, snapshot) = self.snapshots.newest().unwrap_or_else(|| {
             let nothing = Version::default();

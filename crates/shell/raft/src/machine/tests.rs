@@ -1,5 +1,5 @@
-//! Applying entries: in order, published before the reply, and never past an entry that cannot be
-//! read.
+//! State machine tests: entries apply in order, are published before the reply, and stop at an
+//! undecodable entry.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -61,7 +61,7 @@ fn on_disk(directory: &Path) -> Machine {
 }
 
 #[tokio::test]
-async fn an_entry_that_cannot_be_read_stops_the_server_there() {
+async fn undecodable_entry_halts_apply() {
     for (bytes, says) in [
         (b"nonsense".to_vec(), "it is damaged"),
         (
@@ -88,10 +88,10 @@ async fn an_entry_that_cannot_be_read_stops_the_server_there() {
 }
 
 #[tokio::test]
-async fn a_missing_entry_stops_the_server_there() {
+async fn missing_entry_halts_apply() {
     let mut machine = machine();
     let error = apply(&mut machine, [put(1, "a"), put(3, "b")]).await.unwrap_err();
-    assert_eq!(error.to_string(), "committed log entry 2 is missing: 3 came next");
+    assert_eq!(error.to_string(), "committed log entry 2 is missing: found 3 instead");
     assert_eq!(keys(&machine.publisher().version().store), ["a"]);
 }
 
@@ -105,14 +105,14 @@ fn newer() -> Envelope {
 }
 
 #[tokio::test]
-async fn a_batch_is_published_once_with_all_that_it_touched() {
+async fn batch_is_published_once_with_all_touched_rows() {
     let mut machine = machine();
     let mut subscription = machine.publisher().subscribe(None);
     apply(&mut machine, [put(1, "a"), put(2, "b")]).await.unwrap();
     let Some(Change::Batch(batch)) = subscription.next().await else { panic!("a batch") };
     assert_eq!(batch.store.index(), 2);
     assert_eq!(batch.touched.len(), 2);
-    // An entry of Raft itself advances the log without news for subscribers.
+    // A blank entry advances the log without notifying subscribers.
     let blank = Entry { log_id: log_id(2, 3), payload: EntryPayload::Blank };
     apply(&mut machine, [blank]).await.unwrap();
     apply(&mut machine, [put(4, "c")]).await.unwrap();
@@ -122,7 +122,7 @@ async fn a_batch_is_published_once_with_all_that_it_touched() {
 }
 
 #[tokio::test]
-async fn a_slow_subscriber_is_told_to_rescan() {
+async fn lagging_subscriber_gets_rescan() {
     let mut machine = machine();
     let mut subscription = machine.publisher().subscribe(None);
     for index in 1..=1000 {
@@ -134,7 +134,7 @@ async fn a_slow_subscriber_is_told_to_rescan() {
 }
 
 #[tokio::test]
-async fn a_snapshot_is_the_version_that_it_was_asked_for() {
+async fn snapshot_captures_version_at_request_time() {
     let directory = tempfile::tempdir().unwrap();
     let mut machine = on_disk(directory.path());
     apply(&mut machine, [put(1, "a")]).await.unwrap();
@@ -155,7 +155,7 @@ async fn a_snapshot_is_the_version_that_it_was_asked_for() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_cannot_be_written_stops_nothing() {
+async fn failed_snapshot_does_not_stop_apply() {
     let directory = tempfile::tempdir().unwrap();
     let mut machine = on_disk(directory.path());
     apply(&mut machine, [put(1, "a")]).await.unwrap();

@@ -1,10 +1,10 @@
-//! A pause of a thread, which can be ended once and for all.
+//! An interruptible sleep for threads.
 
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-/// Lets a thread wait until somebody ends the waiting.
+/// A thread sleep that can be cancelled permanently.
 #[derive(Debug, Default)]
 pub struct Pause {
     ended: Mutex<bool>,
@@ -12,14 +12,14 @@ pub struct Pause {
 }
 
 impl Pause {
-    /// Blocks for `span`, or until [`Self::end`]. True if that was called.
+    /// Blocks for `span` or until [`Self::end`] is called. Returns `true` if it was called.
     pub fn wait(&self, span: Duration) -> bool {
         let mut ended = self.ended.lock();
         self.changed.wait_while_for(&mut ended, |ended| !*ended, span);
         *ended
     }
 
-    /// Ends all waiting, now and later.
+    /// Cancels all current and future waits.
     pub fn end(&self) {
         *self.ended.lock() = true;
         self.changed.notify_all();
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_end_is_not_forgotten() {
+    fn end_cancels_later_waits() {
         let pause = Pause::default();
         assert!(!pause.wait(Duration::ZERO));
         pause.end();

@@ -1,4 +1,4 @@
-//! Work that is finished even if nobody waits for it any more.
+//! A future that runs to completion even if its caller is cancelled.
 
 use std::{
     fmt,
@@ -9,14 +9,14 @@ use std::{
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 
-/// Runs a future in the task that awaits it, and in a task of its own once that has gone. A task
-/// from the start would often wake a second thread, which costs more than short work does.
+/// Runs a future inline while awaited, and spawns it as a task if dropped. Spawning up front would
+/// often wake another thread, which costs more than short work.
 ///
-/// Await it or drop it: while it is only kept, the work stands still.
+/// It makes no progress until it is awaited or dropped.
 pub struct Uncancelled<T: Send + 'static>(Option<BoxFuture<'static, T>>);
 
 impl<T: Send + 'static> Uncancelled<T> {
-    /// The work begins when this is awaited or dropped.
+    /// Wraps `work`, which starts when the wrapper is awaited or dropped.
     pub fn new(work: impl Future<Output = T> + Send + 'static) -> Self {
         Self(Some(Box::pin(work)))
     }
@@ -26,7 +26,7 @@ impl<T: Send + 'static> Future for Uncancelled<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
-        // Taken out, so that work which panics is not continued.
+        // Take the future out, so that it is not resumed after a panic.
         let Some(mut work) = self.0.take() else { return Poll::Pending };
         let polled = work.as_mut().poll(cx);
         if polled.is_pending() {
@@ -60,12 +60,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn work_that_is_awaited_needs_no_task() {
+    fn awaited_work_runs_without_spawning() {
         assert_eq!(Uncancelled::new(async { 7 }).now_or_never(), Some(7));
     }
 
     #[tokio::test]
-    async fn work_that_is_dropped_halfway_is_finished() {
+    async fn dropped_work_runs_to_completion() {
         let ((give, given), (finish, finished)) = (oneshot::channel(), oneshot::channel());
         let work = Uncancelled::new(async move { finish.send(given.await.unwrap()) });
         assert_eq!(work.now_or_never(), None);

@@ -1,6 +1,6 @@
-//! A thread that drains a queue. Messages that come while it works are its next batch, so batches
-//! grow with the load. Fsyncs and the application of commands run on such threads, so that they
-//! hold up no task.
+//! A thread that drains a queue in batches. Messages that arrive during one batch form the next, so
+//! batches grow with load. Fsyncs and command application run on such threads to avoid blocking the
+//! runtime.
 
 use std::{fmt, io, mem, sync::Arc, thread};
 
@@ -8,13 +8,12 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::channel::watch;
 
-/// The other side of the queue has ended.
+/// The worker has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the worker has ended")]
 pub struct Closed;
 
-/// A named thread with a queue. The queue itself has no limit, so its senders must limit what is
-/// under way.
+/// A named thread with an unbounded queue. Senders must limit the work in flight.
 pub struct Worker<M> {
     queue: Arc<Queue<M>>,
     ended: watch::Receiver<()>,
@@ -27,19 +26,15 @@ struct Queue<M> {
 
 struct State<M> {
     messages: Vec<M>,
-    /// Whether one of the messages is worth a batch of its own.
+    /// `true` if a queued message should trigger a batch.
     is_urgent: bool,
-    /// Whether the thread waits, and nobody has woken it yet.
+    /// `true` if the thread is parked and has not been notified.
     is_asleep: bool,
     closed: bool,
 }
 
 impl<M: Send + 'static> Worker<M> {
-    /// Starts the thread. `handle` gets every batch in the order of sending, and never an empty
-    /// one.
-    ///
-    /// # Errors
-    /// When the system refuses another thread.
+    /// Starts the thread. `handle` receives non-empty batches in send order.
     pub fn start(name: &str, handle: impl FnMut(Vec<M>) + Send + 'static) -> io::Result<Self> {
         let queue = Arc::new(Queue {
             state: Mutex::new(State {
@@ -53,8 +48,8 @@ impl<M: Send + 'static> Worker<M> {
         let (end, ended) = watch::channel(());
         let closing = CloseAtEnd { queue: queue.clone(), _end: end };
         thread::Builder::new().name(name.to_owned()).spawn(move || {
-            // Declared in this order, so that the handler is dropped before the end is announced,
-            // even by a panic.
+            // Declared in this order so that the handler is dropped before completion is signalled,
+            // even on panic.
             let closing = closing;
             let mut handle = handle;
             while let Some(batch) = closing.queue.next() {
@@ -64,29 +59,25 @@ impl<M: Send + 'static> Worker<M> {
         Ok(Self { queue, ended })
     }
 
-    /// Puts a message in the queue. Never waits.
+    /// Enqueues a message without blocking.
     ///
     /// # Errors
-    /// [`Closed`] after [`Self::close`], or when the handler panicked; the message is dropped.
+    /// Returns [`Closed`] and drops the message after [`Self::close`] or a handler panic.
     pub fn send(&self, message: M) -> Result<(), Closed> {
         self.queue.push(message, true)
     }
 
-    /// Leaves a message for the next batch, without waking the thread for it. If no other message
-    /// comes, it is handled when the worker is closed.
-    ///
-    /// # Errors
-    /// As of [`Self::send`].
+    /// Enqueues a message without waking the thread. It is handled with the next batch or on close.
+    /// Fails like [`Self::send`].
     pub fn leave(&self, message: M) -> Result<(), Closed> {
         self.queue.push(message, false)
     }
 
-    /// Refuses further messages. Returns when the queued ones are handled and the thread has
-    /// dropped its handler.
+    /// Closes the queue and waits until it is drained and the handler is dropped.
     pub async fn close(&self) {
         self.queue.close();
         let mut ended = self.ended.clone();
-        // An error is what this waits for: the thread has dropped its sender.
+        // `changed` fails once the thread drops its sender.
         while ended.changed().await.is_ok() {}
     }
 }
@@ -103,7 +94,7 @@ impl<M> Queue<M> {
         }
         state.messages.push(message);
         state.is_urgent |= is_urgent;
-        // Waking is a system call even when nobody sleeps.
+        // Skip the wakeup system call unless the thread is parked.
         if is_urgent && mem::take(&mut state.is_asleep) {
             drop(state);
             self.filled.notify_one();
@@ -111,7 +102,7 @@ impl<M> Queue<M> {
         Ok(())
     }
 
-    /// All queued messages; waits for an urgent one. `None` if the queue is closed and empty.
+    /// Waits for an urgent message and takes the whole queue. Returns `None` once closed and empty.
     fn next(&self) -> Option<Vec<M>> {
         let mut state = self.lock();
         while !state.is_urgent && !state.closed {
@@ -137,8 +128,7 @@ struct CloseAtEnd<M> {
 impl<M> Drop for CloseAtEnd<M> {
     fn drop(&mut self) {
         self.queue.close();
-        // Messages left after a panic are dropped, which closes the channels of those who wait for
-        // an answer.
+        // Drop messages left after a panic, which closes their reply channels.
         let left = mem::take(&mut self.queue.lock().messages);
         drop(left);
     }
@@ -163,7 +153,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_was_sent_meanwhile_is_one_batch() {
+    async fn messages_sent_while_busy_form_one_batch() {
         let (release, held) = mpsc::channel::<()>();
         let (report, batches) = mpsc::channel();
         let worker = Worker::start("batches", move |batch: Vec<u32>| {
@@ -184,7 +174,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_left_goes_with_the_next_batch_or_the_end() {
+    async fn deferred_messages_join_next_batch_or_close() {
         let (report, batches) = mpsc::channel();
         let worker =
             Worker::start("leaves", move |batch: Vec<u32>| report.send(batch).unwrap()).unwrap();
@@ -197,7 +187,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn closing_handles_what_is_queued() {
+    async fn close_drains_the_queue() {
         let (report, handled) = mpsc::channel();
         let worker = Worker::start("drains", move |batch: Vec<u32>| {
             for message in batch {

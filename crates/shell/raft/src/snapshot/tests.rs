@@ -1,4 +1,4 @@
-//! Snapshots come back whole, or are refused with a clear error.
+//! Snapshots are restored intact or rejected with a clear error.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use state::{Command, Envelope, FORMAT, RequestId, query};
 use super::*;
 use crate::types::{StoredMembership, log_id};
 
-/// A store at an index, with one key.
+/// Builds a version at `index` with one key.
 fn version(index: u64) -> Version {
     let entry = entry(index);
     let command = Command::KvPut { entry, cas: None };
@@ -54,7 +54,7 @@ fn names(directory: &Path) -> Vec<String> {
 }
 
 #[test]
-fn the_newest_two_are_kept_and_the_newest_is_restored() {
+fn retains_latest_two_and_restores_latest() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path();
     let (snapshots, empty) = Snapshots::open(path).unwrap();
@@ -80,7 +80,7 @@ fn the_newest_two_are_kept_and_the_newest_is_restored() {
 }
 
 #[test]
-fn the_same_snapshot_again_is_no_second_one() {
+fn saving_same_index_twice_keeps_one_snapshot() {
     let directory = tempfile::tempdir().unwrap();
     let (snapshots, _) = Snapshots::open(directory.path()).unwrap();
     snapshots.keep(&version(8)).unwrap();
@@ -90,7 +90,7 @@ fn the_same_snapshot_again_is_no_second_one() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_refused_by_name_and_the_one_before_is_there() {
+fn corrupt_snapshot_is_named_and_previous_is_usable() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path();
     let (snapshots, _) = Snapshots::open(path).unwrap();
@@ -135,7 +135,7 @@ fn a_damaged_snapshot_is_refused_by_name_and_the_one_before_is_there() {
 }
 
 #[test]
-fn in_memory_nothing_is_written_and_all_of_the_log_is_replaced() {
+fn in_memory_snapshot_allows_full_purge() {
     let snapshots = Snapshots::in_memory();
     let kept = version(8);
     snapshots.keep(&kept).unwrap();
@@ -145,14 +145,13 @@ fn in_memory_nothing_is_written_and_all_of_the_log_is_replaced() {
 }
 
 #[test]
-fn what_cannot_be_written_leaves_the_ones_before() {
+fn failed_write_preserves_earlier_snapshots() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("raft");
     fs::create_dir(&path).unwrap();
     let (snapshots, _) = Snapshots::open(&path).unwrap();
     snapshots.keep(&version(8)).unwrap();
-    // A directory in the file's place makes the write fail. Unlike permissions, this works for root
-    // too.
+    // A directory at the file's path makes the write fail, even for root.
     fs::create_dir(path.join("snapshot-9")).unwrap();
     let error = snapshots.keep(&version(9)).unwrap_err().to_string();
     assert!(error.starts_with("cannot write \"") && error.contains("snapshot-9\": "), "{error}");
@@ -161,7 +160,7 @@ fn what_cannot_be_written_leaves_the_ones_before() {
 }
 
 #[test]
-fn an_old_snapshot_that_cannot_be_removed_does_not_undo_the_new_one() {
+fn failed_cleanup_does_not_fail_new_snapshot() {
     let directory = tempfile::tempdir().unwrap();
     let (snapshots, _) = Snapshots::open(directory.path()).unwrap();
     // A directory of this name cannot be removed as a file.

@@ -1,5 +1,5 @@
-//! A disk that is full or fails: writes are refused, reads go on, nothing acknowledged is lost, and
-//! once there is room everything works again.
+//! A full or failing disk: writes are rejected, reads continue, no acknowledged write is lost, and
+//! the server recovers with the disk.
 
 use std::{collections::BTreeMap, fs, sync::Arc, time::Duration};
 
@@ -19,7 +19,7 @@ use crate::{
     version::Version,
 };
 
-/// How long anything may take before a test fails.
+/// Timeout for every wait in these tests.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 async fn over(disk: Disk, snapshots: Snapshots, options: Options) -> Consensus {
@@ -72,7 +72,7 @@ async fn well(consensus: &Consensus) {
     drop(tokio::time::timeout(PATIENCE, mended).await.unwrap().unwrap());
 }
 
-/// How a disk begins to fail, and how it recovers.
+/// Functions that inject and clear a disk fault.
 type Trouble = (fn(&SimulatedDisk), fn(&SimulatedDisk));
 
 const TROUBLES: [Trouble; 2] = [
@@ -81,7 +81,7 @@ const TROUBLES: [Trouble; 2] = [
 ];
 
 #[tokio::test]
-async fn writes_are_refused_reads_go_on_and_both_work_again_without_a_restart() {
+async fn disk_fault_rejects_writes_and_recovers_without_restart() {
     for (begin, end) in TROUBLES {
         let disk = SimulatedDisk::default();
         let consensus = made(&disk).await;
@@ -91,17 +91,17 @@ async fn writes_are_refused_reads_go_on_and_both_work_again_without_a_restart() 
         assert!(matches!(begun, ProposeError::Unconfirmed { .. }), "{begun}");
         let text = begun.to_string();
         assert!(text.starts_with(
-            "the write is not confirmed and may be found done later: cannot write \"raft.db\": "
+            "the write may or may not have been applied: cannot write \"raft.db\": "
         ));
         for _ in 0..3 {
             let refused = put(&consensus, "refused", b"").await.unwrap_err();
             assert!(matches!(refused, ProposeError::Failed { .. }), "{refused}");
             let text = refused.to_string();
             assert!(text.starts_with("writes are refused: cannot write \"raft.db\": "), "{text}");
-            assert!(text.ends_with("make room or mend the disk, then writes go on by themselves"));
+            assert!(text.ends_with("free disk space or fix the disk, and writes will resume automatically"));
             assert!(!text.contains('\n'));
         }
-        // Reads from the leader work, not only stale ones.
+        // Leader reads work too, not just stale reads.
         consensus.ready(rt::now() + PATIENCE).await.unwrap();
         assert_eq!(keys(&consensus.store()).into_keys().collect::<Vec<_>>(), ["before"]);
 
@@ -122,9 +122,9 @@ async fn writes_are_refused_reads_go_on_and_both_work_again_without_a_restart() 
     }
 }
 
-/// Writers go on while the disk fails again and again.
+/// Writers keep running while the disk fails repeatedly.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_acknowledged_is_lost_over_many_troubles() {
+async fn acknowledged_writes_survive_repeated_disk_faults() {
     const WRITERS: usize = 4;
     let disk = SimulatedDisk::default();
     let consensus = made(&disk).await;
@@ -176,7 +176,7 @@ async fn nothing_acknowledged_is_lost_over_many_troubles() {
     consensus.shutdown().await;
     let consensus = made(&disk).await;
     let there = keys(&consensus.store());
-    // Unconfirmed writes may have been done after `before` was read.
+    // Unconfirmed writes may have been applied after `before` was read.
     for (key, value) in &before {
         assert_eq!(there.get(key), Some(value), "{key} was there");
     }
@@ -188,14 +188,14 @@ async fn nothing_acknowledged_is_lost_over_many_troubles() {
         );
     }
     for (key, value) in &there {
-        assert_eq!(value, key.as_bytes(), "wholly there");
+        assert_eq!(value, key.as_bytes(), "the value is complete");
         assert!(acknowledged.contains(key) || unconfirmed.contains(key), "{key} was refused");
     }
     consensus.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_full_disk_does_not_hold_up_the_end() {
+async fn full_disk_does_not_block_shutdown() {
     let disk = SimulatedDisk::default();
     let consensus = made(&disk).await;
     put(&consensus, "before", b"").await.unwrap();
@@ -209,7 +209,7 @@ async fn a_full_disk_does_not_hold_up_the_end() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_cannot_be_written_stops_nothing_and_is_tried_again() {
+async fn failed_snapshot_is_retried_without_blocking_writes() {
     let directory = tempfile::tempdir().unwrap();
     let place = directory.path().join("snapshots");
     fs::create_dir(&place).unwrap();
@@ -241,7 +241,7 @@ async fn a_snapshot_that_cannot_be_written_stops_nothing_and_is_tried_again() {
 }
 
 #[tokio::test]
-async fn what_a_crash_kept_from_being_purged_goes_at_the_next_start() {
+async fn purge_interrupted_by_crash_resumes_at_startup() {
     let directory = tempfile::tempdir().unwrap();
     let disk = SimulatedDisk::default();
     let opened = || log(&disk);
@@ -270,7 +270,7 @@ async fn what_a_crash_kept_from_being_purged_goes_at_the_next_start() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_alone_agrees_on_what_it_knows_and_an_older_one_is_refused() {
+async fn single_server_raises_version_and_rejects_downgrade() {
     let directory = tempfile::tempdir().unwrap();
     let options = |apply_version| Options {
         apply_version,

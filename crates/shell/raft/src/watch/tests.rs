@@ -1,4 +1,4 @@
-//! Wake-ups: for exactly the rows that were registered, with none lost and nothing left behind.
+//! Watches fire for exactly the registered rows, lose no wakeups and leak nothing.
 
 use std::{
     sync::atomic::AtomicU64,
@@ -28,7 +28,7 @@ fn touched() -> impl Strategy<Value = Touched> {
 
 proptest! {
     #[test]
-    fn a_change_wakes_exactly_those_who_depend_on_it(
+    fn change_wakes_exactly_its_dependents(
         readers in prop::collection::vec(prop::collection::vec(dependency(), 0..5), 0..12),
         batches in prop::collection::vec(prop::collection::vec(touched(), 0..3), 0..6),
     ) {
@@ -58,7 +58,7 @@ fn key_touched(name: &str) -> Touched {
 }
 
 #[tokio::test]
-async fn a_change_before_the_wait_counts() {
+async fn change_before_wait_is_observed() {
     let watchers = Watchers::default();
     let registration = watchers.register(&[key_dependency("a")]);
     watchers.fire(&[key_touched("a")]);
@@ -67,7 +67,7 @@ async fn a_change_before_the_wait_counts() {
 }
 
 #[tokio::test]
-async fn replacing_the_store_wakes_everybody() {
+async fn fire_all_wakes_every_registration() {
     let watchers = Watchers::default();
     let row = watchers.register(&[key_dependency("a")]);
     let range = watchers.register(&[Dependency { exact: false, ..key_dependency("b") }]);
@@ -90,8 +90,8 @@ fn registrations_on_one_key_share_it_and_free_it() {
     assert_eq!(watchers.watched_keys(), 0);
 }
 
-/// Some threads publish a version and then fire. Others register, look once more and then wait. If
-/// a wake-up gets lost, one of them waits for ever.
+/// Writers publish and then fire; readers register, recheck and then wait. A lost wakeup makes a
+/// reader time out.
 #[test]
 fn no_wake_up_is_lost() {
     const LAST: u64 = 20_000;

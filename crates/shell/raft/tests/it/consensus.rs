@@ -1,4 +1,4 @@
-//! Consensus through its public handle: on disk, in memory, over restarts and crashes.
+//! Tests of the public Raft handle: on disk, in memory, and across restarts and crashes.
 
 mod crash;
 mod durability;
@@ -16,7 +16,7 @@ use raft::{Consensus, NotReady, OpenError, Options, ProposeError, Storage, rt};
 use state::{Command, Reply, Store, query};
 
 const ADDRESS: &str = "10.0.0.1:8300";
-/// How long anything may take before a test fails.
+/// Timeout for every wait in these tests.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn options(directory: &Path) -> Options {
@@ -27,7 +27,7 @@ async fn ready(consensus: &Consensus) -> Result<(), NotReady> {
     consensus.ready(rt::now() + PATIENCE).await
 }
 
-/// Opens consensus. Waits until it answers and the leader's own first writes are done.
+/// Opens Raft and waits until it is ready and the leader's initial writes are applied.
 async fn opened(options: Options) -> Result<Consensus, OpenError> {
     let version = options.apply_version;
     let consensus = Consensus::open(options).await?;
@@ -68,13 +68,13 @@ async fn put(consensus: &Consensus, key: &str, value: &[u8]) {
     try_put(consensus, key, value).await.unwrap();
 }
 
-/// Every key below a prefix.
+/// Returns all keys and values under `prefix`.
 fn keys(store: &Store, prefix: &str) -> BTreeMap<String, Vec<u8>> {
     let query = query::KvList { tenancy: Tenancy::default(), prefix: prefix.into() };
     store.query(&query).iter().map(|entry| (entry.key.to_string(), entry.value.clone())).collect()
 }
 
-/// The names of the files in a directory.
+/// Returns the sorted file names in a directory.
 fn files(directory: &Path) -> Vec<String> {
     let names =
         directory.read_dir().unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
@@ -86,7 +86,7 @@ fn files(directory: &Path) -> Vec<String> {
 /// Copies a data directory.
 fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to.join("raft")).unwrap();
-    // The watermark before the log, in case a commit comes between them.
+    // Copy the watermark before the log, in case a commit happens in between.
     for name in files(&from.join("raft")).into_iter().rev() {
         std::fs::copy(from.join("raft").join(&name), to.join("raft").join(&name)).unwrap();
     }

@@ -1,5 +1,5 @@
-//! Who has asked lately. Somebody is remembered until their token, its roles or their policies
-//! change, so that a change counts for the very next request, and a request costs one look-up.
+//! Cache of resolved tokens. An entry is valid until its token, roles or policies change, so a
+//! change applies to the next request and a cache hit costs one lookup.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -9,20 +9,19 @@ use parking_lot::{Mutex, MutexGuard};
 use super::{identity::Identity, rule_cache::RuleCache};
 use crate::ServerOptions;
 
-/// Number of tokens that are remembered: about a kilobyte each, plus the rules that they share.
-/// When there are more, all are resolved again.
+/// Maximum number of cached tokens, at about 1 KB each plus shared rules. The cache is cleared if
+/// it is full of valid entries.
 const MOST: usize = 16_384;
 
-/// Everybody who has asked lately.
 #[derive(Debug)]
 pub(crate) struct Identities {
-    /// Whoever needs no token.
+    /// Identity of callers that need no token.
     pub(crate) unlimited: Arc<Identity>,
-    /// The holder of this agent's recovery token.
+    /// Identity of this agent's recovery token.
     pub(crate) recovery: Arc<Identity>,
-    /// The compiled rules that the remembered tokens share.
+    /// Compiled rules, shared by the cached tokens.
     pub(crate) rules: RuleCache,
-    /// By the fingerprint of the secret.
+    /// Identities keyed by the fingerprint of the secret.
     known: Mutex<HashMap<Str, Arc<Identity>>>,
 }
 
@@ -40,7 +39,7 @@ impl Identities {
         }
     }
 
-    /// The holder of the secret with this fingerprint, if their rights are still the same.
+    /// Returns the cached identity for a secret's fingerprint, if it is still valid.
     pub(crate) fn find(&self, key: &Str) -> Option<Arc<Identity>> {
         self.known().get(key).filter(|known| known.is_current()).cloned()
     }

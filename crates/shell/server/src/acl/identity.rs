@@ -1,4 +1,4 @@
-//! Who asks, as far as the cluster knows: the token of a caller and what it gives rights to.
+//! A caller's resolved token and permissions.
 
 use std::sync::{Arc, Weak};
 
@@ -14,31 +14,32 @@ use raft::{
 
 use crate::{RpcError, result_cache::ResultWatch};
 
-/// Number of answers of which somebody remembers to have seen all: those asked for again and again.
+/// Maximum number of results that an identity records as needing no ACL filtering.
 const MAX_SEEN: usize = 8;
 
-/// Somebody with rights, until these change.
+/// A caller's permissions, valid until its token changes or expires.
 #[derive(Debug)]
 pub struct Identity {
-    /// The accessor of the token, for refusals and logs.
+    /// Accessor ID of the token, for errors and logs.
     accessor: Str,
-    /// `None` for all rights.
+    /// `None` grants all permissions.
     rights: Option<Arc<Authorizer>>,
     /// The token, if one was sent and is stored.
     token: Option<Arc<Token>>,
-    /// The index of the last change of these rights.
+    /// Index of the last change to these permissions.
     index: u64,
-    /// When the token ends.
+    /// Expiry of the token on the monotonic clock.
     end: Option<Instant>,
-    /// Fires when the token changes, or something that it links to.
+    /// Watch on the token and its roles and policies.
     registration: Option<Registration>,
-    /// The last shared answers that these rights show as a whole, so that their rows are not looked
-    /// at again.
+    /// Recent cached results that are fully visible to this identity, so that their rows are not
+    /// filtered again.
     seen: Mutex<Vec<Weak<ResultWatch>>>,
 }
 
 impl Identity {
-    /// Somebody who may do all: everybody while access control is off, and servers and agents.
+    /// Returns the unrestricted identity, used for servers, agents, and all callers when ACLs are
+    /// disabled.
     pub(crate) fn unlimited() -> Self {
         Self {
             accessor: "".into(),
@@ -51,13 +52,13 @@ impl Identity {
         }
     }
 
-    /// Somebody with rights that never change.
+    /// Creates an identity whose permissions never change.
     pub(crate) fn fixed(accessor: Str, rights: Authorizer) -> Self {
         Self { accessor, rights: Some(Arc::new(rights)), ..Self::unlimited() }
     }
 
-    /// The holder of a stored token, or with `None` those who sent none. `registration` fires when
-    /// the rights change, which they last did at `index`.
+    /// Creates the identity of a stored token, or the anonymous identity for `None`. `index` is the
+    /// last change to its permissions, and `registration` fires on the next.
     pub(crate) fn stored(
         token: Option<Arc<Token>>,
         rights: Arc<Authorizer>,
@@ -78,43 +79,40 @@ impl Identity {
         }
     }
 
-    /// The accessor of the caller's token; empty for those who need none.
+    /// Returns the token's accessor ID; empty for the unrestricted identity.
     pub fn accessor(&self) -> &Str {
         &self.accessor
     }
 
-    /// The caller's token. `None` for those who sent none, and while access control is off.
+    /// Returns the caller's token; `None` for anonymous callers or if ACLs are disabled.
     pub fn token(&self) -> Option<&Arc<Token>> {
         self.token.as_ref()
     }
 
-    /// Whether the right is given.
     pub fn allows(&self, right: &Right) -> bool {
         self.rights.as_ref().is_none_or(|rights| rights.allows(right))
     }
 
-    /// Whether a node may be seen.
     pub fn sees_node(&self, scope: &Scope, name: &Str) -> bool {
         self.rights.as_ref().is_none_or(|rights| rights.sees_node(scope, name))
     }
 
-    /// Whether a service may be seen.
     pub fn sees_service(&self, scope: &Scope, namespace: &Str, name: &Str) -> bool {
         self.rights.as_ref().is_none_or(|rights| rights.sees_service(scope, namespace, name))
     }
 
-    /// The rules that limit what is seen of answers; `None` for somebody who sees all.
+    /// Returns the authorizer to filter results with; `None` if the caller is unrestricted.
     pub(crate) const fn rights(&self) -> Option<&Arc<Authorizer>> {
         self.rights.as_ref()
     }
 
-    /// Whether it is known that all of an answer is shown.
+    /// Returns `true` if the result is known to be fully visible to this identity.
     pub(crate) fn sees_whole(&self, answer: &Arc<ResultWatch>) -> bool {
         let seen = self.seen.lock();
         seen.iter().any(|one| std::ptr::eq(one.as_ptr(), Arc::as_ptr(answer)))
     }
 
-    /// Remembers that all of an answer is shown.
+    /// Records that the result is fully visible to this identity.
     pub(crate) fn saw_whole(&self, answer: &Arc<ResultWatch>) {
         let mut seen = self.seen.lock();
         seen.retain(|one| one.strong_count() > 0);
@@ -128,19 +126,19 @@ impl Identity {
         self.index
     }
 
-    /// Refuses a caller that lacks a right, in the official words.
+    /// Checks that the caller has the required permissions.
     ///
     /// # Errors
-    /// [`RpcError::PermissionDenied`], which names the right.
+    /// [`RpcError::PermissionDenied`] with Consul's message, which names the missing permission.
     pub(crate) fn permit(&self, caller: &Caller, required: &Required) -> Result<(), RpcError> {
         let checked = required.check(caller, &|right| self.allows(right));
         checked.map_err(|lack: Lack| RpcError::PermissionDenied(lack.refusal(&self.accessor)))
     }
 
-    /// Whether these are still the caller's rights.
+    /// Returns `true` if the token has neither changed nor expired since it was resolved.
     pub(crate) fn is_current(&self) -> bool {
         let has_changed = self.registration.as_ref().is_some_and(Registration::has_changed);
-        // The wall clock may have been stepped past the expiration since `end` was calculated.
+        // The wall clock may have been stepped past the expiry since the deadline was calculated.
         let is_expired = || {
             let now = Timestamp::from_millis(rt::unix_millis());
             self.token.as_ref().is_some_and(|token| token.is_expired(now))
@@ -148,7 +146,7 @@ impl Identity {
         !has_changed && self.end.is_none_or(|end| rt::now() < end && !is_expired())
     }
 
-    /// Returns when the caller may have other rights.
+    /// Waits until the caller's permissions may have changed.
     pub async fn changed(&self) {
         let changed = async {
             match &self.registration {
@@ -157,17 +155,17 @@ impl Identity {
             }
         };
         match self.end {
-            // An error means that the token has ended.
+            // A timeout means that the token has expired.
             Some(end) => drop(rt::timeout_at(end, changed).await),
             None => changed.await,
         }
     }
 }
 
-/// How long a token is still good, at `now`.
+/// Converts a token's expiration time to a monotonic deadline.
 pub(crate) fn end_of(token: &Token, now: Timestamp) -> Option<Instant> {
     let left = token.expiration_time?.0.saturating_sub(now.0);
     let left = std::time::Duration::from_nanos(u64::try_from(left).unwrap_or(0));
-    // Centuries ahead there is no instant any more.
+    // An expiry centuries ahead overflows `Instant` and is treated as none.
     rt::now().checked_add(left)
 }

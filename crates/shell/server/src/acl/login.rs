@@ -1,5 +1,4 @@
-//! Log in: somebody whom an auth method vouches for gets a token with the rights that binding rules
-//! give them.
+//! ACL login: exchanges an auth method's credential for a token.
 //!
 //! A login verifies the credential (`providers`, `oidc`), evaluates the method's binding rules
 //! against the verified claims, and commits a token with the resulting roles and identities. The
@@ -24,34 +23,31 @@ use crate::{RpcError, error::invalid, replica::Replica};
 
 pub use self::oidc::BeginOidc;
 
-/// What somebody shows to get a token.
+/// A login request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LogIn {
-    /// Where the method is.
     pub tenancy: Tenancy,
-    /// Its name.
+    /// Name of the auth method.
     pub method: Str,
-    /// What proves it.
     pub proof: Proof,
 }
 
-/// What proves who somebody is.
+/// The credential presented at login.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Proof {
-    /// A text that they have.
+    /// A bearer token.
     Bearer {
-        /// The text.
         text: Secret<String>,
-        /// For people: what the token is for.
+        /// Metadata appended to the token's description.
         meta: BTreeMap<Str, Str>,
     },
-    /// What their browser has brought back from an OpenID provider.
+    /// The callback parameters of an OIDC authorization code flow.
     Code {
-        /// The provider's code.
+        /// Authorization code issued by the provider.
         code: Secret<String>,
-        /// Which login it ends.
+        /// Signed `state` parameter that identifies the login.
         state: String,
-        /// What whoever began the login has drawn.
+        /// Client nonce sent when the login began.
         nonce: Secret<String>,
     },
 }
@@ -69,10 +65,10 @@ impl LoginManager {
         Self { provider_keys: ProviderKeys::default(), replica, tokens }
     }
 
-    /// Makes the token of a login.
+    /// Verifies the credential and creates a token.
     ///
     /// # Errors
-    /// When the method does not vouch for the caller, or no rule gives them anything.
+    /// Fails if the auth method rejects the credential or no binding rule matches.
     pub(crate) async fn log_in(
         &self,
         request: RequestId,
@@ -137,7 +133,8 @@ impl LoginManager {
         self.replica.store().query(&query)
     }
 
-    /// Checks an auth method, also that its provider can be asked.
+    /// Validates an auth method, including that its provider is reachable, and builds the write
+    /// command.
     pub(super) async fn auth_method_command(
         &self,
         mut method: AuthMethod,
@@ -157,7 +154,7 @@ impl LoginManager {
         Ok(AclCommand::AuthMethodPut(method))
     }
 
-    /// Checks a binding rule against what its method can know.
+    /// Validates a binding rule against its auth method's attributes and builds the write command.
     pub(super) fn binding_rule_command(
         &self,
         request: RequestId,
@@ -182,10 +179,10 @@ impl LoginManager {
         Ok((AclCommand::BindingRulePut { rule, create }, query))
     }
 
-    /// Where a browser can log in.
+    /// Returns the provider's authorization URL for a browser login.
     ///
     /// # Errors
-    /// When the method is of another type, or the browser may not come back to where it should.
+    /// Fails if the method's type is not `oidc` or the redirect URI is not allowed.
     pub(crate) async fn begin_oidc(&self, wanted: BeginOidc) -> Result<String, RpcError> {
         self.replica.ready_soon().await?;
         let (method, provider) = self.provider(&wanted.tenancy, &wanted.method)?;

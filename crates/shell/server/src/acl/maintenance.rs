@@ -1,4 +1,4 @@
-//! Writes what every cluster with access control has, and removes tokens whose time is over.
+//! Leader task that writes the built-in ACL objects and deletes expired tokens.
 
 use std::time::Duration;
 
@@ -11,16 +11,16 @@ use state::{Accepted, AclCommand, Command, TableId, WALL_CLOCK, query};
 use super::tokens::management;
 use crate::{RpcError, replica::Replica, tasks::Term};
 
-/// The shortest time between two looks at tokens that end, so that many that end one after another
-/// go together.
+/// Minimum interval between passes, so that tokens that expire close together are deleted in one
+/// batch.
 const PACE: Duration = Duration::from_secs(1);
-/// Time between two looks whether the servers have agreed on the commands about access control.
+/// Polling interval while waiting for the cluster's apply version to support the ACL commands.
 const MOMENT: Duration = Duration::from_millis(50);
 
-/// Runs for as long as this server leads.
+/// Runs until this server loses leadership.
 pub(crate) async fn keep_acl(replica: &Replica, term: &Term) {
     let mut changes = replica.consensus().subscribe_to(&[TableId::AclTokenEnds]);
-    // Servers that have just started agree on these commands in a moment.
+    // Newly started servers agree on an apply version shortly after startup.
     while replica.store().apply_version() < WALL_CLOCK {
         if !term.sleep(MOMENT).await {
             return;
@@ -29,11 +29,11 @@ pub(crate) async fn keep_acl(replica: &Replica, term: &Term) {
     loop {
         let kept = write_builtin_acl(replica).await;
         if let Err(error) = &kept {
-            tracing::warn!(%error, "the built-in objects of access control could not be written; it is tried again");
+            tracing::warn!(%error, "failed to write the built-in ACL objects; retrying");
         }
         let expired = expire_tokens(replica).await;
         if let Err(error) = &expired {
-            tracing::warn!(%error, "tokens whose time is over could not be removed; it is tried again");
+            tracing::warn!(%error, "failed to delete expired tokens; retrying");
         }
         if !term.sleep(PACE).await {
             return;
@@ -62,7 +62,7 @@ async fn expire_tokens(replica: &Replica) -> Result<(), RpcError> {
     Ok(())
 }
 
-/// Writes the built-in policies, the token of those who have none, and the configured one.
+/// Writes the built-in policies, the anonymous token and the configured initial management token.
 pub(crate) async fn write_builtin_acl(replica: &Replica) -> Result<(), RpcError> {
     for policy in builtin_policies() {
         let query = query::PolicyGet { tenancy: Tenancy::default(), id: policy.id.clone() };
@@ -91,7 +91,7 @@ pub(crate) async fn write_builtin_acl(replica: &Replica) -> Result<(), RpcError>
     token.description = "Initial Management Token".into();
     token.grants.policies = vec![management()];
     token.create_time = replica.now();
-    // It counts as the first token, if there was none.
+    // It counts as the ACL bootstrap if there has been none.
     let command = match replica.store().acl_is_bootstrapped() {
         false => AclCommand::Bootstrap { token, reset: None },
         true => AclCommand::TokenPut { token, create: true },

@@ -1,5 +1,5 @@
-//! Write the objects of access control: policies, roles, auth methods and binding rules. Their IDs
-//! are drawn here, and all that can be checked without the others is checked here.
+//! Writes of policies, roles, auth methods and binding rules. IDs are generated here, and all
+//! validation that does not depend on other objects happens here.
 
 use std::sync::Arc;
 
@@ -13,11 +13,11 @@ use state::{AclCommand, Command, RequestId, Store, query};
 use super::{LoginManager, drawn};
 use crate::{RpcError, error::invalid, replica::Replica};
 
-/// An object of access control to be written. Without an ID it is new.
+/// A request to write an ACL object. An empty ID creates a new one.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SetAclObject(pub AclObject);
 
-/// An object of access control.
+/// Any ACL object other than a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AclObject {
     Policy(Arc<Policy>),
@@ -55,10 +55,10 @@ impl AclObjectWriter {
         Self { replica, logins }
     }
 
-    /// Writes an object and returns it as it is stored.
+    /// Writes an object and returns it as stored.
     ///
     /// # Errors
-    /// When it cannot be, or contradicts others.
+    /// Fails if the object is invalid or conflicts with another.
     pub(crate) async fn set_acl_object(
         &self,
         request: RequestId,
@@ -95,7 +95,7 @@ impl AclObjectWriter {
     ) -> Result<T, RpcError> {
         self.replica.commit(request, Command::Acl(command)).await?;
         let stored = self.replica.store().query(&query);
-        stored.ok_or_else(|| RpcError::Conflict("it was deleted again at once".to_owned()))
+        stored.ok_or_else(|| RpcError::Conflict("the object was deleted concurrently".to_owned()))
     }
 
     fn policy_command(
@@ -122,7 +122,7 @@ fn role_command(request: RequestId, role: &Role) -> Result<(AclCommand, query::R
     Ok((AclCommand::RolePut { role, create }, query))
 }
 
-/// Name and description of a built-in policy may be changed, and nothing else.
+/// Rejects changes to a built-in policy other than to its name and description.
 fn check_builtin(policy: &Policy, store: &Store) -> Result<(), RpcError> {
     let query = query::PolicyGet { tenancy: policy.tenancy(), id: policy.id.clone() };
     let Some(stored) = store.query(&query) else { return Ok(()) };

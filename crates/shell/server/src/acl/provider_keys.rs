@@ -1,5 +1,4 @@
-//! The keys that providers of auth methods have published, kept so that not every login asks for
-//! them.
+//! Cache of identity providers' public keys, which avoids a fetch on every login.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -7,39 +6,39 @@ use auth::{KeySet, KeySource};
 use parking_lot::{Mutex, MutexGuard};
 use raft::rt::{self, Instant};
 
-/// Age at which a set is refreshed, and so how long a key counts after a reachable provider has
-/// withdrawn it.
+/// Age at which a key set is refreshed. This bounds how long a key is accepted after a reachable
+/// provider revokes it.
 const LIFETIME: Duration = Duration::from_secs(300);
 /// Maximum age of a set that is used while refreshing it fails.
 const MAX_STALE: Duration = Duration::from_secs(24 * 3_600);
 /// Interval between attempts to refresh a stale set. Logins in between do not wait for a provider
 /// that is down.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
-/// Number of sets that are kept.
+/// Maximum number of cached key sets.
 const MAX_SETS: usize = 32;
 
-/// Sets of keys by where they came from, the oldest first.
+/// Cached key sets, one per source, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct ProviderKeys(Mutex<VecDeque<Kept>>);
 
 #[derive(Debug)]
 struct Kept {
     source: KeySource,
-    /// `None`: they were forgotten.
+    /// `None` after an invalidation.
     keys: Option<Arc<KeySet>>,
-    /// When the provider was asked for them, or when they were forgotten.
+    /// Start time of the fetch, or time of the invalidation.
     since: Instant,
-    /// When the next login refreshes them.
+    /// Time after which the next login refreshes the keys.
     refresh_at: Instant,
 }
 
 impl ProviderKeys {
-    /// The set of `source` that `fits` accepts; `None` if the provider's current set does not fit.
-    /// `published` is awaited when the cached set is due for a refresh or does not fit: the
-    /// provider may have a new key, also under an old ID.
+    /// Returns the key set of `source` if the predicate accepts it, or `None` if it rejects the
+    /// provider's current set. `published` is awaited if the cached set is due for a refresh or is
+    /// rejected: the provider may have a new key, even under an old ID.
     ///
     /// # Errors
-    /// That of `published`, unless a cached set of at most [`MAX_STALE`] fits.
+    /// The error of `published`, unless a cached set no older than [`MAX_STALE`] matches.
     pub(crate) async fn fitting(
         &self,
         source: &KeySource,
@@ -63,7 +62,7 @@ impl ProviderKeys {
         }
     }
 
-    /// The keys of a source, unless they are due for a refresh.
+    /// Returns the cached keys of a source, unless they are due for a refresh.
     fn get(&self, source: &KeySource, now: Instant) -> Option<Arc<KeySet>> {
         let is_good = |kept: &&Kept| kept.source == *source && now < kept.refresh_at;
         self.sets().iter().find(is_good)?.keys.clone()
@@ -86,20 +85,20 @@ impl ProviderKeys {
         Some(keys)
     }
 
-    /// Keeps keys that their provider was `asked` for at that time.
+    /// Caches keys, dated by the start of their fetch.
     fn put(&self, source: &KeySource, keys: Arc<KeySet>, asked: Instant) {
         let (source, refresh_at) = (source.clone(), asked + LIFETIME);
         self.keep(Kept { source, keys: Some(keys), since: asked, refresh_at });
     }
 
-    /// Makes the next login ask the provider.
+    /// Forces the next login to fetch the keys.
     pub(crate) fn forget(&self, source: &KeySource, now: Instant) {
         self.keep(Kept { source: source.clone(), keys: None, since: now, refresh_at: now });
     }
 
     fn keep(&self, new: Kept) {
         let mut sets = self.sets();
-        // A slow answer must not bring a withdrawn key back.
+        // A slow response must not restore a revoked key.
         if sets.iter().any(|kept| kept.source == new.source && kept.since > new.since) {
             return;
         }
@@ -120,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_that_were_asked_for_before_they_were_forgotten_are_not_kept() {
+    fn discards_keys_fetched_before_invalidation() {
         let source = KeySource::KeySet { url: "a".into(), ca: "".into() };
         let (kept, asked) = (ProviderKeys::default(), rt::now());
         let now = asked + Duration::from_secs(1);
@@ -132,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn few_sets_are_kept_and_none_for_long() {
+    fn cache_is_bounded_in_size_and_age() {
         let source = |n: usize| KeySource::KeySet { url: n.to_string().into(), ca: "".into() };
         let (kept, now) = (ProviderKeys::default(), rt::now());
         for n in 0..=MAX_SETS {
@@ -144,10 +143,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn cached_keys_outlast_an_outage_of_the_provider_for_a_day() {
+    async fn serves_stale_keys_for_a_day_during_provider_outage() {
         let source = KeySource::KeySet { url: "a".into(), ca: "".into() };
         let cache = ProviderKeys::default();
-        // Whether keys were found, and whether the provider was asked.
+        // Returns whether keys were found and whether a fetch was made.
         let log_in = async |is_up: bool, fits: bool| {
             let mut asked = false;
             let published = async {
@@ -160,7 +159,7 @@ mod tests {
         assert_eq!(log_in(true, true).await, (true, true));
         tokio::time::advance(LIFETIME).await;
         assert_eq!(log_in(false, true).await, (true, true));
-        assert_eq!(log_in(false, true).await, (true, false), "no login waits for each refresh");
+        assert_eq!(log_in(false, true).await, (true, false), "logins skip the fetch during the backoff");
         assert_eq!(log_in(false, false).await, (false, true), "an unknown key");
         tokio::time::advance(REFRESH_INTERVAL).await;
         assert_eq!(log_in(false, true).await, (true, true));
@@ -168,6 +167,6 @@ mod tests {
         assert_eq!(log_in(false, true).await, (false, true));
         assert_eq!(log_in(true, true).await, (true, true));
         cache.forget(&source, rt::now());
-        assert_eq!(log_in(false, true).await, (false, true), "forgotten keys do not come back");
+        assert_eq!(log_in(false, true).await, (false, true), "invalidated keys are not served");
     }
 }

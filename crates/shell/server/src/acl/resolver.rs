@@ -1,4 +1,4 @@
-//! Finding out who asks: from a secret to the rights of its token.
+//! Resolves a token's secret to its permissions.
 //!
 //! A secret is hashed and looked up in [`Identities`]. On a miss the token, its roles and their
 //! policies are read from one version of the store, and a watch is registered on exactly those
@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{RpcError, replica::Replica};
 
-/// Secrets that were words of the old access control. No token has one of them.
+/// Names of the legacy root ACLs, which are never valid secrets.
 const WORDS: [&str; 3] = ["allow", "deny", "manage"];
 
 /// Resolves callers to their permissions, through a cache.
@@ -39,10 +39,10 @@ impl AclResolver {
         Self { identities: Identities::new(replica.options()), replica }
     }
 
-    /// Finds out who a caller is.
+    /// Resolves a caller to its identity.
     ///
     /// # Errors
-    /// [`RpcError::TokenNotFound`] when there is no such token, or its time is over.
+    /// [`RpcError::TokenNotFound`] if the token is unknown or has expired.
     pub(crate) fn resolve(&self, caller: &Caller) -> Result<Arc<Identity>, RpcError> {
         let identities = &self.identities;
         if !self.replica.options().acl.enabled {
@@ -71,9 +71,9 @@ impl AclResolver {
         Ok(found)
     }
 
-    /// Reads a token and all that it links to, and watches them.
+    /// Reads a token with its roles and policies, and registers a watch on them.
     fn look_up(&self, secret: &Str) -> Result<Identity, RpcError> {
-        // Whoever sends its secret is nobody else than who sends none.
+        // The anonymous secret is equivalent to no token.
         let is_anonymous = *secret == fingerprint(ANONYMOUS_SECRET);
         let now = self.replica.now();
         let (found, index, registration) = self.replica.watched(|reader| {

@@ -16,8 +16,8 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::RpcError;
 
-/// Length in bytes from which a policy is kept parsed. Shorter ones, such as those of identities,
-/// take more memory to keep than time to parse.
+/// Minimum length of a policy that is cached in parsed form, in bytes. Shorter ones, such as those
+/// of identities, are cheaper to parse again.
 const MIN_CACHED_TEXT: usize = 512;
 /// Number of merged sets below which unused ones are not removed.
 const MIN_PRUNED: usize = 16;
@@ -31,9 +31,9 @@ pub(crate) struct RuleCache {
 
 #[derive(Debug, Default)]
 struct Entries {
-    /// By [`Policy::cache_key`].
+    /// Parsed policies, keyed by [`Policy::cache_key`].
     parsed: HashMap<Str, Weak<Rules>>,
-    /// By a digest of the sorted keys of their policies.
+    /// Merged sets, keyed by a digest of their policies' sorted keys.
     merged: HashMap<Str, Merged>,
     /// The number of merged sets at which unused entries are next removed.
     prune_at: usize,
@@ -51,16 +51,16 @@ impl RuleCache {
         Self { datacenter, default, entries: Mutex::default() }
     }
 
-    /// The authorizer for those of a token's policies that apply in this datacenter.
+    /// Returns the authorizer for the policies that apply in this datacenter.
     ///
     /// # Errors
-    /// When one of them cannot be parsed: skipping it could grant what it denies.
+    /// Fails if a policy cannot be parsed: skipping it could grant what it denies.
     pub(crate) fn authorizer(&self, policies: &[Arc<Policy>]) -> Result<Arc<Authorizer>, RpcError> {
         let here = &*self.datacenter;
         if !policies.is_empty() && !policies.iter().any(|policy| policy.holds_in(here)) {
             tracing::warn!(
                 datacenter = here,
-                "a token is used that has rights in other datacenters only"
+                "a token in use has permissions only in other datacenters"
             );
         }
         let applying = policies
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_policy_or_another_namespace_is_another_entry() {
+    fn cache_key_depends_on_rules_and_namespace() {
         let cache = RuleCache::new("dc1".into(), DefaultPolicy::Deny);
         let before = resolve(&cache, &[&policy("a", "write")]);
         assert!(!may_write(&resolve(&cache, &[&policy("a", "read")]), "a"));
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_no_token_uses_are_removed() {
+    fn prunes_unused_entries() {
         let cache = RuleCache::new("dc1".into(), DefaultPolicy::Deny);
         for n in 0..200 {
             resolve(&cache, &[&policy(&n.to_string(), "read")]);
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_for_the_datacenter_in_upper_case_only_denies() {
+    fn policy_with_uppercase_datacenter_only_denies() {
         let cache = RuleCache::new("dc1".into(), DefaultPolicy::Deny);
         let scoped = |policy| Policy { datacenters: vec!["DC1".into()], ..policy }.sealed();
         let (grant, denial) = (scoped(policy("a", "write")), scoped(policy("bb", "deny")));

@@ -1,4 +1,4 @@
-//! Make, change and copy tokens, and make the first one.
+//! Creating, updating and cloning tokens, and ACL bootstrap.
 
 use std::{io, path::PathBuf, sync::Arc};
 
@@ -16,42 +16,41 @@ use crate::{
     replica::{Replica, uuid_of},
 };
 
-/// In this file of the data directory an operator who has lost all tokens writes the index of the
-/// last bootstrap.
+/// File in the data directory to which an operator writes the reset index to allow another
+/// bootstrap.
 const RESET_FILE: &str = "acl-bootstrap-reset";
 
-/// A token to be written.
+/// A request to write a token.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum SetToken {
-    /// A new one. Without accessor or secret it gets one.
+    /// Creates a token. A missing accessor ID or secret is generated.
     Create {
-        /// The token.
         token: Token,
-        /// For how long it is good, in nanoseconds; for ever if zero, unless it says when it ends.
+        /// TTL in nanoseconds. With zero, the token expires only if it has an expiration time.
         ttl: i64,
     },
-    /// One that is there, found by its accessor. All that can be changed is replaced.
+    /// Replaces all mutable fields of the token with this accessor ID.
     Update {
-        /// The token. What cannot be changed must be as it is, or absent.
+        /// The new token. Immutable fields must be unchanged or empty.
         token: Token,
-        /// As with a new one; refused unless zero.
+        /// Must be zero, because the expiry is immutable.
         ttl: i64,
     },
-    /// A new one with the rights of another.
+    /// Creates a token with the permissions of an existing one.
     Clone {
-        /// Where both are.
+        /// Tenancy of both tokens.
         tenancy: Tenancy,
-        /// The accessor of the other.
+        /// Accessor ID of the source token.
         accessor: Str,
-        /// For people; if empty, that of the other.
+        /// Description of the clone; if empty, that of the source token.
         description: Str,
     },
 }
 
-/// A request for the first token with all rights.
+/// A request to create the first management token.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BootstrapAcl {
-    /// The secret that it is to have.
+    /// Secret of the new token; generated if `None`.
     pub secret: Option<Secret<String>>,
 }
 
@@ -76,10 +75,10 @@ impl TokenWriter {
         Self { replica }
     }
 
-    /// Writes a token and returns it as it is stored.
+    /// Writes a token and returns it as stored.
     ///
     /// # Errors
-    /// When it cannot be, or contradicts others.
+    /// Fails if the token is invalid or conflicts with another object.
     pub(crate) async fn set_token(
         &self,
         request: RequestId,
@@ -103,7 +102,7 @@ impl TokenWriter {
         self.write_token(request, token, create).await
     }
 
-    /// Writes a token that is complete.
+    /// Normalizes and commits a fully populated token.
     pub(super) async fn write_token(
         &self,
         request: RequestId,
@@ -116,7 +115,7 @@ impl TokenWriter {
         self.stored_token(&place, &accessor)
     }
 
-    /// Draws what a new token lacks.
+    /// Fills in a new token's missing IDs, creation time and expiry.
     pub(super) fn new_token(
         &self,
         request: RequestId,
@@ -195,11 +194,11 @@ impl TokenWriter {
         self.replica.store().query(&query).ok_or_else(no_token)
     }
 
-    /// Makes the first token with all rights; later ones only for an operator who can write into
-    /// the leader's data directory.
+    /// Creates the first management token. Bootstrapping again requires the reset file in the
+    /// leader's data directory.
     ///
     /// # Errors
-    /// When there was a bootstrap, with the index that the operator must write.
+    /// Fails with the reset index if ACLs are already bootstrapped.
     pub(crate) async fn bootstrap_acl(
         &self,
         request: RequestId,
@@ -209,7 +208,7 @@ impl TokenWriter {
         if self.replica.options().acl.initial_management.is_some()
             && !self.replica.store().acl_is_bootstrapped()
         {
-            // The leader is about to write it. Nobody may be faster.
+            // The leader is about to write the configured token; a bootstrap must not race it.
             let text = "Permission denied: the first token is that of acl.tokens.initial_management; use it";
             return Err(RpcError::PermissionDenied(text.to_owned()));
         }
@@ -240,7 +239,7 @@ impl TokenWriter {
         self.stored_token(&Tenancy::default(), &accessor)
     }
 
-    /// Waits for the policy with all rights, which a new leader writes first of all.
+    /// Waits for the `global-management` policy, which a new leader writes first.
     async fn management_policy(&self) -> Result<(), RpcError> {
         let mut changes = self.replica.consensus().subscribe();
         let deadline = rt::now() + self.replica.options().hold;
@@ -255,8 +254,9 @@ impl TokenWriter {
         Ok(())
     }
 
-    /// The index of the last bootstrap if an operator has written it into the data directory. The
-    /// file is gone before the token is there, so that a restored snapshot opens nothing.
+    /// Returns the reset index if an operator has written it to the data directory. The file is
+    /// removed before the token is created, so that restoring a snapshot cannot re-enable
+    /// bootstrap.
     async fn reset_index(&self) -> Result<Option<u64>, RpcError> {
         let (Some(last), Some(directory)) =
             (self.replica.store().acl_bootstrap_index(), self.replica.options().data_dir.clone())
@@ -290,7 +290,7 @@ fn take_reset(path: PathBuf, last: u64) -> Result<Option<u64>, RpcError> {
     Ok(Some(written))
 }
 
-/// The link to the policy with all rights.
+/// Returns a link to the `global-management` policy.
 pub(super) fn management() -> Link {
     let [policy, _] = model::acl::builtin_policies();
     Link { id: policy.id, name: "".into() }
@@ -310,7 +310,7 @@ mod tests {
 
     /// acl/A-44
     #[test]
-    fn the_number_of_the_last_bootstrap_is_taken_once() {
+    fn bootstrap_reset_file_is_consumed_once() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(RESET_FILE);
         let take = || take_reset(path.clone(), 7).map_err(|error| error.to_string());
@@ -318,7 +318,7 @@ mod tests {
         for (text, words) in [("6", "(specified 6, reset index: 7)"), ("x", "the number 7")] {
             std::fs::write(&path, text).unwrap();
             assert!(take().unwrap_err().contains(words));
-            assert!(path.exists(), "what is wrong can be mended");
+            assert!(path.exists(), "an invalid file is left for the operator to fix");
         }
         std::fs::write(&path, "7\n").unwrap();
         assert_eq!((take(), path.exists()), (Ok(Some(7)), false));

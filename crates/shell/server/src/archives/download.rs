@@ -1,4 +1,4 @@
-//! Turns a blocking writer into a stream of chunks that advances at its reader's pace.
+//! Adapts a blocking writer to a stream of chunks, with backpressure.
 
 use std::{
     io::{self, Write},
@@ -79,7 +79,8 @@ mod tests {
     use super::*;
     use raft::rt::channel::oneshot;
 
-    /// A stream without an end, and the number of chunks after which its writer was stopped.
+    /// Returns an endless stream, and a receiver for the number of chunks written before the writer
+    /// was stopped.
     fn endless(
         stall_timeout: Duration,
     ) -> (BoxStream<'static, io::Result<Bytes>>, oneshot::Receiver<usize>) {
@@ -92,7 +93,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stalled_reader_stops_the_writer_and_gets_an_error() {
+    async fn stalled_reader_stops_writer_with_error() {
         let (stream, stopped) = endless(Duration::from_millis(10));
         assert!(stopped.await.unwrap() <= 3, "only a few chunks are buffered");
         let last = stream.collect::<Vec<_>>().await.pop().unwrap();
@@ -100,14 +101,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_dropped_stream_stops_the_writer() {
+    async fn dropped_stream_stops_writer() {
         let (stream, stopped) = endless(Duration::from_secs(3_600));
         drop(stream);
         assert!(stopped.await.unwrap() <= 3);
     }
 
     #[tokio::test]
-    async fn an_error_of_the_writer_follows_its_bytes() {
+    async fn writer_error_follows_written_bytes() {
         let stream = chunks(Duration::from_secs(3_600), |to| {
             to.write_all(&vec![7; CHUNK_BYTES + 1])?;
             Err(io::ErrorKind::InvalidData.into())

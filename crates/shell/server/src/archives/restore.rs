@@ -1,6 +1,6 @@
-//! Replace all that the cluster knows by what an archive holds. The archive is read here, and only
-//! what could be read goes through the log. So a bad one changes nothing, and all servers make the
-//! same of a good one.
+//! Restores the store from a snapshot archive. The archive is decoded here and only the decoded
+//! state goes through the log, so an invalid archive changes nothing and all servers apply a valid
+//! one identically.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,15 +17,15 @@ use crate::{
     membership::Membership, peers::PeeringManager, replica::Replica, tasks::Tasks,
 };
 
-/// Size of the parts that go through the log, in bytes: as large as the largest values of keys.
+/// Size of each part written to the log, in bytes. Equal to the maximum size of a KV value.
 const PART: usize = 512 << 10;
 
 /// The options of a restore.
 #[derive(Clone, Debug)]
 pub struct RestoreArchive {
-    /// How long nodes are kept whose agents do not join.
+    /// Grace period before nodes whose agents do not rejoin are removed.
     node_grace: Duration,
-    /// Namespaces and ids of the services that this server's own agent has.
+    /// Namespaces and IDs of the local agent's services.
     own_services: Vec<(Str, Str)>,
 }
 
@@ -36,14 +36,14 @@ impl Default for RestoreArchive {
 }
 
 impl RestoreArchive {
-    /// The same, at a server whose agent has these services.
+    /// Sets the services registered with the local agent.
     #[must_use]
     pub fn beside(self, services: impl IntoIterator<Item = RowId>) -> Self {
         let services = services.into_iter().map(|RowId { namespace, id }| (namespace, id));
         Self { own_services: services.collect(), ..self }
     }
 
-    /// The same, but nodes whose agents do not join are kept for `node_grace`.
+    /// Sets the grace period for nodes whose agents do not rejoin.
     #[must_use]
     pub fn keeping_nodes_for(self, node_grace: Duration) -> Self {
         Self { node_grace, ..self }
@@ -58,7 +58,7 @@ pub(crate) struct SnapshotRestorer {
     membership: Membership,
     initial_state: Arc<InitialState>,
     peerings: PeeringManager,
-    /// Held by the restore that is under way: there is one at a time.
+    /// Lock that serializes restores and their cleanup.
     restoring: Arc<Mutex<()>>,
 }
 
@@ -73,10 +73,10 @@ impl SnapshotRestorer {
         Self { restoring: Arc::default(), replica, tasks, membership, initial_state, peerings }
     }
 
-    /// Restores an archive. Returns what there is to say about it, a line each.
+    /// Restores an archive and returns one-line warnings.
     ///
     /// # Errors
-    /// When the archive cannot be used, or the log did not take all of it. Then nothing is changed.
+    /// Fails without changing anything if the archive is invalid or cannot be committed in full.
     pub(crate) async fn restore_archive(
         self: Arc<Self>,
         upload: ArchiveUpload,
@@ -87,7 +87,8 @@ impl SnapshotRestorer {
         let node_grace = u64::try_from(wanted.node_grace.as_millis()).unwrap_or(u64::MAX);
         let now = rt::unix_millis();
         let until = now.saturating_add(node_grace);
-        // The decoded store is dropped here, so that it is gone when the log builds its own.
+        // The decoded store is dropped in this closure, before the state machine builds a second
+        // copy.
         let prepared = rt::blocking(move || {
             let archive = Archive::open_for_restore(Box::new(spool))?;
             let Restored { mut store, mut remarks } = archive.restored()?;
@@ -134,16 +135,16 @@ impl SnapshotRestorer {
             self.replica.command(part).await?;
             parts += 1;
         }
-        // The store has the parts now, and is about to decode them.
+        // Free the buffer before the store decodes its copy of the parts.
         drop(packed);
         let last = Command::Restore { restore: restore.clone(), parts, node_grace };
         self.replica.command(last).await.map(drop)
     }
 
-    /// Drops what an earlier leader's restore has left that did not come to its end.
+    /// Discards the parts left by a previous leader's interrupted restore.
     pub(crate) async fn forget_broken_restore(&self) {
         tokio::select! {
-            // Somebody may have begun to restore already: that one goes on.
+            // A new restore may already be running; let it finish first.
             _under_way = self.restoring.lock() => self.forget_parts().await,
             () = self.tasks.stopping() => {}
         }
@@ -155,28 +156,28 @@ impl SnapshotRestorer {
         }
         let command = Command::Restore { restore: "".into(), parts: 0, node_grace: 0 };
         if let Err(error) = self.replica.command(command).await {
-            tracing::warn!(%error, "parts of an archive that was not restored are left in the store; the next restore removes them");
+            tracing::warn!(%error, "failed to discard the parts of an incomplete restore; the next restore removes them");
         }
     }
 
-    /// Brings what this server has of its own in line with the new data: the token that it was
-    /// configured with, its certificate, and the streams, which were opened with other secrets.
+    /// Reconciles this server with the restored data: rewrites the configured token, reissues the
+    /// server certificate, and resets the peering streams, whose secrets were replaced.
     async fn begin_anew(&self) {
-        // First of all the configured token: its holder may be the only one who can help.
+        // The configured token comes first: it may be the operator's only way back in.
         if self.replica.options().acl.enabled
             && let Err(error) = write_builtin_acl(&self.replica).await
         {
-            tracing::warn!(%error, "after the restore the built-in objects of access control could not be written; it is tried again");
+            tracing::warn!(%error, "failed to write the built-in ACL objects after the restore; retrying");
         }
         if !self.initial_state.settle().await {
             tracing::warn!(
-                "after the restore this server could not settle at once; it goes on trying"
+                "failed to reinitialize this server after the restore; retrying"
             );
         }
         self.peerings.reset_streams();
     }
 
-    /// Begins a restore, after the one that is under way has ended.
+    /// Starts an upload, waiting for any running restore to finish.
     pub(crate) async fn begin_upload(&self) -> ArchiveUpload {
         let lock = self.restoring.clone().lock_owned().await;
         ArchiveUpload::new(lock, self.replica.options().data_dir.clone())
@@ -201,7 +202,7 @@ fn check_ca(store: &mut Store, now: Timestamp) -> Option<String> {
     })
 }
 
-/// The warning about the servers of the archive's cluster, whose place this server takes.
+/// Returns the warning about the archive's servers, which this server replaces.
 fn about_former_servers(nodes: &[String]) -> Option<String> {
     let names: Vec<String> = nodes.iter().map(|node| node.escape_default().to_string()).collect();
     (!names.is_empty()).then(|| {
@@ -212,8 +213,8 @@ fn about_former_servers(nodes: &[String]) -> Option<String> {
     })
 }
 
-/// What is to be said of services of this server's node that its agent does not have: it will take
-/// them out of the catalog.
+/// Returns the warning about restored services of this node that the local agent lacks and will
+/// therefore deregister.
 fn about_lost_services(store: &Store, node: &Str, known: &[(Str, Str)]) -> Option<String> {
     let query = query::NodeServices {
         scope: Scope::default(),
@@ -232,8 +233,8 @@ fn about_lost_services(store: &Store, node: &Str, known: &[(Str, Str)]) -> Optio
     })
 }
 
-/// What is to be said of nodes whose agents are not here. They are kept for `grace` milliseconds,
-/// which is until that many after 1970.
+/// Returns the warning about nodes of other agents. They are retained for `grace` milliseconds;
+/// `until` is the deadline in Unix milliseconds.
 fn about_absent_agents(nodes: usize, grace: u64, until: u64) -> Option<String> {
     let nodes = match nodes {
         0 => return None,

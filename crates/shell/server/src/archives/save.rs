@@ -1,4 +1,4 @@
-//! Write all that the cluster knows into an archive.
+//! Saves the store as a snapshot archive.
 
 use std::{fmt, io, sync::Arc, time::Duration};
 
@@ -10,7 +10,7 @@ use state::MAX_STATE_BYTES;
 use super::download;
 use crate::{RpcError, replica::Replica};
 
-/// How long a client may read nothing before its download is aborted.
+/// Time without progress after which a download is aborted.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Maximum number of archives that are written at once; further requests wait. Each holds a thread
@@ -20,17 +20,18 @@ const MAX_CONCURRENT_SAVES: usize = 8;
 /// A request for an archive.
 #[derive(Clone, Copy, Debug)]
 pub struct SaveArchive {
-    /// Any server may answer, from the data that it has, even if there is no leader.
+    /// Allows any server to respond from its local state, even without a leader.
     pub is_stale: bool,
 }
 
 /// An archive, which is written while it is read.
 pub struct SavedArchive {
-    /// Its bytes. They hold tokens and keys. An error means that the archive is incomplete.
+    /// The archive's bytes, which include tokens and keys. An error means that the archive is
+    /// incomplete.
     pub chunks: BoxStream<'static, io::Result<Bytes>>,
-    /// The index of the last change that is in it.
+    /// Index of the last change in the archive.
     pub index: u64,
-    /// Why a restore would reject it.
+    /// Reason why a restore would reject the archive, if any.
     pub warning: Option<String>,
 }
 
@@ -52,7 +53,7 @@ impl SnapshotSaver {
         Self { saving: Arc::new(Semaphore::new(MAX_CONCURRENT_SAVES)), replica }
     }
 
-    /// Takes an archive. Writes go on meanwhile, since a version of the store never changes.
+    /// Starts saving an archive. Writes continue meanwhile, because a store version is immutable.
     pub(crate) async fn save_archive(&self) -> Result<SavedArchive, RpcError> {
         let permit = self.saving.clone().acquire_owned().await;
         let permit = permit.map_err(|error| RpcError::internal(&error))?;
@@ -75,7 +76,7 @@ impl SnapshotSaver {
     }
 }
 
-/// The warning for an archive whose `state.bin` has `size` bytes, if a restore would reject it.
+/// Returns a warning if a restore would reject a `state.bin` of `size` bytes.
 fn size_warning(size: u64) -> Option<String> {
     (size > MAX_STATE_BYTES).then(|| {
         format!(
@@ -89,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_save_warns_of_exactly_the_sizes_that_a_restore_rejects() {
+    fn warns_only_above_restore_size_limit() {
         assert_eq!(size_warning(MAX_STATE_BYTES), None);
         let warning = size_warning(MAX_STATE_BYTES + 1).unwrap();
         let start = "this snapshot cannot be restored: it holds 8589934593 bytes";

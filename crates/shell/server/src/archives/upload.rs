@@ -52,10 +52,10 @@ impl ArchiveUpload {
         )))
     }
 
-    /// Adds the next bytes of the archive.
+    /// Appends the next bytes of the archive.
     ///
     /// # Errors
-    /// When the archive is too large, or cannot be written to the data directory.
+    /// Fails if the archive is too large or cannot be written to the data directory.
     pub async fn append(mut self, bytes: &[u8]) -> Result<Self, RpcError> {
         self.size += bytes.len() as u64;
         Self::check_size(self.size)?;
@@ -101,7 +101,7 @@ impl ArchiveSource for Spool {
     }
 }
 
-/// A file without a name, so that a crash leaves no secrets behind.
+/// Creates an unlinked file, so that a crash leaves no secrets behind.
 fn unlinked_file(directory: &Path) -> io::Result<File> {
     let path = directory.join(format!("restore-{:016x}.tmp", rt::random()));
     let file =
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_upload_is_kept_in_a_file_without_a_name_and_can_be_read_twice() {
+    async fn spools_to_unlinked_rereadable_file() {
         let directory = tempfile::tempdir().unwrap();
         let mut upload = upload(directory.path(), 0).await;
         let chunks: Vec<Vec<u8>> = (0..9).map(|number| vec![number; 300_000]).collect();
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_upload_ends_at_the_limit_and_names_a_directory_that_it_cannot_write() {
+    async fn rejects_oversized_upload_and_unwritable_directory() {
         let directory = tempfile::tempdir().unwrap();
         let full = upload(directory.path(), MAX_ARCHIVE_BYTES - 1).await.append(b"x").await;
         assert!(matches!(full.unwrap().append(b"x").await, Err(RpcError::TooLarge(_))));

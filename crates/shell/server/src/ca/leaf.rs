@@ -1,4 +1,4 @@
-//! Sign the certificate of a service, for the agent that made its key.
+//! Request and response types for signing a service's leaf certificate.
 
 use model::{
     Tenancy, Timestamp,
@@ -7,34 +7,33 @@ use model::{
 use pki::ServiceRequest;
 use serde::{Deserialize, Serialize};
 
-/// A request for a certificate. The key stays where it was made.
+/// A certificate signing request. The private key stays on the requesting agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SignLeaf {
     /// PKCS#10 PEM that names the service: see [`pki::request_service`].
     pub csr_pem: String,
 }
 
-/// A service's certificate.
+/// A signed leaf certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedLeaf {
     /// The leaf and any intermediates, PEM, newline-terminated.
     pub chain_pem: String,
-    /// Whom it names.
+    /// SPIFFE ID of the service.
     pub uri: String,
     /// The id of the root that signed it.
     pub root_id: String,
     /// The serial number as hex pairs joined by colons.
     pub serial_hex: String,
-    /// Start of validity.
     pub not_before: Timestamp,
-    /// End of validity.
     pub not_after: Timestamp,
-    /// The index of the store when it was signed.
+    /// Store index at the time of signing.
     pub index: u64,
 }
 
 impl SignLeaf {
-    /// To speak for the service. An agent may: it renews what it gave to those who had the right.
+    /// Requires `service:write`, except for agents, which renew certificates on behalf of already
+    /// authorized callers.
     pub(crate) fn requires(&self) -> Required {
         match ServiceRequest::read(&self.csr_pem) {
             Ok(request) => {
@@ -46,7 +45,7 @@ impl SignLeaf {
                 let right = Right::to(Resource::Service, Write, &tenancy, &service.name);
                 Required::Any(vec![Required::Agency, right])
             }
-            // Nobody gets a certificate for it.
+            // A malformed CSR is rejected when it is signed.
             Err(_) => Required::Nothing,
         }
     }

@@ -1,4 +1,4 @@
-//! Change the CA's settings, and its root if they ask for another one.
+//! CA configuration updates and root rotation.
 
 use model::connect::{CaSettings, CaState, KEPT_KEY};
 use pki::NewRoot;
@@ -9,11 +9,10 @@ use crate::RpcError;
 /// A request to change the CA.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SetCa {
-    /// The new settings.
     pub settings: CaSettings,
-    /// Whether the root may change even if the old one cannot sign the new one.
+    /// Rotates the root without cross-signing it (`ForceWithoutCrossSigning`).
     pub without_cross_signing: bool,
-    /// If set, the CA is changed only if this is the index of its last change.
+    /// Check-and-set index: if set, it must equal the CA's modify index.
     pub index: Option<u64>,
 }
 
@@ -27,7 +26,7 @@ pub(super) fn with_advice(error: RpcError, roots: usize) -> RpcError {
     }
 }
 
-/// The CA with the changes of `request`; `None` if it has them already.
+/// Returns the CA with `request` applied; `None` if nothing would change.
 pub(super) fn changed(ca: &CaState, request: SetCa, now: u64) -> Result<Option<CaState>, RpcError> {
     let SetCa { settings, without_cross_signing, .. } = request;
     let next = wanted_root(ca, &settings, now / 1_000)?;
@@ -41,14 +40,13 @@ pub(super) fn changed(ca: &CaState, request: SetCa, now: u64) -> Result<Option<C
     Ok(Some(changed))
 }
 
-/// Whether the settings are those that the CA has, though one may name a default that the other
-/// leaves out.
+/// Returns `true` if the settings equal the CA's once defaults are applied.
 fn says_the_same(ca: &CaState, settings: &CaSettings) -> bool {
     let key = ca.active().map_or(("", 0), |root| (&*root.private_key_type, root.private_key_bits));
     settings.in_force(key) == ca.settings().in_force(key)
 }
 
-/// The root that the settings ask for; `None` if it is the active one.
+/// Creates the root that the settings require; `None` if the active root satisfies them.
 fn wanted_root(ca: &CaState, settings: &CaSettings, now: u64) -> Result<Option<NewRoot>, RpcError> {
     let active = ca.active().ok_or_else(|| RpcError::Internal("no CA root is active".into()))?;
     let had_own_key = ca.config.get("PrivateKey").is_some_and(|key| key == KEPT_KEY);
@@ -87,7 +85,7 @@ fn replace_root(
 ) -> Result<(), RpcError> {
     if let Some(active) = ca.active().filter(|_| !without_cross_signing) {
         pki::vouch(active, &ca.private_key, &mut next.root, now / 1_000).map_err(|error| {
-            let text = format!("the old root cannot vouch for the new one, and ForceWithoutCrossSigning is not set: {error}");
+            let text = format!("the old root cannot cross-sign the new one, and ForceWithoutCrossSigning is not set: {error}");
             RpcError::InvalidRequest(text)
         })?;
     }
@@ -130,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ca_that_is_too_large_is_refused_with_a_remedy() {
+    fn oversized_ca_error_suggests_fix() {
         let error = with_advice(RpcError::TooLarge("make it smaller".into()), 500).to_string();
         assert!(error.contains("500 roots") && error.contains("lower LeafCertTTL"), "{error}");
     }

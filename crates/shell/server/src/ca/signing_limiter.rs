@@ -1,5 +1,5 @@
-//! How fast certificates of services are signed. After a change of the root, all agents ask for new
-//! ones; a leader that signed them all at once would do nothing else.
+//! Rate limiter for leaf signing. After a root rotation all agents request new certificates, which
+//! would otherwise saturate the leader.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,10 +12,10 @@ use raft::rt::{
 
 use crate::RpcError;
 
-/// How long a request may wait for its turn. Agents ask again by themselves, later.
+/// Maximum wait for a permit. Agents retry later.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// Gives turns to those who want a certificate.
+/// Limits leaf signing by rate or by concurrency.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
     state: Mutex<State>,
@@ -23,22 +23,21 @@ pub(crate) struct Pace {
 
 #[derive(Debug, Default)]
 struct State {
-    /// When the next one may be signed, and the rate by which that was said.
+    /// Earliest time of the next signature, and the rate used to compute it.
     next: Option<(Instant, f64)>,
-    /// The places for those that are signed at a time, and how many there are.
+    /// The concurrency limit and its semaphore.
     places: Option<(u32, Arc<Semaphore>)>,
 }
 
-/// The right to sign one certificate now. Its place is free again when this is dropped.
+/// A permit to sign one certificate, released on drop.
 #[derive(Debug)]
-pub(crate) struct Turn(#[allow(dead_code, reason = "it is held")] Option<OwnedSemaphorePermit>);
+pub(crate) struct Turn(#[allow(dead_code, reason = "held until dropped")] Option<OwnedSemaphorePermit>);
 
 impl Pace {
-    /// Waits for a turn.
+    /// Waits for a signing permit.
     ///
     /// # Errors
-    /// [`RpcError::RateLimited`], in the official words, when it would take longer than half a
-    /// second.
+    /// [`RpcError::RateLimited`] with Consul's message if the wait would exceed 500 ms.
     pub(crate) async fn turn(&self, limit: SigningLimit) -> Result<Turn, RpcError> {
         let late = || RpcError::RateLimited("Rate limit reached, try again later".to_owned());
         match limit {
@@ -56,16 +55,16 @@ impl Pace {
         }
     }
 
-    /// The time of the next turn, unless that is too far away.
+    /// Reserves the next time slot, unless it is beyond the timeout.
     fn reserve(&self, now: Instant, rate: f64) -> Option<Instant> {
         let mut state = self.state.lock();
-        // What another rate has put off holds no longer: it may have been a turn a day.
+        // Discard a reservation made at another rate: it could be a day away.
         let next = state.next.filter(|(_, by)| by.total_cmp(&rate).is_eq());
         let at = next.map_or(now, |(next, _)| next.max(now));
         if at > now + PATIENCE {
             return None;
         }
-        // A rate of nearly nothing has a turn now, and the next one after a day.
+        // Cap the interval at one day for rates near zero.
         let pause = Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::MAX);
         state.next = Some((at + pause.min(Duration::from_secs(86_400)), rate));
         Some(at)
@@ -89,7 +88,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn turns_come_at_the_rate_and_the_impatient_are_refused() {
+    async fn spaces_permits_and_rejects_long_waits() {
         let (pace, begun) = (Pace::default(), rt::now());
         let limit = SigningLimit::PerSecond(4.0);
         for turn in 0..3 {
@@ -104,7 +103,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn another_rate_holds_at_once() {
+    async fn rate_change_applies_immediately() {
         let pace = Pace::default();
         let slow = SigningLimit::PerSecond(0.001);
         pace.turn(slow).await.unwrap();
@@ -113,7 +112,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_place_is_free_again_when_its_certificate_is_signed() {
+    async fn dropping_permit_frees_slot() {
         let pace = Pace::default();
         let limit = SigningLimit::AtATime(1);
         let turn = pace.turn(limit).await.unwrap();

@@ -1,5 +1,5 @@
-//! Transactions at the door: each operation is permitted or refused by itself, and one that may
-//! change something takes the whole transaction through the log.
+//! Transaction authorization and execution. Each operation is authorized separately; any write
+//! sends the whole transaction through the log.
 
 use std::sync::Arc;
 
@@ -9,12 +9,12 @@ use state::{Accepted, Command, Refusal, Sight, Store, query::AclVisible};
 
 use crate::{Consistency, Identity, RpcError, acl::AclResolver, replica::Replica};
 
-/// What a transaction yields.
+/// The result of a successful transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transacted {
     /// The rows that the caller may see.
     pub results: Vec<TxnResult>,
-    /// Whether there are others, of which holders of tokens are told.
+    /// Set if ACLs removed rows. Never set for anonymous callers.
     pub is_cut: bool,
 }
 
@@ -27,11 +27,11 @@ impl Transacted {
     }
 }
 
-/// What of a transaction is carried out for somebody who may not see every row that it gets.
-/// Otherwise its failure would tell whether a hidden row exists.
+/// The operations to execute for a caller that cannot read every row. The others are withheld,
+/// because their failure would reveal whether a hidden row exists.
 struct Told {
     operations: Vec<TxnOperation>,
-    /// The places that these had.
+    /// Index of each operation in the original request.
     places: Vec<u32>,
     /// The errors of operations whose rows do not exist for the caller.
     absent: Vec<TxnError>,
@@ -94,7 +94,7 @@ pub(super) async fn execute(
         errors
     };
     if !absent.is_empty() {
-        // Nothing is carried out, but the answer names all that is wrong.
+        // Nothing is executed, but the response lists every error.
         let mut errors = store.read_txn(&operations).map_or_else(renumbered, |_| Vec::new());
         errors.extend(absent);
         errors.sort_by_key(|error| error.op_index);

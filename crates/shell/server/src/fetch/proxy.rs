@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 /// Chooses the proxy for a URL; `None` connects directly.
 pub(super) type ChooseProxy<'p> = &'p (dyn Fn(&Uri) -> Option<Intercept> + Sync);
 
-/// The proxy that the process's environment names for `uri`.
+/// Returns the proxy that the environment configures for `uri`.
 pub(super) fn of_environment(uri: &Uri) -> Option<Intercept> {
     proxy::for_target(uri, proxy::from_env())
 }

@@ -1,4 +1,4 @@
-//! Where a redirect leads, and whether it may be followed.
+//! Resolution and validation of HTTP redirects.
 
 use http::header::LOCATION;
 use url::Url;
@@ -13,7 +13,7 @@ pub(super) struct Redirect {
     pub(super) is_same_origin: bool,
 }
 
-/// The `Location` of a response that is a redirect.
+/// Returns the `Location` header if the response is a redirect.
 pub(super) fn location(response: &Fetched) -> Option<&str> {
     let is_redirect = matches!(response.status.as_u16(), 301 | 302 | 303 | 307 | 308);
     response.headers.get(LOCATION).filter(|_| is_redirect)?.to_str().ok()

@@ -1,4 +1,4 @@
-//! When a failed request is sent again.
+//! Retry policies for outgoing HTTP requests.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub(crate) enum Retry {
 }
 
 impl Retry {
-    /// The delay before the next attempt, after `retries` retries; `None` to give up.
+    /// Returns the delay before the next attempt, after `retries` retries; `None` to give up.
     pub(super) fn delay(
         self,
         retries: u32,

@@ -49,7 +49,7 @@ fn authorized(url: &str) -> Fetch<'_> {
 }
 
 #[tokio::test]
-async fn a_get_follows_redirects_and_keeps_credentials_at_their_origin() {
+async fn get_follows_redirects_and_drops_cross_origin_credentials() {
     let other = Mock::start(&["200 OK"]).await;
     let away = format!("307 x\r\nlocation: {}/keys", other.url);
     let first = Mock::start(&["301 x\r\nlocation: ../new", &away]).await;
@@ -62,7 +62,7 @@ async fn a_get_follows_redirects_and_keeps_credentials_at_their_origin() {
 }
 
 #[tokio::test]
-async fn a_post_is_not_redirected_and_a_loop_ends() {
+async fn post_is_not_redirected_and_redirect_loops_end() {
     let mock = Mock::start(&["307 x\r\nlocation: /"]).await;
     let post = Fetch { method: Method::POST, ..Fetch::get(&mock.url, "") };
     assert_eq!(post.send(Retry::Never).await.unwrap().status, 307);
@@ -72,7 +72,7 @@ async fn a_post_is_not_redirected_and_a_loop_ends() {
 }
 
 #[test]
-fn a_redirect_never_leaves_https() {
+fn rejects_redirect_from_https_to_http() {
     let error = redirect::resolve("https://idp/keys", "http://u:p@idp/keys?s=1").unwrap_err();
     assert_eq!(error, "refusing the redirect to http://idp/keys: it is not HTTPS");
     assert!(redirect::resolve("http://idp/keys", "file:///keys").is_err());
@@ -80,7 +80,7 @@ fn a_redirect_never_leaves_https() {
 }
 
 #[test]
-fn the_environment_names_the_proxy_and_its_exceptions() {
+fn reads_proxy_and_exceptions_from_environment() {
     let proxies = proxy::matcher(|name| match name {
         "https_proxy" => Some("http://127.0.0.1:1".to_owned()),
         "NO_PROXY" => Some(".internal".to_owned()),
@@ -94,7 +94,7 @@ fn the_environment_names_the_proxy_and_its_exceptions() {
 }
 
 #[tokio::test]
-async fn a_proxy_gets_the_whole_url_or_a_connect_request() {
+async fn proxy_receives_absolute_url_or_connect() {
     let target = Mock::start(&["500 x"]).await;
     let mock = Mock::start(&["200 OK", "403 Forbidden"]).await;
     let with_password = mock.url.replace("//", "//user:pw@");

@@ -1,5 +1,5 @@
-//! Whoever calls has shown no secret yet: the first message of a call is refused when its head
-//! announces more than such a message needs, before any of it is held.
+//! Size limit for the first message of a gRPC call. The caller is not yet authenticated, so an
+//! oversized message is rejected from its length prefix, before it is buffered.
 
 use std::{
     pin::Pin,
@@ -10,23 +10,22 @@ use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame};
 use tonic::{Status, body::Body, codegen::http::Request};
 
-/// Most bytes of a first message. An id, a secret, and the names of a partition and a datacenter
+/// Maximum size of the first message, in bytes. An ID, a secret, and partition and datacenter names
 /// take a few hundred.
 const MAX_BYTES: u32 = 64 << 10;
 
-/// Bytes before each gRPC message: one says whether it is compressed, four give its length.
+/// Size of the gRPC message prefix: a compression flag and a four-byte length.
 const HEAD: usize = 5;
 
-/// The body of a request whose first message is bounded; later ones have the bound of their
-/// service.
+/// A request body with a size limit on its first message. Later messages have the service's limit.
 struct Bounded {
     body: Body,
     head: [u8; HEAD],
-    /// Bytes of `head` that have come.
+    /// Number of prefix bytes received so far.
     seen: usize,
 }
 
-/// Bounds the first message of a call.
+/// Applies the size limit to the first message of a call.
 pub(super) fn bound(request: Request<Body>) -> Request<Body> {
     request.map(|body| Body::new(Bounded { body, head: [0; HEAD], seen: 0 }))
 }

@@ -1,4 +1,5 @@
-//! Names stored ACL objects that do not grant what they seem to, once per term of leadership.
+//! Logs a warning, once per term, for each stored ACL object that does not grant what it appears
+//! to.
 
 use raft::rt;
 

@@ -1,4 +1,4 @@
-//! Removes nodes that a restore brought, once their agents have had time enough to join.
+//! Removes restored nodes whose agents have not rejoined within the grace period.
 
 use std::time::Duration;
 
@@ -8,22 +8,21 @@ use state::{Accepted, Command, TableId};
 
 use crate::{RpcError, replica::Replica, tasks::Term};
 
-/// Pause after each look, so that a clock that is a little behind that of the store causes no storm
-/// of looks.
+/// Minimum interval between checks. Prevents a busy loop if this clock lags the store's.
 const PACE: Duration = Duration::from_secs(1);
-/// The longest time between two looks, in milliseconds: the machine may sleep meanwhile.
+/// Maximum interval between checks, in milliseconds, in case the machine is suspended.
 const LONGEST: u64 = 3_600_000;
 
-/// Number of nodes that one line of the log names.
+/// Maximum number of node names in one log line.
 const NAMED: usize = 20;
 
-/// Runs for as long as this server leads.
+/// Runs until this server loses leadership.
 pub(super) async fn expire_awaited_nodes(replica: &Replica, term: &Term) {
     let mut changes = replica.consensus().subscribe_to(&[TableId::AwaitedNodes]);
     loop {
         let expired = remove_overdue_nodes(replica).await;
         if let Err(error) = &expired {
-            tracing::warn!(%error, "nodes whose agents did not join after the restore could not be removed; it is tried again");
+            tracing::warn!(%error, "failed to remove restored nodes whose agents did not join; retrying");
         }
         if !term.sleep(PACE).await {
             return;
@@ -56,7 +55,7 @@ async fn remove_overdue_nodes(replica: &Replica) -> Result<(), RpcError> {
     Ok(())
 }
 
-/// The names of nodes, of which there may be thousands.
+/// Formats node names for a log line, truncating a long list.
 fn listed(nodes: &[Str]) -> String {
     let names: Vec<&str> = nodes.iter().take(NAMED).map(|name| &**name).collect();
     match nodes.len().saturating_sub(NAMED) {
@@ -70,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_are_named_as_far_as_a_line_can_take_them() {
+    fn truncates_long_node_list() {
         let nodes: Vec<Str> = (1..=23).map(|number| format!("n{number}").into()).collect();
         assert_eq!(listed(&nodes[..2]), "n1, n2");
         assert!(listed(&nodes).ends_with("n19, n20 and 3 more nodes"));

@@ -1,4 +1,4 @@
-//! Names stored discovery chains that do not compile, once per term of leadership.
+//! Logs a warning, once per term, for each stored discovery chain that does not compile.
 
 use raft::rt;
 

@@ -5,17 +5,16 @@ use state::{Accepted, Command, TableId};
 
 use crate::{RpcError, replica::Replica, tasks::Term};
 
-/// What may call for this duty. Peerings do, because a partition can go only after its last
-/// peering.
+/// Tables whose changes wake this task. A partition can be removed only after its last peering.
 const CONCERNED: [TableId; 3] = [TableId::Partitions, TableId::Namespaces, TableId::Peerings];
 
-/// Runs for as long as this server leads.
+/// Runs until this server loses leadership.
 pub(super) async fn empty_deleted_tenancies(replica: &Replica, term: &Term) {
     let mut changes = replica.consensus().subscribe_to(&CONCERNED);
     loop {
         let emptied = empty_marked(replica).await;
         if let Err(error) = &emptied {
-            tracing::warn!(%error, "emptying a deleted partition or namespace failed; it is tried again");
+            tracing::warn!(%error, "failed to empty a deleted partition or namespace; retrying");
         }
         if !term.next_change(&mut changes, emptied.is_err()).await {
             return;

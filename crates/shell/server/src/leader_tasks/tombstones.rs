@@ -1,5 +1,5 @@
-//! Removes the tombstones of deleted rows, once every reader that could still wait below their
-//! index has been answered.
+//! Reaps the tombstones of deleted rows once no blocking query can still be waiting below their
+//! index.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -7,18 +7,18 @@ use state::Command;
 
 use crate::{replica::Replica, tasks::Term};
 
-/// Time between two looks at how many tombstones there are.
+/// Interval between checks of the tombstone count.
 const LOOK: Duration = Duration::from_secs(30);
-/// Number of looks between two passes, which makes five minutes.
+/// Number of checks between reaping passes (five minutes).
 const LOOKS: usize = 10;
 /// Number of passes that a tombstone survives. That makes 15 minutes, longer than the longest
 /// blocking query (`max_query_time`, 10 minutes).
 const KEPT_PASSES: usize = 3;
-/// Number of tombstones above which all are removed at once, because every read of a range walks
-/// over its tombstones. Readers that wait below the new floor are then woken for nothing.
+/// Tombstone count above which all are reaped at once, because every range read scans its
+/// tombstones. This spuriously wakes readers blocked below the new floor.
 const MANY: usize = 50_000;
 
-/// Runs for as long as this server leads.
+/// Runs until this server loses leadership.
 pub(super) async fn reap_tombstones(replica: &Replica, term: &Term) {
     let mut indexes = VecDeque::from([replica.store().index()]);
     let mut looks: usize = 0;

@@ -1,4 +1,4 @@
-//! Change who may call a service: one source of the `service-intentions` entry of that service.
+//! Changes one intention, that is, one source in the destination's `service-intentions` entry.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use state::{Command, RequestId, Store, query};
 
 use crate::{RpcError, replica::Replica};
 
-/// Number of attempts, if others write the same entry at the same time.
+/// Maximum number of check-and-set attempts under concurrent writes.
 const ATTEMPTS: u32 = 16;
 
 /// A change of one intention.
@@ -21,8 +21,8 @@ const ATTEMPTS: u32 = 16;
 pub struct ChangeIntention(pub IntentionChange);
 
 impl ChangeIntention {
-    /// The right to the service that is called. Of an unknown UUID there is nothing to protect: the
-    /// change is refused anyway.
+    /// Requires intention write access to the destination. An unknown UUID requires nothing,
+    /// because the change fails anyway.
     pub(super) fn requires(&self, store: &Store) -> Required {
         match destination(&self.0, store) {
             Ok(Service { name, tenancy }) => {
@@ -33,7 +33,7 @@ impl ChangeIntention {
     }
 }
 
-/// Changes an intention. If others write the same entry at that moment, their changes are kept.
+/// Applies an intention change with check-and-set, preserving concurrent changes to the same entry.
 pub(super) async fn change_intention(
     replica: &Replica,
     request: RequestId,
@@ -43,7 +43,7 @@ pub(super) async fn change_intention(
     replica.ready_soon().await?;
     let failed = |refusal| RpcError::InvalidRequest(format!("{refusal}"));
     for attempt in 0..ATTEMPTS {
-        // Each attempt may be another command, so each needs an id of its own.
+        // Each attempt may commit a different command, so each needs its own request ID.
         let RequestId(high, low) = request;
         let id = RequestId(high, low.wrapping_add(u64::from(attempt)));
         if replica.has_done(id)? {
@@ -69,10 +69,11 @@ pub(super) async fn change_intention(
             return Ok(());
         }
     }
-    Err(RpcError::Conflict("others keep writing these intentions; try again".to_owned()))
+    Err(RpcError::Conflict("these intentions are being modified concurrently; try again".to_owned()))
 }
 
-/// Whose entry the change is about. An intention that is named by its UUID is looked for.
+/// Returns the destination service of the change, looking it up if the intention is identified by
+/// UUID.
 fn destination(change: &IntentionChange, store: &Store) -> Result<Service, IntentionRefusal> {
     let entries = match change.partition() {
         Some(partition) => {

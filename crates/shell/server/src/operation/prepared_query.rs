@@ -1,5 +1,5 @@
-//! Write a prepared query. Its id is drawn here, and all that can be checked without other rows is
-//! checked here.
+//! Writes of prepared queries. The ID is generated here, and all validation that does not depend on
+//! other rows happens here.
 
 use model::{PreparedQuery, Str, acl::Required};
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use crate::{
     replica::{Replica, uuid_of},
 };
 
-/// A prepared query to be written. Without an id it is new.
+/// A request to write a prepared query. An empty ID creates a new one.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SetPreparedQuery(pub PreparedQuery);
 
@@ -20,10 +20,10 @@ impl SetPreparedQuery {
     }
 }
 
-/// Writes a prepared query; its id.
+/// Writes a prepared query and returns its ID.
 ///
 /// # Errors
-/// When it breaks a rule, its name is taken, or there is none with its id.
+/// Fails if the query is invalid, its name is taken, or its ID is unknown.
 pub(super) async fn set_prepared_query(
     replica: &Replica,
     request: RequestId,
@@ -34,7 +34,7 @@ pub(super) async fn set_prepared_query(
     if create {
         query.id = uuid_of(request);
     } else if !replica.store().has_prepared_query(&query.partition, &query.id) {
-        // What is wrong with it matters less.
+        // An unknown ID takes precedence over validation errors.
         return Err(state::Refusal::UnknownPreparedQuery(query.id).into());
     }
     let invalid = |error| RpcError::InvalidRequest(format!("Invalid prepared query: {error}"));

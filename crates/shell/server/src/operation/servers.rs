@@ -1,24 +1,24 @@
-//! Changing which servers there are, and which one leads. A cluster of one server has nothing to
-//! change: it says so in the official words.
+//! Raft membership changes and leadership transfer. A single-server cluster supports neither, so
+//! both return Consul's errors.
 
 use model::Str;
 use serde::{Deserialize, Serialize};
 
 use crate::{RpcError, ServerStatus};
 
-/// Take a server out of the cluster.
+/// A request to remove a server from the Raft configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RemoveServer {
-    /// The one with this id.
+    /// Selects the server by node ID.
     ById(Str),
-    /// The one with this address, `ip:port`.
+    /// Selects the server by `ip:port`.
     ByAddress(Str),
 }
 
-/// Have another server lead.
+/// A request to transfer leadership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransferLeadership {
-    /// Which one; any if it is `None`.
+    /// ID of the target server; any server if `None`.
     pub to: Option<Str>,
 }
 

@@ -1,4 +1,4 @@
-//! A request that is sent again, because its answer was lost on the way, is done once.
+//! Tests that a request resent after a lost response is applied once.
 
 use std::{collections::BTreeMap, net::Ipv4Addr, time::Duration};
 
@@ -63,7 +63,7 @@ async fn token(server: &Server, request: RequestId) -> String {
 }
 
 #[tokio::test]
-async fn the_token_of_a_repeated_request_is_the_one_that_holds() {
+async fn repeated_request_returns_same_peering_token() {
     let server = server().await;
     let (first, second) = (rt::request_id(), rt::request_id());
     let made = token(&server, first).await;
@@ -75,7 +75,7 @@ async fn the_token_of_a_repeated_request_is_the_one_that_holds() {
 }
 
 #[tokio::test]
-async fn an_intention_that_is_created_twice_by_one_request_is_there_once() {
+async fn repeated_intention_create_is_idempotent() {
     let server = server().await;
     let entry = json!({"Kind": "service-intentions", "Name": "db",
         "Sources": [{"Name": "web", "Action": "allow"}]});
@@ -99,9 +99,9 @@ async fn an_intention_that_is_created_twice_by_one_request_is_there_once() {
     server.shutdown().await;
 }
 
-/// What travels to another server holds the secrets, and nothing that a person reads does.
+/// Secrets are serialized for forwarding, but redacted in `Debug` output.
 #[test]
-fn an_operation_travels_with_its_secret() {
+fn serializes_secret_but_redacts_debug_output() {
     let wanted = Operation::from(Establish {
         peer_name: "east".into(),
         partition: default_name(),

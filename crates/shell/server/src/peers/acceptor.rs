@@ -1,4 +1,4 @@
-//! The acceptor's end: the exchange of secrets and the opening of a stream
+//! The acceptor's side of the secret exchange and of opening a stream
 //! (docs/internals/peering-protocol.md, "Secrets" and "Opening a stream").
 
 use std::{pin::Pin, time::Duration};
@@ -26,9 +26,9 @@ use super::{
 };
 use crate::RpcError;
 
-/// Longest wait for the first message of a stream.
+/// Timeout for the first message of a stream.
 const OPEN_WITHIN: Duration = Duration::from_secs(10);
-/// Wait before a refused Open is answered: official dialers may retry without any wait
+/// Delay before rejecting an Open, because Consul dialers may retry without backoff
 /// (`peering/T-19`).
 const TARPIT: Duration = Duration::from_millis(250);
 
@@ -88,7 +88,7 @@ impl PeerStreamService for PeerStreamHandler {
                 }
             }
         };
-        // A call that is held open by a client that says nothing is not to hold up our end.
+        // An idle client must not delay shutdown.
         tokio::select! {
             answer = answered => answer,
             () = self.peerings.tasks.stopping() => Err(Status::unavailable("this server is stopping")),
@@ -97,8 +97,8 @@ impl PeerStreamService for PeerStreamHandler {
 }
 
 impl PeerStreamHandler {
-    /// Refuses a secret that is not stored before anything is written to the log, and after a wait
-    /// that slows guessing down.
+    /// Rejects an unknown establishment secret before anything is written to the log, after a delay
+    /// that slows guessing.
     async fn refuse_stranger(&self, id: &str, presented: &Secret<String>) -> Result<(), Status> {
         let ready = self.peerings.replica.ready_soon().await;
         ready
@@ -136,8 +136,8 @@ impl PeerStreamHandler {
         }
         let row = self.peering_of(&open)?;
         if let Err(refused) = self.authorise(&row, &open).await {
-            // A deletion takes the secrets along: the dialer is to hear of that, or it would dial
-            // for ever.
+            // Deletion also removes the secrets. The dialer must be notified of it, or it would
+            // retry forever.
             return self.farewell(&row.peering.id).ok_or(refused);
         }
         if row.is_dialer() {
@@ -170,7 +170,7 @@ impl PeerStreamHandler {
         })
     }
 
-    /// The active secret opens; the pending one does too and becomes active.
+    /// Accepts the active or the pending stream secret, and promotes the pending one to active.
     async fn authorise(&self, row: &StoredPeering, open: &Open) -> Result<(), Status> {
         let id = &row.peering.id;
         let secrets = self.peerings.replica.store().peering_secrets(id).ok_or_else(|| {
@@ -197,11 +197,11 @@ impl PeerStreamHandler {
         };
         match self.peerings.replica.command(command).await {
             Ok(_) => {
-                // Whoever used this token need not be the cluster that was here before.
+                // The token may have been used by a different cluster than the previous peer.
                 self.peerings.streams.forget_proof(id);
                 Ok(())
             }
-            // Another stream with this secret may have been faster; then it is the active one.
+            // A concurrent stream may have promoted this secret already.
             Err(RpcError::Rejected(Refusal::StreamSecret)) if self.is_active(id, &presented) => {
                 Ok(())
             }
@@ -218,8 +218,8 @@ impl PeerStreamHandler {
         active.is_some_and(|active| active.matches(presented))
     }
 
-    /// Whether the peering was deleted, here or by its dialer. A row that was deleted is remembered
-    /// for dialers that were away.
+    /// Returns `true` if the peering was deleted, locally or by its dialer. Tombstones cover
+    /// dialers that were offline at the time.
     fn is_over(&self, id: &str) -> bool {
         let store = self.peerings.replica.store();
         match store.peering_with_id(id) {
@@ -228,7 +228,7 @@ impl PeerStreamHandler {
         }
     }
 
-    /// What a dialer is told when its peering was deleted here while its stream opened.
+    /// Returns the termination frames if the peering was deleted while the stream was opening.
     fn farewell(&self, id: &str) -> Option<Frames> {
         let is_gone = self.peerings.replica.store().peering_with_id(id).is_none();
         (is_gone || self.is_over(id)).then(|| goodbye(id))
@@ -280,7 +280,7 @@ async fn first_message(inbound: &mut Streaming<ReplicationMessage>) -> Result<Op
         Status::deadline_exceeded("no message came within 10 s of opening the stream")
     })?;
     let Some(first) = first? else {
-        // The client has closed its half without a word.
+        // The client half-closed the stream without sending a message.
         return Err(Status::unknown("EOF"));
     };
     match first.payload {
@@ -289,8 +289,8 @@ async fn first_message(inbound: &mut Streaming<ReplicationMessage>) -> Result<Op
     }
 }
 
-/// Tells a dialer that its peering is over. Whoever deleted it itself knows, and is not harmed; but
-/// another cluster may have done so, which a later token let into the place of this one.
+/// Returns frames that notify a dialer that its peering is terminated. This is harmless if the
+/// dialer deleted it, and necessary if another cluster that replaced it with a later token did.
 fn goodbye(id: &str) -> Frames {
     let terminated = ReplicationMessage { payload: Some(Payload::Terminated(Terminated {})) };
     let aborted = Status::aborted(format!("peering is marked as deleted: {id}"));

@@ -1,4 +1,4 @@
-//! Where this cluster's servers accept peers, read from the catalog.
+//! The addresses at which this cluster's servers accept peers, read from the catalog.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -7,27 +7,27 @@ use state::{ServiceQuery, Store};
 
 use crate::ServerOptions;
 
-/// Which ports of this cluster's servers peers are told.
+/// Returns the function that lists the server addresses advertised to peers.
 pub(crate) fn peering_addresses(options: &ServerOptions) -> fn(&Store) -> Vec<String> {
     let plain = options.grpc_port.unwrap_or_default();
     let mut listeners = options.peering_listeners.iter();
-    // A firewall may let only the plain port through, as guides say; it takes TLS too.
+    // A firewall set up per the Consul guides may allow only the plaintext port, which also accepts
+    // TLS.
     match listeners.any(|listener| listener.port() == plain && !listener.ip().is_loopback()) {
         true => both_ports,
         false => first_port,
     }
 }
 
-/// The `host:port` of every server that serves gRPC: the node's `wan` address or else its plain
-/// address, with the TLS port or else the plain one. IPv6 gets brackets, without which clients
-/// refuse it. Sorted, without duplicates.
+/// Returns the sorted, deduplicated `host:port` of every gRPC server. Prefers the node's `wan`
+/// address and the TLS port. IPv6 hosts get brackets, which clients require.
 fn first_port(store: &Store) -> Vec<String> {
     addresses(store, |server| {
         address(server, "grpc_tls_port").or_else(|| address(server, "grpc_port"))
     })
 }
 
-/// The same, and behind them the addresses with the plain port.
+/// Returns the preferred addresses, followed by those with the plaintext port.
 fn both_ports(store: &Store) -> Vec<String> {
     let mut all = first_port(store);
     let plain = addresses(store, |server| address(server, "grpc_port"));
@@ -59,8 +59,8 @@ fn address(server: &CheckServiceNode, port: &str) -> Option<String> {
     })
 }
 
-/// A warning if `addresses` lead nowhere from other machines: all of them are loopback addresses,
-/// or this server's own is among them, but none of its listeners can be reached there.
+/// Returns a warning if `addresses` are unreachable from other machines: either all are loopback
+/// addresses, or they include this server's address and no listener serves it.
 pub(crate) fn unreachable_addresses(options: &ServerOptions, addresses: &[String]) -> Vec<String> {
     let is_loopback = |address: &String| {
         address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
@@ -88,7 +88,7 @@ pub(crate) fn unreachable_addresses(options: &ServerOptions, addresses: &[String
     )]
 }
 
-/// Whether somebody who dials `address` on this machine reaches this very server.
+/// Returns `true` if dialing `address` from this machine reaches this server.
 pub(crate) fn is_own(options: &ServerOptions, address: &str) -> bool {
     let Some((host, port)) = address.rsplit_once(':') else { return false };
     let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -100,8 +100,8 @@ pub(crate) fn is_own(options: &ServerOptions, address: &str) -> bool {
     })
 }
 
-/// Whether a socket that is bound to `listener` can be reached by dialing `dialed`. If neither is a
-/// loopback address, the answer is yes, because something between them may translate addresses.
+/// Returns `true` if dialing `dialed` may reach a socket bound to `listener`. Two non-loopback
+/// addresses always may, because of NAT.
 fn leads_to(listener: IpAddr, dialed: IpAddr) -> bool {
     match listener {
         _ if listener == dialed => true,
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_can_never_arrive_is_unreachable() {
+    fn only_loopback_mismatch_is_unreachable() {
         for (listener, dialed, leads) in [
             ("127.0.0.1", "127.0.0.1", true),
             ("127.0.0.1", "10.0.0.5", false),

@@ -16,35 +16,33 @@ use tokio_rustls::{
 use tonic::transport::{Channel, Endpoint, Uri};
 use wire_grpc::{MAX_MESSAGE_BYTES, PeerStreamServiceClient};
 
-/// Longest time for the TCP connection. A lost first packet is sent again after one second and
-/// after three.
+/// TCP connect timeout. Allows for SYN retransmissions after one and three seconds.
 const TCP: Duration = Duration::from_secs(5);
-/// Longest time for the TLS handshake.
 const TLS: Duration = Duration::from_secs(4);
-/// What is said of an address that never answers.
+/// Error message for an address that does not respond.
 pub(crate) const NO_ANSWER: &str = "no answer in time; is the address reachable from here?";
-/// Time between pings. Official acceptors close connections that ping more often than every 15 s
-/// (`peering/T-9`).
+/// Interval between HTTP/2 pings. Consul acceptors close connections that ping more often than
+/// every 15 s (`peering/T-9`).
 const KEEPALIVE: Duration = Duration::from_secs(30);
-/// Time in which a ping must be answered.
+/// Timeout for a ping's acknowledgement.
 const KEEPALIVE_ANSWER: Duration = Duration::from_secs(10);
 
-/// Where to dial and whom to expect there.
+/// An address to dial, with the TLS identity expected there.
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
     /// `host:port`; IPv6 with or without brackets (`peering/T-17`).
     pub(crate) address: String,
     /// SNI and the name in the certificate.
     pub(crate) server_name: String,
-    /// The only roots that are trusted; none means plaintext (tokens of 1.13).
+    /// The only trusted roots; empty means plaintext (tokens of Consul 1.13).
     pub(crate) ca_pems: Vec<String>,
 }
 
-/// The connection could not be made.
+/// A failure to connect to a peer.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{text}")]
 pub(crate) struct ConnectError {
-    /// Where it stopped.
+    /// Classification of the failure, for diagnostics.
     pub(crate) finding: Finding,
     /// Our own deadline passed, as opposed to a timeout that the operating system reported.
     pub(crate) is_deadline_exceeded: bool,
@@ -57,7 +55,7 @@ impl ConnectError {
     }
 }
 
-/// Connects. A server that negotiates no ALPN is spoken to in HTTP/2 all the same (`peering/T-1`).
+/// Connects to a peer. Uses HTTP/2 even if the server negotiates no ALPN protocol (`peering/T-1`).
 pub(crate) async fn connect(
     target: &Target,
 ) -> Result<PeerStreamServiceClient<Channel>, ConnectError> {
@@ -80,7 +78,8 @@ pub(crate) async fn connect(
         .http2_keep_alive_interval(KEEPALIVE)
         .keep_alive_timeout(KEEPALIVE_ANSWER)
         .keep_alive_while_idle(false);
-    // One stream lives on one connection: when it is lost, the stream is opened anew, elsewhere.
+    // The channel must not reconnect: after a connection loss the dialer opens a new stream,
+    // possibly at another address.
     let mut transport = Some(TokioIo::new(transport));
     let connector = tower::service_fn(move |_: Uri| {
         let transport = transport.take();
@@ -92,7 +91,7 @@ pub(crate) async fn connect(
         .max_encoding_message_size(MAX_MESSAGE_BYTES))
 }
 
-/// Connects and shakes hands, but says nothing yet.
+/// Opens the TCP connection and completes the TLS handshake, without sending a request.
 pub(crate) async fn reach(target: &Target) -> Result<PeerTransport, ConnectError> {
     let address: Str = target.address.as_str().into();
     let (host, port) = split(&target.address)?;
@@ -119,7 +118,7 @@ pub(crate) async fn reach(target: &Target) -> Result<PeerTransport, ConnectError
     Ok(PeerTransport::Tls(Box::new(tls)))
 }
 
-/// Host and port, without the brackets of IPv6.
+/// Splits an address into host and port, removing IPv6 brackets.
 fn split(address: &str) -> Result<(&str, u16), ConnectError> {
     let none = |reason: String| {
         let finding = Finding::NoSuchHost { address: address.into(), reason: reason.clone() };
@@ -130,13 +129,13 @@ fn split(address: &str) -> Result<(&str, u16), ConnectError> {
     Ok((parts.0.trim_start_matches('[').trim_end_matches(']'), port))
 }
 
-/// Why there is no TCP connection.
+/// Classifies a TCP connect error.
 fn unreached(address: &Str, error: &io::Error) -> ConnectError {
     let (address, reason) = (address.clone(), error.to_string());
     let finding = match error.kind() {
         ErrorKind::ConnectionRefused => Finding::NobodyListens { address },
         ErrorKind::TimedOut => Finding::NoAnswer { address },
-        // A name that leads nowhere has no number of the system.
+        // Name resolution errors have no OS error code.
         _ if error.raw_os_error().is_none() => {
             Finding::NoSuchHost { address, reason: reason.clone() }
         }
@@ -149,7 +148,7 @@ fn unreached(address: &Str, error: &io::Error) -> ConnectError {
     ConnectError::new(finding, text)
 }
 
-/// Why the TLS handshake failed.
+/// Classifies a TLS handshake error.
 fn unverified(address: &Str, error: &io::Error) -> ConnectError {
     let (address, reason) = (address.clone(), causes(error));
     let at = |time: UnixTime| Timestamp::from_millis(time.as_secs().saturating_mul(1_000));
@@ -164,7 +163,7 @@ fn unverified(address: &Str, error: &io::Error) -> ConnectError {
             }
             _ => Finding::Stranger { address, reason: reason.clone() },
         },
-        // So a server of our kind answers before its first certificate is made.
+        // A Proconsul server sends this alert until its first certificate is issued.
         Some(rustls::Error::AlertReceived(AlertDescription::AccessDenied)) => {
             Finding::Starting { address }
         }
@@ -177,7 +176,7 @@ fn unverified(address: &Str, error: &io::Error) -> ConnectError {
     ConnectError::new(finding, text)
 }
 
-/// An error with what caused it, in one line.
+/// Formats an error and its sources on one line.
 pub(crate) fn causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
@@ -192,7 +191,7 @@ pub(crate) fn causes(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Either transport behind one type.
+/// A plaintext or TLS connection to a peer.
 pub(crate) enum PeerTransport {
     Plain(TcpStream),
     Tls(Box<tokio_rustls::client::TlsStream<TcpStream>>),
@@ -256,7 +255,7 @@ mod tests {
 
     /// peering/T-9
     #[test]
-    fn pings_are_slow_enough_for_official_acceptors() {
-        assert!(KEEPALIVE >= Duration::from_secs(15), "more often is answered with GOAWAY");
+    fn keepalive_interval_is_accepted_by_consul() {
+        assert!(KEEPALIVE >= Duration::from_secs(15), "more frequent pings cause a GOAWAY");
     }
 }

@@ -1,4 +1,4 @@
-//! The dialer's end: opens the stream of one peering and opens it again when it breaks
+//! The dialer's side of a peering: opens the stream and reopens it when it breaks
 //! (docs/internals/peering-protocol.md, "Connections").
 
 use std::{collections::BTreeMap, time::Duration};
@@ -23,16 +23,16 @@ use super::{
     streams::DialFailure,
 };
 
-/// Wait before the first dial, so that the client who established can read `ESTABLISHING`, as with
-/// official builds.
+/// Delay before the first dial, so that the establishing client can observe `ESTABLISHING`, as in
+/// Consul.
 const FIRST_DIAL: Duration = Duration::from_millis(100);
 
-/// Longest time for the connection, the handshake and the acceptor's first word together.
+/// Combined timeout for the connection, the handshake and the acceptor's first response.
 const OPEN_WITHIN: Duration = Duration::from_secs(10);
-/// A stream that lived for this long was no failed attempt: the next failure is a first one again.
+/// Stream lifetime after which the backoff is reset.
 const LIVED: Duration = Duration::from_secs(10);
 
-/// What one peering is dialed with. A change of any of it restarts a loop that waits.
+/// Dial parameters of one peering. Any change restarts a dial loop that has no stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Dial {
     id: Str,
@@ -43,12 +43,12 @@ pub(super) struct Dial {
     server_name: Str,
     ca_pems: Vec<String>,
     secret: Secret<String>,
-    /// The peering was deleted here, and the acceptor has to hear of it.
+    /// The peering was deleted locally, and the acceptor has yet to be notified.
     is_over: bool,
 }
 
 impl Dial {
-    /// Everything that is to be dialed.
+    /// Returns the parameters of all peerings and tombstones to dial, by ID.
     pub(super) fn all(store: &Store) -> BTreeMap<Str, Self> {
         let rows = store.all_peerings();
         let live = rows.iter().filter_map(|row| Self::of_row(store, row));
@@ -56,7 +56,7 @@ impl Dial {
         over.chain(live).map(|dial| (dial.id.clone(), dial)).collect()
     }
 
-    /// What to dial the peering of this id with; `None` if it is not dialed any more.
+    /// Returns the current parameters of a peering; `None` if it is no longer dialed.
     fn newest(store: &Store, id: &str) -> Option<Self> {
         let row = store.peering_with_id(id);
         row.and_then(|row| Self::of_row(store, &row))
@@ -91,14 +91,14 @@ impl Dial {
     }
 }
 
-/// An attempt that brought no stream, or a stream that broke.
+/// A failed dial attempt or a broken stream.
 struct Failed {
     status: Status,
     finding: Finding,
 }
 
 impl Failed {
-    /// The peer's own refusal, or a transport that was lost.
+    /// Classifies a gRPC status as a rejection by the peer or a lost transport.
     fn answered(address: &str, status: Status) -> Self {
         let is_lost = matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Cancelled);
         if is_lost {
@@ -115,17 +115,17 @@ impl Failed {
     }
 }
 
-/// How a wait before the next attempt ended.
+/// The reason why the wait before a dial attempt ended.
 enum Waited {
-    /// The time has come.
+    /// The backoff elapsed.
     Through,
-    /// Somebody wants to know now.
+    /// An immediate redial was requested.
     Called,
-    /// The stream is not wanted any more.
+    /// The loop was cancelled or the server is stopping.
     Stopped,
 }
 
-/// Dials until the peering is over or `stop` is cancelled.
+/// Dials until the peering ends or `stop` is cancelled.
 pub(super) async fn keep_dialing(
     peerings: &PeeringManager,
     mut dial: Dial,
@@ -133,7 +133,7 @@ pub(super) async fn keep_dialing(
 ) {
     let mut backoff = Backoff::default();
     let mut wait = FIRST_DIAL;
-    // Attempts that follow each other at once, because somebody has called for them.
+    // Remaining attempts that skip the backoff because a redial was requested.
     let mut called_for = 0;
     // The last failure at each address.
     let mut said: BTreeMap<Str, String> = BTreeMap::new();
@@ -146,13 +146,12 @@ pub(super) async fn keep_dialing(
             }
             Waited::Stopped => return,
         }
-        // The row may have learned new roots and addresses from the last stream
-        // (`peering/T-14`).
+        // The last stream may have updated the row's roots and addresses (`peering/T-14`).
         let Some(newest) = Dial::newest(&peerings.replica.store(), &dial.id) else { return };
         dial = newest;
         let address = dial.addresses[attempt % dial.addresses.len()].clone();
-        // Cancellable until the epoch is asked for, and not through that: a proposal may commit
-        // after its caller has gone, and would make the epoch of a newer stream stale.
+        // Cancellable only until the epoch is proposed: a proposal can commit after its caller is
+        // dropped, and would make a newer stream's epoch stale.
         let Some(opened) = opened(peerings, &dial, &address, stop).await else { return };
         let (started, is_open) = (rt::now(), opened.is_ok());
         let end = match opened {
@@ -194,7 +193,7 @@ pub(super) async fn keep_dialing(
             );
             continue;
         }
-        // The same reason again is no news, and a broken stream has said why itself.
+        // Warn only about new errors. The pump has already logged a broken stream.
         let known = said.insert(address.clone(), text.clone());
         if !is_open && known.as_ref() != Some(&text) {
             tracing::warn!(
@@ -227,7 +226,7 @@ async fn wait_to_dial(
     }
 }
 
-/// Opens the stream; `None` when it is no longer wanted.
+/// Opens the stream with a timeout; `None` if cancelled.
 async fn opened(
     peerings: &PeeringManager,
     dial: &Dial,
@@ -248,18 +247,18 @@ async fn opened(
     }))
 }
 
-/// A stream has ended well. If the peering was deleted here, and the other side has `heard` of
-/// it, nothing is left to say. A failure to write that down costs one more call.
+/// Drops the peering's tombstone, if any, once the peer has been notified. If that write fails, the
+/// peer is dialed once more.
 async fn ended(peerings: &PeeringManager, dial: &Dial, heard: bool) {
     if heard && state::farewell::get(&peerings.replica.store(), &dial.id).is_some() {
         let known = Command::PeeringTerminate { id: dial.id.clone(), epoch: None };
         if let Err(error) = peerings.replica.command(known).await {
-            tracing::debug!(%error, peer_name = %dial.peer_name, "the farewell is kept");
+            tracing::debug!(%error, peer_name = %dial.peer_name, "failed to drop the peering tombstone");
         }
     }
 }
 
-/// Connects and opens the stream; the acceptor has then accepted it.
+/// Connects and opens the stream. Returns once the acceptor has accepted it.
 async fn open_stream(
     peerings: &PeeringManager,
     dial: &Dial,
@@ -296,11 +295,11 @@ async fn open_on(
         peerings.replica.clock().millis(),
     );
     let (outbound, frames) = mpsc::channel(OUTBOUND_FRAMES);
-    // The acceptor answers nothing, not even headers, before it has seen Open (`peering/T-4`).
+    // The acceptor sends nothing, not even headers, until it receives Open (`peering/T-4`).
     let source = peerings.exports_to(&dial.partition, &dial.peer_name);
     let open = link.poll_transmit(peerings.replica.clock().millis(), &source);
     let open = open.ok_or_else(|| Status::internal("the stream has no first frame"))?;
-    outbound.try_send(Ok(open)).map_err(|_| Status::internal("no room for the first frame"))?;
+    outbound.try_send(Ok(open)).map_err(|_| Status::internal("the send queue is full before the first frame"))?;
     let requests = ReceiverStream::new(frames).filter_map(Result::ok);
     let inbound = client.stream_resources(requests).await?.into_inner();
     Ok(Opened { link, inbound, outbound })
@@ -333,7 +332,7 @@ async fn pump_dialed(
     Ok(pump.run().await)
 }
 
-/// The peering was deleted here: the acceptor hears of it, or it would wait for us for ever.
+/// Notifies the acceptor of a local deletion. Otherwise it would wait for a reconnect forever.
 async fn say_goodbye(
     peerings: &PeeringManager,
     dial: &Dial,
@@ -344,13 +343,13 @@ async fn say_goodbye(
     let exports = peerings.exports_to(&dial.partition, &dial.peer_name);
     let mut is_sent = true;
     while let Some(frame) = link.poll_transmit(peerings.replica.clock().millis(), &exports) {
-        // There is room: nothing but the Open was sent before.
+        // The queue has capacity, because only Open was sent before.
         is_sent &= outbound.try_send(Ok(frame)).is_ok();
     }
     drop(outbound);
     let drained = async {
-        // Read even if nothing could be sent: an acceptor that has deleted the peering too says
-        // so and hangs up.
+        // Read even if sending failed: an acceptor that has also deleted the peering reports that
+        // and closes the stream.
         while inbound.message().await?.is_some() {}
         match is_sent {
             true => Ok(End::Done { heard: true }),
@@ -365,8 +364,8 @@ async fn say_goodbye(
     }
 }
 
-/// Whether an acceptor that answers so has nothing left that a deletion could end: it knows of it,
-/// or it has no such peering, or another cluster has taken our place.
+/// Returns `true` if the status shows that the acceptor needs no notice of the deletion: it has
+/// processed it, has no such peering, or now peers with another cluster.
 fn is_known(answer: &Status) -> bool {
     matches!(answer.code(), Code::Aborted | Code::InvalidArgument | Code::PermissionDenied)
 }

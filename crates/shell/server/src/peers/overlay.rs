@@ -1,5 +1,5 @@
-//! Lays the live streams over the stored rows when peerings are read
-//! (docs/internals/peering-protocol.md, "States").
+//! Merges live stream status into stored peering rows on read (docs/internals/peering-protocol.md,
+//! "States").
 
 use std::sync::Arc;
 
@@ -48,16 +48,16 @@ impl StreamOverlay {
             let is_live = row.peering.state.is_live();
             row.peering.stream_status = stream_status(link, is_live, self.replica.clock().behind());
         }
-        // Until the peer has sent its list, and after its end until all is removed, what is stored
-        // counts.
+        // Fall back to the stored imports before the peer has sent its list, and during cleanup
+        // after termination.
         if row.peering.stream_status.imported_services.is_empty() {
             row.peering.stream_status.imported_services = self.stored_services(&row);
         }
         Arc::new(row)
     }
 
-    /// The row with its state and freshness, and the status of its last stream. Every read of
-    /// imported rows asks for it, so it must not cost more for a peer with more services.
+    /// Returns the row with its live state and freshness, and the status of its last stream. Every
+    /// read of imported rows calls this, so its cost must not grow with the number of services.
     pub(crate) fn live_state(&self, row: &StoredPeering) -> (StoredPeering, Option<LinkStatus>) {
         let mut row = row.clone();
         let (store, streams) = (self.replica.store(), &self.streams);
@@ -70,11 +70,11 @@ impl StreamOverlay {
         let dial_failure = streams.dial_failures(&row.peering.id).pop();
         let (now, behind) = (self.replica.clock().millis(), self.replica.clock().behind());
         row.peering.state = reported_state(row.peering.state, &record, had_stream, now);
-        // A peering that is over has no imported data left that could be fresh.
+        // Freshness does not apply to a deleted or terminated peering.
         let is_live = row.peering.state.is_live();
         row.live = is_live.then(|| live(&record, dial_failure, store.index(), behind));
         if let Some(live) = &mut row.live {
-            // A silent peer may export something else by now.
+            // A silent peer's exports may have changed since.
             live.synced &= row.peering.state == PeeringState::Active;
             if row.peering.state == PeeringState::Failing && record.link.is_none() {
                 let unheard = || "it was not heard since this server started".to_owned();
@@ -84,7 +84,7 @@ impl StreamOverlay {
         (row, record.link)
     }
 
-    /// What is stored of the peer's services, as its list would name them.
+    /// Returns the stored imported services, named as in the peer's export list.
     fn stored_services(&self, row: &StoredPeering) -> Vec<Str> {
         let Peering { partition, name, remote, .. } = &row.peering;
         let names = self.replica.store().imported_from(partition, name).into_iter();
@@ -94,14 +94,14 @@ impl StreamOverlay {
         names.map(named).collect()
     }
 
-    /// Marks the current status, so that a cached result can tell when it is outdated.
+    /// Returns a watch with which a cached result detects changes of stream status.
     pub(crate) fn seen(&self) -> Seen {
         self.streams.seen()
     }
 }
 
-/// How current the data of both sides are. `index` is that of our store. The times are wall time,
-/// which the stream's clock is `behind` by so many milliseconds.
+/// Computes freshness and sync status. `index` is the local store's index, and `behind` converts
+/// the stream's clock to wall time, in milliseconds.
 fn live(record: &StreamRecord, dial_failure: Option<DialFailure>, index: u64, behind: i64) -> Live {
     let wall = |at: u64| Timestamp::from_millis(at.saturating_add_signed(behind));
     let heard = |link: &LinkStatus| link.last_heard_any.map(|at| Freshness::Heard { at: wall(at) });
@@ -111,7 +111,7 @@ fn live(record: &StreamRecord, dial_failure: Option<DialFailure>, index: u64, be
     };
     let freshness = proved(record.verified).or_else(|| record.link.as_ref().and_then(heard));
     let link = record.link.as_ref();
-    // The last proof does not cover what came or was refused after it.
+    // The last proof does not cover updates received or rejected after it.
     let received = |link: &LinkStatus| match link.proves {
         true => {
             !link.withheld
@@ -165,8 +165,8 @@ fn live(record: &StreamRecord, dial_failure: Option<DialFailure>, index: u64, be
     }
 }
 
-/// After the end nothing is imported or exported any more, whatever the stream last said. The times
-/// are those of the wall clock, which the stream's clock is `behind` by so many milliseconds.
+/// Builds the reported stream status; an ended peering lists no services. `behind` converts the
+/// stream's clock to wall time, in milliseconds.
 fn stream_status(link: &LinkStatus, live: bool, behind: i64) -> StreamStatus {
     let at = |millis: Option<u64>| {
         millis.map(|at| Timestamp::from_millis(at.saturating_add_signed(behind)))
@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_came_or_was_refused_after_the_last_proof_is_not_proved() {
+    fn update_after_last_proof_is_not_synced() {
         let synced = |last_receive: u64, refused: Option<u64>| {
             let link = LinkStatus {
                 proves: true,
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_peer_has_still_for_us_and_what_is_too_large_for_it_shows() {
+    fn reports_pending_imports_and_oversized_exports() {
         let well = LinkStatus {
             proves: true,
             sent_all: true,
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_a_proof_is_shown_by_the_wall_clock() {
+    fn reports_proof_time_in_wall_time() {
         let verified = Some(Verified { at: 2_000, index: 12, answers: 0 });
         let mut record = StreamRecord::default();
         record.update(&LinkStatus { proves: true, verified, ..LinkStatus::default() });

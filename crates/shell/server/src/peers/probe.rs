@@ -1,4 +1,4 @@
-//! Looking whether a peer is there now, instead of waiting for its next heartbeat or dial.
+//! On-demand liveness probes of a peer, which do not wait for the next heartbeat or dial.
 
 use std::time::Duration;
 
@@ -15,15 +15,15 @@ use super::{
     channel::{self, Target},
 };
 
-/// How long a peer may take to say anything on its stream once it was asked.
+/// Timeout for any message from the peer after a probe.
 const ANSWER: Duration = Duration::from_secs(5);
-/// Longest time for dialing all addresses of a peer.
+/// Timeout for dialing all addresses of a peer.
 const DIALING: Duration = Duration::from_secs(25);
-/// Pause before a server is dialed again that has just started.
+/// Delay before redialing a server that is still starting.
 const STARTING: Duration = Duration::from_millis(500);
 
-/// Asks a peer for a sign of life on its stream. Official peers give one every 15 seconds, and
-/// none for the asking: of those it is enough to have been heard of late.
+/// Probes a peer on its stream. Consul peers ignore probes and send a heartbeat every 15 seconds,
+/// so for them a recent message suffices.
 pub(super) async fn is_answered(peerings: &PeeringManager, id: &Str) -> bool {
     let asked = peerings.replica.clock().millis();
     peerings.streams.ask(id);
@@ -41,8 +41,8 @@ pub(super) async fn is_answered(peerings: &PeeringManager, id: &Str) -> bool {
     }
 }
 
-/// Has the peering dialed now, at each address once; whether there is a stream then, or nothing
-/// left to dial because the peer has ended the peering.
+/// Triggers an immediate dial of each address. Returns `true` if a stream opens or the peering has
+/// ended.
 pub(super) async fn dial_now(peerings: &PeeringManager, row: &StoredPeering) -> bool {
     let id = &row.peering.id;
     let attempts = u64::try_from(row.dial_addresses().len()).unwrap_or(u64::MAX);
@@ -69,15 +69,15 @@ pub(super) async fn dial_now(peerings: &PeeringManager, row: &StoredPeering) -> 
         if !is_starting || rt::now() + STARTING >= deadline {
             return false;
         }
-        // A server that has just started is there in a moment.
+        // A starting server will be ready shortly.
         rt::sleep(STARTING).await;
         enough = peerings.streams.failed_dials(id).saturating_add(attempts);
         peerings.streams.redial(id).notify_one();
     }
 }
 
-/// Connects to each address of a peer beside the stream that there is, and hangs up again. What
-/// stopped it; nothing if an address can be reached.
+/// Opens and closes a test connection to each address of a peer. Returns the failures, or nothing
+/// if any address is reachable.
 pub(super) async fn knock(row: &StoredPeering) -> Vec<Finding> {
     let peering = &row.peering;
     let target = |address: &Str| Target {

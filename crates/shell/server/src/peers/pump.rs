@@ -1,5 +1,5 @@
-//! The pump around a [`Link`] and its [`ImportWriter`]: it waits for frames, changes, commits and
-//! time, hands them in, and carries out what comes back. It decides nothing.
+//! I/O driver for a [`Link`] and its [`ImportWriter`]. It feeds them frames, store changes, commit
+//! results and timers, and executes their effects. It contains no protocol logic.
 
 use std::{future::Future, pin::Pin};
 
@@ -26,19 +26,19 @@ use crate::RpcError;
 /// Capacity of the queue of frames that wait for the transport.
 pub(crate) const OUTBOUND_FRAMES: usize = 16;
 
-/// How a stream ended.
+/// The reason why a stream ended.
 #[derive(Debug)]
 pub(crate) enum End {
     /// One of the sides deleted the peering.
     Done {
-        /// The peer has ended its half too, so it knows.
+        /// Set if the peer closed its half too, which confirms the deletion.
         heard: bool,
     },
-    /// A newer stream took its place, or the server stops.
+    /// A newer stream replaced it, or the server is stopping.
     Replaced,
-    /// It broke.
+    /// The stream failed.
     Broken {
-        /// What the transport or the link says.
+        /// Error from the transport or the link.
         status: Status,
     },
 }
@@ -46,14 +46,14 @@ pub(crate) enum End {
 /// Frames to the peer; an error ends an acceptor's stream with its status.
 pub(crate) type Outbound = mpsc::Sender<Result<ReplicationMessage, Status>>;
 
-/// A command on its way through the log.
+/// An in-flight commit.
 type Commit = Pin<Box<dyn Future<Output = Result<(), WriteError>> + Send>>;
 
 /// One running stream.
 pub(crate) struct Pump {
     pub(crate) peerings: PeeringManager,
     pub(crate) link: Link,
-    /// Our id of the peering.
+    /// Local ID of the peering.
     pub(crate) id: Str,
     pub(crate) partition: Str,
     pub(crate) peer_name: Str,
@@ -66,7 +66,7 @@ pub(crate) struct Pump {
 }
 
 impl Pump {
-    /// Pumps until the stream ends, and records how.
+    /// Drives the stream until it ends, and records the outcome.
     pub(crate) async fn run(mut self) -> End {
         let (peerings, id, epoch) = (self.peerings.clone(), self.id.clone(), self.epoch);
         let end = self.pump().await;
@@ -74,7 +74,7 @@ impl Pump {
             End::Broken { status } => Some(status.message().to_owned()),
             End::Done { .. } | End::Replaced => None,
         };
-        // The end of a peering that is over is no news.
+        // Errors are expected once the peering has ended.
         if let Some(error) = error.as_ref().filter(|_| peerings.is_live(&id)) {
             tracing::warn!(peer_name = %self.peer_name, peering_id = %id, %error, "stream with peer broke");
         }
@@ -86,7 +86,7 @@ impl Pump {
         let mut writer = self.writer();
         let mut commit: Option<Commit> = None;
         let mut peer_open = true;
-        // Changes from here on are told one by one.
+        // Later changes are reported incrementally.
         let index = self.peerings.replica.store().index();
         self.handle(Event::ExportsChanged(ExportsChanged { index, ..ExportsChanged::default() }));
         loop {
@@ -96,7 +96,7 @@ impl Pump {
                 Err(end) => return end,
             };
             match self.import(&mut writer, &mut commit) {
-                // The link may have answers to send.
+                // The link may have responses to send.
                 Ok(true) => continue,
                 Ok(false) => {}
                 Err(end) => return end,
@@ -107,8 +107,8 @@ impl Pump {
             let event = tokio::select! {
                 frame = self.inbound.message(), if read => match frame {
                     Ok(Some(frame)) => {
-                        // A question must not be answered before the changes that its sender knows
-                        // of.
+                        // Drain store changes first: a proof must cover every change that preceded
+                        // its request.
                         while let Some(change) = self.changes.next().now_or_never() {
                             let Some(change) = change else { return End::Replaced };
                             let event = self.exports_changed(&change);
@@ -158,8 +158,8 @@ impl Pump {
         self.link.handle(event, self.peerings.replica.clock().millis());
     }
 
-    /// Takes the writer's steps, until it waits for a commit or has nothing to do; whether the link
-    /// was told anything.
+    /// Runs the writer until it waits for a commit or is idle. Returns `true` if the link received
+    /// an event.
     fn import(
         &mut self,
         writer: &mut ImportWriter,
@@ -188,8 +188,8 @@ impl Pump {
         Ok(told)
     }
 
-    /// Like [`Self::settle`], while `commit` goes on: an effect may wait for the room in the log
-    /// that the commit holds.
+    /// Like [`Self::settle`], but keeps polling `commit`: an effect may need log capacity that the
+    /// commit holds.
     async fn settle_beside(
         &mut self,
         writer: &mut ImportWriter,
@@ -208,7 +208,8 @@ impl Pump {
         settled
     }
 
-    /// Carries out effects and sends frames until neither is left, or there is no room (then true).
+    /// Executes effects and sends frames until none are left. Returns `true` if the send queue is
+    /// full.
     async fn settle(&mut self, writer: &mut ImportWriter) -> Result<bool, End> {
         loop {
             while let Some(effect) = self.link.poll_effect() {
@@ -250,7 +251,7 @@ impl Pump {
         Ok(())
     }
 
-    /// Writes down that the peer deleted the peering; nothing else happens on the stream meanwhile.
+    /// Commits the peer's termination of the peering. The stream is paused meanwhile.
     async fn terminate(&self) -> Result<(), End> {
         let mut termination = Termination::new(self.id.clone(), self.epoch);
         loop {
@@ -264,7 +265,7 @@ impl Pump {
                 Ok(false) if termination.next_write().wait.is_zero() => {
                     tracing::warn!(
                         peer_name = %self.peer_name, error,
-                        "the end of a peering cannot be written; it is tried again"
+                        "failed to commit the termination of a peering; retrying"
                     );
                 }
                 Ok(false) => {}
@@ -273,14 +274,15 @@ impl Pump {
         }
     }
 
-    /// Sends while there is room: whether anything was sent, and whether room ran out.
+    /// Sends frames while the queue has capacity. Returns whether any were sent and whether the
+    /// queue is full.
     fn transmit(&mut self) -> Result<(bool, bool), End> {
         let mut sent = false;
         while let Some(outbound) = &self.outbound {
             let permit = match outbound.try_reserve() {
                 Ok(permit) => permit,
                 Err(TrySendError::Full(())) => return Ok((sent, true)),
-                // The transport is gone; reading tells why.
+                // The transport is closed; the next read reports the error.
                 Err(TrySendError::Closed(())) => return Ok((false, false)),
             };
             let exports = self.peerings.exports_to(&self.partition, &self.peer_name);
@@ -311,7 +313,7 @@ impl Pump {
     /// Ends the stream with a status for both sides.
     fn fail(&self, status: Status) -> End {
         if let Some(outbound) = &self.outbound {
-            // The peer may not be reading; the stream ends all the same.
+            // The peer may not be reading; the stream ends regardless.
             let _ = outbound.try_send(Err(status.clone()));
         }
         Self::broken(status)
@@ -322,7 +324,7 @@ impl Pump {
     }
 }
 
-/// Commits a command when its time has come.
+/// Commits a command after the attempt's delay.
 async fn committed(peerings: PeeringManager, attempt: WriteAttempt) -> Result<(), WriteError> {
     if !attempt.wait.is_zero() {
         rt::sleep(attempt.wait).await;
@@ -349,7 +351,7 @@ async fn sleep_until(at: Option<Instant>) {
     }
 }
 
-/// Waits until the transport takes another frame, or is gone.
+/// Waits until the send queue has capacity or is closed.
 async fn room(outbound: Option<&Outbound>) {
     if let Some(outbound) = outbound {
         drop(outbound.reserve().await);

@@ -1,6 +1,5 @@
-//! Keeps rows and streams in step: live dialers are dialed, and so are peers that have not heard
-//! of a deletion; streams of deleted peerings are told so, and what was imported from a peering
-//! that is over is removed.
+//! Reconciles streams with peering rows: dials live peerings and tombstones, terminates the streams
+//! of deleted peerings, and removes their imported data.
 
 use std::collections::BTreeMap;
 
@@ -15,16 +14,16 @@ use super::{
 };
 use crate::tasks::Term;
 
-/// What this duty looks at.
+/// Tables whose changes wake this task.
 const PEERING_ROWS: [TableId; 3] = [TableId::Peerings, TableId::Secrets, TableId::Farewells];
 
-/// A dial loop that runs, and what it dials with.
+/// A running dial loop and its parameters.
 struct Dialing {
     dial: Dial,
     stop: CancellationToken,
 }
 
-/// Runs for as long as this server leads.
+/// Runs until this server loses leadership.
 pub(super) async fn keep_peerings(peerings: &PeeringManager, term: &Term) {
     let mut changes = peerings.replica.consensus().subscribe_to(&PEERING_ROWS);
     let mut dialing: BTreeMap<Str, Dialing> = BTreeMap::new();
@@ -57,8 +56,8 @@ fn dial_peers(
         if running.stop.is_cancelled() {
             return false;
         }
-        // A running stream is not torn down because the row changed: a new stream would bring
-        // the same data again. A loop that waits is stopped, and dials anew with the new row.
+        // A row change does not close a running stream, because a new one would resend the same
+        // data. A loop without a stream is restarted with the new row.
         let keep = match wanted.get(id) {
             Some(dial) => *dial == running.dial || peerings.streams.is_running(id),
             None => peerings.streams.is_running(id),
@@ -81,7 +80,7 @@ fn dial_peers(
     }
 }
 
-/// Ends the streams of peerings that are over, and removes what they left; whether that worked.
+/// Closes the streams of ended peerings and removes their imports. Returns `true` on success.
 async fn clean_up(peerings: &PeeringManager, store: &Store) -> bool {
     for id in peerings.streams.running() {
         if store.peering_with_id(&id).is_none_or(|row| !row.peering.state.is_live()) {
@@ -92,14 +91,15 @@ async fn clean_up(peerings: &PeeringManager, store: &Store) -> bool {
     for row in store.all_peerings().iter().filter(|row| state::peering::needs_cleanup(store, row)) {
         let id = &row.peering.id;
         if let Err(error) = peerings.remove_imported(id).await {
-            tracing::warn!(%error, peering_id = %id, "removing what a peering left failed; it is tried again");
+            tracing::warn!(%error, peering_id = %id, "failed to remove the data of an ended peering; retrying");
             is_clean = false;
         }
     }
     is_clean
 }
 
-/// A loop that ends, for whatever reason, says so, and is started again if its row still wants it.
+/// Wakes the reconciler when a dial loop exits for any reason, so that it is restarted if still
+/// needed.
 struct Ended {
     peerings: PeeringManager,
     token: CancellationToken,

@@ -1,4 +1,4 @@
-//! Which streams run, what is known of them, and how to tell one something.
+//! Registry of peering streams: their status, dial failures and control queues.
 
 use std::{
     collections::BTreeMap,
@@ -17,40 +17,39 @@ use raft::rt::{
     channel::{Notify, mpsc, watch},
 };
 
-/// Something that the server tells a running stream.
+/// A control message for a running stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Control {
-    /// An operator deleted the peering here.
+    /// The peering was deleted locally.
     Delete,
-    /// Somebody wants a proof that what was imported is current.
+    /// Requests a proof that the imported data is current.
     AskForProof {
-        /// Higher each time.
+        /// Monotonically increasing sequence number.
         number: u64,
     },
-    /// A newer authorised stream of the same peering takes its place.
+    /// A newer authorized stream of the same peering replaces this one.
     Replaced,
 }
 
-/// Why an attempt to dial a peer failed.
+/// A failed attempt to dial a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DialFailure {
     /// The `host:port` that was dialed.
     pub(crate) address: Str,
-    /// In the words of the transport or the peer.
+    /// Error message from the transport or the peer.
     pub(crate) text: String,
-    /// What that means.
+    /// Classification of the failure, for diagnostics.
     pub(crate) finding: Finding,
 }
 
 #[derive(Debug, Default)]
 struct StreamEntry {
     record: StreamRecord,
-    /// Why the last attempt at each address failed, if there was no stream since; the newest is the
-    /// last.
+    /// Last failure at each address since the last stream, oldest first.
     dial_failures: Vec<DialFailure>,
-    /// How many attempts to dial have failed.
+    /// Total number of failed dial attempts.
     failed: u64,
-    /// Wakes the loop that waits before it dials again.
+    /// Wakes the dial loop from its backoff.
     redial: Arc<Notify>,
     /// The epoch of the running stream, and its control queue.
     running: Option<(u64, mpsc::Sender<Control>)>,
@@ -60,29 +59,29 @@ struct StreamEntry {
 
 /// Capacity of a stream's control queue.
 const CONTROLS: usize = 4;
-/// Slots of it that are reserved for `Delete` and `Replaced`; `AskForProof` may not use them.
+/// Control queue slots reserved for `Delete` and `Replaced`; `AskForProof` may not use them.
 const FOR_ORDERS: usize = 2;
 
-/// The streams of this leader, by our id of the peering. In memory only.
+/// This leader's streams, keyed by local peering ID. Not persisted.
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
     entries: Mutex<BTreeMap<Str, StreamEntry>>,
     changed: Notify,
-    /// Rises whenever something that readers are told of streams has changed.
+    /// Incremented whenever stream status visible to readers changes.
     told: watch::Sender<u64>,
-    /// Number of the last question, counted over all peers.
+    /// Sequence number of the last proof request, across all peers.
     questions: AtomicU64,
 }
 
-/// How long what was said of streams is good without news of them: a peer becomes a failing one by
-/// saying nothing.
+/// Maximum age of cached stream status. A peer can become failing through silence alone, without
+/// any event.
 const GOOD_FOR: Duration = Duration::from_secs(5);
 
-/// How long news are gathered before those who wait are told. What a peer sends moves its stream
-/// several times, and in between the rows that it brought: those are told of at once.
+/// Delay before waking blocked readers, which coalesces the several status changes caused by one
+/// message. Imported rows wake their readers immediately.
 const GATHERED_FOR: Duration = Duration::from_millis(100);
 
-/// What an answer saw of the streams.
+/// Detects changes of stream status since a result was computed.
 #[derive(Debug)]
 pub(crate) struct Seen {
     told: watch::Receiver<u64>,
@@ -90,12 +89,12 @@ pub(crate) struct Seen {
 }
 
 impl Seen {
-    /// Whether the answer still says how the streams stand.
+    /// Returns `true` if the observed status is still current.
     pub(crate) fn is_current(&self) -> bool {
         !self.told.has_changed().unwrap_or(true) && rt::now() < self.until
     }
 
-    /// Waits until it may no longer do so.
+    /// Waits until the observed status may be outdated.
     pub(crate) async fn changed(&self) {
         let mut told = self.told.clone();
         if let Ok(Ok(())) = rt::timeout_at(self.until, told.changed()).await {
@@ -105,7 +104,7 @@ impl Seen {
 }
 
 impl Registry {
-    /// What an answer sees that is made from now on.
+    /// Returns a watch that starts at the current status.
     pub(crate) fn seen(&self) -> Seen {
         Seen { told: self.told.subscribe(), until: rt::now() + GOOD_FOR }
     }
@@ -118,8 +117,8 @@ impl Registry {
         self.entries.lock()
     }
 
-    /// A stream with this epoch begins; an older one that runs is told to go, and so is this one if
-    /// a newer one runs.
+    /// Registers a stream with this epoch. If another stream is running, the older of the two is
+    /// sent `Replaced`.
     pub(crate) fn begin(&self, id: &Str, epoch: u64) -> mpsc::Receiver<Control> {
         let (sender, receiver) = mpsc::channel(CONTROLS);
         let mut entries = self.entries();
@@ -132,14 +131,13 @@ impl Registry {
         entry.dial_failures.clear();
         drop(entries);
         self.tell_readers();
-        // The peering may have been deleted between the epoch and now: whoever keeps the streams
-        // looks again.
+        // Wake the reconciler: the peering may have been deleted since the epoch was committed.
         self.changed.notify_one();
         receiver
     }
 
-    /// Records the status of a stream, unless another one has replaced it. Says so when the peer is
-    /// heard on it for the first time.
+    /// Records a stream's status, unless the stream was replaced. Returns an arrival on the peer's
+    /// first message.
     pub(crate) fn update(&self, id: &Str, epoch: u64, status: &LinkStatus) -> Option<Arrival> {
         let mut entries = self.entries();
         let entry = entries.get_mut(id)?;
@@ -153,7 +151,7 @@ impl Registry {
         arrival
     }
 
-    /// A stream has ended `now`, by the streams' clock: well, or with this error.
+    /// Records the end of a stream and its error, if any. `now` is on the streams' clock.
     pub(crate) fn end(&self, id: &Str, epoch: u64, error: Option<String>, now: u64) {
         if let Some(entry) = self.entries().get_mut(id)
             && entry.running.as_ref().is_some_and(|(running, _)| *running == epoch)
@@ -167,7 +165,7 @@ impl Registry {
         self.changed.notify_one();
     }
 
-    /// A dialer got no stream. That changes no state, but readers of the peering are told why.
+    /// Records a failed dial, so that readers of the peering can see the reason.
     pub(crate) fn dial_failed(&self, id: &Str, failure: DialFailure, now: u64) {
         let mut entries = self.entries();
         let entry = entries.entry(id.clone()).or_default();
@@ -179,22 +177,23 @@ impl Registry {
         self.tell_readers();
     }
 
-    /// Why dialing fails, if there was no stream since; for each address the last reason.
+    /// Returns the last failure at each address since the last stream.
     pub(crate) fn dial_failures(&self, id: &str) -> Vec<DialFailure> {
         self.entries().get(id).map(|entry| entry.dial_failures.clone()).unwrap_or_default()
     }
 
-    /// How many attempts to dial have failed.
+    /// Returns the total number of failed dial attempts.
     pub(crate) fn failed_dials(&self, id: &str) -> u64 {
         self.entries().get(id).map_or(0, |entry| entry.failed)
     }
 
-    /// What wakes the loop that waits before it dials this peering again.
+    /// Returns the signal that wakes this peering's dial loop from its backoff.
     pub(crate) fn redial(&self, id: &Str) -> Arc<Notify> {
         Arc::clone(&self.entries().entry(id.clone()).or_default().redial)
     }
 
-    /// Tells the running stream of a peering something; false if none runs.
+    /// Sends a control message to a peering's stream. Returns `false` if none is running or its
+    /// queue is full.
     pub(crate) fn tell(&self, id: &str, control: Control) -> bool {
         let entries = self.entries();
         let running = entries.get(id).and_then(|entry| entry.running.as_ref());
@@ -205,20 +204,20 @@ impl Registry {
         })
     }
 
-    /// Asks the peer for a proof, if a stream runs. The number of the question: a proof that
-    /// answers it names it, or a higher one.
+    /// Requests a proof if a stream is running. Returns a sequence number; a proof with this or a
+    /// higher number satisfies the request.
     pub(crate) fn ask(&self, id: &str) -> u64 {
         let number = self.questions.fetch_add(1, Ordering::Relaxed) + 1;
         self.tell(id, Control::AskForProof { number });
         number
     }
 
-    /// Whether a stream of the peering runs.
+    /// Returns `true` if the peering has a running stream.
     pub(crate) fn is_running(&self, id: &str) -> bool {
         self.entries().get(id).is_some_and(|entry| entry.running.is_some())
     }
 
-    /// What is known of a peering's streams; `None` if there was none and none was tried.
+    /// Returns the peering's stream record; `None` if no stream was ever opened or attempted.
     pub(crate) fn record(&self, id: &str) -> Option<StreamRecord> {
         let entries = self.entries();
         let entry = entries.get(id)?;
@@ -226,8 +225,8 @@ impl Registry {
         is_known.then(|| entry.record.clone())
     }
 
-    /// The peering may lead to another cluster from now on: forgets what the earlier one proved,
-    /// and ignores what its stream still says.
+    /// Discards the peer's proofs and ignores further status from its stream, because the peering
+    /// may now point to another cluster.
     pub(crate) fn forget_proof(&self, id: &str) {
         if let Some(entry) = self.entries().get_mut(id) {
             entry.record = StreamRecord::default();
@@ -235,12 +234,12 @@ impl Registry {
         }
     }
 
-    /// Forgets peerings that are gone, except those whose stream still runs.
+    /// Removes the entries of peerings that no longer exist, unless their stream is still running.
     pub(crate) fn forget_unless(&self, is_there: impl Fn(&str) -> bool) {
         self.entries().retain(|id, entry| entry.running.is_some() || is_there(id));
     }
 
-    /// The peerings whose streams run.
+    /// Returns the IDs of the peerings with a running stream.
     pub(crate) fn running(&self) -> Vec<Str> {
         let entries = self.entries();
         entries
@@ -250,7 +249,7 @@ impl Registry {
             .collect()
     }
 
-    /// Makes whoever waits in [`Self::changed`] look at streams and dial loops again.
+    /// Wakes the task waiting in [`Self::changed`].
     pub(crate) fn nudge(&self) {
         self.changed.notify_one();
     }
@@ -277,13 +276,13 @@ mod tests {
     }
 
     #[test]
-    fn the_stream_of_an_earlier_cluster_proves_nothing_any_more() {
+    fn ignores_proofs_from_previous_peer() {
         let (registry, id) = (Registry::default(), Str::from("id"));
         let _old = registry.begin(&id, 1);
         registry.update(&id, 1, &proved(1_000));
         assert!(registry.record("id").unwrap().verified.is_some());
         registry.forget_proof("id");
-        // It runs until it hears that it was replaced.
+        // The old stream runs until it receives `Replaced`.
         registry.update(&id, 1, &proved(2_000));
         assert_eq!(registry.record("id"), Some(StreamRecord::default()));
         let _new = registry.begin(&id, 2);
@@ -292,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_known_of_a_peering_that_went_while_its_stream_began() {
+    fn removes_entry_of_peering_deleted_during_stream_start() {
         let (registry, id) = (Registry::default(), Str::from("id"));
         registry.forget_unless(|_| false);
         let _control = registry.begin(&id, 1);
@@ -304,7 +303,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_an_answer_says_of_streams_is_good_until_there_is_news_or_for_a_while() {
+    async fn watch_expires_on_change_or_timeout() {
         let (registry, id) = (Registry::default(), Str::from("id"));
         let before = registry.seen();
         assert!(before.is_current());
@@ -313,11 +312,11 @@ mod tests {
         assert!(!before.is_current());
         let silent = registry.seen();
         silent.changed().await;
-        assert!(!silent.is_current(), "silence is news in the end");
+        assert!(!silent.is_current(), "the watch expires without an event");
     }
 
     #[test]
-    fn questions_leave_room_for_orders() {
+    fn proof_requests_leave_capacity_for_delete() {
         let (registry, id) = (Registry::default(), Str::from("id"));
         let mut control = registry.begin(&id, 1);
         assert_eq!((1..=100).map(|_| registry.ask("id")).last(), Some(100));

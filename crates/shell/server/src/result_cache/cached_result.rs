@@ -57,7 +57,6 @@ impl<T> CachedResult<T> {
         Arc::new(Self { value, index, watch, encodings, filtered_results })
     }
 
-    /// The query's output.
     pub const fn value(&self) -> &T {
         &self.value
     }
@@ -186,7 +185,7 @@ impl Encodings {
         }
     }
 
-    /// The cached encoding called `name`, if any.
+    /// Returns the cached encoding called `name`, if any.
     pub fn get(&self, name: &str) -> Option<Bytes> {
         let all = self.0.as_ref()?.all.lock();
         all.iter().find(|cached| *cached.name == *name).map(|cached| cached.bytes.clone())

@@ -1,5 +1,5 @@
-//! When sessions end that nobody renews. Only the leader counts, and a new one begins anew, so that
-//! no session ends earlier than its time to live says.
+//! Session TTL timers. Only the leader runs them, and a new leader restarts them, so no session
+//! expires before its TTL.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,10 +8,10 @@ use parking_lot::{Mutex, MutexGuard};
 use raft::rt::Instant;
 use state::{Key, Store, TableId, Touched};
 
-/// How many times its time to live a session lasts: a renewal may be late by as much.
+/// Factor applied to a session's TTL, to tolerate late renewals.
 const GRACE: u32 = 2;
 
-/// The ends of all sessions with a time to live.
+/// Expiry deadlines of all sessions with a TTL.
 #[derive(Debug, Default)]
 pub(crate) struct SessionTimers {
     timers: Mutex<Timers>,
@@ -20,20 +20,20 @@ pub(crate) struct SessionTimers {
 #[derive(Debug, Default)]
 struct Timers {
     ends: BTreeMap<Key, Instant>,
-    /// The same, the next first.
+    /// The deadlines in order, earliest first.
     queue: BTreeSet<(Instant, Key)>,
-    /// Sessions that are being ended: nobody can renew them any more.
+    /// Sessions whose expiry is being committed. They can no longer be renewed.
     ending: BTreeSet<Key>,
 }
 
 impl SessionTimers {
-    /// Gives every session its whole time.
+    /// Restarts every timer with its full TTL.
     pub(crate) fn restart(&self, store: &Store, now: Instant) {
         *self.lock() = Timers::default();
         self.rescan(store, now);
     }
 
-    /// Forgets sessions that are gone, and begins to count for those that are new.
+    /// Stops the timers of deleted sessions and starts timers for new ones.
     pub(crate) fn rescan(&self, store: &Store, now: Instant) {
         let mut timers = self.lock();
         let gone: Vec<Key> =
@@ -44,7 +44,7 @@ impl SessionTimers {
         }
     }
 
-    /// The same for rows that were touched.
+    /// Like [`Self::rescan`], but only for the touched rows.
     pub(crate) fn follow(&self, store: &Store, touched: &[Touched], now: Instant) {
         for Touched { key, .. } in touched.iter().filter(|row| row.table == TableId::Sessions) {
             match store.session_at(key) {
@@ -54,7 +54,7 @@ impl SessionTimers {
         }
     }
 
-    /// Gives a session its whole time again. False if it is at its end.
+    /// Resets a session's timer. Returns `false` if the session is being expired.
     pub(crate) fn renew(&self, key: &Key, session: &Session, now: Instant) -> bool {
         let mut timers = self.lock();
         if timers.ending.contains(key) {
@@ -65,18 +65,18 @@ impl SessionTimers {
         true
     }
 
-    /// How many sessions are counted for.
+    /// Returns the number of running timers.
     pub(crate) fn count(&self) -> usize {
         self.lock().ends.len()
     }
 
-    /// When the next session ends.
+    /// Returns the earliest deadline.
     pub(crate) fn next(&self) -> Option<Instant> {
         self.lock().queue.first().map(|(end, _)| *end)
     }
 
-    /// Takes up to `most` sessions whose time is over. They are to be given back to
-    /// [`Self::ended`].
+    /// Takes up to `most` expired sessions. The caller must pass them to [`Self::ended`]
+    /// afterwards.
     pub(crate) fn take_over(&self, most: usize, now: Instant) -> Vec<Key> {
         let mut timers = self.lock();
         let over: Vec<Key> = timers
@@ -93,8 +93,7 @@ impl SessionTimers {
         over
     }
 
-    /// What became of sessions whose time was over. `again`: they could not be ended, which is to
-    /// be tried then.
+    /// Completes an expiry attempt. If it failed, `again` is the time to retry.
     pub(crate) fn ended(&self, sessions: &[Key], again: Option<Instant>) {
         let mut timers = self.lock();
         for key in sessions {
@@ -145,7 +144,7 @@ mod tests {
 
     const TTL: Duration = Duration::from_secs(10);
 
-    /// Applies a command, and tells the timers of it.
+    /// Applies a command and updates the timers.
     fn apply(store: &mut Store, timers: &SessionTimers, now: Instant, command: serde_json::Value) {
         let command: Command = serde_json::from_value(command).unwrap();
         let index = store.index() + 1;
@@ -155,7 +154,7 @@ mod tests {
         timers.follow(store, &applied.touched, now);
     }
 
-    /// A store with one session of ten seconds and one without an end.
+    /// Returns a store with one session with a 10 s TTL and one without a TTL.
     fn store(timers: &SessionTimers, now: Instant) -> Store {
         let mut store = Store::default();
         let scope = json!({"partition": "default", "peer": ""});
@@ -169,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_lasts_twice_its_time_to_live_from_its_last_renewal() {
+    fn session_expires_two_ttls_after_last_renewal() {
         let (timers, start) = (SessionTimers::default(), rt::now());
         let store = store(&timers, start);
         assert_eq!(timers.next(), Some(start + 2 * TTL));
@@ -180,15 +179,15 @@ mod tests {
         assert_eq!(timers.take_over(9, end), std::slice::from_ref(key));
         assert!(!timers.renew(key, session, end), "it is being ended");
         timers.ended(std::slice::from_ref(key), Some(end + TTL));
-        assert_eq!(timers.next(), Some(end + TTL), "it is tried again");
+        assert_eq!(timers.next(), Some(end + TTL), "the expiry is retried");
     }
 
     #[test]
-    fn a_new_leader_gives_every_session_its_whole_time() {
+    fn new_leader_restarts_timers() {
         let (timers, start) = (SessionTimers::default(), rt::now());
         let mut store = store(&timers, start);
         timers.rescan(&store, start + TTL);
-        assert_eq!(timers.next(), Some(start + 2 * TTL), "the same leader goes on counting");
+        assert_eq!(timers.next(), Some(start + 2 * TTL), "a rescan keeps running timers");
         timers.restart(&store, start + TTL);
         assert_eq!(timers.next(), Some(start + 3 * TTL));
         let tenancy = json!({"partition": "default", "namespace": "default"});
@@ -198,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn sessions_that_end_together_are_taken_in_parts() {
+    fn expires_sessions_in_batches() {
         let (timers, start) = (SessionTimers::default(), rt::now());
         let mut store = store(&timers, start);
         for id in 0..9 {

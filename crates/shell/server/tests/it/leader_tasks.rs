@@ -1,4 +1,4 @@
-//! What a leader does by itself, even if it fails at first.
+//! Tests of leader tasks, including retries after a failure.
 
 mod node_ids;
 
@@ -27,7 +27,7 @@ fn copy(from: &Path, to: &Path) {
     let files = from.join("raft").read_dir().unwrap();
     let mut names: Vec<_> = files.map(|file| file.unwrap().file_name()).collect();
     names.sort();
-    // The watermark before the log, in case a commit comes between them.
+    // Copy the watermark before the log, in case a commit happens in between.
     for name in names.into_iter().rev() {
         std::fs::copy(from.join("raft").join(&name), to.join("raft").join(&name)).unwrap();
     }
@@ -69,7 +69,7 @@ fn options(directory: &Path, node_id: &str, acl: AclSettings) -> ServerOptions {
     }
 }
 
-/// The id of the node called `n`.
+/// Returns the ID of the node named `n`.
 fn node_id(server: &Server) -> Option<String> {
     let query = query::NodeServices {
         scope: Scope::default(),
@@ -98,7 +98,7 @@ async fn pass(span: Duration) {
 }
 
 #[tokio::test]
-async fn a_server_that_could_not_be_registered_is_registered_later() {
+async fn retries_failed_self_registration() {
     let directory = tempfile::tempdir().unwrap();
     let server = started(directory.path(), FIRST).await;
     until("the server registers itself", || node_id(&server).is_some()).await;
@@ -122,10 +122,10 @@ async fn a_server_that_could_not_be_registered_is_registered_later() {
 }
 
 #[tokio::test]
-async fn a_session_that_nobody_renews_ends_and_one_that_is_renewed_stays() {
+async fn expires_only_unrenewed_sessions() {
     let directory = tempfile::tempdir().unwrap();
     let server = started(directory.path(), FIRST).await;
-    // Before that, the duties have not begun.
+    // Leader tasks start only after the certificate is issued.
     until("it has its certificate", || server.certificate().is_ready()).await;
     let (client, tenancy) = (server.cluster(), model::Tenancy::default());
     let mut ids = Vec::new();
@@ -147,7 +147,7 @@ async fn a_session_that_nobody_renews_ends_and_one_that_is_renewed_stays() {
 }
 
 #[tokio::test]
-async fn who_may_do_something_follows_from_the_last_write_from_the_first_moment_on() {
+async fn authorizes_against_latest_write_after_crash() {
     let (first, crashed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let acl = || AclSettings {
         enabled: true,
@@ -161,7 +161,7 @@ async fn who_may_do_something_follows_from_the_last_write_from_the_first_moment_
     let server = started_with(first.path(), FIRST, acl()).await;
     until("it has its certificate", || server.certificate().is_ready()).await;
     let mut id = "".into();
-    // The last one is known to be written when the next one is.
+    // A write is recorded as committed only by the next one.
     for number in 0..20 {
         let query = query("", &format!("theirs-{number}"));
         id = server.cluster().operate(&Caller::Server, query).await.unwrap();
@@ -170,14 +170,15 @@ async fn who_may_do_something_follows_from_the_last_write_from_the_first_moment_
     server.shutdown().await;
 
     let server = started_with(crashed.path(), FIRST, acl()).await;
-    // One without a name belongs to whoever knows its id; this one has a name.
+    // An unnamed query needs only its ID, but the stored query has a name and so requires a
+    // permission.
     let taken = server.cluster().operate(&Caller::ANONYMOUS, query(&id, "")).await;
     assert!(matches!(taken, Err(RpcError::PermissionDenied(_))), "{taken:?}");
     server.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_restored_node_goes_when_its_agent_does_not_join_in_a_day_and_a_restart_changes_nothing()
+async fn restored_node_expires_after_a_day_across_restart()
 {
     let directory = tempfile::tempdir().unwrap();
     let server = started(directory.path(), FIRST).await;
@@ -203,9 +204,9 @@ async fn a_restored_node_goes_when_its_agent_does_not_join_in_a_day_and_a_restar
     let end = || state::awaited_nodes::next_node_end(&server.store());
     pass(Duration::from_secs(23 * 3_600)).await;
     server.cluster().command(&Caller::Server, Command::NodesExpire).await.unwrap();
-    assert!(end().is_some(), "its time is not over");
+    assert!(end().is_some(), "the grace period has not elapsed");
     pass(Duration::from_secs(3_600)).await;
-    until("the node goes", || end().is_none()).await;
+    until("the node is removed", || end().is_none()).await;
     let query = query::NodeServices {
         scope: Scope::default(),
         namespace: default_name(),
@@ -235,7 +236,7 @@ async fn restore(
 }
 
 #[tokio::test]
-async fn a_restore_is_finished_after_its_client_has_left() {
+async fn restore_completes_after_client_disconnects() {
     let directory = tempfile::tempdir().unwrap();
     let server = started(directory.path(), FIRST).await;
     let client = server.cluster();
@@ -252,7 +253,7 @@ async fn a_restore_is_finished_after_its_client_has_left() {
 }
 
 #[tokio::test]
-async fn restores_at_once_wait_for_each_other() {
+async fn concurrent_restores_are_serialized() {
     let directory = tempfile::tempdir().unwrap();
     let server = started(directory.path(), FIRST).await;
     let client = server.cluster();

@@ -1,3 +1,3 @@
-//! The server from the outside.
+//! Integration tests of the server's public API.
 
 mod leader_tasks;

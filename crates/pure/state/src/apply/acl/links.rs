@@ -6,7 +6,7 @@ use model::{Str, Tenancy, acl::Link};
 
 use crate::{Refusal, Store, keys::acl_key, refusal::conflict};
 
-/// The links with their IDs and without their names, each once.
+/// Resolves `links` to deduplicated, ID-only links.
 pub(super) fn resolve(
     store: &Store,
     linked: Linked,
@@ -31,7 +31,7 @@ pub(super) fn resolve(
     Ok(found)
 }
 
-/// What a link can lead to.
+/// Type of object that a link refers to: a policy or a role.
 #[derive(Clone, Copy)]
 pub(super) struct Linked {
     noun: &'static str,

@@ -1,4 +1,4 @@
-//! Auth methods and binding rules: a method takes its rules and its tokens along.
+//! Auth methods and binding rules. Deleting a method also deletes its rules and tokens.
 
 use model::{
     Str, Tenancy,
@@ -25,7 +25,7 @@ pub(super) fn auth_method_put(
         if stored.kind != method.kind {
             return conflict("the Type field of an Auth Method is immutable");
         }
-        // Its rules and its tokens know it by this name, in whichever case it is asked for.
+        // Keep the stored casing, which rules and tokens refer to.
         method.name = stored.name.clone();
     }
     tx.put_row(|store| &mut store.acl_auth_methods, key, method);

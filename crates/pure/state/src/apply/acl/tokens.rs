@@ -1,5 +1,5 @@
-//! Tokens: accessors and secrets share one space of names, and what is over is removed in its
-//! order.
+//! ACL tokens. Accessor and secret IDs share one uniqueness index; expired tokens are removed
+//! oldest first.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::{
     refusal::conflict,
 };
 
-/// Number of tokens that one command removes because they are over.
+/// Maximum number of expired tokens removed by one command.
 const EXPIRED_AT_ONCE: usize = 4_096;
 
 pub(super) fn put(tx: &mut Transaction<'_>, token: &Token, create: bool) -> Result<Reply, Refusal> {
@@ -75,7 +75,7 @@ pub(super) fn delete(
 pub(super) fn log_out(tx: &mut Transaction<'_>, secret: &str) -> Result<Reply, Refusal> {
     let key = tx.store.acl_token_ids.get(&Key::of(&[secret])).cloned();
     let token = key.as_deref().and_then(|key| tx.store.acl_tokens.get(key));
-    // An accessor is no secret, though it leads to the token too.
+    // The index also maps accessor IDs, which must not be accepted as secrets.
     let token = token.filter(|token| *fingerprint(token.secret_id.expose()) == *secret);
     match (key.as_deref(), token) {
         (Some(key), Some(token)) if !token.is_expired(tx.now()) => {
@@ -107,7 +107,7 @@ pub(super) fn bootstrap(
 }
 
 pub(super) fn expire(tx: &mut Transaction<'_>) -> Reply {
-    // Everything that begins with an earlier time.
+    // Exclusive upper bound: covers all expiration times up to and including now.
     let until = Key::with_partial(&[], &sortable(Timestamp(tx.now().0.saturating_add(1))));
     let over: Vec<Arc<Key>> = tx
         .store
@@ -133,12 +133,12 @@ pub(in crate::apply) fn remove(tx: &mut Transaction<'_>, key: &Key) {
     }
 }
 
-/// Where a token stands among those that end.
+/// Returns the token's key in the expiration index.
 fn end_key(end: Timestamp, token: &Token) -> Key {
     Key::of(&[&sortable(end), &token.accessor_id])
 }
 
-/// Digits whose order is that of the instants. Nothing ends before 1970.
+/// Formats `time` so that lexicographic order is chronological. Times before 1970 are clamped.
 fn sortable(time: Timestamp) -> String {
     format!("{:020}", time.0.max(0))
 }

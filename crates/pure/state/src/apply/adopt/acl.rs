@@ -1,5 +1,5 @@
-//! The objects of access control. No token gets more permissions than it had in Consul, and
-//! whatever fails or is changed for that reason is named.
+//! Imports ACL objects. No token gains permissions over what it had in Consul; anything dropped or
+//! changed to ensure that is reported.
 
 mod scoped_grants;
 #[cfg(test)]
@@ -23,10 +23,10 @@ use crate::{
     table::Table,
 };
 
-/// The record of official servers about the first token.
+/// Key of Consul's index record for the ACL bootstrap.
 const BOOTSTRAP: &str = "acl-token-bootstrap";
 
-/// The fields, without the digest: ours is made anew.
+/// Returns the record's fields without `Hash`, which is recomputed.
 fn content(record: &Value<'_>) -> Result<Json, String> {
     let mut fields = fields(record)?;
     if let Some(fields) = fields.as_object_mut() {
@@ -41,7 +41,7 @@ fn content(record: &Value<'_>) -> Result<Json, String> {
     Ok(fields)
 }
 
-/// What stands in the gap of a template is `name` in the API, and `Name` in archives.
+/// Renames the template variable `Name`, as stored in archives, to the API's `name`.
 fn spell_variables(variables: Option<&mut Json>) {
     if let Some(Json::Object(variables)) = variables
         && let Some(name) = variables.remove("Name")
@@ -125,7 +125,7 @@ impl Adoption<'_> {
         let mut fields = content(record)?;
         let accessor = record.text("AccessorID");
         if accessor.is_empty() {
-            // They give no rights any more, and nobody could name them to delete them.
+            // Legacy tokens grant nothing, and could not be deleted without an accessor ID.
             *self.left_out.entry("tokens from before 1.4 without an accessor").or_default() += 1;
             return Ok(());
         }
@@ -133,7 +133,7 @@ impl Adoption<'_> {
             .iter()
             .any(|field| !["", DEFAULT].contains(&record.text(field)))
         {
-            // In the default namespace their identities would stand for other services.
+            // In the default namespace, their identities would refer to different services.
             *self.left_out.entry("tokens of other namespaces or partitions").or_default() += 1;
             return Ok(());
         }
@@ -178,7 +178,7 @@ impl Adoption<'_> {
         Ok(())
     }
 
-    /// Of the indexes, only that of the first token says something that no row says.
+    /// Imports the ACL bootstrap index. All other index records can be derived from rows.
     pub(super) fn index(&mut self, record: &Value<'_>) {
         if record.text("Key") == BOOTSTRAP
             && let Some(index) = record.get("Value").and_then(Value::number)
@@ -202,7 +202,7 @@ impl Adoption<'_> {
     }
 }
 
-/// Drops links to what is gone: official servers keep them, and they mean nothing.
+/// Drops links to deleted objects, which Consul stores but ignores.
 fn known<V>(table: &Table<V>, links: &mut Vec<Link>) {
     links.retain(|link| table.get(&acl_key(&Tenancy::default(), &link.id)).is_some());
 }

@@ -1,4 +1,4 @@
-//! The settings of autopilot.
+//! Imports the autopilot configuration.
 
 use model::{AutopilotConfig, Indexed};
 use syntax::duration::GoDuration;
@@ -6,7 +6,7 @@ use syntax::duration::GoDuration;
 use super::{Adoption, fields, keep_creation, row};
 use crate::{Key, apply::autopilot, official::Value};
 
-/// These are numbers of nanoseconds in official archives.
+/// Fields that Consul archives store as nanoseconds.
 const DURATIONS: [&str; 2] = ["LastContactThreshold", "ServerStabilizationTime"];
 
 impl Adoption<'_> {

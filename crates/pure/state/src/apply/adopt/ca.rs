@@ -1,5 +1,5 @@
-//! The certificate authority: with the same root and its key, every certificate of the old cluster
-//! goes on, and so do its peers.
+//! Imports the CA. Keeping the root and its key keeps the old cluster's certificates and peerings
+//! valid.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use crate::{
     official::{Value, kinds},
 };
 
-/// The records of a CA, which make one row here.
+/// Consul's CA records, which are combined into one row.
 #[derive(Default)]
 pub(super) struct Parts<'b> {
     roots: Vec<Value<'b>>,
-    /// Each has the key of a root; some may be of earlier settings.
+    /// Provider states, each with a root's private key. Some may belong to earlier configurations.
     keys: Vec<Value<'b>>,
     config: Option<Value<'b>>,
 }
@@ -34,8 +34,8 @@ impl<'b> Parts<'b> {
 }
 
 impl Adoption<'_> {
-    /// Puts the CA together. Without its key it could sign nothing: then this cluster makes one of
-    /// its own, and says so.
+    /// Assembles the CA. If its private key is missing, records a warning and leaves the cluster to
+    /// create a new CA.
     pub(super) fn take_ca(&mut self) {
         let Parts { roots, keys, config } = std::mem::take(&mut self.ca);
         let Some(config) = config else {

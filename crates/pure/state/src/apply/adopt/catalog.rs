@@ -1,4 +1,4 @@
-//! Nodes, instances and checks, keys and sessions.
+//! Imports nodes, service instances, checks, KV entries and sessions.
 
 use model::{HealthCheck, Indexed, KvEntry, Node, NodeService, Scope, Session, tenancy::DEFAULT};
 use serde_json::Value as Json;
@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl Adoption<'_> {
-    /// A node, or one thing on it; the fields of the node are in each of these records.
+    /// Imports a node, or one service or check on it. Every such record repeats the node's fields.
     pub(super) fn register(&mut self, record: &Value<'_>) -> Result<(), String> {
         let scope = Scope::peer(DEFAULT, record.text("PeerName"));
         let name = record.text("Node");
@@ -55,7 +55,7 @@ impl Adoption<'_> {
 
     pub(super) fn key(&mut self, record: &Value<'_>) -> Result<(), String> {
         let mut fields = fields(record)?;
-        // Any bytes; read as they are.
+        // The value is arbitrary bytes, so it bypasses JSON.
         fields["Value"] = Json::Null;
         let mut entry: KvEntry = row(fields)?;
         entry.value = record.get("Value").and_then(Value::bytes).unwrap_or_default().to_vec();
@@ -66,7 +66,7 @@ impl Adoption<'_> {
     }
 }
 
-/// A check's definition as the API prints it: what is not set is left out, and times are texts.
+/// Converts a check definition to its API form: unset fields are omitted and durations are strings.
 fn definition_of(stored: &Json) -> Json {
     let fields = stored.as_object().into_iter().flatten();
     let set = fields.filter_map(|(name, value)| {

@@ -1,4 +1,4 @@
-//! Config entries.
+//! Imports config entries.
 
 use model::{ConfigEntry, Tenancy, intention};
 use serde_json::Value as Json;
@@ -9,16 +9,16 @@ use crate::{
     official::{Value, kinds},
 };
 
-/// Kinds that official servers derive from others. So do ours.
+/// Kinds that servers derive from other entries, and that are therefore not imported.
 const DERIVED: [&str; 1] = ["bound-api-gateway"];
 
-/// Fields whose keys and values are the user's own: metadata, opaque settings and HTTP headers. An
-/// empty string is a value there.
+/// Fields with user-defined keys and values: metadata, opaque config and HTTP headers. Empty
+/// strings are significant in them.
 const USER_MAPS: [&str; 6] = ["Meta", "LegacyMeta", "Config", "Arguments", "Add", "Set"];
 
 impl Adoption<'_> {
-    /// The record is two values in a row of bytes: the kind, and a request with the entry, which
-    /// may be bytes once more.
+    /// Imports a config entry. The record is a byte string of two values: the kind, and a request
+    /// whose entry may itself be a nested byte string.
     pub(super) fn config_entry(&mut self, record: &Value<'_>) -> Result<(), String> {
         let unreadable = |_| "it is damaged".to_owned();
         let mut bytes = record.bytes().ok_or("it is damaged")?;
@@ -44,7 +44,7 @@ impl Adoption<'_> {
         if kind == "proxy-defaults"
             && let Some(fields) = fields.as_object_mut()
         {
-            // Repeats what is in `Config`.
+            // Duplicates the protocol in `Config`.
             fields.remove("Protocol");
         }
         let mut decoded = match ConfigEntry::decode(&fields) {
@@ -55,12 +55,12 @@ impl Adoption<'_> {
                 return Ok(());
             }
         };
-        // Nobody but servers may write what became of a gateway, so that it is read apart.
+        // Only servers may write a gateway's status, so it is decoded separately.
         if let Ok(stored) = serde_json::from_value::<ConfigEntry>(fields) {
             decoded.keep_status_of(&stored);
         }
         decoded.set_tenancy(&Tenancy::default());
-        // What was in force goes on, even if it could not be written now.
+        // Keep the entry even if it fails current validation.
         if let Err(error) = normalise(&mut decoded) {
             let name = decoded.name();
             self.remark(&format!("the config entry {kind}/{name} breaks a rule: {error}"));
@@ -81,7 +81,7 @@ fn normalise(entry: &mut ConfigEntry) -> Result<(), String> {
     entry.normalise().map_err(|error| error.to_string())
 }
 
-/// Removes texts that say nothing: official servers store every field, and not all may be written.
+/// Removes empty strings: Consul stores every field, including some that may not be written.
 fn drop_empty_texts(value: &mut Json) {
     match value {
         Json::Object(fields) => {

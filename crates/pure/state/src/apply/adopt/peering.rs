@@ -1,4 +1,5 @@
-//! Peerings with their secrets: what a peer needs to go on without a new token.
+//! Imports peerings with their secrets and trust bundles, so that peers reconnect without a new
+//! token.
 
 use model::{
     PeeringState, Secret, Str, Timestamp,
@@ -39,7 +40,7 @@ impl Adoption<'_> {
                 Timestamp(seconds.saturating_mul(1_000_000_000))
             }),
             meta: row.pairs(5).map_err(damaged)?,
-            // Only these are stored; a stream makes the others.
+            // Only these states are stored; the others derive from the stream status.
             state: match row.number(6) {
                 2 => PeeringState::Establishing,
                 5 => PeeringState::Deleting,

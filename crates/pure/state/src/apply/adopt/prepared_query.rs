@@ -1,4 +1,4 @@
-//! Prepared queries, and where nodes are in the network.
+//! Imports prepared queries and network coordinates.
 
 use model::{NodeCoordinate, PreparedQuery, shown, tenancy::default_name};
 
@@ -10,11 +10,11 @@ use crate::{
 };
 
 impl Adoption<'_> {
-    /// What was in force goes on, even if it could not be written now.
+    /// Imports a prepared query, even if it fails current validation.
     pub(super) fn prepared_query(&mut self, record: &Value<'_>) -> Result<(), String> {
         let query: PreparedQuery = row(fields(record)?)?;
         if let Err(error) = query.validate() {
-            // The ID of a query without a name is all that protects it, so it is not shown.
+            // An unnamed query is protected only by its ID, so the ID is not shown.
             let name = shown(&query.name);
             self.remark(&format!("the prepared query \"{name}\" is invalid here and may fail until it is updated: {error}"));
         }
@@ -25,7 +25,7 @@ impl Adoption<'_> {
         Ok(())
     }
 
-    /// One record has many rows, and none says when it was written.
+    /// Imports a batch of coordinates. They carry no index, so the archive's last index is used.
     pub(super) fn coordinates(&mut self, record: &Value<'_>) -> Result<(), String> {
         let rows: Vec<NodeCoordinate> = row(json(record))?;
         let usable = rows.into_iter().filter(|row| row.coord.validate().is_ok());

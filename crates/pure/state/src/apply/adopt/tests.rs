@@ -1,4 +1,4 @@
-//! Official archives of several releases become stores.
+//! Imports snapshots taken by several Consul releases.
 
 mod reported;
 
@@ -15,7 +15,7 @@ const ARCHIVES: [&[u8]; 4] = [
 ];
 
 #[test]
-fn archives_of_several_releases_are_taken_over() {
+fn imports_archives_of_several_consul_releases() {
     for packed in ARCHIVES {
         let archive = Archive::read(packed).unwrap();
         let restored = archive.restored().unwrap();
@@ -32,9 +32,9 @@ fn archives_of_several_releases_are_taken_over() {
     }
 }
 
-/// A running server drops such a root by the date, so that this is seen here only.
+/// Tested only here, because a running server prunes such a root by date.
 #[test]
-fn a_former_root_comes_along_with_the_time_at_which_it_stopped_signing() {
+fn imports_retired_root_with_rotation_time() {
     for packed in [ARCHIVES[0], ARCHIVES[2]] {
         let store = Archive::read(packed).unwrap().restored().unwrap().store;
         let ca = store.ca_state().unwrap();
@@ -52,14 +52,14 @@ fn rows_keep_their_indexes_and_bytes() {
     assert_eq!(key.value, (0..=255).collect::<Vec<u8>>());
 }
 
-/// The rows of an archive.
+/// Builds a `state.bin` with a single record.
 fn state(kind: u8, row: &[u8]) -> Vec<u8> {
     [b"\x81\xa9LastIndex\x01", &[kind][..], row].concat()
 }
 
 /// acl/A-42
 #[test]
-fn a_token_without_an_accessor_is_left_out_and_stops_nothing() {
+fn skips_token_without_accessor() {
     let token = serde_json::json!({"SecretID": "anonymous", "Type": "client"});
     let state = state(kinds::ACL_TOKEN, &rmp_serde::to_vec_named(&token).unwrap());
     let restored = adopt(1, &state).unwrap();
@@ -69,8 +69,8 @@ fn a_token_without_an_accessor_is_left_out_and_stops_nothing() {
 }
 
 #[test]
-fn a_row_without_fields_is_refused_whatever_it_should_be() {
-    // A text, a number, a list, and nothing.
+fn rejects_non_map_records() {
+    // A string, a number, an array and nil.
     for row in [&b"\xa1x"[..], b"\x07", b"\x90", b"\xc0"] {
         for kind in 0..=u8::MAX {
             let adopted = adopt(1, &state(kind, row));

@@ -1,5 +1,5 @@
-//! Text that is not UTF-8. Go's strings are arbitrary bytes, so Consul stores a key such as
-//! `caf%E9`; here all text is UTF-8.
+//! Handles invalid UTF-8. Go strings are arbitrary bytes, so Consul can store a key such as
+//! `caf%E9`; Proconsul requires UTF-8.
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 
@@ -9,8 +9,8 @@ use crate::official::{Value, kinds};
 /// Maximum length of a name in a warning, in bytes before escaping.
 const MAX_NAME_BYTES: usize = 256;
 
-/// The fields that identify a row of this kind, each as a noun and a path. `None` if rows of the
-/// kind have no text that is restored. No secret is among them, and no session ID.
+/// Returns the fields that identify a row of this kind, as label and path, or `None` if the kind
+/// has no restored text. Never includes secrets or session IDs.
 const fn names(kind: u8) -> Option<&'static [(&'static str, &'static [&'static str])]> {
     Some(match kind {
         kinds::KEY => &[("key", &["Key"])],
@@ -36,9 +36,9 @@ const fn names(kind: u8) -> Option<&'static [(&'static str, &'static [&'static s
 }
 
 impl Adoption<'_> {
-    /// Whether the row can be restored. It is left out if its name is not UTF-8, because a
-    /// repaired name would be another one. Elsewhere invalid bytes become U+FFFD, as in the JSON
-    /// of Consul's API. Both are reported.
+    /// Returns `true` if the row can be restored. A row whose name is not UTF-8 is skipped, because
+    /// repairing the name would change its identity. Elsewhere invalid bytes become U+FFFD, as in
+    /// Consul's JSON API. Both cases are reported.
     pub(super) fn accepts_text(&mut self, kind: u8, row: &Value<'_>) -> bool {
         let Some(names) = names(kind) else { return true };
         let Some(field) = row.field_with_invalid_text() else { return true };
@@ -67,7 +67,7 @@ impl Adoption<'_> {
     }
 }
 
-/// The name as it would stand in a URL.
+/// Percent-encodes `name`, truncated to `MAX_NAME_BYTES`.
 fn percent_encoded(name: &[u8]) -> String {
     const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
     let shown = percent_encode(&name[..name.len().min(MAX_NAME_BYTES)], ESCAPED).to_string();

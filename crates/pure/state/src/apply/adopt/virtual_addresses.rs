@@ -1,4 +1,4 @@
-//! Virtual addresses: they stay, since callers may know them.
+//! Imports virtual IPs unchanged, since clients may have cached them.
 
 use model::{
     Scope, Str,
@@ -13,7 +13,7 @@ impl Adoption<'_> {
     pub(super) fn virtual_address(&mut self, record: &Value<'_>) -> Result<(), String> {
         let service = record.get("Service").ok_or("it names no service")?;
         let name = service.get("ServiceName").map_or("", |name| name.text("Name"));
-        // The address without the first part of all of them, as one of IPv6.
+        // Consul stores the offset from the start of the range, in IPv6 form.
         let bytes = record.get("IP").and_then(Value::bytes).unwrap_or_default();
         let number = bytes.last_chunk().map_or(0, |last| u32::from_be_bytes(*last));
         let manual = json(record).get("ManualIPs").cloned().unwrap_or_default();

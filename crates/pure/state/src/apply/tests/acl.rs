@@ -1,4 +1,4 @@
-//! Access control: who may be called what, what goes with what, and what is in no answer.
+//! ACL commands: unique names, links, expiration and cascading deletes.
 
 use model::{
     Timestamp,
@@ -31,7 +31,7 @@ fn link(id: &str, name: &str) -> Link {
     Link { id: id.into(), name: name.into() }
 }
 
-/// A token whose secret is its accessor with an `s` before it.
+/// Builds a token whose secret is its accessor prefixed with `s`.
 fn token(accessor: &str, policies: &[Link]) -> Token {
     let secret = Secret::new(format!("s{accessor}"));
     let mut token = Token::new(&Tenancy::default(), accessor.into(), secret);
@@ -56,7 +56,7 @@ fn texts(store: &Store, accessor: &str, datacenter: &str) -> Vec<String> {
 }
 
 #[test]
-fn names_are_taken_once_and_given_back() {
+fn names_are_unique_and_released_on_rename() {
     let mut store = Store::default();
     assert_eq!(put_policy(&mut store, "1", "readers"), Ok(()));
     let taken = put_policy(&mut store, "2", "Readers").unwrap_err();
@@ -77,7 +77,7 @@ fn names_are_taken_once_and_given_back() {
 }
 
 #[test]
-fn links_are_found_by_name_and_show_the_name_of_today() {
+fn links_resolve_by_name_and_follow_renames() {
     let mut store = Store::default();
     put_policy(&mut store, "1", "readers").unwrap();
     let links = [link("", "readers"), link("1", "")];
@@ -93,7 +93,7 @@ fn links_are_found_by_name_and_show_the_name_of_today() {
 }
 
 #[test]
-fn rights_come_from_policies_roles_and_identities_of_this_datacenter() {
+fn permissions_combine_policies_roles_and_identities_by_datacenter() {
     let mut store = Store::default();
     let elsewhere = Policy { datacenters: vec!["dc2".into()], ..policy("1", "far", "far") };
     run(&mut store, AclCommand::PolicyPut { policy: elsewhere, create: true }).unwrap();
@@ -123,7 +123,7 @@ fn rights_come_from_policies_roles_and_identities_of_this_datacenter() {
 
 /// acl/A-39
 #[test]
-fn an_accessor_is_no_secret_and_both_share_one_space_of_names() {
+fn accessor_and_secret_ids_are_distinct_and_jointly_unique() {
     let mut store = Store::default();
     put_token(&mut store, token("a", &[])).unwrap();
     let now = Timestamp(0);
@@ -135,11 +135,11 @@ fn an_accessor_is_no_secret_and_both_share_one_space_of_names() {
     thief.secret_id = Secret::new("a".to_owned());
     let taken = put_token(&mut store, thief).unwrap_err();
     assert_eq!(taken, "Invalid Token: SecretID is already in use");
-    assert!(store.acl_token_by_accessor("b", now).is_none(), "nothing is left of the refused one");
+    assert!(store.acl_token_by_accessor("b", now).is_none(), "the rejected token was stored");
 }
 
 #[test]
-fn the_first_token_is_made_once_or_with_the_index_of_the_last_time() {
+fn bootstrap_succeeds_once_or_with_reset_index() {
     let mut store = Store::default();
     let bootstrap = |accessor, reset| AclCommand::Bootstrap { token: token(accessor, &[]), reset };
     assert!(!store.acl_is_bootstrapped());
@@ -151,25 +151,25 @@ fn the_first_token_is_made_once_or_with_the_index_of_the_last_time() {
         assert_eq!(refused, Err(Refusal::Acl(AclRefusal::Bootstrapped(index))));
     }
     run(&mut store, bootstrap("b", Some(index))).unwrap();
-    assert!(run(&mut store, bootstrap("c", Some(index))).is_err(), "a number works once");
+    assert!(run(&mut store, bootstrap("c", Some(index))).is_err(), "a reset index works only once");
     assert_eq!(tokens(&store).len(), 2);
 }
 
 /// acl/A-34
 #[test]
-fn tokens_that_are_over_go_in_their_order() {
+fn expired_tokens_are_removed_in_order() {
     let mut store = Store::default();
     let ending = |accessor, seconds: i64| Token {
         expiration_time: Some(Timestamp(seconds * 1_000_000_000)),
         ..token(accessor, &[])
     };
-    // The clock of these tests shows as many seconds as there are commands.
+    // The test clock advances one second per command.
     put_token(&mut store, ending("late", 1_000)).unwrap();
     put_token(&mut store, ending("soon", 5)).unwrap();
     put_token(&mut store, token("never", &[])).unwrap();
     assert_eq!(store.next_acl_token_end(), Some(Timestamp(5_000_000_000)));
     assert!(store.acl_token("ssoon", Timestamp(4_999_999_999)).is_some());
-    assert!(store.acl_token("ssoon", Timestamp(5_000_000_000)).is_none(), "over at once");
+    assert!(store.acl_token("ssoon", Timestamp(5_000_000_000)).is_none(), "a token is invalid from its expiration time");
     let change = AclCommand::TokenPut { token: ending("soon", 5), create: false };
     assert_eq!(run(&mut store, change).unwrap_err(), "Cannot find token \"soon\"");
     run(&mut store, AclCommand::Expire).unwrap();
@@ -180,7 +180,7 @@ fn tokens_that_are_over_go_in_their_order() {
 
 /// acl/A-35
 #[test]
-fn thousands_of_tokens_that_are_over_go_in_batches() {
+fn expired_tokens_are_removed_in_batches() {
     let mut store = Store::default();
     for number in 0..4_100 {
         let token = token(&number.to_string(), &[]);
@@ -196,7 +196,7 @@ fn thousands_of_tokens_that_are_over_go_in_batches() {
 
 /// acl/A-36
 #[test]
-fn a_login_that_leads_to_no_right_makes_no_token() {
+fn rejects_login_without_permissions() {
     let mut store = Store::default();
     let login = |roles: &[Link]| {
         let roles = roles.to_vec();
@@ -212,7 +212,7 @@ fn a_login_that_leads_to_no_right_makes_no_token() {
 
 /// acl/A-40
 #[test]
-fn nobody_deletes_the_anonymous_token_or_the_one_they_use() {
+fn rejects_deleting_anonymous_or_own_token() {
     let mut store = Store::default();
     put_token(&mut store, token(model::acl::ANONYMOUS_ACCESSOR, &[])).unwrap();
     put_token(&mut store, token("a", &[])).unwrap();
@@ -231,7 +231,7 @@ fn nobody_deletes_the_anonymous_token_or_the_one_they_use() {
 
 /// acl/A-37
 #[test]
-fn an_auth_method_takes_its_rules_and_tokens_along() {
+fn deleting_auth_method_deletes_its_rules_and_tokens() {
     use model::acl::{AuthMethod, BindingRule};
     let mut store = Store::default();
     let place = Tenancy::default();
@@ -247,7 +247,7 @@ fn an_auth_method_takes_its_rules_and_tokens_along() {
             vec![NodeIdentity { node_name: "n".into(), datacenter: "dc1".into() }];
         put_token(&mut store, token).unwrap();
     }
-    // Another spelling changes the same method, and its rules and tokens stay with it.
+    // A different casing updates the same method, which keeps its rules and tokens.
     run(&mut store, AclCommand::AuthMethodPut(method("M"))).unwrap();
     let rule = BindingRule { id: "m2".into(), auth_method: "M".into(), ..BindingRule::new(&place) };
     run(&mut store, AclCommand::BindingRulePut { rule, create: true }).unwrap();
@@ -287,7 +287,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
-    fn a_deleted_policy_is_in_no_answer_and_a_secret_is_never_an_accessor(
+    fn deleted_policies_are_unlinked_and_token_ids_never_collide(
         steps in prop::collection::vec(step(), 0..40),
     ) {
         let mut store = Store::default();

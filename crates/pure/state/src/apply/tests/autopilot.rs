@@ -1,4 +1,4 @@
-//! The settings of autopilot.
+//! Autopilot configuration writes.
 
 use model::AutopilotConfig;
 
@@ -15,7 +15,7 @@ fn stored(store: &Store) -> Option<(u64, u64, u64)> {
 }
 
 #[test]
-fn settings_are_written_first_by_the_leader_and_changed_by_comparison() {
+fn autopilot_config_put_is_check_and_set() {
     let mut store = Store::default();
     assert_eq!(stored(&store), None);
     assert_eq!(put(&mut store, 3, Some(0)), Reply::Bool(true));

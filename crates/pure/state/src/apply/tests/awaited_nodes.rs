@@ -1,4 +1,4 @@
-//! Nodes that a restore brought, and whose agents are not here.
+//! Grace period for restored nodes whose agents have not joined.
 
 use model::{Session, Str};
 
@@ -11,7 +11,7 @@ fn command(value: serde_json::Value) -> Command {
     serde_json::from_value(value).unwrap()
 }
 
-/// Registers a service of a node with the check of its agent.
+/// Builds a registration of a node with one service and a `serfHealth` check.
 fn register_member(node: &str, service: &str, status: &str) -> Command {
     let sum: u32 = node.bytes().map(u32::from).sum();
     let id = format!("{sum:08x}-0000-4000-8000-000000000000");
@@ -23,15 +23,15 @@ fn register_member(node: &str, service: &str, status: &str) -> Command {
     }}))
 }
 
-/// Applies a command at this time.
+/// Applies a command at log time `now`.
 fn at(store: &mut Store, now: u64, command: Command) -> Reply {
     let index = next_index(store);
     let request_id = RequestId(index, 2);
     store.apply(index, &Envelope { format: crate::FORMAT, now, request_id, command }).reply
 }
 
-/// A cluster that was restored at the hour 100: its server, the nodes `One` and `two` of agents
-/// that are not here, and `outside`, which never had one. A session of `One` holds the key `lock`.
+/// Builds a store restored at hour 100. It has a server, the nodes `One` and `two` with absent
+/// agents, and the agentless node `outside`. A session on `One` holds the key `lock`.
 fn restored(node_grace: u64) -> Store {
     let mut old = Store::default();
     for command in [
@@ -72,14 +72,14 @@ fn awaited(store: &Store) -> Vec<Str> {
     names(store, &query::AwaitedNodes { partition: "default".into() })
 }
 
-/// Whether the key `lock` is held.
+/// Returns `true` if the key `lock` is held.
 fn is_locked(store: &Store) -> bool {
     let query = query::KvGet { tenancy: Tenancy::default(), key: "lock".into() };
     !store.query(&query).unwrap().session.is_empty()
 }
 
 #[test]
-fn nodes_of_absent_agents_stay_for_a_while_with_all_that_is_on_them() {
+fn awaited_nodes_are_kept_until_grace_period_ends() {
     let mut store = restored(NODE_GRACE);
     assert_eq!(nodes(&store), ["One".into(), "outside".into(), "server".into(), Str::from("two")]);
     assert_eq!(awaited(&store), ["One".into(), Str::from("two")]);
@@ -99,19 +99,19 @@ fn nodes_of_absent_agents_stay_for_a_while_with_all_that_is_on_them() {
     assert_eq!(nodes(&store), ["outside".into(), Str::from("server")]);
     assert!(awaited(&store).is_empty());
     assert!(instances(&store, Scope::default(), "web").is_empty());
-    assert!(!is_locked(&store), "its holder went with its node");
+    assert!(!is_locked(&store), "the session should be invalidated with its node");
     assert_eq!(crate::awaited_nodes::next_node_end(&store), None);
 }
 
 #[test]
-fn a_restore_in_a_log_from_before_the_grace_gives_the_usual_one() {
+fn restore_without_grace_field_uses_default() {
     let typed = command(json!({"Restore": {"restore": "r", "parts": 1}}));
     let usual = Command::Restore { restore: "r".into(), parts: 1, node_grace: NODE_GRACE };
     assert_eq!(typed, usual);
 }
 
 #[test]
-fn a_node_with_the_name_of_a_server_in_another_partition_is_awaited_too() {
+fn awaits_node_named_like_server_in_other_partition() {
     let mut old = Store::default();
     apply(&mut old, partition_put("team"));
     apply(&mut old, register_member("server", "consul", "passing"));
@@ -125,7 +125,7 @@ fn a_node_with_the_name_of_a_server_in_another_partition_is_awaited_too() {
 }
 
 #[test]
-fn a_node_is_like_any_other_once_its_agent_has_joined_whatever_its_id() {
+fn joining_agent_ends_grace_period_regardless_of_node_id() {
     let mut store = restored(NODE_GRACE);
     let mut joined = json!({"Register": {
         "scope": {"partition": "default", "peer": ""}, "skip_node_update": false,
@@ -143,7 +143,7 @@ fn a_node_is_like_any_other_once_its_agent_has_joined_whatever_its_id() {
 }
 
 #[test]
-fn a_node_is_removed_before_its_time_only_if_its_agent_is_awaited() {
+fn force_leave_removes_only_awaited_nodes() {
     let mut store = restored(NODE_GRACE);
     let mut leave = |node: &str| {
         let command = Command::NodeForceLeave { partition: "default".into(), node: node.into() };
@@ -158,7 +158,7 @@ fn a_node_is_removed_before_its_time_only_if_its_agent_is_awaited() {
 }
 
 #[test]
-fn without_any_grace_the_nodes_are_overdue_at_once_and_go_some_at_a_time() {
+fn zero_grace_expires_nodes_immediately_in_batches() {
     let mut store = restored(0);
     assert_eq!(crate::awaited_nodes::next_node_end(&store), Some(100 * HOUR));
     assert_eq!(at(&mut store, 100 * HOUR, Command::NodesExpire), Reply::Bool(false));

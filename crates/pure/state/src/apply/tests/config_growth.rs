@@ -1,4 +1,5 @@
-//! A write of a config entry looks only at entries that can lead to it, and chains are bounded.
+//! A config entry write visits only entries that can reference it, and discovery chains are
+//! bounded.
 
 use model::{
     Timestamp,
@@ -40,7 +41,8 @@ fn http_cluster(version: u32) -> Store {
     store
 }
 
-/// An entry of each kind that leads from `name` to `to`, and last the defaults of `name`.
+/// Builds one entry of each kind that references `to` from `name`, followed by the service defaults
+/// of `name`.
 fn entries(name: &str, to: &str, protocol: &str) -> [Value; 7] {
     [
         json!({"Kind": "service-resolver", "Name": name, "Failover": {"*": {"Service": to}}}),
@@ -55,7 +57,7 @@ fn entries(name: &str, to: &str, protocol: &str) -> [Value; 7] {
 }
 
 #[test]
-fn a_write_costs_the_same_beside_any_number_of_namespaces_and_unrelated_entries() {
+fn write_cost_is_independent_of_unrelated_entries() {
     let visited = |count: usize| {
         let mut store = http_cluster(APPLY_VERSION);
         for number in 0..count {
@@ -102,7 +104,7 @@ fn subsets_times_failover_targets_count_against_a_limit() {
 }
 
 #[test]
-fn a_log_from_before_the_limit_replays_as_it_was_applied() {
+fn log_predating_chain_limit_replays_unchanged() {
     let mut store = http_cluster(CHAIN_DETOURS - 1);
     assert_eq!(route_to_subsets(&mut store, 101), Reply::Bool(true));
     apply(&mut store, Command::RaiseApplyVersion { version: APPLY_VERSION });
@@ -110,7 +112,7 @@ fn a_log_from_before_the_limit_replays_as_it_was_applied() {
 }
 
 #[test]
-fn a_stored_chain_above_the_limit_loads_and_is_named_in_a_warning() {
+fn oversized_stored_chain_loads_with_warning() {
     let mut old = http_cluster(CHAIN_DETOURS - 1);
     assert_eq!(route_to_subsets(&mut old, 101), Reply::Bool(true));
     let mut bytes = Vec::new();
@@ -142,7 +144,7 @@ fn lead_to_shared(store: &mut Store, count: usize) {
 }
 
 #[test]
-fn a_write_that_many_large_chains_lead_to_is_rejected_after_bounded_work() {
+fn rejects_write_affecting_too_many_large_chains() {
     let resolver = json!({"Kind": "service-resolver", "Name": "shared", "ConnectTimeout": "1s"});
     let mut old = http_cluster(CHAIN_DETOURS - 1);
     lead_to_shared(&mut old, 8);
@@ -170,7 +172,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
 
     #[test]
-    fn the_index_finds_what_a_scan_finds_and_no_route_keeps_a_stale_status(
+    fn index_matches_scan_and_route_status_is_current(
         steps in prop::collection::vec((0..7_usize, "[abcB]", "[abcB]", "http|tcp", 0..4), 1..30),
     ) {
         let mut store = http_cluster(APPLY_VERSION);

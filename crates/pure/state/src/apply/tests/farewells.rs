@@ -1,4 +1,4 @@
-//! Peerings that are over: what is remembered of them, and what may follow under their name.
+//! Tombstones of deleted peerings, and reuse of a terminated peering's name.
 
 use super::*;
 
@@ -28,7 +28,7 @@ fn finish(store: &mut Store, id: &str) {
 }
 
 #[test]
-fn a_deleted_peering_is_remembered_until_the_other_side_knows() {
+fn tombstone_is_kept_until_peer_is_notified() {
     let mut store = newest();
     peered(&mut store, "beta", "id-1");
     apply(&mut store, dialer("gamma", "id-2", "far"));
@@ -37,7 +37,7 @@ fn a_deleted_peering_is_remembered_until_the_other_side_knows() {
         finish(&mut store, id);
         assert!(store.peering_with_id(id).is_none());
     }
-    // An acceptor only answers; a dialer has all that it needs to dial.
+    // An acceptor's tombstone needs no secret; a dialer's keeps everything required to dial.
     assert_eq!(farewell::get(&store, "id-1").unwrap().secret, None);
     let farewell = farewell::get(&store, "id-2").unwrap();
     assert!(farewell.secret.as_ref().unwrap().matches(&secret("stream")));
@@ -51,7 +51,7 @@ fn a_deleted_peering_is_remembered_until_the_other_side_knows() {
 }
 
 #[test]
-fn deletions_are_remembered_for_thirty_days_and_so_many_at_most() {
+fn tombstones_are_bounded_by_age_and_count() {
     let mut store = newest();
     peered(&mut store, "beta", "id-1");
     delete(&mut store, "beta");
@@ -78,9 +78,9 @@ fn deletions_are_remembered_for_thirty_days_and_so_many_at_most() {
     );
 }
 
-/// What the peer was to hear would end the new peering.
+/// The old termination notice would end the new peering.
 #[test]
-fn who_dials_the_same_peering_again_has_no_end_to_tell() {
+fn reestablishing_peering_drops_its_tombstone() {
     let mut store = newest();
     apply(&mut store, dialer("gamma", "id-2", "far"));
     delete(&mut store, "gamma");
@@ -92,7 +92,7 @@ fn who_dials_the_same_peering_again_has_no_end_to_tell() {
 }
 
 #[test]
-fn a_terminated_peering_makes_room_for_either_kind_of_token() {
+fn terminated_peering_name_is_reusable_in_either_role() {
     for was_dialer in [false, true] {
         for dials in [false, true] {
             let mut store = newest();
@@ -128,9 +128,9 @@ fn a_terminated_peering_keeps_no_certificates() {
     );
 }
 
-/// Servers of the release before must come to the same store.
+/// Servers on the previous release must reach the same state.
 #[test]
-fn before_all_servers_know_better_a_terminated_peering_is_in_the_way() {
+fn old_apply_version_rejects_reuse_of_terminated_name() {
     let mut store = Store::default();
     generate(&mut store, "beta", "id-1", "t");
     apply(&mut store, Command::PeeringTerminate { id: "id-1".into(), epoch: None });

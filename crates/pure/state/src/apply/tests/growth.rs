@@ -1,5 +1,5 @@
-//! What a question or a change costs does not grow with what stands beside it: rows are counted,
-//! not time.
+//! Query and write cost is independent of unrelated data. Cost is measured in rows visited, not
+//! time.
 
 use model::{QualifiedName, catalog::Deregistration};
 
@@ -10,7 +10,7 @@ use crate::{
     table::{Table, visits},
 };
 
-/// Many instances, all of them well.
+/// Builds a store with `count` passing instances.
 fn filled(count: usize) -> Store {
     let mut store = Store::default();
     for number in 0..count {
@@ -35,7 +35,7 @@ fn in_state(store: &Store, state: &str) -> usize {
 }
 
 #[test]
-fn critical_checks_cost_what_there_are_of_them() {
+fn critical_check_query_scales_with_matches() {
     let visited = |count: usize| {
         let mut store = filled(count);
         apply(&mut store, register("x", "db", "db-1", "critical"));
@@ -49,7 +49,7 @@ fn critical_checks_cost_what_there_are_of_them() {
 }
 
 #[test]
-fn a_wildcard_export_costs_names_and_not_instances() {
+fn wildcard_export_scales_with_names_not_instances() {
     let visited = |count: usize| {
         let mut store = filled(count);
         export_everything(&mut store);
@@ -62,7 +62,7 @@ fn a_wildcard_export_costs_names_and_not_instances() {
 }
 
 #[test]
-fn whether_one_name_is_exported_costs_no_look_at_the_others() {
+fn single_export_lookup_skips_other_services() {
     let visited = |count: usize| {
         let mut store = Store::default();
         for name in (0..count).map(|number| format!("Web-{number}")).chain(["consul".to_owned()]) {
@@ -80,7 +80,7 @@ fn whether_one_name_is_exported_costs_no_look_at_the_others() {
 }
 
 #[test]
-fn an_imported_instance_that_goes_costs_no_look_at_the_others_on_its_node() {
+fn removing_imported_instance_skips_others_on_node() {
     let visited = |count: usize| {
         let mut store = Store::default();
         let epoch = peered(&mut store, "beta", "id-1");
@@ -145,7 +145,7 @@ fn only_the_first_and_the_last_instance_change_what_is_exported() {
 }
 
 #[test]
-fn a_peers_list_costs_names_and_what_goes() {
+fn retain_imported_scales_with_names_and_removals() {
     let visited = |count: usize| {
         let mut store = Store::default();
         let epoch = peered(&mut store, "beta", "id-1");
@@ -167,9 +167,9 @@ fn a_peers_list_costs_names_and_what_goes() {
     assert_eq!(visited(10), visited(300));
 }
 
-/// As after a snapshot of a release that did not have them.
+/// Simulates a snapshot from a release without these indexes.
 #[test]
-fn indexes_that_a_snapshot_lacks_are_filled() {
+fn backfills_indexes_missing_from_snapshot() {
     let mut store = filled(5);
     apply(&mut store, register("n1", "Web", "other", "critical"));
     apply(&mut store, register("n1", "Web", "other", "passing"));
@@ -187,12 +187,12 @@ fn indexes_that_a_snapshot_lacks_are_filled() {
     let read = Store::read_snapshot(&old.write_snapshot().unwrap()).unwrap();
     assert_eq!(in_state(&read, "critical"), 0);
     assert_eq!(in_state(&read, "passing"), in_state(&store, "passing"));
-    assert!(index(&read) >= index(&store), "who waits for a change misses it");
+    assert!(index(&read) >= index(&store), "a blocking query would miss the change");
     assert!(read.service_names.rows.keys().eq(store.service_names.rows.keys()));
 }
 
 #[test]
-fn folders_of_keys_cost_what_there_are_of_them() {
+fn key_listing_scales_with_folder_count() {
     let visited = |count: usize| {
         let mut store = Store::default();
         for number in 0..count {
@@ -206,12 +206,12 @@ fn folders_of_keys_cost_what_there_are_of_them() {
             assert_eq!(listed.len(), 2);
         })
     };
-    // A block of keys is looked at instead of its keys.
+    // Blocks of keys are visited instead of individual keys.
     assert!(visited(2_000) < visited(100) + 1_000);
 }
 
 #[test]
-fn keys_that_were_deleted_one_by_one_cost_a_reader_blocks() {
+fn individual_kv_tombstones_are_scanned_in_blocks() {
     let visited = |count: usize| {
         let mut store = Store::default();
         let names = || (0..count).map(|number| format!("app/{number}/x"));
@@ -230,7 +230,7 @@ fn keys_that_were_deleted_one_by_one_cost_a_reader_blocks() {
 }
 
 #[test]
-fn keys_that_were_deleted_together_cost_a_reader_nothing() {
+fn recursive_delete_adds_constant_read_cost() {
     let visited = |count: usize| {
         let mut store = Store::default();
         apply(&mut store, Command::RaiseApplyVersion { version: crate::APPLY_VERSION });
@@ -260,7 +260,7 @@ fn keys_that_were_deleted_together_cost_a_reader_nothing() {
 }
 
 #[test]
-fn an_entry_that_says_nothing_of_gateways_costs_no_look_at_their_routes() {
+fn unrelated_config_write_skips_gateway_routes() {
     let visited = |count: usize| {
         let mut store = Store::default();
         apply(&mut store, Command::RaiseApplyVersion { version: crate::APPLY_VERSION });
@@ -283,7 +283,7 @@ fn an_entry_that_says_nothing_of_gateways_costs_no_look_at_their_routes() {
 }
 
 #[test]
-fn the_intentions_about_a_service_cost_no_look_at_those_of_others() {
+fn intention_query_skips_other_services() {
     let visited = |others: usize| {
         let mut store = Store::default();
         let names = (0..others).map(|number| format!("other-{number}"));
@@ -303,9 +303,9 @@ fn the_intentions_about_a_service_cost_no_look_at_those_of_others() {
     assert_eq!(visited(3), visited(60));
 }
 
-/// A log is replayed to the same store as when it was written.
+/// Log replay must reproduce the original state.
 #[test]
-fn keys_are_remembered_as_one_only_when_all_servers_do_so() {
+fn single_tombstone_for_recursive_delete_requires_version_4() {
     let tombstones = |version: u32| {
         let mut store = Store::default();
         apply(&mut store, Command::RaiseApplyVersion { version });

@@ -1,5 +1,5 @@
-//! Laws of the store: an index never falls; an answer that changed fired its watch and raised its
-//! index; the same commands give the same bytes.
+//! Store invariants: indexes never decrease; a changed result fires its watch and raises its index;
+//! the same commands produce the same bytes.
 
 use model::{Scope, Str, Tenancy, catalog::Deregistration};
 use proptest::prelude::*;
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{Dependency, ServiceQuery, query};
 
-/// Small worlds: few names, so that commands meet.
+/// Generates commands over few names, so that they collide.
 fn any_command() -> impl Strategy<Value = Command> {
     let name = prop::sample::select(vec!["a", "B", "ab"]);
     let status = prop::sample::select(vec!["passing", "critical"]);
@@ -113,7 +113,7 @@ fn queries() -> Vec<Box<dyn Probe>> {
     queries
 }
 
-/// Applies the commands one by one, and looks at the answers to all queries after each.
+/// Applies the commands in order, checking the invariants of every query after each.
 pub(super) fn follow(
     mut store: Store,
     commands: Vec<Command>,
@@ -128,7 +128,7 @@ pub(super) fn follow(
             prop_assert!(next >= index, "{query:?} fell from {index} to {next} by {command:?}");
             if now != answer {
                 let fired = dependencies.iter().any(|d| touched.iter().any(|t| d.fires(t)));
-                prop_assert!(fired, "{query:?} changed unseen by {command:?}");
+                prop_assert!(fired, "{query:?} changed without firing its watch after {command:?}");
                 prop_assert!(next > index, "{query:?} changed at {index} by {command:?}");
             }
         }
@@ -140,14 +140,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn an_answer_that_changed_fired_and_rose_and_no_index_ever_fell(
+    fn changed_result_fires_watch_and_index_never_decreases(
         commands in prop::collection::vec(any_command(), 1..60),
     ) {
         follow(Store::default(), commands, &queries())?;
     }
 
     #[test]
-    fn same_commands_same_bytes_and_a_snapshot_is_the_store(
+    fn apply_is_deterministic_and_snapshot_round_trips(
         commands in prop::collection::vec(any_command(), 1..30),
     ) {
         let (mut one, mut two) = (Store::default(), Store::default());
@@ -167,7 +167,7 @@ proptest! {
     }
 
     #[test]
-    fn foreign_bytes_are_refused_without_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn decoding_arbitrary_bytes_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let _ = Envelope::decode(&bytes);
         let _ = Store::read_snapshot(&bytes);
     }

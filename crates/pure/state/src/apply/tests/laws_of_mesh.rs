@@ -1,5 +1,5 @@
-//! An answer that changed fired its watch and raised its index, also where it is made of rows of
-//! many kinds: chains, proxies with all their settings, gateways, prepared queries.
+//! Watch and index invariants for results built from several tables: discovery chains, merged proxy
+//! configs, gateways and prepared queries.
 
 use model::{
     catalog::Deregistration,
@@ -20,7 +20,7 @@ fn name() -> impl Strategy<Value = &'static str> {
     prop::sample::select(&NAMES[..])
 }
 
-/// Config entries that speak about each other.
+/// Generates config entries that reference each other.
 fn any_entry() -> impl Strategy<Value = Value> {
     let protocol = || prop::sample::select(vec!["tcp", "http"]);
     let target = || prop::sample::select(vec!["a", "b", "*"]);
@@ -94,7 +94,7 @@ fn any_command() -> impl Strategy<Value = Command> {
         Some(entry)
     };
     prop_oneof![
-        4 => any_entry().prop_filter_map("it cannot be", move |json| read(&json))
+        4 => any_entry().prop_filter_map("invalid entry", move |json| read(&json))
             .prop_map(move |entry| Command::ConfigPut { tenancy: tenancy(), entry, cas: None }),
         2 => any_entry().prop_map(move |entry| {
             let text = |field: &str| entry[field].as_str().unwrap().into();
@@ -153,7 +153,7 @@ fn queries() -> Vec<Box<dyn Probe>> {
     queries
 }
 
-/// A store with a certificate authority, without which there are no chains.
+/// Builds a store with a CA, which discovery chains require.
 fn store() -> Store {
     let mut store = Store::default();
     let root = json!({
@@ -172,7 +172,7 @@ fn store() -> Store {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
     #[test]
-    fn an_answer_of_many_rows_that_changed_fired_and_rose(
+    fn changed_mesh_result_fires_watch_and_raises_index(
         commands in prop::collection::vec(any_command(), 1..50),
     ) {
         follow(store(), commands, &queries())?;

@@ -1,4 +1,4 @@
-//! Renaming a node, finding it by its ID, and the permissions for both its identity and its checks.
+//! Node renames, lookup by ID, and the permissions for renames and reserved checks.
 
 use model::{
     Caller, TxnOperation,
@@ -55,7 +55,8 @@ fn found(store: &Store, text: &str) -> Option<String> {
     found.map(|(node, _)| node.node.to_string())
 }
 
-/// Whether a token that may write the nodes and services of these names may send the command.
+/// Returns `true` if a token with write access to the `owned` nodes and services may send the
+/// command.
 fn may(owned: &[&str], command: &Command, store: &Store) -> bool {
     let allows =
         |right: &Right| matches!(&right.names, Names::One(name) if owned.contains(&&**name));
@@ -63,7 +64,7 @@ fn may(owned: &[&str], command: &Command, store: &Store) -> bool {
 }
 
 #[test]
-fn a_rename_replaces_the_old_node_with_all_that_was_on_it() {
+fn rename_deletes_old_node_and_its_contents() {
     let mut store = current();
     apply(&mut store, with_id("old", ID));
     apply(&mut store, with_id("new", &ID.to_uppercase()));
@@ -143,7 +144,7 @@ fn a_blocking_query_by_id_wakes_when_the_node_appears_or_is_renamed() {
 }
 
 #[test]
-fn a_reserved_check_id_requires_permission_on_the_node_even_while_it_is_free() {
+fn reserved_check_id_always_requires_node_permission() {
     let mut store = current();
     apply(&mut store, with_id("n", ID));
     for id in ["serfHealth", "_node_maintenance", "_service_maintenance:web"] {

@@ -1,4 +1,4 @@
-//! Prepared queries and coordinates: what they need, and with what they end.
+//! Validation and lifetime of prepared queries and coordinates.
 
 use model::{NodeCoordinate, PreparedQuery, catalog::Deregistration};
 
@@ -22,7 +22,7 @@ fn put(store: &mut Store, id: &str, create: bool, more: serde_json::Value) -> St
     }
 }
 
-/// The id of the query that answers a name.
+/// Returns the ID of the query that `name` resolves to.
 fn answering(store: &Store, name: &str) -> Option<String> {
     let query = query::PreparedQueryResolve { partition: "default".into(), name: name.into() };
     let found = store.query(&query);
@@ -30,7 +30,7 @@ fn answering(store: &Store, name: &str) -> Option<String> {
 }
 
 #[test]
-fn a_name_belongs_to_one_query() {
+fn query_names_are_unique() {
     let mut store = Store::default();
     assert_eq!(put(&mut store, ID, true, json!({"Name": "web"})), "Done");
     assert_eq!(
@@ -55,7 +55,7 @@ fn a_name_belongs_to_one_query() {
 }
 
 #[test]
-fn the_template_with_the_longest_name_answers_what_no_query_is_called() {
+fn unknown_name_resolves_to_longest_matching_template() {
     let mut store = Store::default();
     let template = |name: &str| json!({"Name": name, "Template": {"Type": "name_prefix_match"}});
     assert_eq!(put(&mut store, ID, true, template("")), "Done");
@@ -72,7 +72,7 @@ fn the_template_with_the_longest_name_answers_what_no_query_is_called() {
         ("ge", ID),
         ("geo-web", third),
         ("geo-É1", fourth),
-        // Begins with a byte of another letter.
+        // Shares its first UTF-8 byte with `é`.
         ("geo-ê", OTHER),
         ("zzz", ID),
     ] {
@@ -84,7 +84,7 @@ fn the_template_with_the_longest_name_answers_what_no_query_is_called() {
 }
 
 #[test]
-fn a_query_ends_with_its_session() {
+fn query_is_deleted_with_its_session() {
     let mut store = Store::default();
     apply(&mut store, register("n", "web", "web-1", "passing"));
     let bound = json!({"Session": SESSION});
@@ -102,7 +102,7 @@ fn a_query_ends_with_its_session() {
 }
 
 #[test]
-fn who_watches_a_query_wakes_for_it_alone() {
+fn query_watch_fires_only_for_that_query() {
     let mut store = Store::default();
     put(&mut store, ID, true, json!({"Name": "a"}));
     let (_, index, watched) = store
@@ -122,7 +122,7 @@ fn who_watches_a_query_wakes_for_it_alone() {
 }
 
 #[test]
-fn a_coordinate_comes_and_goes_with_its_node() {
+fn coordinate_lifetime_follows_its_node() {
     let mut store = Store::default();
     let row = |node: &str| -> NodeCoordinate {
         serde_json::from_value(json!({"Node": node, "Coord": {}})).unwrap()
@@ -136,7 +136,7 @@ fn a_coordinate_comes_and_goes_with_its_node() {
     apply(&mut store, Command::CoordinatesPut(vec![row("n"), row("nobody")]));
     assert_eq!(known(&store), ["n"]);
     let again = apply(&mut store, Command::CoordinatesPut(vec![row("n")]));
-    assert_eq!(again.touched, [], "the same once more wakes nobody");
+    assert_eq!(again.touched, [], "an identical write must not wake watchers");
     apply(
         &mut store,
         Command::Deregister(Deregistration {

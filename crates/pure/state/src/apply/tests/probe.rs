@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use crate::{Dependency, Store, query::StoreQuery};
 
 pub(super) trait Probe: Debug {
-    /// The result in its `Debug` form, with its index and dependencies.
+    /// Returns the result in `Debug` form, with its index and dependencies.
     fn probe(&self, store: &Store) -> (String, u64, Vec<Dependency>);
 }
 

@@ -1,4 +1,4 @@
-//! Exports of the v2 API, and the entry that is made of them.
+//! v2 API service exports and the config entry derived from them.
 
 use model::{ServiceExport, config_entry::ExportedServices};
 use serde_json::Value;
@@ -25,7 +25,7 @@ fn written(meta: &Value) -> Command {
     Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None }
 }
 
-/// What the partition exports, as `service to peer, peer`.
+/// Returns the partition's exports, formatted as `service to peer, peer`.
 fn exported(store: &Store) -> Vec<String> {
     let query = query::ConfigEntryGet {
         tenancy: Tenancy::default(),
@@ -45,7 +45,7 @@ fn exported(store: &Store) -> Vec<String> {
 }
 
 #[test]
-fn exports_make_the_entry_together() {
+fn exports_are_merged_into_one_entry() {
     let mut store = Store::default();
     apply(&mut store, export("e1", &["web", "db"], &["west"]));
     apply(&mut store, export("e2", &["web"], &["east"]));
@@ -54,11 +54,11 @@ fn exports_make_the_entry_together() {
     assert_eq!(exported(&store), ["web to east"]);
     apply(&mut store, delete("e2"));
     assert_eq!(exported(&store), [""; 0]);
-    assert_eq!(apply(&mut store, delete("e2")).reply, Reply::Bool(true), "gone is gone");
+    assert_eq!(apply(&mut store, delete("e2")).reply, Reply::Bool(true), "delete is idempotent");
 }
 
 #[test]
-fn an_entry_that_people_wrote_stays_until_they_hand_it_over() {
+fn user_entry_is_kept_until_marked_as_managed() {
     let mut store = Store::default();
     apply(&mut store, written(&json!({})));
     apply(&mut store, export("e1", &["web"], &["west"]));
@@ -69,7 +69,7 @@ fn an_entry_that_people_wrote_stays_until_they_hand_it_over() {
 }
 
 #[test]
-fn a_deleted_namespace_is_exported_no_longer() {
+fn deleting_namespace_removes_its_exports() {
     let mut store = Store::default();
     let team = Tenancy { namespace: "team".into(), ..Tenancy::default() };
     let namespace = serde_json::from_value(json!({"Name": "team"})).unwrap();
@@ -89,7 +89,7 @@ fn a_deleted_namespace_is_exported_no_longer() {
 }
 
 #[test]
-fn an_export_says_what_and_to_whom() {
+fn export_requires_services_consumers_and_matching_cas() {
     let mut store = Store::default();
     let refused = |store: &mut Store, command| match apply(store, command).reply {
         Reply::Refused(refusal) => refusal.to_string(),

@@ -1,4 +1,4 @@
-//! Sessions and locks: who holds what, and until when.
+//! Session lifetime, locks and lock delays.
 
 use model::{Session, Str, catalog::Deregistration};
 
@@ -16,7 +16,7 @@ fn session(id: &str, more: serde_json::Value) -> Session {
     serde_json::from_value(session).unwrap()
 }
 
-/// A node `n` with a passing check `web-1:overall-check` of its instance, and two sessions.
+/// Builds a store with node `n`, its passing service check `web-1:overall-check`, and two sessions.
 fn store_with(more: serde_json::Value) -> Store {
     let mut store = Store::default();
     apply(&mut store, register("n", "web", "web-1", "passing"));
@@ -43,7 +43,7 @@ fn destroy(store: &mut Store, id: &str) -> Applied {
     apply(store, Command::SessionDestroy { tenancy: Tenancy::default(), id: id.into() })
 }
 
-/// The holder of a key and its `LockIndex`.
+/// Returns the session holding a key, and its `LockIndex`.
 fn holder(store: &Store, key: &str) -> Option<(Str, u64)> {
     let query = query::KvGet { tenancy: Tenancy::default(), key: key.into() };
     let found = store.query(&query);
@@ -59,13 +59,13 @@ fn is_alive(store: &Store, id: &str) -> bool {
 }
 
 #[test]
-fn one_session_at_a_time_holds_a_key_and_each_new_holder_is_counted() {
+fn lock_is_exclusive_and_lock_index_counts_holders() {
     let mut store = store_with(json!({}));
     assert_eq!(acquire(&mut store, "a", ID), Reply::Bool(true));
     assert_eq!(acquire(&mut store, "a", OTHER), Reply::Bool(false));
-    assert_eq!(acquire(&mut store, "a", &ID.to_uppercase()), Reply::Bool(true), "it has it");
+    assert_eq!(acquire(&mut store, "a", &ID.to_uppercase()), Reply::Bool(true), "the holder may re-acquire");
     assert_eq!(holder(&store, "a"), held_by(ID, 1));
-    apply(&mut store, kv_put("a", "written by somebody else"));
+    apply(&mut store, kv_put("a", "written by another client"));
     assert_eq!(holder(&store, "a"), held_by(ID, 1), "a plain write takes no lock away");
     assert_eq!(release(&mut store, "a", OTHER), Reply::Bool(false));
     assert_eq!(release(&mut store, "a", ID), Reply::Bool(true));
@@ -75,7 +75,7 @@ fn one_session_at_a_time_holds_a_key_and_each_new_holder_is_counted() {
 }
 
 #[test]
-fn a_lock_needs_a_session_that_is_there() {
+fn rejects_missing_session_node_or_healthy_check() {
     let mut store = store_with(json!({}));
     let text = |reply| match reply {
         Reply::Refused(refusal) => refusal.to_string(),
@@ -107,13 +107,13 @@ fn keys_are_released_or_deleted_with_their_session() {
         assert_eq!((holder(&store, "a"), is_alive(&store, ID)), (left, false), "{behavior}");
         assert_eq!(holder(&store, "b"), held_by(OTHER, 1));
         let query = query::KvGet { tenancy: Tenancy::default(), key: "a".into() };
-        assert!(store.query_tracked(&query).1 > index, "who waits for the key wakes");
+        assert!(store.query_tracked(&query).1 > index, "a blocking query on the key must wake");
         assert_eq!(destroy(&mut store, ID).touched, [], "it is gone already");
     }
 }
 
 #[test]
-fn a_session_ends_in_the_command_that_takes_what_it_depends_on() {
+fn session_is_invalidated_atomically_with_its_dependency() {
     let gone = |service_id: &str, check_id: &str| {
         Command::Deregister(Deregistration {
             scope: Scope::default(),
@@ -149,14 +149,14 @@ fn a_session_ends_in_the_command_that_takes_what_it_depends_on() {
 }
 
 #[test]
-fn nobody_may_lock_a_key_right_after_its_holder_was_lost() {
-    // The clock of these tests goes on by a second with each command.
+fn lock_delay_blocks_acquire_after_invalidation() {
+    // The test clock advances one second per command.
     let mut store = store_with(json!({"LockDelay": 3_000_000_000_u64}));
     acquire(&mut store, "a", ID);
     acquire(&mut store, "b", ID);
     release(&mut store, "b", ID);
     destroy(&mut store, ID);
-    assert_eq!(acquire(&mut store, "b", OTHER), Reply::Bool(true), "it was given back before");
+    assert_eq!(acquire(&mut store, "b", OTHER), Reply::Bool(true), "a released key has no lock delay");
     assert_eq!(acquire(&mut store, "a", OTHER), Reply::Bool(false));
     assert_eq!(acquire(&mut store, "a", OTHER), Reply::Bool(true));
     destroy(&mut store, OTHER);
@@ -164,11 +164,11 @@ fn nobody_may_lock_a_key_right_after_its_holder_was_lost() {
     for _ in 0..3 {
         apply(&mut store, Command::ReapTombstones { index: 0 });
     }
-    assert!(store.lock_delays.rows.is_empty(), "what is over is forgotten");
+    assert!(store.lock_delays.rows.is_empty(), "expired lock delays must be pruned");
 }
 
 #[test]
-fn nothing_is_left_over_of_locks_whose_keys_or_sessions_are_gone() {
+fn deleting_keys_and_sessions_leaves_no_index_rows() {
     let mut store = store_with(json!({"NodeChecks": ["web-1:overall-check"]}));
     for key in ["a/1", "a/2", "b", "c"] {
         acquire(&mut store, key, ID);
@@ -188,7 +188,7 @@ fn nothing_is_left_over_of_locks_whose_keys_or_sessions_are_gone() {
 }
 
 #[test]
-fn the_end_of_a_session_raises_the_indexes_that_it_concerns_and_no_other() {
+fn session_destroy_raises_only_affected_indexes() {
     let (here, everywhere) = (Tenancy::default(), Tenancy::everywhere("default"));
     let one = |id: &str| query::SessionGet { tenancy: here.clone(), id: id.into() };
     let of = |tenancy: &Tenancy, node: &str| query::NodeSessions {
@@ -218,7 +218,7 @@ fn the_end_of_a_session_raises_the_indexes_that_it_concerns_and_no_other() {
 }
 
 #[test]
-fn a_check_can_tell_whether_there_is_a_session_of_some_name() {
+fn session_check_tracks_named_session() {
     let mut store = Store::default();
     let Command::Register(mut registration) = register("n", "web", "web-1", "passing") else {
         panic!("not a registration")
@@ -245,9 +245,9 @@ fn a_check_can_tell_whether_there_is_a_session_of_some_name() {
     assert_eq!(status(&store), format!("critical: Session '{ID}' is invalid"));
 }
 
-/// Each session that ends makes the check fail on which all others depend.
+/// Each invalidated session fails the check that all the others depend on.
 #[test]
-fn any_number_of_sessions_can_end_with_one() {
+fn cascading_invalidation_does_not_overflow_stack() {
     const MANY: usize = 1_000;
     let chain = || {
         let mut store = Store::default();

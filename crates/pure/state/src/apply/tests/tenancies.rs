@@ -1,4 +1,4 @@
-//! Partitions and namespaces: rows of one are out of reach of another.
+//! Isolation and deletion of partitions and namespaces.
 
 use model::{Namespace, Partition, Scope, Tenancy, tenancy::ALL_NAMESPACES};
 
@@ -86,7 +86,7 @@ const PLACES: [(&str, &str); 4] =
     [("default", "default"), ("default", "dev"), ("team", "default"), ("team", "dev")];
 
 #[test]
-fn the_same_names_live_side_by_side() {
+fn same_names_are_isolated_by_tenancy() {
     let mut store = world();
     for (number, (partition, namespace)) in PLACES.iter().enumerate() {
         let at = tenancy(partition, namespace);
@@ -106,7 +106,7 @@ fn the_same_names_live_side_by_side() {
 }
 
 #[test]
-fn names_of_services_nodes_and_checks_have_no_case() {
+fn catalog_names_are_case_insensitive() {
     let mut store = Store::default();
     apply(&mut store, register("Node-1", "Web", "Web-1", "critical"));
     apply(&mut store, register("node-1", "web", "web-1", "passing"));
@@ -116,7 +116,7 @@ fn names_of_services_nodes_and_checks_have_no_case() {
 }
 
 #[test]
-fn nothing_is_written_where_there_is_nothing() {
+fn rejects_writes_to_unknown_tenancy() {
     let mut store = world();
     let nowhere = tenancy("nope", "default");
     let unknown = Reply::Refused(Refusal::UnknownPartition("nope".into()));
@@ -138,7 +138,7 @@ fn nothing_is_written_where_there_is_nothing() {
 }
 
 #[test]
-fn the_built_in_ones_stay_and_creating_one_twice_is_refused() {
+fn rejects_deleting_builtin_and_creating_duplicate() {
     let mut store = world();
     let refused = |reply: Reply| match reply {
         Reply::Refused(refusal) => refusal.to_string(),
@@ -154,7 +154,7 @@ fn the_built_in_ones_stay_and_creating_one_twice_is_refused() {
 }
 
 #[test]
-fn a_deleted_namespace_takes_its_rows_along_and_no_others() {
+fn namespace_deletion_removes_only_its_rows() {
     let mut store = world();
     for (partition, namespace) in PLACES {
         let at = tenancy(partition, namespace);
@@ -178,7 +178,7 @@ fn a_deleted_namespace_takes_its_rows_along_and_no_others() {
 }
 
 #[test]
-fn a_deleted_partition_takes_everything_along_its_peerings_first() {
+fn partition_deletion_waits_for_its_peerings() {
     let mut store = world();
     let at = tenancy("team", "default");
     apply(&mut store, register_in(&at, "n", "web", "w", "passing"));
@@ -203,7 +203,7 @@ fn a_deleted_partition_takes_everything_along_its_peerings_first() {
 }
 
 #[test]
-fn exports_are_of_their_partition_and_namespace() {
+fn exports_are_scoped_to_tenancy() {
     let mut store = world();
     for (partition, namespace) in PLACES {
         let at = tenancy(partition, namespace);
@@ -229,7 +229,7 @@ fn exports_are_of_their_partition_and_namespace() {
 }
 
 #[test]
-fn a_name_that_is_spelled_in_another_way_changes_the_list() {
+fn changing_name_case_updates_export_list() {
     let mut store = Store::default();
     apply(&mut store, register("n", "Web", "w", "passing"));
     apply(&mut store, export_in(&Tenancy::default(), "*", "default", "beta"));
@@ -246,7 +246,7 @@ fn a_name_that_is_spelled_in_another_way_changes_the_list() {
 }
 
 #[test]
-fn a_name_that_is_asked_for_is_exported_exactly_if_it_is_on_the_whole_list() {
+fn exports_among_agrees_with_full_export_list() {
     let mut store = world();
     for (partition, namespace) in PLACES {
         apply(&mut store, register_in(&tenancy(partition, namespace), "n", "Web", "w", "passing"));

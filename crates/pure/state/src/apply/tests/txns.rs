@@ -1,4 +1,4 @@
-//! Transactions: all or nothing, and what they answer.
+//! Atomicity and results of transactions.
 
 use model::{
     TxnError, TxnOperation, TxnResult,
@@ -26,7 +26,7 @@ fn errors(outcome: Result<Vec<TxnResult>, Vec<TxnError>>) -> Vec<String> {
     errors.iter().map(|error| format!("{}: {}", error.op_index, error.what)).collect()
 }
 
-/// Keys with their values, other rows by their names.
+/// Formats KV results as `key=value` and other rows by name.
 fn shown(results: &[TxnResult]) -> Vec<String> {
     let show = |result: &TxnResult| match result {
         TxnResult::Kv(entry) => format!("{}={}", entry.key, String::from_utf8_lossy(&entry.value)),
@@ -38,7 +38,7 @@ fn shown(results: &[TxnResult]) -> Vec<String> {
 }
 
 #[test]
-fn operations_see_what_those_before_them_did() {
+fn operations_observe_earlier_operations() {
     let mut store = Store::default();
     let results = txn(
         &mut store,
@@ -52,14 +52,14 @@ fn operations_see_what_those_before_them_did() {
         ],
     );
     let results = results.unwrap();
-    // Who writes a value knows it.
+    // Write results omit the value.
     assert_eq!(shown(&results), ["a/1=", "a/2=", "a/1=one", "a/2=two", "a/1="]);
     let TxnResult::Kv(entry) = &results[0] else { panic!("no key") };
     assert_eq!((entry.create_index, entry.modify_index), (store.index(), store.index()));
 }
 
 #[test]
-fn one_wrong_operation_undoes_all_and_every_wrong_one_is_named() {
+fn failure_rolls_back_and_reports_every_error() {
     let mut store = Store::default();
     apply(&mut store, kv_put("a", "old"));
     let outcome = txn(
@@ -129,7 +129,7 @@ fn nodes_instances_and_checks_are_written_together() {
 }
 
 #[test]
-fn a_transaction_is_applied_once_and_its_results_are_kept_if_they_are_small() {
+fn retry_is_deduplicated_and_only_small_results_are_cached() {
     let mut store = Store::default();
     for (at, size) in [(2, 10), (4, 100_000)] {
         let operations =
@@ -146,7 +146,7 @@ fn a_transaction_is_applied_once_and_its_results_are_kept_if_they_are_small() {
 }
 
 #[test]
-fn what_a_transaction_yields_is_bounded() {
+fn result_size_is_bounded() {
     let mut store = Store::default();
     for part in 0..8 {
         apply(&mut store, kv_put(&format!("all/{part}"), &"x".repeat(3 << 20)));

@@ -1,4 +1,4 @@
-//! Which services have a virtual address, and for how long.
+//! Allocation and release of virtual IPs.
 
 use model::{
     Str,
@@ -47,14 +47,14 @@ fn no_entry(kind: &str, name: &str) -> Command {
     Command::ConfigDelete { tenancy: Tenancy::default(), kind, name, cas: None }
 }
 
-/// The last part of a service's address.
+/// Returns the last octet of a service's virtual IP.
 fn number(store: &Store, service: &str) -> Option<u8> {
     let (scope, namespace) = (Scope::default(), "default".into());
     let query = query::VirtualAddressGet { scope, namespace, service: service.into() };
     store.query(&query).map(|row| row.address().octets()[3])
 }
 
-/// The virtual addresses among those of an instance.
+/// Returns an instance's virtual tagged addresses.
 fn tagged(store: &Store, id: &str) -> Vec<(String, String)> {
     let rows = store.services.rows.iter().filter(|(_, row)| &*row.value.id == id);
     let addresses = rows.flat_map(|(_, row)| row.value.tagged_addresses.clone());
@@ -66,20 +66,20 @@ fn tagged(store: &Store, id: &str) -> Vec<(String, String)> {
 fn a_service_has_an_address_while_it_is_in_the_mesh() {
     let mut store = agreed();
     apply(&mut store, register("n1", "web", "web", "passing"));
-    assert_eq!(number(&store, "web"), None, "nobody calls it through a proxy");
+    assert_eq!(number(&store, "web"), None, "not in the mesh yet");
     apply(&mut store, proxy("n1", "web"));
     apply(&mut store, proxy("n1", "db"));
     assert_eq!((number(&store, "web"), number(&store, "db")), (Some(1), Some(2)));
     let expected = [("consul-virtual".to_owned(), "240.0.0.1:21000".to_owned())];
     assert_eq!(tagged(&store, "web-proxy"), expected);
-    // The instance without its proxy, or the proxy without its instance, is enough.
+    // Either the instance or its proxy keeps the address allocated.
     apply(&mut store, gone("n1", "web"));
     assert_eq!(number(&store, "web"), Some(1));
     apply(&mut store, gone("n1", "web-proxy"));
     assert_eq!(number(&store, "web"), None);
     apply(&mut store, proxy("n2", "api"));
     apply(&mut store, proxy("n2", "cart"));
-    assert_eq!((number(&store, "api"), number(&store, "cart")), (Some(1), Some(3)), "none is lost");
+    assert_eq!((number(&store, "api"), number(&store, "cart")), (Some(1), Some(3)), "freed addresses are reused");
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn writing_a_proxy_again_changes_nothing() {
 }
 
 #[test]
-fn a_proxy_that_is_for_another_service_frees_the_first() {
+fn changing_proxy_destination_frees_old_address() {
     let mut store = agreed();
     apply(&mut store, proxy("n1", "web"));
     let mut other = proxy("n1", "web");
@@ -102,7 +102,7 @@ fn a_proxy_that_is_for_another_service_frees_the_first() {
 }
 
 #[test]
-fn an_entry_about_calls_to_a_service_gives_it_an_address() {
+fn config_entry_allocates_address() {
     let mut store = agreed();
     apply(&mut store, entry(&json!({"Kind": "service-resolver", "Name": "web"})));
     apply(&mut store, entry(&json!({"Kind": "service-defaults", "Name": "web"})));
@@ -117,7 +117,7 @@ fn an_entry_about_calls_to_a_service_gives_it_an_address() {
 }
 
 #[test]
-fn a_gateway_has_the_addresses_of_what_is_behind_it() {
+fn terminating_gateway_is_tagged_with_linked_addresses() {
     let mut store = agreed();
     let mut gateway = register("n1", "out", "out", "passing");
     if let Command::Register(Registration { service: Some(row), .. }) = &mut gateway {
@@ -141,7 +141,7 @@ fn a_gateway_has_the_addresses_of_what_is_behind_it() {
 }
 
 #[test]
-fn services_of_earlier_releases_get_theirs_when_all_servers_know_of_them() {
+fn raising_apply_version_allocates_missing_addresses() {
     let mut store = Store::default();
     let mut gateway = register("n1", "out", "out", "passing");
     if let Command::Register(Registration { service: Some(row), .. }) = &mut gateway {
@@ -160,7 +160,7 @@ fn services_of_earlier_releases_get_theirs_when_all_servers_know_of_them() {
 }
 
 #[test]
-fn an_address_that_people_give_belongs_to_one_service() {
+fn manual_address_belongs_to_one_service() {
     let mut store = agreed();
     for name in ["one", "two"] {
         apply(&mut store, entry(&json!({"Kind": "service-resolver", "Name": name})));

@@ -1,4 +1,4 @@
-//! Operations on nodes, instances and checks.
+//! Transaction operations on nodes, service instances and checks.
 
 use std::sync::Arc;
 
@@ -134,7 +134,7 @@ pub(super) fn apply_check(
     Ok(written.cloned().map(TxnResult::Check).into_iter().collect())
 }
 
-/// Registers something on a node that has to be there already.
+/// Registers a service or checks on an existing node.
 fn register_on(
     tx: &mut Transaction<'_>,
     scope: &Scope,
@@ -154,17 +154,17 @@ fn register_on(
     catalog::register(tx, registration).map(drop).map_err(|refusal| refusal.to_string())
 }
 
-/// Whether a row may be written that is expected to have this index; 0 for "not there".
+/// Returns `true` if `index` matches the stored row, where 0 means that the row must not exist.
 fn holds<R: Indexed>(index: u64, stored: Option<&R>) -> bool {
     cas_holds(Some(index), stored.map(|row| row.indexes().1))
 }
 
-/// Whether a row is there and has this index.
+/// Returns `true` if the row exists with this modify index.
 fn is_at<R: Indexed>(index: u64, stored: Option<&R>) -> bool {
     stored.is_some_and(|row| row.indexes().1 == index)
 }
 
-/// The node with the id of `wanted`, or without one that of its name.
+/// Finds a node by the ID of `target`, or by its name if it has no ID.
 pub(crate) fn find_node<'s>(
     store: &'s Store,
     scope: &Scope,

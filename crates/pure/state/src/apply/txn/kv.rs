@@ -1,4 +1,4 @@
-//! Operations on keys.
+//! Transaction operations on KV entries.
 
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ pub(super) fn apply(tx: &mut Transaction<'_>, verb: KvVerb, entry: &KvEntry) -> 
         | KvVerb::DeleteTree
         | KvVerb::DeleteCas => write(tx, verb, entry)?,
     }
-    // Without the value: who wrote it knows it, and who checks did not ask for it.
+    // Results of writes and checks omit the value.
     let left = tx.store.kv.get(&key);
     let plain = left.map(|row| KvEntry { value: Vec::new(), ..KvEntry::clone(row) });
     Ok(plain.map(|row| TxnResult::Kv(Arc::new(row))).into_iter().collect())

@@ -103,7 +103,7 @@ pub(super) fn tokens(
 
 /// Untracked token lookups.
 impl Store {
-    /// The unexpired token with this secret.
+    /// Returns the unexpired token with this secret.
     pub fn acl_token(&self, secret: &str, now: Timestamp) -> Option<Arc<Token>> {
         let key = self.acl_token_ids.get(&Key::of(&[&fingerprint(secret)]))?;
         let token = self.acl_tokens.get(key)?;
@@ -112,24 +112,24 @@ impl Store {
         (is_secret && !token.is_expired(now)).then(|| token.clone())
     }
 
-    /// The unexpired token with this accessor ID.
+    /// Returns the unexpired token with this accessor ID.
     pub fn acl_token_by_accessor(&self, accessor: &str, now: Timestamp) -> Option<Arc<Token>> {
         let key = self.acl_token_ids.get(&Key::of(&[&fingerprint(accessor)]))?;
         let token = self.acl_tokens.get(key)?;
         (*token.accessor_id == *accessor && !token.is_expired(now)).then(|| token.clone())
     }
 
-    /// True once the ACL system has been bootstrapped.
+    /// Returns `true` once the ACL system has been bootstrapped.
     pub fn acl_is_bootstrapped(&self) -> bool {
         self.acl_bootstrap_index().is_some()
     }
 
-    /// The index of the last bootstrap.
+    /// Returns the index of the last bootstrap.
     pub fn acl_bootstrap_index(&self) -> Option<u64> {
         self.acl_bootstrap.get(&Key::of(&[])).map(|index| **index)
     }
 
-    /// The earliest expiration time of any token.
+    /// Returns the earliest expiration time of any token.
     pub fn next_acl_token_end(&self) -> Option<Timestamp> {
         let (_, row) = self.acl_token_ends.rows.get_min()?;
         self.acl_tokens.get(&row.value)?.expiration_time

@@ -92,7 +92,7 @@ fn instances(rules: &str, peer: &str) -> Vec<String> {
 }
 
 #[test]
-fn an_instance_is_seen_by_those_who_see_its_node_and_its_service() {
+fn instance_requires_node_and_service_read() {
     let nothing: [&str; 0] = [];
     assert_eq!(instances(&rule("service", "web"), ""), nothing);
     assert_eq!(instances(&(rule("service", "web") + &rule("node", "n1")), ""), ["web-1"]);
@@ -103,7 +103,7 @@ fn an_instance_is_seen_by_those_who_see_its_node_and_its_service() {
 }
 
 #[test]
-fn imported_instances_are_seen_by_who_may_call_or_by_who_sees_everything() {
+fn imported_instances_require_service_write_or_read_all() {
     let by_name = rule("service", "far") + &rule("node", "far");
     let nothing: [&str; 0] = [];
     assert_eq!(instances(&by_name, "east"), nothing);
@@ -113,7 +113,7 @@ fn imported_instances_are_seen_by_who_may_call_or_by_who_sees_everything() {
 }
 
 #[test]
-fn a_name_is_listed_with_the_tags_of_the_instances_that_are_seen() {
+fn service_list_has_tags_of_visible_instances_only() {
     let query = query::ServiceList { scope: DEFAULT_SCOPE(), namespace: DEFAULT.into() };
     let names = |rules: &str| {
         let (names, _) = seen(rules, &query);
@@ -127,7 +127,7 @@ fn a_name_is_listed_with_the_tags_of_the_instances_that_are_seen() {
 }
 
 #[test]
-fn keys_and_their_folders_are_listed_by_who_may_read_something_in_them() {
+fn key_listing_shows_folders_with_readable_keys() {
     let listing = |rules: &str| {
         let query = query::KvListKeys {
             tenancy: Tenancy::default(),
@@ -144,7 +144,7 @@ fn keys_and_their_folders_are_listed_by_who_may_read_something_in_them() {
 }
 
 #[test]
-fn checks_follow_their_node_and_their_service() {
+fn checks_require_node_and_service_read() {
     let query = query::ChecksInState {
         scope: DEFAULT_SCOPE(),
         namespace: DEFAULT.into(),
@@ -160,7 +160,7 @@ fn checks_follow_their_node_and_their_service() {
 }
 
 #[test]
-fn an_intention_is_seen_from_both_its_ends() {
+fn intention_is_visible_from_source_and_destination() {
     fn sources(query: &impl StoreQuery<Rows = Vec<Arc<model::ConfigEntry>>>, rules: &str) -> Value {
         let (rows, _) = run(&store(), rules, query);
         let sources = |row: &Arc<model::ConfigEntry>| {
@@ -180,7 +180,7 @@ fn an_intention_is_seen_from_both_its_ends() {
 }
 
 #[test]
-fn objects_of_access_control_are_seen_where_it_may_be_read_and_secrets_where_written() {
+fn acl_objects_require_read_and_secrets_require_write() {
     use model::acl::{AuthMethod, REDACTED};
     let mut store = store();
     let team = Tenancy { namespace: "team".into(), ..Tenancy::default() };
@@ -213,7 +213,7 @@ fn objects_of_access_control_are_seen_where_it_may_be_read_and_secrets_where_wri
 
 /// acl/A-27
 #[test]
-fn a_token_is_read_without_its_secret_unless_it_may_be_written() {
+fn token_secret_is_redacted_without_acl_write() {
     use model::{
         Secret,
         acl::{REDACTED, Token},
@@ -242,7 +242,7 @@ fn a_token_is_read_without_its_secret_unless_it_may_be_written() {
 }
 
 #[test]
-fn who_may_not_ask_gets_nothing_where_the_question_is_a_part_of_another() {
+fn denied_subquery_returns_empty_result() {
     let query = query::PeeringList { partition: "default".into() };
     let rights = Authorizer::new(Rules::default(), DefaultPolicy::Deny);
     let store = store();
@@ -252,7 +252,7 @@ fn who_may_not_ask_gets_nothing_where_the_question_is_a_part_of_another() {
 }
 
 #[test]
-fn prepared_queries_are_seen_by_name_and_their_tokens_by_who_may_write_access_control() {
+fn prepared_queries_are_filtered_and_tokens_redacted() {
     let mut store = store();
     let named =
         json!({"ID": "1", "Name": "geo", "Token": "hunter2", "Service": {"Service": "web"}});
@@ -286,7 +286,7 @@ fn prepared_queries_are_seen_by_name_and_their_tokens_by_who_may_write_access_co
 }
 
 #[test]
-fn who_sees_each_row_sees_the_answer_whole() {
+fn result_is_fully_visible_if_every_row_is() {
     let store = store();
     let scope = DEFAULT_SCOPE();
     let namespace = Str::from(DEFAULT);

@@ -1,4 +1,4 @@
-//! Against a real socket that plays prepared answers, one connection each.
+//! Tests against a socket that serves canned responses, one per connection.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,7 +13,7 @@ use tokio::{
 
 use super::*;
 
-/// Serves `answers` in order; yields the requests as they came.
+/// Serves `answers` in order. The task returns the raw requests.
 async fn serve(answers: Vec<String>) -> (String, JoinHandle<Vec<String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -65,7 +65,7 @@ async fn run(probe: &HttpProbe) -> Outcome {
 }
 
 #[tokio::test]
-async fn of_a_secret_url_only_the_host_is_told() {
+async fn secret_url_is_redacted_to_host() {
     let (address, server) = serve(vec![answer("404 Not Found", "", "")]).await;
     let url = format!("http://me:pass@{address}/services/hunter2?token=hunter3");
     let probe = HttpProbe { has_secret_url: true, ..probe(url) };
@@ -81,7 +81,7 @@ async fn of_a_secret_url_only_the_host_is_told() {
 }
 
 #[tokio::test]
-async fn the_status_decides() {
+async fn maps_status_code_to_outcome() {
     for (line, status) in [
         ("200 OK", CheckStatus::Passing),
         ("204 No Content", CheckStatus::Passing),
@@ -98,7 +98,7 @@ async fn the_status_decides() {
 }
 
 #[tokio::test]
-async fn the_request_is_as_defined() {
+async fn sends_configured_request() {
     let (address, server) = serve(vec![answer("200 OK", "", "fine")]).await;
     let header = BTreeMap::from([
         ("X-Two".to_owned(), vec!["1".to_owned(), "2".to_owned()]),
@@ -141,7 +141,7 @@ async fn redirects_are_followed_as_get() {
 }
 
 #[tokio::test]
-async fn redirects_are_answers_when_disabled() {
+async fn does_not_follow_redirects_when_disabled() {
     let away = answer("302 Found", "Location: /next\r\n", "");
     let (address, server) = serve(vec![away]).await;
     let probe = HttpProbe { follow_redirects: false, ..probe(format!("http://{address}/")) };
@@ -152,7 +152,7 @@ async fn redirects_are_answers_when_disabled() {
 }
 
 #[tokio::test]
-async fn redirects_end_after_ten() {
+async fn stops_after_ten_redirects() {
     let away = answer("307 Temporary Redirect", "Location: /again\r\n", "");
     let (address, server) = serve(vec![away; 11]).await;
     let outcome = run(&probe(format!("http://{address}/"))).await;
@@ -162,7 +162,7 @@ async fn redirects_end_after_ten() {
 }
 
 #[tokio::test]
-async fn long_bodies_keep_their_end_within_the_limit() {
+async fn truncates_long_body_to_its_tail() {
     let body = "x".repeat(10_000) + "end";
     let (address, server) = serve(vec![answer("200 OK", "", &body)]).await;
     let outcome = run(&probe(format!("http://{address}/"))).await;
@@ -172,7 +172,7 @@ async fn long_bodies_keep_their_end_within_the_limit() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_critical() {
+async fn unreachable_target_is_critical() {
     let address = format!("127.0.0.1:{}", ports::one());
     let outcome = run(&probe(format!("http://{address}/"))).await;
     let expected =
@@ -181,7 +181,7 @@ async fn nobody_there_is_critical() {
 }
 
 #[tokio::test]
-async fn silence_is_critical_after_the_timeout() {
+async fn timeout_is_critical() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let outcome = probe(format!("http://{address}/")).run(Duration::from_millis(20)).await;
@@ -190,7 +190,7 @@ async fn silence_is_critical_after_the_timeout() {
 }
 
 #[tokio::test]
-async fn nonsense_is_critical() {
+async fn invalid_url_is_critical() {
     let text = |url: &str| {
         let probe = probe(url.to_owned());
         async move { run(&probe).await }
@@ -202,7 +202,7 @@ async fn nonsense_is_critical() {
 }
 
 #[tokio::test]
-async fn credentials_in_the_url_are_used_and_not_shown() {
+async fn url_credentials_are_sent_and_redacted() {
     let (address, server) = serve(vec![answer("200 OK", "", "")]).await;
     let outcome = run(&probe(format!("http://me:pa%3ass@{address}/"))).await;
     let expected = format!("HTTP GET http://me:xxxxx@{address}/: 200 OK Output: ");
@@ -213,7 +213,7 @@ async fn credentials_in_the_url_are_used_and_not_shown() {
 }
 
 #[tokio::test]
-async fn the_password_of_what_is_no_url_is_not_shown() {
+async fn redacts_password_in_malformed_url() {
     for password in ["hunter 2", "hunter/2", "hunter@2", "x:hunter/2"] {
         let outcome = run(&probe(format!("http://me:{password}@127.0.0.1:1/"))).await;
         assert!(outcome.output.contains("http://me:xxxxx@127.0.0.1:1/"), "{outcome:?}");
@@ -230,7 +230,7 @@ async fn the_password_of_what_is_no_url_is_not_shown() {
 }
 
 #[tokio::test]
-async fn certificates_are_verified_unless_told_otherwise() {
+async fn verifies_certificates_unless_skipped() {
     let address =
         crate::checks::test_tls::serve("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").await;
     let tls = |skip_verify, name: Option<&str>| TlsChoice {
@@ -249,7 +249,7 @@ async fn certificates_are_verified_unless_told_otherwise() {
 }
 
 #[tokio::test]
-async fn odd_answers_that_work_elsewhere_pass() {
+async fn tolerates_nonconforming_response_headers() {
     let many: String = (0..400).map(|n| format!("X-{n}: {n}\r\n")).collect();
     for headers in [
         "X-Long: one\r\n two\r\n\tthree\r\n",
@@ -277,14 +277,14 @@ async fn spaces_and_quotes_in_urls_and_redirects_are_escaped() {
 }
 
 #[tokio::test]
-async fn a_url_without_scheme_is_told_how_it_is_written() {
+async fn url_without_scheme_gets_hint() {
     let expected =
         "Get \"127.0.0.1:9/health\": the URL has no scheme: write http://127.0.0.1:9/health";
     assert_eq!(run(&probe("127.0.0.1:9/health".to_owned())).await, Outcome::critical(expected));
 }
 
 #[tokio::test]
-async fn a_proxy_gets_the_whole_url_and_opens_a_way_for_tls() {
+async fn proxy_gets_absolute_url_or_connect() {
     let (address, server) = serve(vec![answer("200 OK", "", "")]).await;
     let at = format!("http://me:secret@{address}");
     let proxies = Matcher::builder().http(at.clone()).https(at).build();
@@ -305,7 +305,7 @@ async fn a_proxy_gets_the_whole_url_and_opens_a_way_for_tls() {
 }
 
 #[tokio::test]
-async fn over_http2_the_host_is_that_of_the_header() {
+async fn http2_authority_comes_from_host_header() {
     let (address, asked) = crate::checks::test_tls::serve_http2().await;
     let header = BTreeMap::from([("Host".to_owned(), vec!["virtual.example".to_owned()])]);
     let probe = HttpProbe {

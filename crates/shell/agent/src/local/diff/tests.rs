@@ -1,5 +1,5 @@
-//! Tables of cases, and the property that counts: after the commands, a real store holds what the
-//! agent wants.
+//! Table tests, and the property that applying the commands brings a real store to the desired
+//! state.
 
 use model::{
     CheckStatus,
@@ -20,7 +20,7 @@ fn node() -> Node {
     .unwrap()
 }
 
-/// What an agent with these services wants; each check is `passing`.
+/// Returns the desired state for these services, with all checks passing.
 fn wanted(services: &[Value]) -> Wanted {
     let mut wanted = Wanted::only(Arc::new(node()));
     for body in services {
@@ -68,7 +68,7 @@ fn run(wanted: &Wanted, rows: &CatalogRows) -> Vec<String> {
 }
 
 #[test]
-fn a_file_adds_tags_and_checks_to_the_servers_own_record_and_changes_nothing_else() {
+fn consul_definition_adds_only_tags_and_checks() {
     let wanted = wanted(&[json!({"Name": "consul", "Tags": ["a"], "Check": {"TTL": "1s"}})]);
     let none = CatalogRows { services: Vec::new(), checks: Vec::new(), ..holding(&wanted) };
     assert_eq!(run(&wanted, &none), [""; 0], "the server comes first");
@@ -81,7 +81,7 @@ fn a_file_adds_tags_and_checks_to_the_servers_own_record_and_changes_nothing_els
 }
 
 #[test]
-fn equal_is_equal_whatever_the_indexes() {
+fn ignores_raft_indexes() {
     let wanted = wanted(&[web()]);
     let mut rows = holding(&wanted);
     Arc::make_mut(&mut rows.services[0]).modify_index = 9;
@@ -91,7 +91,7 @@ fn equal_is_equal_whatever_the_indexes() {
 }
 
 #[test]
-fn everything_is_written_into_an_empty_catalog() {
+fn writes_everything_to_empty_catalog() {
     let wanted = wanted(&[web(), json!({"Name": "db"})]);
     let written = run(&wanted, &CatalogRows::default());
     assert_eq!(written, ["+-[]!", "+web[service:web]", "+db[]"]);
@@ -100,7 +100,7 @@ fn everything_is_written_into_an_empty_catalog() {
 type Edit = fn(&mut CatalogRows);
 
 #[test]
-fn only_what_differs_is_written() {
+fn writes_only_differences() {
     let cases: [(&str, Edit, &[&str]); 9] = [
         (
             "node meta",
@@ -149,7 +149,7 @@ fn only_what_differs_is_written() {
 }
 
 #[test]
-fn what_the_servers_maintain_is_left_alone() {
+fn preserves_server_managed_rows() {
     let wanted = wanted(&[web()]);
     let mut rows = holding(&wanted);
     rows.services.push(Arc::new(NodeService::new("consul".into(), "consul".into())));
@@ -167,7 +167,7 @@ fn what_the_servers_maintain_is_left_alone() {
 }
 
 #[test]
-fn deferred_output_is_no_difference_but_goes_along() {
+fn deferred_output_is_written_only_with_other_changes() {
     let mut wanted = wanted(&[web()]);
     let rows = holding(&wanted);
     let check = &mut wanted.checks[0];
@@ -201,7 +201,7 @@ fn overridden_tags_are_adopted_and_kept() {
 }
 
 #[test]
-fn tags_are_not_overridden_where_that_is_not_allowed() {
+fn restores_tags_without_tag_override() {
     let wanted = wanted(&[web()]);
     let mut rows = holding(&wanted);
     Arc::make_mut(&mut rows.services[0]).tags = vec!["x".into()];
@@ -213,7 +213,7 @@ fn tags_are_not_overridden_where_that_is_not_allowed() {
 }
 
 #[test]
-fn many_checks_are_written_in_parts() {
+fn batches_many_checks() {
     let mut wanted = wanted(&[]);
     for number in 0..100 {
         let definition =
@@ -226,14 +226,14 @@ fn many_checks_are_written_in_parts() {
 }
 
 #[test]
-fn ids_that_differ_in_case_only_are_one_row_of_the_catalog() {
+fn matches_ids_case_insensitively() {
     let old = wanted(&[web()]);
     let new = wanted(&[json!({"Name": "web", "ID": "WEB", "Check": {"TTL": "1s"}})]);
     assert_eq!(run(&new, &holding(&old)), ["+WEB[service:WEB]"]);
 }
 
 #[test]
-fn two_ids_that_differ_in_case_only_come_to_rest() {
+fn converges_with_ids_differing_only_in_case() {
     let checked = |id: &str| json!({"Name": id, "ID": id, "Check": {"TTL": "1s"}});
     let wanted = wanted(&[checked("web"), checked("WEB")]);
     let (mut store, mut index) = (Store::default(), 0);
@@ -242,7 +242,7 @@ fn two_ids_that_differ_in_case_only_come_to_rest() {
 }
 
 #[test]
-fn only_the_servers_own_instance_is_called_consul() {
+fn protects_consul_service_only_in_default_namespace() {
     let mut rows = holding(&wanted(&[]));
     for namespace in ["default", "team"] {
         let mut row = NodeService::new("consul".into(), "consul".into());
@@ -253,7 +253,7 @@ fn only_the_servers_own_instance_is_called_consul() {
 }
 
 #[test]
-fn checks_of_several_namespaces_are_written_apart() {
+fn writes_checks_per_namespace() {
     let in_team = json!({"Name": "web", "Namespace": "team", "Check": {"TTL": "1s"}});
     let wanted = wanted(&[web(), in_team]);
     let mut rows = holding(&wanted);
@@ -261,7 +261,7 @@ fn checks_of_several_namespaces_are_written_apart() {
     assert_eq!(run(&wanted, &rows), ["+-[service:web]", "+-[service:web]"]);
 }
 
-/// Rows of the node in a real store.
+/// Reads the node's rows from a real store.
 fn rows_of(store: &Store) -> CatalogRows {
     let scope = Scope::default();
     let node =
@@ -307,7 +307,7 @@ fn any_services() -> impl Strategy<Value = Vec<Value>> {
 
 proptest! {
     #[test]
-    fn the_commands_make_a_store_equal_in_any_order(
+    fn commands_converge_in_any_order(
         before in any_services(), after in any_services(), backwards in any::<bool>(),
     ) {
         let (mut store, mut index) = (Store::default(), 0);
@@ -327,7 +327,7 @@ proptest! {
 }
 
 #[test]
-fn who_leaves_a_partition_takes_what_is_its_own() {
+fn leaving_partition_removes_only_own_rows() {
     let mut rows = holding(&wanted(&[web()]));
     let leave = |partition: &str, rows: &CatalogRows| -> Vec<String> {
         departure(&node(), partition, rows).iter().map(describe).collect()

@@ -1,4 +1,4 @@
-//! Changes of the rows, one after the other and in virtual time.
+//! Tests of registry transitions, on virtual time.
 
 use model::agent::{CheckDefinition, RowId, ServiceDefinition};
 use serde_json::{Value, json};
@@ -66,7 +66,7 @@ fn web() -> Value {
 }
 
 #[test]
-fn registering_again_keeps_status_output_and_runner() {
+fn reregistering_keeps_status_output_and_runner() {
     let mut bench = Bench::new();
     assert_eq!(bench.register(web()), [Some(1)]);
     bench.set("service:web", CheckStatus::Passing, "well", 1);
@@ -78,7 +78,7 @@ fn registering_again_keeps_status_output_and_runner() {
 }
 
 #[test]
-fn a_restored_report_counts_for_a_new_check_only() {
+fn restored_state_applies_only_to_new_check() {
     let mut bench = Bench::new();
     bench.register(json!({"Name": "web"}));
     let definition = CheckDefinition::decode(&json!({"Name": "c", "TTL": "10s"})).unwrap();
@@ -96,7 +96,7 @@ fn a_restored_report_counts_for_a_new_check_only() {
 }
 
 #[test]
-fn versions_rise_with_what_the_catalog_must_learn() {
+fn version_increases_only_when_sync_is_needed() {
     let mut bench = Bench::new();
     bench.register(web());
     let mut version = bench.state.version();
@@ -116,7 +116,7 @@ fn versions_rise_with_what_the_catalog_must_learn() {
 }
 
 #[test]
-fn output_alone_is_due_after_its_time() {
+fn defers_output_only_changes() {
     let mut bench = Bench::new();
     bench.check(json!({"Name": "c", "TCP": "x:1", "Interval": "1s", "Status": "passing"}));
     bench.set("c", CheckStatus::Passing, "one", 10);
@@ -137,7 +137,7 @@ fn output_alone_is_due_after_its_time() {
 }
 
 #[test]
-fn the_first_reason_of_a_failing_check_is_due_at_once() {
+fn syncs_first_failure_output_immediately() {
     let mut bench = Bench::new();
     bench.check(json!({"Name": "c", "TCP": "x:1", "Interval": "1s"}));
     let version = bench.state.version();
@@ -149,7 +149,7 @@ fn the_first_reason_of_a_failing_check_is_due_at_once() {
 }
 
 #[test]
-fn ttl_checks_expire_and_come_back() {
+fn ttl_check_expires_and_recovers() {
     let mut bench = Bench::new();
     bench.register(web());
     let due = |seconds| Some(bench.start + Duration::from_secs(seconds));
@@ -173,7 +173,7 @@ fn ttl_checks_expire_and_come_back() {
 }
 
 #[test]
-fn aliases_follow_at_once() {
+fn aliases_update_immediately() {
     let mut bench = Bench::new();
     bench.register(json!({"Name": "web", "Check": {"TTL": "10s", "Status": "passing"}}));
     bench.register(
@@ -189,7 +189,7 @@ fn aliases_follow_at_once() {
 }
 
 #[test]
-fn a_circle_of_aliases_comes_to_rest() {
+fn alias_cycle_terminates() {
     let mut bench = Bench::new();
     bench.register(json!({"Name": "a", "Check": {"AliasService": "b"}}));
     bench.register(json!({"Name": "b", "Check": {"AliasService": "a"}}));
@@ -199,7 +199,7 @@ fn a_circle_of_aliases_comes_to_rest() {
 }
 
 #[test]
-fn aliases_know_the_node_and_missing_services() {
+fn aliases_reflect_node_checks_and_missing_services() {
     let mut bench = Bench::new();
     bench.check(json!({"Name": "alias", "AliasService": "web"}));
     assert_eq!(bench.shown("alias").1, "Service web could not be found on node n");
@@ -216,7 +216,7 @@ fn aliases_know_the_node_and_missing_services() {
 }
 
 #[test]
-fn a_service_takes_its_checks_and_sidecar_along() {
+fn removing_service_removes_checks_and_sidecar() {
     let mut bench = Bench::new();
     bench.register(web());
     bench.register(json!({"Name": "p", "ID": "web-sidecar-proxy", "Check": {"TTL": "1s"}}));
@@ -233,7 +233,7 @@ fn a_service_takes_its_checks_and_sidecar_along() {
 }
 
 #[test]
-fn replacing_spares_what_is_named_and_maintenance() {
+fn replace_keeps_listed_and_maintenance_checks() {
     let mut bench = Bench::new();
     bench.register(json!({"Name": "web", "Checks": [{"CheckID": "a", "TTL": "1s"}, {"CheckID": "b", "TTL": "1s"}]}));
     bench.check(json!({"Name": "_service_maintenance:web", "ServiceID": "web", "TTL": "1s"}));
@@ -242,7 +242,7 @@ fn replacing_spares_what_is_named_and_maintenance() {
 }
 
 #[test]
-fn only_long_critical_results_are_overdue() {
+fn overdue_only_after_sustained_critical_results() {
     let mut bench = Bench::new();
     bench.register(json!({"Name": "web", "Check": {
         "TTL": "1h", "DeregisterCriticalServiceAfter": "90s"}}));
@@ -261,7 +261,7 @@ fn only_long_critical_results_are_overdue() {
 }
 
 #[test]
-fn tags_of_others_are_adopted_where_allowed() {
+fn adopts_catalog_tags_only_with_tag_override() {
     let mut bench = Bench::new();
     bench.register(json!({"Name": "web", "EnableTagOverride": true, "Check": {"TTL": "1s"}}));
     bench.register(json!({"Name": "db", "Check": {"TTL": "1s"}}));

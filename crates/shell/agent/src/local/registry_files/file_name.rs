@@ -1,22 +1,21 @@
-//! The file name of an id that users choose.
+//! Maps user-chosen IDs to safe file names.
 
 use std::fmt::Write;
 
 use model::{agent::RowId, tenancy::DEFAULT};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// Number of bytes that are kept of an encoded id. File systems allow 255 for a name.
+/// Maximum length of an encoded ID, in bytes. File systems allow 255 per name.
 const MAX_ID: usize = 180;
-/// Number of bytes that are kept of a namespace, and of an id after one.
+/// Maximum length of an encoded ID that follows a namespace, in bytes.
 const MAX_ID_IN_NAMESPACE: usize = 100;
 const MAX_NAMESPACE: usize = 64;
 /// Includes `.` and `~`, which separate the parts of a file name.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
-/// A file name that is unique to `id`, readable where possible, and never a path. Characters other
-/// than letters, digits, `-` and `_` are written as `%` and two hex digits. Long ids are cut, and a
-/// hash tells them apart. Outside of the default namespace, the name begins with the namespace and
-/// a dot.
+/// Returns a file name that is unique to `id` and never a path. Characters other than letters,
+/// digits, `-` and `_` are percent-encoded. Long IDs are truncated and suffixed with a hash.
+/// Non-default namespaces add a `<namespace>.` prefix.
 pub(in crate::local) fn file_name(id: &RowId) -> String {
     let name = match &*id.namespace {
         DEFAULT => encoded(&id.id, MAX_ID),
@@ -37,7 +36,7 @@ fn encoded(id: &str, longest: usize) -> String {
     name
 }
 
-/// The FNV-1a hash with 128 bits.
+/// Computes the 128-bit FNV-1a hash.
 fn fnv_1a(bytes: &[u8]) -> u128 {
     const OFFSET: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
     const PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
@@ -64,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn long_ids_are_told_apart() {
+    fn long_ids_get_distinct_names() {
         let (one, two) = (plain(&"a".repeat(1_000)), plain(&"a".repeat(1_001)));
         assert!(one != two && one.len() < 250);
         let long = |id: usize| file_name(&RowId::new(&"n".repeat(300), &"a".repeat(id)));

@@ -1,4 +1,4 @@
-//! Reading everything back. A file that cannot be read is reported, left where it is, and skipped.
+//! Loads the persisted registry. Unreadable files are reported, skipped and left in place.
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +16,7 @@ use crate::local::stored::{Damage, StoredCheck, StoredService, StoredState};
 pub(in crate::local) struct Loaded {
     pub(in crate::local) services: Vec<StoredService>,
     pub(in crate::local) checks: Vec<StoredCheck>,
-    /// Reports that have not expired.
+    /// TTL states that have not expired.
     pub(in crate::local) states: BTreeMap<RowId, StoredState>,
     /// Files that were skipped.
     pub(in crate::local) damaged: Vec<DamagedFile>,
@@ -31,17 +31,17 @@ pub(in crate::local) struct DamagedFile {
 
 impl fmt::Display for DamagedFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} is passed over: {}", self.path.display(), self.damage)
+        write!(f, "skipping {}: {}", self.path.display(), self.damage)
     }
 }
 
 impl RegistryFiles {
-    /// Reads all files; `now` is the Unix time in seconds. Expired reports and files of an
-    /// interrupted change are removed. A file whose name does not follow from its id, as in
-    /// official builds, is renamed.
+    /// Reads all files; `now` is the Unix time in seconds. Removes expired TTL states and leftover
+    /// temporary files. Renames files whose name does not match their ID, such as those written by
+    /// Consul.
     ///
     /// # Errors
-    /// When a directory cannot be listed.
+    /// Fails if a directory cannot be listed or cleaned up.
     pub(in crate::local) fn load(&self, now: i64) -> Result<Loaded, StoreError> {
         let mut loaded = Loaded::default();
         let mut damaged = Vec::new();
@@ -69,8 +69,8 @@ impl RegistryFiles {
         Ok(loaded)
     }
 
-    /// Renames a file to the name that follows from its id. False if another file has that name:
-    /// that one is newer.
+    /// Renames a file to its canonical name. If a file of that name exists, it is newer: removes
+    /// `path` and returns `false`.
     fn claim(&self, path: &Path, proper: &Path) -> Result<bool, StoreError> {
         if path == proper {
             return Ok(true);

@@ -42,7 +42,7 @@ fn ids(loaded: &Loaded) -> (Vec<&str>, Vec<&str>) {
 }
 
 #[test]
-fn what_is_committed_is_loaded() {
+fn loads_committed_changes() {
     let dir = TestDir::new();
     let store = RegistryFiles::open(dir.path()).unwrap();
     let puts = [Change::PutService(service("a/b")), Change::PutCheck(check("c:1"))];
@@ -64,7 +64,7 @@ fn what_is_committed_is_loaded() {
 }
 
 #[test]
-fn files_are_for_the_agent_only() {
+fn files_are_owner_only() {
     let dir = TestDir::new();
     let store = RegistryFiles::open(dir.path()).unwrap();
     store.commit(&[Change::PutService(service("web"))]).unwrap();
@@ -74,7 +74,7 @@ fn files_are_for_the_agent_only() {
 }
 
 #[test]
-fn damaged_files_are_named_and_passed_over() {
+fn reports_and_skips_corrupt_files() {
     let dir = TestDir::new();
     let store = RegistryFiles::open(dir.path()).unwrap();
     store.commit(&[Change::PutService(service("good"))]).unwrap();
@@ -92,7 +92,7 @@ fn damaged_files_are_named_and_passed_over() {
 }
 
 #[test]
-fn interrupted_changes_and_expired_reports_are_swept() {
+fn removes_temp_files_and_expired_states() {
     let dir = TestDir::new();
     let store = RegistryFiles::open(dir.path()).unwrap();
     fs::write(store.services.join("web.json.tmp"), b"half").unwrap();
@@ -104,7 +104,7 @@ fn interrupted_changes_and_expired_reports_are_swept() {
 }
 
 #[test]
-fn files_with_official_names_are_taken_over_once() {
+fn migrates_consul_file_names_once() {
     let dir = TestDir::new();
     let store = RegistryFiles::open(dir.path()).unwrap();
     let hashed = store.services.join("2c26b46b68ffc68ff99b453c1d304134");
@@ -117,10 +117,10 @@ fn files_with_official_names_are_taken_over_once() {
 }
 
 #[test]
-fn a_change_that_cannot_be_written_changes_nothing() {
+fn failed_commit_changes_nothing() {
     let dir = TestDir::new();
     let store = RegistryFiles::open(dir.path()).unwrap();
-    // A directory in the place of the temporary file makes the write fail, even for root.
+    // A directory at the temporary path makes the write fail, even for root.
     fs::create_dir(store.services.join("web.json.tmp")).unwrap();
     let error = store.commit(&[Change::PutCheck(check("c")), Change::PutService(service("web"))]);
     let text = error.unwrap_err().to_string();
@@ -129,7 +129,7 @@ fn a_change_that_cannot_be_written_changes_nothing() {
 }
 
 #[test]
-fn removing_what_is_not_there_is_no_error() {
+fn removing_missing_file_succeeds() {
     let dir = TestDir::new();
     let store = RegistryFiles::open(dir.path()).unwrap();
     store

@@ -1,4 +1,4 @@
-//! The sync against a real store, in virtual time.
+//! Anti-entropy tests against a real store, on virtual time.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -65,7 +65,7 @@ fn web() -> Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_registered_is_there_after_a_flush() {
+async fn flush_waits_for_catalog_sync() {
     let running = Running::start(TestCatalog::default());
     running.register(web()).await;
     assert!(running.flush(5).await);
@@ -79,7 +79,7 @@ async fn what_was_registered_is_there_after_a_flush() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sidecar_arrives_with_its_alias_as_it_is() {
+async fn syncs_sidecar_with_current_alias_status() {
     let running = Running::start(TestCatalog::default());
     let mut body = web();
     body["Connect"] = json!({"SidecarService": {}});
@@ -91,7 +91,7 @@ async fn a_sidecar_arrives_with_its_alias_as_it_is() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn proxies_do_what_config_entries_say_of_them() {
+async fn merges_central_config_into_proxies() {
     let running = Running::start(TestCatalog::default());
     let say = |word: &str| {
         let entry = json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"said": word}});
@@ -122,7 +122,7 @@ async fn proxies_do_what_config_entries_say_of_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failures_are_tried_again() {
+async fn retries_after_failures() {
     let catalog = TestCatalog::default();
     catalog.failures.store(7, Ordering::SeqCst);
     let running = Running::start(catalog);
@@ -134,7 +134,7 @@ async fn failures_are_tried_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_others_break_is_mended_within_a_minute() {
+async fn repairs_external_changes_within_a_minute() {
     let running = Running::start(TestCatalog::default());
     running.register(web()).await;
     assert!(running.flush(5).await);
@@ -155,7 +155,7 @@ async fn what_others_break_is_mended_within_a_minute() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn statuses_go_at_once_and_outputs_later() {
+async fn syncs_status_immediately_and_defers_output() {
     let running = Running::start(TestCatalog::default());
     let body = json!({"Name": "c", "TTL": "24h", "Status": "passing"});
     running
@@ -186,7 +186,7 @@ async fn statuses_go_at_once_and_outputs_later() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ttls_expire_in_the_catalog() {
+async fn syncs_ttl_expiry() {
     let running = Running::start(TestCatalog::default());
     running.register(json!({"Name": "web", "Check": {"TTL": "30s", "Status": "passing"}})).await;
     assert!(running.flush(5).await);
@@ -220,7 +220,7 @@ async fn long_critical_services_are_deregistered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_taken_node_name_stops_everything() {
+async fn node_name_conflict_blocks_sync() {
     let catalog = TestCatalog::default();
     let mut other = settings().node;
     other.id = "22222222-2222-2222-2222-222222222222".into();
@@ -241,7 +241,7 @@ async fn a_taken_node_name_stops_everything() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_catalog_that_is_behind_at_the_start_misleads_nobody() {
+async fn converges_despite_stale_catalog_at_startup() {
     let first = Running::start(TestCatalog::default());
     let body = json!({"Name": "web", "Check": {"TTL": "10m"}});
     first.register(body.clone()).await;
@@ -252,22 +252,22 @@ async fn a_catalog_that_is_behind_at_the_start_misleads_nobody() {
     let catalog = Arc::clone(&first.catalog);
     first.end().await;
     let catalog = Arc::into_inner(catalog).unwrap();
-    // The agent comes back with its check critical. The older catalog says the same, the newer one
-    // says passing.
+    // The agent restarts with its check critical. The stale catalog agrees, but the current one has
+    // it passing.
     *catalog.behind.lock().unwrap() = Some(behind);
     let local = Local::open(settings()).unwrap();
     let options = RegisterOptions { source: Source::Api, replace_existing_checks: false };
     local.register_service(ServiceDefinition::decode(&body).unwrap(), options).await.unwrap();
     let second = Running::start_with(local, catalog);
     assert!(second.flush(5).await);
-    // The server has now replayed its log, whether somebody wrote or not.
+    // The server has now replayed its log, whether or not there was a write.
     *second.catalog.behind.lock().unwrap() = None;
     assert_eq!(second.catalog.statuses()[0].1, CheckStatus::Critical);
     second.end().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_sent_when_nothing_differs() {
+async fn sends_nothing_when_in_sync() {
     let running = Running::start(TestCatalog::default());
     running.register(web()).await;
     assert!(running.flush(5).await);
@@ -281,7 +281,7 @@ async fn nothing_is_sent_when_nothing_differs() {
 }
 
 #[test]
-fn waits_grow_and_are_bounded() {
+fn backoff_grows_and_is_bounded() {
     let wait = |failures| retry_after(failures, 1.0);
     assert_eq!(wait(0), Duration::from_millis(250));
     assert_eq!(wait(2), Duration::from_secs(1));
@@ -289,7 +289,7 @@ fn waits_grow_and_are_bounded() {
     assert!(retry_after(5, 0.0) >= RETRY);
 }
 
-/// An agent in the partition `ops`, and a catalog without that partition.
+/// Starts an agent in partition `ops`, which the catalog lacks.
 fn elsewhere() -> Running {
     let mut settings = settings();
     settings.node.partition = "ops".into();
@@ -304,7 +304,7 @@ fn create_partition() -> Command {
 }
 
 #[tokio::test(start_paused = true)]
-async fn everything_is_registered_when_the_partition_comes() {
+async fn syncs_once_partition_is_created() {
     let running = elsewhere();
     running.register(web()).await;
     assert!(!running.flush(60).await);
@@ -317,7 +317,7 @@ async fn everything_is_registered_when_the_partition_comes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_id_in_two_namespaces_is_two_instances_in_the_catalog() {
+async fn syncs_same_id_in_two_namespaces() {
     let running = elsewhere();
     running.catalog.write(create_partition());
     let team = Namespace { name: "team".into(), ..Namespace::builtin("ops") };
@@ -344,7 +344,7 @@ async fn one_id_in_two_namespaces_is_two_instances_in_the_catalog() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_namespace_that_is_missing_holds_up_only_its_own() {
+async fn missing_namespace_does_not_block_others() {
     let running = Running::start(TestCatalog::default());
     let mut in_team = web();
     in_team["Namespace"] = json!("team");

@@ -12,7 +12,7 @@ fn published_checks(local: &Local) -> Vec<(String, String)> {
 }
 
 #[tokio::test]
-async fn stored_rows_with_reserved_ids_load_but_neither_reach_the_catalog_nor_block_maintenance() {
+async fn stored_reserved_ids_are_loaded_but_not_synced() {
     let dir = TestDir::new();
     let mut changes = Vec::new();
     let checks = ["serfHealth", "_node_maintenance"].map(|id| json!({"CheckID": id, "TTL": "1h"}));
@@ -48,7 +48,7 @@ async fn stored_rows_with_reserved_ids_load_but_neither_reach_the_catalog_nor_bl
 }
 
 #[tokio::test]
-async fn a_sidecar_gets_none_of_the_named_ports() {
+async fn sidecar_port_avoids_named_ports() {
     let local = memory();
     let ports = |first: u16| json!([{"Name": "a", "Port": first, "Default": true}, {"Name": "b", "Port": first + 1}]);
     register(&local, json!({"Name": "db", "Ports": ports(21_000)})).await.unwrap();

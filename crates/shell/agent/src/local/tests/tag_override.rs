@@ -39,7 +39,7 @@ fn override_tag(catalog: &TestCatalog, tag: &str) {
 }
 
 #[tokio::test]
-async fn a_registration_writes_its_tags_and_a_later_change_in_the_catalog_wins() {
+async fn latest_tag_writer_wins() {
     let (local, catalog) = (memory(), Arc::default());
     for tag in ["replica", "primary", "primary"] {
         register(&local, pg(tag)).await.unwrap();
@@ -50,7 +50,7 @@ async fn a_registration_writes_its_tags_and_a_later_change_in_the_catalog_wins()
 }
 
 #[tokio::test]
-async fn a_restart_keeps_an_override_but_writes_a_registration_that_was_not_synced() {
+async fn restart_keeps_override_unless_registration_is_unsynced() {
     let (dir, catalog) = (TestDir::new(), Arc::default());
     let local = open(&dir);
     register(&local, pg("replica")).await.unwrap();

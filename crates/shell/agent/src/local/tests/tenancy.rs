@@ -20,7 +20,7 @@ fn keys<V>(map: &std::collections::BTreeMap<RowId, V>) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn one_id_lives_in_two_namespaces_side_by_side() {
+async fn same_id_coexists_in_two_namespaces() {
     let local = memory();
     two_webs(&local).await;
     let all = ["web", "web-sidecar-proxy", "team/web", "team/web-sidecar-proxy"];
@@ -35,7 +35,7 @@ async fn one_id_lives_in_two_namespaces_side_by_side() {
     assert_eq!((health(DEFAULT), health("team")), (CheckStatus::Critical, CheckStatus::Passing));
     assert_eq!(local.status_by_name(ALL_NAMESPACES, "web").len(), 2);
     assert_eq!(local.status_by_name("team", "web").len(), 1);
-    // Each sidecar follows the instance beside it.
+    // Each sidecar aliases the instance in its own namespace.
     let alias = |namespace| {
         let id = RowId::new(namespace, "service:web-sidecar-proxy:2");
         local.checks(namespace)[&id].status.to_string()
@@ -55,7 +55,7 @@ async fn one_id_lives_in_two_namespaces_side_by_side() {
 }
 
 #[tokio::test]
-async fn both_survive_a_restart_each_in_its_file() {
+async fn persists_each_namespace_in_separate_file() {
     let dir = TestDir::new();
     let local = open(&dir);
     two_webs(&local).await;
@@ -79,7 +79,7 @@ async fn both_survive_a_restart_each_in_its_file() {
 }
 
 #[tokio::test]
-async fn checks_of_the_node_are_in_no_namespace_and_count_in_each() {
+async fn node_checks_apply_to_every_namespace() {
     let local = memory();
     two_webs(&local).await;
     let check = json!({"Name": "mem", "TTL": "1h", "Namespace": "team", "Status": "passing"});
@@ -89,14 +89,14 @@ async fn checks_of_the_node_are_in_no_namespace_and_count_in_each() {
     assert_eq!(of_team(&local), 2);
     // A check of the node can be reached from any namespace.
     local.update_ttl("team", "mem", CheckStatus::Warning, "").await.unwrap();
-    // A check of an instance cannot.
+    // A service check is reachable only from its own namespace.
     assert!(local.update_ttl("other", "service:web", CheckStatus::Passing, "").await.is_err());
     local.deregister_check("team", "mem").await.unwrap();
     assert_eq!(of_team(&local), 1);
 }
 
 #[tokio::test]
-async fn a_check_of_the_node_that_was_stored_with_a_namespace_can_be_removed() {
+async fn deregisters_node_check_stored_with_namespace() {
     let dir = TestDir::new();
     let local = open(&dir);
     register_check(&local, json!({"Name": "mem", "TTL": "1h"})).await.unwrap();
@@ -112,7 +112,7 @@ async fn a_check_of_the_node_that_was_stored_with_a_namespace_can_be_removed() {
 }
 
 #[tokio::test]
-async fn a_check_belongs_to_the_instance_of_its_namespace() {
+async fn check_attaches_to_service_in_its_namespace() {
     let local = memory();
     register(&local, json!({"Name": "web", "Namespace": "team"})).await.unwrap();
     let check = |namespace: &str| json!({"Name": "c", "ServiceID": "web", "TTL": "1h", "Namespace": namespace});
@@ -127,7 +127,7 @@ async fn a_check_belongs_to_the_instance_of_its_namespace() {
 }
 
 #[tokio::test]
-async fn a_reload_tells_namespaces_apart() {
+async fn reload_distinguishes_namespaces() {
     let local = memory();
     let definition = |namespace: &str| ServiceDefinition::decode(&web(namespace)).unwrap();
     let both = vec![definition(""), definition("team")];
@@ -145,7 +145,7 @@ fn in_partition(partition: &str, dir: &TestDir) -> Local {
 }
 
 #[tokio::test]
-async fn definitions_name_the_agents_partition_or_none() {
+async fn rejects_definitions_for_other_partitions() {
     let dir = TestDir::new();
     let local = in_partition("ops", &dir);
     let in_body = |partition: &str| json!({"Name": partition, "Partition": partition});

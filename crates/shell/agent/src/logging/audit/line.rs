@@ -1,5 +1,5 @@
-//! What stands in a line, in the form of the official audit log. It never has a secret: no token,
-//! no query string, no body.
+//! Audit events in Consul's format. They omit tokens, query strings and bodies, which may hold
+//! secrets.
 
 use std::net::SocketAddr;
 
@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::AuditLog;
 use crate::system::wall_clock::now;
 
-/// Who sends a request, as far as that is known.
+/// The token identity recorded for a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Auditor {
     accessor: Str,
@@ -19,14 +19,13 @@ pub struct Auditor {
     create_time: Option<Timestamp>,
 }
 
-/// A request that is being answered. When it is dropped, what became of the request is written
-/// down.
+/// Guard for a request in progress. Logs the completion event on drop.
 #[derive(Debug)]
 pub struct Audited {
     log: AuditLog,
     auth: Value,
     request: Value,
-    /// The answer's status; `None` if the client has left before there was one.
+    /// Response status; `None` if the client disconnected first.
     status: Option<u16>,
 }
 
@@ -42,7 +41,7 @@ impl From<&Identity> for Auditor {
 }
 
 impl AuditLog {
-    /// Writes down that a request has begun. `program` and `host` are what the client says.
+    /// Logs the start of a request. `program` and `host` are client-supplied.
     pub fn begin(
         &self,
         who: &Auditor,
@@ -70,7 +69,7 @@ impl AuditLog {
 }
 
 impl Audited {
-    /// The request is answered with this status.
+    /// Sets the response status for the completion event.
     pub const fn end(&mut self, status: u16) {
         self.status = Some(status);
     }

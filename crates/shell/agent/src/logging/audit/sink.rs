@@ -1,5 +1,4 @@
-//! One place where the audit log goes. It holds whole lines only: what a failed write or a crash
-//! left of a line is removed.
+//! A single audit log destination. Partial lines left by a failed write or a crash are removed.
 
 use std::{
     fs::File,
@@ -12,9 +11,10 @@ use config::AuditSink;
 
 use crate::LogFile;
 
-/// The agent's own output. Its file cannot be opened where that is a socket, as under systemd.
+/// Path that selects stdout. It is not opened as a file, which fails if stdout is a socket, as
+/// under systemd.
 const OUTPUT: &str = "/dev/stdout";
-/// How far from the end of a file the start of its last line is looked for, in bytes.
+/// Maximum distance from the end of the file to search for the start of the last line, in bytes.
 const MAX_TORN_BYTES: u64 = 1 << 20;
 
 trait Output: Write + Send {
@@ -37,9 +37,9 @@ impl Output for io::Stdout {
 pub(super) struct Place {
     name: String,
     to: Box<dyn Output>,
-    /// Lines that were lost since the last write that worked.
+    /// Number of lines dropped since the last successful write.
     lost: usize,
-    /// Whether the output ends within a line that could not be removed.
+    /// `true` if the output ends with a partial line that could not be removed.
     is_torn: bool,
 }
 
@@ -52,7 +52,7 @@ impl Place {
         let mut file = LogFile::open(sink.file.clone())?;
         // The agent may be allowed to write the file but not to read it.
         let tail = unterminated_line(&sink.file.path).unwrap_or_default();
-        // Only the start of a JSON object is removed; anything else only gets its line end.
+        // Remove only a partial JSON object; anything else just gets a newline.
         let is_partial = serde_json::from_slice::<serde::de::IgnoredAny>(&tail).is_err();
         let is_removed =
             tail.starts_with(b"{") && is_partial && file.take_back(tail.len() as u64).is_ok();
@@ -62,7 +62,7 @@ impl Place {
         Ok(Self { name, to: Box::new(file), lost: 0, is_torn: !tail.is_empty() && !is_removed })
     }
 
-    /// Writes some lines. Those that fail are lost; the next ones are tried all the same.
+    /// Writes `count` lines. Lines that fail are dropped, and later writes are still attempted.
     pub(super) fn write(&mut self, lines: &str, count: usize) {
         let mut written = 0;
         let Err(error) = self.append(lines.as_bytes(), &mut written) else {
@@ -70,7 +70,7 @@ impl Place {
                 tracing::warn!(
                     sink = self.name,
                     lost = self.lost,
-                    "the audit log is written again"
+                    "audit log writes have resumed"
                 );
                 self.lost = 0;
             }
@@ -79,7 +79,7 @@ impl Place {
         if self.lost == 0 {
             tracing::error!(
                 sink = self.name, %error,
-                "the audit log cannot be written: lines are lost, and requests are answered all the same"
+                "failed to write the audit log; dropping lines while requests are still served"
             );
         }
         let written = &lines.as_bytes()[..written];
@@ -106,7 +106,7 @@ impl Place {
     }
 }
 
-/// The bytes after the last line end of a regular file.
+/// Returns the bytes after the last newline of a regular file.
 fn unterminated_line(path: &Path) -> io::Result<Vec<u8>> {
     let found = path.metadata()?;
     if !found.is_file() {
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_a_full_disk_refuses_are_lost_and_the_next_ones_written() {
+    fn drops_lines_on_full_disk_and_recovers() {
         for (is_append_only, expected) in [(false, "a\nb\ne\n"), (true, "a\nb\ncc\ne\n")] {
             let disk = Disk { is_append_only, ..Disk::default() };
             let to = Box::new(disk.clone());
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_a_crash_tore_is_removed_at_the_next_start() {
+    fn removes_torn_line_on_open() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("audit.json");
         let file = config::LogFile {

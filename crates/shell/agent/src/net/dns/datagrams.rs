@@ -1,5 +1,5 @@
-//! Datagrams on addresses that the machine may have many of: an answer comes from the address that
-//! was asked, since resolvers drop any other (RFC 2181 section 4.1).
+//! UDP sockets that reply from the address at which a query arrived. This matters on multi-homed
+//! hosts, because resolvers drop replies from any other address (RFC 2181 section 4.1).
 
 use std::{
     io::{self, IoSlice, IoSliceMut},
@@ -15,22 +15,22 @@ use nix::{
     },
 };
 
-/// A bound socket that blocks.
+/// A bound, blocking UDP socket.
 #[derive(Debug)]
 pub(crate) struct Datagrams {
     socket: UdpSocket,
-    /// Bound to all addresses of the machine, so that the system has to tell which one was asked.
+    /// `true` if bound to a wildcard address, which requires packet info to learn the destination.
     everywhere: bool,
 }
 
-/// Who asked, and where.
+/// Source and local destination address of a query.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Client {
     pub(super) address: SocketAddr,
     asked: Option<Asked>,
 }
 
-/// The address that was asked, as the system told it.
+/// Local destination address, from the packet info.
 #[derive(Clone, Copy, Debug)]
 enum Asked {
     V4(in_addr),
@@ -38,26 +38,24 @@ enum Asked {
 }
 
 impl Datagrams {
-    /// # Errors
-    /// When the system does not tell which address was asked.
+    /// Wraps `socket`, enabling packet info if it is bound to a wildcard address.
     pub(super) fn new(socket: UdpSocket) -> io::Result<Self> {
         let address = socket.local_addr()?;
         let everywhere = address.ip().is_unspecified();
         if everywhere && address.is_ipv4() {
             setsockopt(&socket, sockopt::Ipv4PacketInfo, &true)?;
         } else if everywhere {
-            // Tells of IPv4 too, by addresses that are mapped into IPv6.
+            // Also covers IPv4, as IPv4-mapped addresses.
             setsockopt(&socket, sockopt::Ipv6RecvPacketInfo, &true)?;
         }
         Ok(Self { socket, everywhere })
     }
 
-    /// The socket itself, for its options.
     pub(super) const fn socket(&self) -> &UdpSocket {
         &self.socket
     }
 
-    /// The next datagram: its length in `buffer`, and who sent it.
+    /// Receives a datagram into `buffer`. Returns its length and sender.
     pub(super) fn receive(&self, buffer: &mut [u8]) -> io::Result<(usize, Client)> {
         if !self.everywhere {
             let (length, address) = self.socket.recv_from(buffer)?;
@@ -76,16 +74,16 @@ impl Datagrams {
             _ => None,
         });
         let address = received.address.as_ref().and_then(socket_address);
-        let address = address.ok_or_else(|| io::Error::other("a datagram without a sender"))?;
+        let address = address.ok_or_else(|| io::Error::other("datagram has no source address"))?;
         Ok((received.bytes, Client { address, asked }))
     }
 
-    /// Answers from the address that was asked.
+    /// Sends a reply from the address at which the query arrived.
     pub(super) fn send(&self, reply: &[u8], client: &Client) -> io::Result<()> {
         let sent = client.asked.map(|asked| self.send_from(asked, reply, client.address));
         match sent {
             Some(Ok(_)) => Ok(()),
-            // An address that many machines share cannot be a sender's, such as a broadcast one.
+            // Broadcast and multicast addresses cannot be used as a source.
             Some(Err(_)) | None => self.socket.send_to(reply, client.address).map(|_| ()),
         }
     }
@@ -103,8 +101,8 @@ impl Datagrams {
                 send(ControlMessage::Ipv4PacketInfo(&info))
             }
             Asked::V6(ipi6_addr, interface) => {
-                // Only link-local addresses need their interface. For others the routing table
-                // chooses the way back.
+                // Only link-local addresses need the interface; otherwise the routing table
+                // decides.
                 let is_local = Ipv6Addr::from(ipi6_addr.s6_addr).is_unicast_link_local();
                 let ipi6_ifindex = if is_local { interface } else { 0 };
                 send(ControlMessage::Ipv6PacketInfo(&in6_pktinfo { ipi6_addr, ipi6_ifindex }))
@@ -113,7 +111,7 @@ impl Datagrams {
     }
 }
 
-/// Shown as people know it: an IPv4 client of a socket for both families is one of IPv4.
+/// Formats IPv4-mapped addresses as IPv4.
 impl std::fmt::Display for Client {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let ip: IpAddr = self.address.ip().to_canonical();

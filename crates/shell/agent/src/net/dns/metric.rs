@@ -7,8 +7,8 @@ const HEADER: usize = 12;
 /// The response code for a name outside our domains when there are no recursors.
 const REFUSED: u8 = 5;
 
-/// `dns.ptr_query` for names below `arpa.`, `dns.domain_query` for those in our domains, and `None`
-/// for all others, as in Consul.
+/// Returns `dns.ptr_query` for names under `arpa.`, `dns.domain_query` for our domains and `None`
+/// otherwise, as in Consul.
 pub(super) fn name_of(packet: &[u8], step: &Step) -> Option<&'static str> {
     let is_ours = match step {
         Step::Ignore => return None,
@@ -22,7 +22,7 @@ pub(super) fn name_of(packet: &[u8], step: &Step) -> Option<&'static str> {
     }
 }
 
-/// The top-level label of the first question's name.
+/// Returns the top-level label of the first question's name.
 fn last_label(packet: &[u8]) -> Option<&[u8]> {
     let (mut rest, mut last) = (packet.get(HEADER..)?, None);
     while let (length @ 1..64, after) = rest.split_first()? {
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn queries_are_told_apart_by_their_domain() {
+    fn selects_metric_by_domain() {
         let name = |name: &[u8], code: u8| {
             name_of(&[&[0; HEADER], name].concat(), &Step::Reply(vec![0, 0, 0x80, code]))
         };

@@ -1,5 +1,4 @@
-//! Asking recursors: about names outside our domains, and about names to which our own answers
-//! refer.
+//! Recursor queries, for names outside our domains and for external names in our answers.
 
 use std::{
     io,
@@ -22,12 +21,13 @@ use tokio::{
 
 use super::{Sender, Shared, framing::framed};
 
-/// How long a recursor may take when `recursor_timeout` is 0.
+/// Timeout used when `recursor_timeout` is 0.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Size of the largest datagram, in bytes.
 const MAX_PACKET: usize = 65_535;
 
-/// The reply when recursors have too much to do: SERVFAIL, so that the client tries another server.
+/// Returns SERVFAIL for use when the recursion limit is reached, so that the client tries another
+/// server.
 pub(super) fn busy(step: &Step) -> Option<Vec<u8>> {
     match step {
         Step::Forward(request) => recurse::failed(request),
@@ -36,8 +36,8 @@ pub(super) fn busy(step: &Step) -> Option<Vec<u8>> {
     }
 }
 
-/// Carries out a step with the recursors' help, and returns the reply. `packet` is the client's
-/// question. The caller holds a permit of [`Shared::recursion`].
+/// Completes a step through the recursors and returns the reply. `packet` is the client's query.
+/// The caller holds a permit from [`Shared::recursion`].
 pub(super) async fn complete(
     shared: &Shared,
     step: Step,
@@ -56,7 +56,7 @@ pub(super) async fn complete(
     }
 }
 
-/// The first answer of a recursor, for the client; SERVFAIL when none has any.
+/// Relays the first recursor answer, or returns SERVFAIL if all fail.
 async fn forward(
     zone: &Zone,
     request: &Request,
@@ -73,7 +73,7 @@ async fn forward(
     recurse::failed(request)
 }
 
-/// Asks recursors about several names at once. Names that nobody knows are left out of the answer.
+/// Resolves several names concurrently. Unresolvable names yield no records.
 async fn resolve(zone: &Zone, unfinished: &Unfinished) -> Resolved {
     let lookups = unfinished.names.iter().map(async |name| {
         let records: Vec<Record> = addresses(zone, name, unfinished.kind).await;
@@ -93,7 +93,7 @@ async fn addresses(zone: &Zone, name: &dns::DomainName, kind: dns::RecordType) -
     Vec::new()
 }
 
-/// The recursors in the order in which they are to be asked.
+/// Returns the recursors in the order given by the strategy.
 fn order(zone: &Zone) -> Vec<SocketAddr> {
     let config = zone.config();
     let mut recursors = config.recursors.clone();
@@ -103,7 +103,7 @@ fn order(zone: &Zone) -> Vec<SocketAddr> {
     recursors
 }
 
-/// The answer of one recursor, if it comes in time.
+/// Queries one recursor. Returns `None` on failure or timeout.
 async fn ask(
     zone: &Zone,
     outgoing: &Outgoing,
@@ -135,7 +135,7 @@ async fn by_udp(outgoing: &Outgoing, recursor: SocketAddr) -> io::Result<Option<
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
         SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
     };
-    // A fresh port and a random id for each question make forged answers hard (RFC 5452).
+    // A fresh port and a random ID per query make spoofing harder (RFC 5452).
     let socket = UdpSocket::bind(any).await?;
     socket.connect(recursor).await?;
     socket.send(outgoing.packet()).await?;

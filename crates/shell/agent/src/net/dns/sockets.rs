@@ -1,5 +1,5 @@
-//! Binding: for each address one TCP listener, and as many UDP sockets as there are cores. The
-//! system distributes clients between them (SO_REUSEPORT).
+//! Binds one TCP listener per address and one UDP socket per core. The kernel balances clients
+//! across the UDP sockets (`SO_REUSEPORT`).
 
 use std::{
     io,
@@ -13,10 +13,9 @@ use socket2::{Protocol, Type};
 use super::datagrams::Datagrams;
 use crate::net::bind;
 
-/// How long a thread waits for a packet before it looks whether it should end, in case nothing woke
-/// it.
+/// Read timeout after which a thread checks for shutdown, in case it was not woken.
 const LOOK_UP: Duration = Duration::from_secs(1);
-/// Number of attempts to find a port that is free for both UDP and TCP, when any port will do.
+/// Number of attempts to find an ephemeral port that is free for both UDP and TCP.
 const ATTEMPTS: u32 = 16;
 
 /// The bound sockets of the DNS listener.

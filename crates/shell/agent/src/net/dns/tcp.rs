@@ -1,4 +1,4 @@
-//! DNS over TCP: messages one after the other, each after its length (RFC 7766).
+//! DNS over TCP: sequential, length-prefixed messages (RFC 7766).
 
 use std::{
     io,
@@ -19,15 +19,15 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use super::{Sender, Shared, framing::framed, recursors};
 use crate::Connections;
 
-/// Number of connections to one listener. Further ones wait to be accepted.
+/// Maximum number of connections per listener. Further ones wait in the backlog.
 const MAX_CONNECTIONS: usize = 1_024;
-/// Number of these connections that one client address may have.
+/// Maximum number of connections per client address.
 const PER_CLIENT: usize = 256;
-/// How long a client may be silent between questions.
+/// Idle timeout between queries.
 const IDLE: Duration = Duration::from_secs(8);
-/// How long a client may take to send the rest of a message, or to receive an answer.
+/// Timeout for reading a message body or writing a response.
 const MESSAGE: Duration = Duration::from_secs(2);
-/// Pause after an error of the listener.
+/// Delay after an accept error.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Accepts connections until `stopping`.
@@ -58,7 +58,7 @@ async fn accept(
         match listener.accept().await {
             Ok((stream, client)) => {
                 let Some(seat) = connections.take(client.ip(), PER_CLIENT) else {
-                    tracing::debug!(%client, "DNS connection dropped: too many of this client");
+                    tracing::debug!(%client, "DNS connection dropped: per-client connection limit reached");
                     continue;
                 };
                 let (shared, stopping) = (Arc::clone(shared), stopping.clone());
@@ -99,7 +99,7 @@ async fn connection(shared: &Shared, mut stream: TcpStream, address: IpAddr) -> 
                 None => recursors::busy(&step),
             },
         };
-        // The packet was no question: it gets no answer, and the connection is closed.
+        // The packet was not a query: close the connection without a response.
         let Some(reply) = reply else { return Ok(()) };
         timeout(MESSAGE, stream.write_all(&framed(&reply)?)).await??;
     }

@@ -1,4 +1,4 @@
-//! Real sockets on loopback around a store in memory.
+//! DNS listener tests with loopback sockets and an in-memory store.
 
 use std::{
     collections::BTreeMap,
@@ -46,7 +46,7 @@ fn settings(recursors: &[SocketAddr]) -> Settings {
     }
 }
 
-/// A node with a service of its own and one whose address is a host name.
+/// Returns a store with one node and two services, addressed by IP and by host name.
 fn store() -> Arc<Store> {
     let mut store = Store::default();
     for (index, (name, address)) in [(2, ("web", "10.1.0.1")), (3, ("ext", "db.example.com"))] {
@@ -67,7 +67,7 @@ fn store() -> Arc<Store> {
     Arc::new(store)
 }
 
-/// A store that everybody may ask.
+/// A source without ACLs.
 struct Stored(Arc<Store>);
 
 impl<Q: StoreQuery> TryLookup<Q> for Stored {
@@ -108,14 +108,14 @@ impl Running {
 }
 
 #[tokio::test]
-async fn an_answer_comes_from_the_address_that_was_asked() {
+async fn replies_from_queried_address() {
     let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
     let sockets = DnsSockets::bind(&[(Ipv4Addr::UNSPECIFIED, 0).into()]).unwrap();
     let port = sockets.tcp[0].local_addr().unwrap().port();
     let dns = serve_answers(sockets, Box::new(Stored(store())), settings(&[]), &tasks, &stopping)
         .unwrap();
     let packet = question("web.service.consul", RecordType::A);
-    // The client's socket is connected: it receives nothing from elsewhere.
+    // The client's socket is connected, so it drops replies from other addresses.
     for asked in [Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 2)] {
         assert_eq!(addresses(&udp((asked, port).into(), &packet).await), ["10.1.0.1"]);
     }
@@ -165,7 +165,7 @@ fn addresses(reply: &[u8]) -> Vec<String> {
     records.iter().map(|record| value(&record.data)).collect()
 }
 
-/// The answer of a recursor with `rcode`: one address, `192.0.2.7`.
+/// Builds a recursor's response with `rcode`. On success it holds the address `192.0.2.7`.
 fn answer(question: &[u8], rcode: u8) -> Vec<u8> {
     let mut reply = question.to_vec();
     reply[2] |= 0x80;
@@ -194,7 +194,7 @@ async fn recursor(rcode: u8) -> SocketAddr {
     address
 }
 
-/// A recursor that receives questions and never answers.
+/// Binds a recursor that never responds.
 async fn silent() -> (UdpSocket, SocketAddr) {
     let socket = UdpSocket::bind(LOOPBACK).await.unwrap();
     let address = socket.local_addr().unwrap();
@@ -216,7 +216,7 @@ async fn answers_by_udp_and_by_tcp() {
     stream.write_all(&both).await.unwrap();
     assert_eq!(addresses(&tcp(&mut stream).await), ["10.1.0.1"]);
     assert_eq!(rcode(&tcp(&mut stream).await), 3);
-    // A message that is no question ends the connection.
+    // A message that is not a query closes the connection.
     stream.write_all(&framing::framed(b"x").unwrap()).await.unwrap();
     assert_eq!(timeout(PATIENCE, stream.read(&mut [0])).await.unwrap().unwrap(), 0);
     running.stop().await;
@@ -237,7 +237,7 @@ async fn a_reload_changes_answers() {
 }
 
 #[tokio::test]
-async fn recursors_are_asked_in_turn() {
+async fn tries_recursors_in_order() {
     let (_kept, silent) = silent().await;
     let running = start(&[recursor(2).await, silent, recursor(0).await]);
     let packet = question("example.com", RecordType::A);
@@ -255,7 +255,7 @@ async fn recursors_are_asked_in_turn() {
 }
 
 #[tokio::test]
-async fn questions_by_tcp_go_on_by_tcp() {
+async fn forwards_tcp_queries_over_tcp() {
     let listener = TcpListener::bind(LOOPBACK).await.unwrap();
     let running = start(&[listener.local_addr().unwrap()]);
     tokio::spawn(async move {
@@ -279,7 +279,7 @@ async fn host_names_of_services_are_resolved() {
 }
 
 #[tokio::test]
-async fn a_port_in_use_is_named() {
+async fn bind_error_names_transport_and_address() {
     let running = start(&[]);
     let error = DnsSockets::bind(&[running.address]).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::AddrInUse);

@@ -1,5 +1,5 @@
-//! UDP: a thread for each socket receives, answers and sends; only what needs recursors becomes a
-//! task.
+//! DNS over UDP. One thread per socket answers queries inline; only recursive queries are spawned
+//! as tasks.
 
 use std::{
     io,
@@ -23,7 +23,7 @@ use super::{
 
 /// Size of the largest datagram, in bytes.
 const MAX_PACKET: usize = 65_535;
-/// Pause after an error, which may last.
+/// Delay after a receive error, which may be persistent.
 const PAUSE: Duration = Duration::from_millis(100);
 
 struct Worker {
@@ -48,7 +48,7 @@ pub(super) fn serve(
             socket: Arc::clone(socket),
             tasks: tasks.clone(),
             runtime: Handle::current(),
-            // A token for each thread: asking it touches no memory that other threads use.
+            // A token per thread avoids contention when polling for cancellation.
             stopping: stopping.child_token(),
         };
         let counted = tasks.token();
@@ -61,8 +61,8 @@ pub(super) fn serve(
     tasks.spawn(async move {
         stopping.cancelled().await;
         for socket in sockets {
-            // Wakes the thread that is receiving. The call returns an error, because the socket is
-            // not connected; it works all the same.
+            // Wakes the receiving thread. This works although the call fails on an unconnected
+            // socket.
             let _ = SockRef::from(socket.socket()).shutdown(Shutdown::Both);
         }
     });
@@ -94,15 +94,15 @@ impl Worker {
     }
 
     fn packet(&self, packet: &[u8], client: &Client) {
-        // Packets come from strangers, and this thread serves all clients: if a packet finds a bug
-        // that panics, the thread must go on.
+        // Packets are untrusted input and this thread serves many clients, so it must survive a
+        // panic.
         let step = catch_unwind(AssertUnwindSafe(|| self.shared.step(packet, sender(client))));
         match step {
             Ok(Step::Reply(reply)) => send(&self.socket, &reply, client),
             Ok(Step::Ignore) => {}
             Ok(step) => self.recurse(step, packet.to_vec(), *client),
             Err(_) => {
-                tracing::error!(%client, "a DNS question could not be answered: please report it")
+                tracing::error!(%client, "panic while handling a DNS query; please report this bug")
             }
         }
     }
@@ -137,7 +137,7 @@ fn send(socket: &Datagrams, reply: &[u8], client: &Client) {
     }
 }
 
-/// Whether the error only says that no packet came.
+/// Returns `true` if the error only means that no packet arrived.
 fn is_idle(error: &io::Error) -> bool {
     use io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
     matches!(error.kind(), Interrupted | TimedOut | WouldBlock)

@@ -1,4 +1,4 @@
-//! Finding out who asks does not wait for a pause between writes.
+//! Token resolution is not starved by continuous writes.
 
 use model::{Caller, Secret};
 use product_tests::poll::PATIENCE;
@@ -8,7 +8,7 @@ use tokio::{task::spawn_blocking, time::timeout};
 use super::{closed, write};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_token_with_long_rules_is_found_while_others_write_all_the_time() {
+async fn resolves_large_token_under_continuous_writes() {
     let rule = |number| format!("service \"web-{number}\" {{ policy = \"read\" }}\n");
     let agent = closed(&(0..5_000).map(rule).collect::<String>()).await;
     let writing = async {

@@ -1,4 +1,4 @@
-//! Every gRPC method with each token: only the secrets of a peering count there.
+//! Every gRPC method with every token: only peering secrets grant access.
 
 use std::fs;
 
@@ -21,7 +21,7 @@ use wire_grpc::PeerStreamServiceClient;
 use super::{EVERYTHING, TOKENS, closed};
 use crate::peering;
 
-/// The names of all methods that code is generated for.
+/// Returns the names of all methods declared in the proto files.
 fn methods() -> Vec<String> {
     let files =
         fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../pure/wire/proto")).unwrap();
@@ -37,7 +37,7 @@ async fn channel(agent: &Agent) -> Channel {
     Endpoint::from_shared(address).unwrap().connect().await.unwrap()
 }
 
-/// Somebody who calls about one peering, with a token of access control.
+/// A gRPC client for one peering that sends an ACL token.
 struct Dialer {
     client: PeerStreamServiceClient<Channel>,
     peer_id: String,
@@ -69,7 +69,7 @@ impl Dialer {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_method_takes_the_secret_of_a_peering_and_no_token_in_its_place() {
+async fn methods_require_peering_secret_not_acl_token() {
     let (agent, methods) = (closed(EVERYTHING).await, methods());
     assert!(!methods.is_empty());
     for method in methods {
@@ -78,7 +78,7 @@ async fn every_method_takes_the_secret_of_a_peering_and_no_token_in_its_place() 
             let client = PeerStreamServiceClient::new(channel(&agent).await);
             let mut dialer = Dialer { client, peer_id: made.peer_id, token };
             let secret = made.establishment_secret.expose();
-            // First with the token in the place of the secret, then with the secret.
+            // Try the ACL token as the secret first, then the real secret.
             let refusals = match &*method {
                 "ExchangeSecret" => {
                     [dialer.exchange(token).await.err(), dialer.exchange(secret).await.err()]
@@ -87,7 +87,7 @@ async fn every_method_takes_the_secret_of_a_peering_and_no_token_in_its_place() 
                     let secret = dialer.exchange(secret).await.unwrap();
                     [dialer.open(token).await.err(), dialer.open(&secret).await.err()]
                 }
-                _ => panic!("say here who may call {method}"),
+                _ => panic!("add an authorization case for {method}"),
             };
             assert_eq!(refusals, [Some(Code::PermissionDenied), None], "{method} as {token:?}");
         }
@@ -96,7 +96,7 @@ async fn every_method_takes_the_secret_of_a_peering_and_no_token_in_its_place() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_other_services_of_official_builds_are_not_served() {
+async fn other_consul_grpc_services_are_unimplemented() {
     let agent = closed(EVERYTHING).await;
     for path in [
         "/hashicorp.consul.acl.ACLService/Login",

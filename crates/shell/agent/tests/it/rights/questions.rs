@@ -1,4 +1,4 @@
-//! Every kind of DNS question, with each token as the agent's own for DNS.
+//! Every kind of DNS question, with each token as the agent's DNS token.
 
 use agent::Agent;
 use config::OwnToken;
@@ -27,11 +27,12 @@ const NXDOMAIN: Reply = (3, 0, 0);
 const NOTIMP: Reply = (4, 0, 0);
 const REFUSED: Reply = (5, 0, 0);
 
-/// A question, and the replies: with the right, without it, and with an unknown token.
+/// A question and its expected replies: with permission, without it, and with an unknown token.
 type Row = (&'static str, RecordType, [Reply; 3]);
 const GUARDED: [Reply; 3] = [ONE, NXDOMAIN, SERVFAIL];
 
-/// Makes a table and an exhaustive match of the same rows: a kind without a row does not compile.
+/// Generates a table and an exhaustive match from the same rows, so a kind without a row does not
+/// compile.
 macro_rules! kinds {
     ($($kind:ident => $row:expr,)*) => {
         const KINDS: &[Row] = &[$($row),*];
@@ -94,7 +95,7 @@ async fn fill(agent: &Agent) {
         "Listeners": [{"Port": 83, "Protocol": "tcp", "Services": [{"Name": "web"}]}]});
     let tenancy = json!({"partition": "default", "namespace": "default"});
     write(agent, json!({"ConfigPut": {"tenancy": tenancy, "entry": entry, "cas": null}})).await;
-    // The server itself comes into the catalog a moment after its start.
+    // The server registers itself in the catalog shortly after startup.
     let deadline = Instant::now() + PATIENCE;
     while ask(agent, "management", "consul", Ns).await == EMPTY {
         assert!(Instant::now() < deadline, "the zone never got its server");
@@ -121,7 +122,7 @@ fn each_row_asks_a_question_of_its_kind() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_question_is_answered_by_the_rights_of_the_agents_token() {
+async fn dns_answers_follow_agent_token_permissions() {
     let right = r#"node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }"#;
     let agent = closed(right).await;
     fill(&agent).await;
@@ -140,7 +141,7 @@ async fn every_question_is_answered_by_the_rights_of_the_agents_token() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    // In the other partition it is the other way round.
+    // In the other partition, the results are reversed.
     for (token, expected) in [("wrong-partition", ONE), ("right", NXDOMAIN)] {
         assert_eq!(ask(&agent, token, "web.service.other.ap.consul", A).await, expected, "{token}");
     }

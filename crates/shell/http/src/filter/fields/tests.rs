@@ -1,4 +1,4 @@
-//! Expressions over rows, and that the tables name what the rows have.
+//! Tests that the selector tables work in expressions and match the serialized types.
 
 mod names;
 
@@ -29,7 +29,7 @@ fn is(expression: &str, row: &impl serde::Serialize, fields: &'static [Field]) -
 }
 
 #[test]
-fn rows_are_asked_by_their_json_names() {
+fn selectors_use_json_field_names() {
     assert!(is("Node == `web-1` and Meta.rack == 7", &node(), NODE));
     assert!(is(r#"v1 in Tags and Meta["a b"] == c and Port == 80"#, &service(), NODE_SERVICE));
     let row = ServiceNode::new(&node(), &service());
@@ -39,7 +39,7 @@ fn rows_are_asked_by_their_json_names() {
 }
 
 #[test]
-fn checks_are_asked_through_their_list() {
+fn selectors_match_any_check_in_list() {
     let mut check = HealthCheck::new("web-1".into(), "alive".into());
     check.status = "passing".into();
     let row = CheckServiceNode {
@@ -53,12 +53,12 @@ fn checks_are_asked_through_their_list() {
 }
 
 #[test]
-fn what_a_row_lacks_is_an_error() {
+fn rejects_unknown_selector() {
     let error = Filter::new("ServiceMeta.x == 1", NODE).unwrap_err().to_string();
     assert!(error.starts_with("Failed to create boolean expression evaluator"), "{error}");
 }
 
-/// The JSON names of a row are those of its table, but for those that no expression may name.
+/// Asserts that the JSON fields of `row` are exactly those in `table` plus the excluded ones.
 fn is_complete(row: &impl serde::Serialize, table: &[Field], unnamed: &[&str]) {
     let mut named: Vec<&str> = table.iter().map(|field| field.name).collect();
     named.extend(unnamed);
@@ -69,8 +69,8 @@ fn is_complete(row: &impl serde::Serialize, table: &[Field], unnamed: &[&str]) {
 }
 
 #[test]
-fn a_field_that_a_row_gains_is_in_the_table_too() {
-    // Official builds cannot filter by these either.
+fn tables_cover_all_serialized_fields() {
+    // Consul cannot filter by these either.
     const UNNAMED: [&str; 3] = ["CreateIndex", "ModifyIndex", "Locality"];
     let (node, service) = (node(), service());
     is_complete(&node, NODE, &UNNAMED);

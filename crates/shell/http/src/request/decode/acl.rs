@@ -1,5 +1,5 @@
-//! The bodies of writes to `/v1/acl/…`. Fields that come with an answer are ignored, so that a
-//! client may change an answer and send it back.
+//! Request bodies for `/v1/acl/…`. Response-only fields are ignored, so that a client can modify an
+//! object it has read and send it back.
 
 use model::{
     Secret, Str, Tenancy, Timestamp,
@@ -15,10 +15,10 @@ use syntax::{
     gotime,
 };
 
-/// Fields that every object has in answers.
+/// Response-only fields common to all ACL objects.
 const ANSWERED: [&str; 3] = ["Hash", "CreateIndex", "ModifyIndex"];
 
-/// An object, and the partition and namespace that its body names.
+/// An object with the partition and namespace given in its body.
 #[derive(Debug)]
 pub(crate) struct Placed<T> {
     pub(crate) object: T,
@@ -55,7 +55,7 @@ pub(crate) fn role(fields: &mut Fields<'_, '_>) -> Placed<Role> {
     })
 }
 
-/// A token with the span for which it is to be good, and the text of the instant at which it ends.
+/// A token with its TTL and its unparsed expiration time.
 #[derive(Debug)]
 pub(crate) struct TokenBody {
     pub(crate) token: Token,
@@ -64,12 +64,12 @@ pub(crate) struct TokenBody {
 }
 
 impl TokenBody {
-    /// The token with its end.
+    /// Returns the token with its expiration time set, and the TTL.
     ///
     /// # Errors
-    /// When the text is no instant.
+    /// Fails if the expiration time is not in RFC 3339 format.
     pub(crate) fn ending(self) -> Result<(Token, GoDuration), String> {
-        // Go's zero time stands for none.
+        // Go's zero time means no expiration.
         let end = match &*self.end {
             "" | "0001-01-01T00:00:00Z" => None,
             text => Some(gotime::parse_rfc3339(text).map_err(|error| error.to_string())?),
@@ -79,7 +79,7 @@ impl TokenBody {
 }
 
 pub(crate) fn token(fields: &mut Fields<'_, '_>) -> Placed<TokenBody> {
-    // An unset variable must not make a token that never expires.
+    // An unset shell variable must not produce a token that never expires.
     fields.reject_empty("ExpirationTTL");
     fields.reject_empty("ExpirationTime");
     Placed::read(fields, |fields| {
@@ -154,13 +154,13 @@ fn links(fields: &mut Fields<'_, '_>, name: &'static str) -> Vec<Link> {
     fields.objects(name, |fields| Link { id: fields.text("ID"), name: fields.text("Name") })
 }
 
-/// Variables of a template. Those that no template knows are left out.
+/// Reads template variables, ignoring unknown ones.
 fn variables(fields: &mut Fields<'_, '_>, name: &'static str) -> Option<TemplateVariables> {
     let (_, value) = fields.take(name)?;
     Some(variables_of(value))
 }
 
-/// The variables in an object.
+/// Extracts the template variables from a JSON object.
 pub(crate) fn variables_of(value: &Value) -> TemplateVariables {
     let mut pairs = value.as_object().into_iter().flatten();
     let name = pairs.find(|(key, _)| is_spelling_of(key, "Name")).map(|(_, value)| value);

@@ -8,7 +8,7 @@ use crate::{
     request::{read_options::require_own, tenancy::InBody},
 };
 
-/// Where a node is, as a client tells it.
+/// A node's network coordinate, as submitted by a client.
 #[derive(Debug)]
 pub(crate) struct Body {
     datacenter: Str,
@@ -39,7 +39,7 @@ fn coordinate(fields: &mut Fields<'_, '_>) -> Coordinate {
 }
 
 impl Body {
-    /// The row, in the partition that the request names.
+    /// Validates the body and resolves its partition.
     pub(crate) fn accept(
         self,
         datacenter: &str,

@@ -6,7 +6,6 @@ use syntax::decoder::Fields;
 use super::Place;
 use crate::{error::Failure, request::tenancy::InBody};
 
-/// What is to be removed.
 #[derive(Debug)]
 pub(crate) struct Body {
     place: Place,
@@ -16,7 +15,7 @@ pub(crate) struct Body {
 }
 
 pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
-    // Clients send the node's address as well; the official build does not look at it.
+    // Clients also send the node's address, which Consul ignores.
     fields.ignore(&["Address"]);
     Body {
         place: Place::read(fields),
@@ -27,9 +26,8 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
 }
 
 impl Body {
-    /// The content of the command. Refuses rows that a client may not remove, such as imported
-    /// ones. `tenancy` finds partition and namespace from what the body and the rest of the request
-    /// say.
+    /// Validates the body and builds the deregistration. Imported data cannot be removed. `tenancy`
+    /// resolves the partition and namespace from the body and the rest of the request.
     pub(crate) fn accept(
         self,
         datacenter: &str,

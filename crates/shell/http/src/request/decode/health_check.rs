@@ -7,7 +7,7 @@ use model::{
 use serde_json::{Map, Value};
 use syntax::decoder::Fields;
 
-/// Reads one check. Its partition and namespace may be empty: then they are those of the request.
+/// Reads one check. An empty partition or namespace defaults to that of the request.
 pub(crate) fn read(fields: &mut Fields<'_, '_>) -> HealthCheck {
     fields.ignore(&["PeerName", "CreateIndex", "ModifyIndex"]);
     let mut check = HealthCheck::new(fields.text("Node"), fields.text("CheckID"));
@@ -33,10 +33,10 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> HealthCheck {
     check
 }
 
-/// What an external agent needs to run the check: only the fields that are set, with durations as
-/// text.
+/// Reads the definition that an external agent needs to run the check. Keeps only fields that are
+/// set, with durations as strings.
 fn read_definition(fields: &mut Fields<'_, '_>) -> Map<String, Value> {
-    // Official clients send these fields, but no answer shows them.
+    // Consul's clients send this field, but responses never include it.
     fields.ignore(&["OutputMaxSize"]);
     let mut definition = Map::new();
     for name in ["HTTP", "TLSServerName"] {

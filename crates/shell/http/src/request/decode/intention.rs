@@ -11,27 +11,24 @@ use syntax::decoder::Fields;
 
 use crate::{error::Failure, request::tenancy::Place};
 
-/// One intention as a client writes it.
+/// An intention as submitted by a client.
 #[derive(Debug)]
 pub(crate) struct Body {
-    /// The caller.
     pub(crate) source: Str,
-    /// The peer that the caller lives in; empty for this cluster.
+    /// The source's peer; empty for the local cluster.
     pub(crate) peer: Str,
-    /// The called service.
     pub(crate) destination: Str,
-    /// Free pairs.
     pub(crate) meta: BTreeMap<Str, Str>,
-    /// Whether it has a JWT requirement, which only a config entry can change.
+    /// Set if the body has a JWT requirement, which only a config entry can change.
     pub(crate) has_jwt: bool,
-    /// The remaining fields, as a config entry writes them.
+    /// The remaining fields, under their config entry names.
     rest: Map<String, Value>,
     source_place: (Str, Str),
     destination_place: (Str, Str),
 }
 
 pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
-    // These fields come with an answer, which a client may change and send back.
+    // Response-only fields, which a client may send back.
     fields.ignore(&["ID", "Precedence", "CreatedAt", "UpdatedAt", "Hash"]);
     fields.ignore(&["CreateIndex", "ModifyIndex", "DefaultAddr", "DefaultPort"]);
     let has_jwt = fields
@@ -66,13 +63,13 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
 }
 
 impl Body {
-    /// Partition and namespace of the caller, with their places.
+    /// Returns the source's partition and namespace, each with the body field it came from.
     pub(crate) fn source_parts(&self) -> [(Place, &str); 2] {
         let (partition, namespace) = &self.source_place;
         [(Place::Body("SourcePartition"), partition), (Place::Body("SourceNS"), namespace)]
     }
 
-    /// Partition and namespace of the called service, with their places.
+    /// Returns the destination's partition and namespace, each with the body field it came from.
     pub(crate) fn destination_parts(&self) -> [(Place, &str); 2] {
         let (partition, namespace) = &self.destination_place;
         [
@@ -81,7 +78,7 @@ impl Body {
         ]
     }
 
-    /// Refuses a body that names another caller or destination than the URL does.
+    /// Rejects a body whose peer or tenancy contradicts the URL.
     pub(crate) fn agree(&self, caller: &Caller, destination: &Service) -> Result<(), Failure> {
         let (source, destination) = (&caller.service.tenancy, &destination.tenancy);
         let (source_partition, source_namespace) = &self.source_place;
@@ -102,7 +99,7 @@ impl Body {
         Ok(())
     }
 
-    /// The intention as the only source of a config entry.
+    /// Builds a `service-intentions` config entry with this intention as its only source.
     pub(crate) fn entry(&self, caller: &Caller) -> Value {
         let Caller { peer, service: Service { name, tenancy } } = caller;
         let mut source = self.rest.clone();

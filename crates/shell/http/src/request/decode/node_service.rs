@@ -6,7 +6,7 @@ use model::{
 };
 use syntax::decoder::Fields;
 
-/// Reads one service. Its partition and namespace may be empty: then they are those of the request.
+/// Reads one service. An empty partition or namespace defaults to that of the request.
 pub(crate) fn read(fields: &mut Fields<'_, '_>) -> NodeService {
     fields.ignore(&["PeerName", "CreateIndex", "ModifyIndex"]);
     let mut service = NodeService::new(fields.text("ID"), fields.text("Service"));

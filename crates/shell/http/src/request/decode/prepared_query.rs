@@ -1,4 +1,4 @@
-//! The body of a prepared query. What comes with an answer, a client may change and send back.
+//! The body of a prepared query. Response-only fields are ignored.
 
 use model::{
     PreparedQuery, Secret, Str,
@@ -6,7 +6,7 @@ use model::{
 };
 use syntax::{decoder::Fields, lazy_pattern::LazyPattern};
 
-/// Reads a query. Its partition may be empty: then it is that of the request.
+/// Reads a query. An empty partition defaults to that of the request.
 pub(crate) fn read(fields: &mut Fields<'_, '_>) -> PreparedQuery {
     fields.ignore(&["CreateIndex", "ModifyIndex"]);
     let mut empty_fields = Vec::new();

@@ -13,7 +13,6 @@ use syntax::decoder::Fields;
 use super::{Place, health_check, node_service};
 use crate::{error::Failure, request::tenancy::InBody};
 
-/// What is to be written.
 #[derive(Debug)]
 pub(crate) struct Body {
     place: Place,
@@ -45,9 +44,8 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
 }
 
 impl Body {
-    /// The content of the command. Refuses rows that a client may not write, such as imported ones.
-    /// `tenancy` finds partition and namespace from what the parts of the body and the rest of the
-    /// request say.
+    /// Validates the body and builds the registration. Imported data cannot be written. `tenancy`
+    /// resolves the partition and namespace from the parts of the body and the rest of the request.
     pub(crate) fn accept(
         mut self,
         datacenter: &Str,
@@ -62,7 +60,7 @@ impl Body {
             None => tenancy(&[whole])?,
         };
         for check in &mut self.checks {
-            // Checks of nodes belong to no namespace.
+            // Node checks are not namespaced.
             let of_node = check.service_id.is_empty();
             let theirs = if of_node { "" } else { &*check.namespace };
             let settled = InBody::new(&partition, "");
@@ -77,7 +75,7 @@ impl Body {
         }
         if let Some(service) = &mut self.service {
             (service.partition, service.namespace) = (partition.clone(), namespace);
-            // Not its metadata: earlier releases took any, and programs rely on that.
+            // Metadata is not validated: earlier releases accepted any, and clients rely on that.
             validate_instance(service).map_err(|broken| Failure::internal(broken.to_string()))?;
         }
         let node = Node {
@@ -115,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_registration_of_the_go_client_is_read() {
+    fn decodes_go_client_registration() {
         let json = r#"{"ID":"","Node":"foobar","Address":"192.168.10.10","TaggedAddresses":{"lan":"127.0.0.1"},
             "NodeMeta":{"somekey":"somevalue"},"Datacenter":"dc1","SkipNodeUpdate":false,"Partition":"",
             "Locality":{"Region":"r1","Zone":"z1"},
@@ -142,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_is_in_the_partition_of_its_node() {
+    fn check_inherits_partition_of_its_node() {
         let agreed = |names: &[InBody<'_>]| {
             let asked = names.iter().try_fold(Asked::default(), |asked, name| asked.and(*name))?;
             let partition = asked.partition.map_or_else(default_name, |named| named.name);
@@ -161,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_without_an_agent_keeps_the_rules_of_those_with_one() {
+    fn validates_proxy_like_agent_registration() {
         let upstreams = r#"[{"DestinationName":"a","LocalBindPort":1},{"DestinationName":"b","LocalBindPort":1}]"#;
         let proxy = format!(r#"{{"DestinationServiceName":"web","Upstreams":{upstreams}}}"#);
         let service =
@@ -175,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_rows_are_refused() {
+    fn rejects_remote_targets_and_invalid_fields() {
         let refused = |more: &str| accepted(&format!(r#"{{"Node":"n",{more}}}"#)).unwrap_err();
         let text = "cannot register requests with PeerName in them";
         assert_eq!(refused(r#""PeerName":"east""#), (500, text.into()));

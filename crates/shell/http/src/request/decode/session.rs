@@ -1,4 +1,4 @@
-//! The body of `PUT /v1/session/create`. Unlike others it may have keys that mean nothing.
+//! The body of `PUT /v1/session/create`. Unlike other bodies, it may contain unknown keys.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use syntax::{decoder::Fields, duration::GoDuration};
 
 use crate::{error::Failure, request::tenancy::InBody};
 
-/// A number below this is a number of seconds, not of nanoseconds.
+/// A numeric `LockDelay` below this value is in seconds rather than nanoseconds.
 const FIRST_NANOSECONDS: i64 = 1_000;
 
-/// The session that is asked for. What is absent gets its default.
+/// The requested session. Absent fields get their defaults.
 #[derive(Debug, Default)]
 pub(crate) struct Body {
     partition: Str,
@@ -26,7 +26,7 @@ pub(crate) struct Body {
     ttl: Str,
     checks: Option<Vec<Str>>,
     node_checks: Option<Vec<Str>>,
-    /// Whether `Checks` or `NodeChecks` is `null`, which opts out of the default check.
+    /// Set if `Checks` or `NodeChecks` is `null`, which opts out of the default check.
     has_null_checks: bool,
     service_checks: Nullable<Vec<ServiceCheck>>,
 }
@@ -55,7 +55,8 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
 }
 
 impl Body {
-    /// The session, on the node `here` unless the body names another.
+    /// Validates the body and builds the session, on `local_node` unless the body names another
+    /// node.
     pub(crate) fn accept(
         self,
         here: &Str,
@@ -67,7 +68,8 @@ impl Body {
             Failure::internal(format!("Invalid Behavior setting '{}'", self.behavior))
         })?;
         let (checks, node_checks) = if self.has_null_checks {
-            // Consul drops the other list too. A session that names a check must end with it.
+            // Consul drops the other list too. We keep it, so that a session is invalidated when a
+            // check that it names fails.
             (self.checks.unwrap_or_default(), self.node_checks.unwrap_or_default())
         } else {
             settled(self.checks, self.node_checks)
@@ -95,8 +97,8 @@ impl Body {
     }
 }
 
-/// `Checks` and `NodeChecks` of the session. Clients that were made before 1.7 know only the first,
-/// others only the second, and an empty list of either means no checks at all.
+/// Reconciles `Checks` and `NodeChecks`. Clients before Consul 1.7 send only the former and newer
+/// ones only the latter; an empty list in either means no checks.
 fn settled(checks: Option<Vec<Str>>, node_checks: Option<Vec<Str>>) -> (Vec<Str>, Vec<Str>) {
     let default = || vec![Str::from(SERF_HEALTH)];
     let node_checks = node_checks.unwrap_or_else(default);
@@ -124,14 +126,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_out_gets_its_default() {
+    fn absent_fields_get_defaults() {
         let session = accepted(r#"{"Colour": "blue"}"#).unwrap();
         assert_eq!((&*session.node, session.behavior), ("here", Behavior::Release));
         assert_eq!(session.lock_delay().as_secs(), 15);
     }
 
     #[test]
-    fn small_numbers_are_seconds() {
+    fn small_lock_delay_is_in_seconds() {
         let delay = |json: &str| accepted(json).unwrap().lock_delay;
         assert_eq!(delay(r#"{"LockDelay": 20}"#), 20_000_000_000);
         assert_eq!(delay(r#"{"LockDelay": 20000000000}"#), 20_000_000_000);
@@ -140,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn old_and_new_names_of_checks_agree() {
+    fn reconciles_checks_and_node_checks() {
         let (none, serf) = (Vec::<String>::new(), vec![SERF_HEALTH.to_owned()]);
         assert_eq!(checks("{}"), [none.clone(), serf.clone()]);
         for empty in [r#"{"Checks": []}"#, r#"{"NodeChecks": []}"#] {
@@ -164,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn other_behaviors_are_refused() {
+    fn rejects_unknown_behavior() {
         let refused = (500, "Invalid Behavior setting 'keep'".to_owned());
         assert_eq!(accepted(r#"{"Behavior": "keep"}"#), Err(refused));
     }

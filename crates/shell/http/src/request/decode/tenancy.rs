@@ -3,7 +3,7 @@
 use model::{Namespace, Partition, Str};
 use syntax::decoder::Fields;
 
-/// Fields that come with an answer, which a client may change and send back.
+/// Response-only fields, which a client may send back.
 const IGNORED: [&str; 3] = ["DeletedAt", "CreateIndex", "ModifyIndex"];
 
 pub(crate) fn partition(fields: &mut Fields<'_, '_>) -> Partition {
@@ -18,7 +18,7 @@ pub(crate) fn partition(fields: &mut Fields<'_, '_>) -> Partition {
     }
 }
 
-/// Reads a namespace. Its partition may be empty: then it is that of the request.
+/// Reads a namespace. An empty partition defaults to that of the request.
 pub(crate) fn namespace(fields: &mut Fields<'_, '_>) -> Namespace {
     fields.ignore(&IGNORED);
     Namespace {

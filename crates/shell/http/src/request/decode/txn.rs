@@ -1,4 +1,4 @@
-//! The body of `PUT /v1/txn`: a list of operations, each about one thing.
+//! The body of `PUT /v1/txn`: a list of operations, each on one object.
 
 use http::StatusCode;
 use model::{
@@ -21,12 +21,14 @@ use crate::{
     },
 };
 
-/// What is wrong with a request that can be read. Its operation is named in the answer.
+/// A decoded operation, or its validation error, which the response reports with the operation's
+/// index.
 pub(crate) type Operation = Result<TxnOperation, String>;
 
-/// Reads all operations; an error if the text is not what it should be.
+/// Decodes all operations. Fails if the body is malformed.
 pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Operation>, Failure> {
-    // First, and without keeping any: a body has room for millions, each larger in memory.
+    // Count first without allocating: a body can hold millions of operations, each much larger once
+    // decoded.
     require_few(serde_json::from_slice::<Vec<IgnoredAny>>(bytes).map_or(0, |all| all.len()))?;
     let undecodable = |error: &dyn std::fmt::Display| {
         Failure::bad_request(format!("Failed to parse body: {error}"))
@@ -37,7 +39,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Operation>, Failure> {
         Value::Array(operations) => operations.as_slice(),
         _ => return Err(undecodable(&"expected a list of operations")),
     };
-    // Again, because the first count cannot read other encodings than UTF-8.
+    // Count again, because the first pass only handles UTF-8.
     require_few(operations.len())?;
     let read = |(index, operation): (usize, &Value)| {
         let mut malformed = None;
@@ -57,8 +59,8 @@ fn require_few(count: usize) -> Result<(), Failure> {
     Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, text))
 }
 
-/// `malformed` is set to why a value is not base64. That makes the whole request a bad one (400),
-/// where the error of an operation is a conflict (409), which clients retry.
+/// Decodes one operation. Sets `malformed` if a value is not base64: that fails the whole request
+/// with 400, whereas an operation's error is a 409, which clients retry.
 fn operation_of(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>) -> Operation {
     let mut parts = [
         fields.nested("KV", |fields| key(fields, malformed)),
@@ -72,7 +74,7 @@ fn operation_of(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>) -> 
     match (parts.next(), parts.next().is_none()) {
         (Some(operation), true) => operation,
         (None, _) => Err("unknown operation type".to_owned()),
-        (Some(_), false) => Err("an operation is about one thing; make two of it".to_owned()),
+        (Some(_), false) => Err("an operation must have exactly one type; split it into separate operations".to_owned()),
     }
 }
 
@@ -104,13 +106,13 @@ fn verb(fields: &mut Fields<'_, '_>, noun: &str) -> Result<CatalogVerb, String> 
     CatalogVerb::parse(&word).ok_or_else(|| format!("unknown {noun} operation: {word}"))
 }
 
-/// Reads the index to compare with, and refuses rows of peers.
+/// Reads the check-and-set index and rejects imported objects.
 fn index(row: &mut Fields<'_, '_>) -> Result<u64, String> {
     let index = row.number("ModifyIndex");
     match row.text("PeerName").is_empty() {
         true => Ok(index),
         false => {
-            Err("a transaction can be only about rows of this cluster, not of a peer".to_owned())
+            Err("a transaction cannot access data imported from a peer".to_owned())
         }
     }
 }
@@ -142,7 +144,7 @@ fn service(fields: &mut Fields<'_, '_>) -> Operation {
     let (verb, node) = (verb(fields, "service"), fields.text("Node"));
     let row = fields.nested("Service", |row| {
         let index = index(row);
-        // What an agent says of its own services beside what the catalog knows.
+        // Fields that agent service responses have and the catalog does not.
         row.ignore(&["ContentHash", "Datacenter"]);
         let mut service = node_service::read(row);
         service.modify_index = index?;
@@ -167,7 +169,7 @@ fn check(fields: &mut Fields<'_, '_>) -> Operation {
     Ok(TxnOperation::Check(verb?, row.unwrap_or_else(|| Err("Must provide check".to_owned()))?))
 }
 
-/// Sessions can only be ended.
+/// Decodes a session operation. Only `delete` is supported.
 fn session(fields: &mut Fields<'_, '_>) -> Operation {
     let word = fields.text("Verb");
     let row = fields.nested("Session", |row| {
@@ -186,7 +188,7 @@ fn session(fields: &mut Fields<'_, '_>) -> Operation {
     }
 }
 
-/// Fills in datacenter, partition and namespace where the operation leaves them out.
+/// Fills in the datacenter, partition and namespace if the operation omits them.
 pub(crate) fn settle(
     operation: &mut TxnOperation,
     datacenter: &Str,
@@ -210,7 +212,7 @@ pub(crate) fn settle(
     if let TxnOperation::Check(_, check) = operation
         && check.service_id.is_empty()
     {
-        // Checks of nodes belong to no namespace.
+        // Node checks are not namespaced.
         check.namespace = default_name();
     }
     Ok(())
@@ -221,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn operations_are_counted_before_any_is_read() {
+    fn checks_operation_count_before_decoding() {
         let unreadable = |count| format!("[{}]", vec!["{\"No\":0}"; count].join(","));
         let status = |count| read(unreadable(count).as_bytes()).unwrap_err().status;
         assert_eq!(status(MAX_OPERATIONS), StatusCode::BAD_REQUEST);

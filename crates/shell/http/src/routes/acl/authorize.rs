@@ -1,5 +1,5 @@
-//! `POST /v1/internal/acl/authorize`: which rights the caller has, for user interfaces that show
-//! only what somebody may do.
+//! `POST /v1/internal/acl/authorize`: tests the caller's permissions, so that a UI can show only
+//! the allowed actions.
 
 use model::{
     Str, Tenancy,
@@ -13,7 +13,7 @@ use syntax::decoder::{self, Fields};
 use super::require_acl;
 use crate::{call::Call, error::Failure, request::body, response::reply::Reply};
 
-/// Number of rights that one request may ask about.
+/// Maximum number of permissions per request.
 const MOST: usize = 64;
 const UNDECODABLE: &str = "Failed to decode request body: ";
 
@@ -33,7 +33,7 @@ const RESOURCES: [Resource; 13] = [
     Resource::Session,
 ];
 
-/// A right that is asked about, and what becomes of it.
+/// A permission to test, and the outcome.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Asked {
@@ -61,7 +61,7 @@ pub(crate) async fn authorize(call: Call) -> Result<Reply, Failure> {
         let allow = match call.cluster().require(&call.caller, &required) {
             Ok(()) => true,
             Err(RpcError::PermissionDenied(_)) => false,
-            // A token that is not there has no rights that could be told.
+            // An unknown token fails the whole request.
             Err(error) => return Err(error.into()),
         };
         answers.push(Asked { allow, ..asked });

@@ -15,7 +15,7 @@ use crate::{
     shape::acl::ShownToken,
 };
 
-/// `POST /v1/acl/login`: what proves who somebody is, against a token.
+/// `POST /v1/acl/login`: exchanges a bearer token for an ACL token.
 pub(crate) async fn log_in(call: Call) -> Result<Reply, Failure> {
     let read = |fields: &mut Fields<'_, '_>| Proof::Bearer {
         text: Secret::new(fields.text("BearerToken").to_string()),
@@ -25,8 +25,7 @@ pub(crate) async fn log_in(call: Call) -> Result<Reply, Failure> {
     token_for(&call, LogIn { tenancy, method, proof }).await
 }
 
-/// `POST /v1/acl/oidc/callback`: what a browser has brought back from an OpenID provider, against a
-/// token.
+/// `POST /v1/acl/oidc/callback`: exchanges an OIDC authorization code for an ACL token.
 pub(crate) async fn end_oidc(call: Call) -> Result<Reply, Failure> {
     let read = |fields: &mut Fields<'_, '_>| Proof::Code {
         code: Secret::new(fields.text("Code").to_string()),
@@ -37,7 +36,7 @@ pub(crate) async fn end_oidc(call: Call) -> Result<Reply, Failure> {
     token_for(&call, LogIn { tenancy, method, proof }).await
 }
 
-/// `POST /v1/acl/oidc/auth-url`: where a browser can log in.
+/// `POST /v1/acl/oidc/auth-url`: returns the provider URL at which the user logs in.
 pub(crate) async fn begin_oidc(call: Call) -> Result<Reply, Failure> {
     #[derive(Serialize)]
     #[serde(rename_all = "PascalCase")]
@@ -57,7 +56,7 @@ pub(crate) async fn begin_oidc(call: Call) -> Result<Reply, Failure> {
     call.json(&Begun { url })
 }
 
-/// The place and the name of the method, and the rest of the body.
+/// Decodes the tenancy and auth method name, and the remaining fields with `rest`.
 fn read_body<T>(
     call: &Call,
     rest: impl FnOnce(&mut Fields<'_, '_>) -> T,
@@ -74,12 +73,12 @@ fn read_body<T>(
 }
 
 async fn token_for(call: &Call, wanted: LogIn) -> Result<Reply, Failure> {
-    // An old token says nothing about who asks for a new one.
+    // Any existing token is irrelevant to a login.
     let token = call.cluster().operate(&Caller::ANONYMOUS, wanted).await?;
     call.json(&ShownToken::from(&*token))
 }
 
-/// `POST /v1/acl/logout`: ends the token of a login, which is that of the request.
+/// `POST /v1/acl/logout`: deletes the request's token, which must come from a login.
 pub(crate) async fn log_out(call: Call) -> Result<Reply, Failure> {
     require_acl(&call)?;
     let Some(secret) = secret(&call.caller) else {

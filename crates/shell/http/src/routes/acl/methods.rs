@@ -1,4 +1,4 @@
-//! `/v1/acl/auth-method…` and `/v1/acl/binding-rule…`: the ways to log in, and what a login gives.
+//! `/v1/acl/auth-method…` and `/v1/acl/binding-rule…`: auth methods and their binding rules.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! `/v1/acl/polic…`
+//! `/v1/acl/policy…` and `/v1/acl/policies`: ACL policies.
 
 use std::sync::Arc;
 
@@ -68,7 +68,7 @@ pub(crate) async fn policy(call: Call) -> Result<Reply, Failure> {
     }
 }
 
-/// Adds a warning header for each part of the policy that does not do what it seems to.
+/// Adds a warning header for each misleading part of the policy.
 pub(super) fn with_warnings(reply: Reply, policy: Option<&Arc<Policy>>) -> Reply {
     let warnings = policy.map(|policy| policy.warnings()).unwrap_or_default();
     warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning))

@@ -1,4 +1,4 @@
-//! `/v1/acl/role…`
+//! `/v1/acl/role…`: ACL roles.
 
 use std::sync::Arc;
 

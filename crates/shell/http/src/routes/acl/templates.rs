@@ -1,4 +1,4 @@
-//! `/v1/acl/templated-polic…`: what the built-in templates are, and what they stand for.
+//! `/v1/acl/templated-polic…`: lists and previews the built-in policy templates.
 
 use model::acl::{Template, TemplatedPolicy};
 use state::query::{self, KeyListPolicy, Query};
@@ -50,7 +50,7 @@ pub(crate) async fn preview(call: Call) -> Result<Reply, Failure> {
     call.json(&policy.policy(&call.tenancy()?))
 }
 
-/// Templates are part of the program, but only those who may read policies are shown them.
+/// Requires permission to read policies, even though templates are built in.
 async fn require_right(call: &Call) -> Result<(), Failure> {
     require_acl(call)?;
     let required = query::PolicyList { tenancy: call.tenancy()? }

@@ -40,7 +40,8 @@ pub(crate) async fn bootstrap(call: Call) -> Result<Reply, Failure> {
     call.json(&FirstToken::from(&*token))
 }
 
-/// `GET /v1/acl/replication`: there is nothing to copy within one datacenter.
+/// `GET /v1/acl/replication`: always reports replication as disabled, since there is only one
+/// datacenter.
 pub(crate) async fn replication(call: Call) -> Result<Reply, Failure> {
     require_acl(&call)?;
     let never = "0001-01-01T00:00:00Z";
@@ -88,7 +89,7 @@ pub(crate) async fn create_token(call: Call) -> Result<Reply, Failure> {
 /// `GET /v1/acl/token/self`
 pub(crate) async fn own_token(call: Call) -> Result<Reply, Failure> {
     require_acl(&call)?;
-    // An unknown token is told apart here from one without rights.
+    // Distinguish an unknown token from one that lacks permissions.
     let known = call.cluster().identify(&call.caller);
     let is_known = known.is_ok();
     let secret = secret(&call.caller).filter(|_| is_known);
@@ -171,13 +172,12 @@ async fn expanded(call: &Call, accessor: Str) -> Result<Reply, Failure> {
     Ok(call.json(&ShownExpandedToken::new(&expanded, default, down, node))?.with_meta(&meta))
 }
 
-/// What the official build answers for a token that is not there: 403, and the words that clients
-/// look for.
+/// Returns Consul's error for a missing token: 403, with the text that clients match on.
 fn absent(reason: &str) -> Failure {
     Failure::new(StatusCode::FORBIDDEN, format!("token {reason}: ACL not found"))
 }
 
-/// The secret that the request came with.
+/// Returns the token secret that the request carried.
 pub(super) fn secret(caller: &Caller) -> Option<&str> {
     match caller {
         Caller::Client(Some(secret)) => Some(secret.expose()),

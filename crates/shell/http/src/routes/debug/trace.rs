@@ -1,5 +1,5 @@
-//! `/debug/pprof/trace`: what happens in the agent while somebody looks, as a trace in Chrome's
-//! form: when threads run, how long requests take, and what the log says meanwhile.
+//! `/debug/pprof/trace`: a trace of thread activity, request durations and log lines, in Chrome's
+//! trace event format.
 
 use std::{
     convert::Infallible,
@@ -20,25 +20,25 @@ use tracing::Level;
 
 use crate::{call::Call, response::reply::Reply};
 
-/// Time between two looks at the threads.
+/// Interval between thread samples.
 const PACE: Duration = Duration::from_millis(10);
-/// The line of the log that [`trace_request`] writes, in the most detailed level.
+/// The message that [`trace_request`] logs at trace level.
 const REQUEST: &str = "request measured";
 const HEAD: &str = r#"{"displayTimeUnit":"ms","traceEvents":[
 {"ph":"M","name":"process_name","pid":1,"args":{"name":"consul agent"}},
 {"ph":"M","name":"thread_name","pid":1,"tid":0,"args":{"name":"log"}}"#;
 
-/// Says how long a request took, for traces.
+/// Logs a request's duration, for use in traces.
 pub(crate) fn trace_request(method: &str, endpoint: &str, took: Duration) {
     let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
     tracing::trace!(method, endpoint, micros, "{REQUEST}");
 }
 
-/// A trace that is being sent.
+/// The state of one streaming trace.
 struct Tracing {
     agent: Agent,
     caller: Caller,
-    /// The log, for those who may read it.
+    /// The log subscription, if the caller may read the log.
     log: Option<LogReader>,
     running: Running,
     ticks: Interval,
@@ -46,7 +46,7 @@ struct Tracing {
     from: SystemTime,
     span: Duration,
     stage: Stage,
-    /// Number of requests that were told. Each has its own line in the trace.
+    /// Number of requests emitted so far; also the ID of each request's events.
     requests: u64,
 }
 
@@ -57,7 +57,7 @@ enum Stage {
     Ended,
 }
 
-/// Sends events as they come, so that a trace takes no memory here.
+/// Streams trace events as they occur, without buffering the trace.
 pub(super) fn follow(call: &Call, span: Duration) -> Reply {
     let agent = call.api.agent().clone();
     let log = agent.log().filter(|_| call.permit(Act::Observe).is_ok());
@@ -102,7 +102,8 @@ impl Tracing {
         }
     }
 
-    /// The next events; none when the time is up, the agent stops or the caller lost the right.
+    /// Returns the next events. Empty once the duration has elapsed, the agent stops or the caller
+    /// loses permission.
     async fn events(&mut self) -> Vec<Value> {
         let mut events = Vec::new();
         while events.is_empty() {
@@ -131,7 +132,7 @@ impl Tracing {
         events
     }
 
-    /// A request that is done, or a remark.
+    /// Converts a log line to a request span or an instant event.
     fn of_line(&mut self, line: &Arc<Line>) -> Vec<Value> {
         if self.agent.permit(&self.caller, Act::Observe).is_err() {
             self.log = None;
@@ -151,7 +152,7 @@ impl Tracing {
         self.requests += 1;
         let text = |name: &str| fields.get(name).and_then(Value::as_str).unwrap_or_default();
         let name = format!("{} {}", text("method"), text("endpoint"));
-        // Those that wait may have come long before the trace began.
+        // A blocking query may have started long before the trace.
         let took = fields.get("micros").and_then(Value::as_u64).unwrap_or_default();
         let event = |phase: &str, at: u64| {
             json!({

@@ -1,7 +1,6 @@
-//! Which configuration key stands under which official name in `DebugConfig`. A dot stands for an
-//! object within the other.
+//! Maps Consul's `DebugConfig` field names to configuration keys. A dot denotes a nested object.
 
-/// Official names, each with its key.
+/// Pairs of `DebugConfig` field name and configuration key.
 pub(super) const KEYS: &[(&str, &str)] = &[
     ("ACLEnableKeyListPolicy", "acl.enable_key_list_policy"),
     ("ACLResolverSettings.ACLDefaultPolicy", "acl.default_policy"),

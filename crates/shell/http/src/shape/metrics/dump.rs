@@ -1,4 +1,4 @@
-//! The metrics as an agent prints them when SIGUSR1 asks for them: a line for each.
+//! Text dump of the metrics, printed on SIGUSR1.
 
 use std::fmt::Write;
 
@@ -6,14 +6,14 @@ use agent::Agent;
 
 use super::{Labels, Metrics, Sample};
 
-/// The metrics of `agent` as they are now, a line for each.
+/// Formats the current metrics of `agent`, one per line.
 pub async fn metrics_dump(agent: &Agent) -> String {
     Metrics::of(agent).await.dump()
 }
 
 impl Metrics {
-    /// `[2006-01-02 15:04:05 +0000 UTC][G] 'name': 1.000`; counters have a `C` for the `G`, and
-    /// samples an `S`.
+    /// Formats each metric as `[2006-01-02 15:04:05 +0000 UTC][G] 'name': 1.000`. The tag is `G`
+    /// for gauges, `C` for counters and `S` for samples.
     fn dump(&self) -> String {
         let mut text = String::new();
         let time = &self.timestamp;
@@ -32,7 +32,7 @@ impl Metrics {
     }
 }
 
-/// A name with the values of its labels, without the signs that separate the parts of a line.
+/// Appends the label values to `name`, replacing spaces and colons in them with `_`.
 fn flat(name: &str, labels: &Labels) -> String {
     let values = labels.values().map(|value| format!(".{}", value.replace([' ', ':'], "_")));
     std::iter::once(name.to_owned()).chain(values).collect()
@@ -53,7 +53,7 @@ mod tests {
     use super::{super::GaugeRow, *};
 
     #[test]
-    fn each_metric_is_a_line_with_its_time_and_labels() {
+    fn dumps_one_line_per_metric_with_time_and_labels() {
         let labels = |path: &str| Labels::from([("method", "GET".into()), ("path", path.into())]);
         let sample = |path, count, sum, stddev| Sample {
             name: "consul.api.http".to_owned(),

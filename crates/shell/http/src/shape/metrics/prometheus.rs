@@ -1,5 +1,5 @@
-//! The metrics in the text format of Prometheus. Counts and sums are since the agent started;
-//! quantiles are of the last ten seconds, as officially.
+//! Prometheus text exposition format. As in Consul, counts and sums are cumulative since agent
+//! start, and quantiles cover the last 10 seconds.
 
 use std::fmt::Write;
 
@@ -10,7 +10,7 @@ use super::Labels;
 
 const QUANTILES: [&str; 3] = ["0.5", "0.9", "0.99"];
 
-/// What `agent` counts now.
+/// Renders the current metrics of `agent`.
 pub(crate) async fn prometheus(agent: &Agent) -> String {
     let (gauges, readings) = (agent.gauges().await, agent.metrics().read().1);
     let mut page =
@@ -52,17 +52,17 @@ fn text(gauges: &[Gauge], readings: &[Reading], names: &MetricNames) -> String {
 #[derive(Default)]
 struct Page {
     text: String,
-    /// What the lines are about, and its name there.
+    /// Name of the current metric: original and sanitized.
     described: (String, String),
 }
 
 impl Page {
-    /// Begins a metric, unless the lines before are about the same.
+    /// Writes the `HELP` and `TYPE` lines, unless `name` is already the current metric.
     fn describe(&mut self, name: &str, kind: &str) {
         if self.described.0 == name {
             return;
         }
-        // `.` and other signs in names become `_`.
+        // Non-alphanumeric characters such as `.` become `_`.
         let sign = |sign: char| if sign.is_ascii_alphanumeric() { sign } else { '_' };
         let shown: String = name.chars().map(sign).collect();
         // Writing to a String does not fail.
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn prometheus_reads_names_labels_sums_and_quantiles() {
+    async fn renders_names_labels_sums_and_quantiles() {
         let metrics = Metrics::default();
         metrics.count("raft.apply");
         for millis in [1, 2] {

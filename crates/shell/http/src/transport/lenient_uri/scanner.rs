@@ -1,41 +1,41 @@
-//! Where the targets are in what an HTTP/1 client sends: follows heads and bodies, however they are
-//! cut into pieces.
+//! Incremental scanner that locates request targets in an HTTP/1 byte stream, across arbitrary read
+//! boundaries.
 
 use memchr::memchr;
 
-/// Number of bytes that are kept of a line that has not come whole. What matters here is shorter.
+/// Maximum buffered length of an incomplete line, in bytes. Framing-related lines are shorter.
 const MAX_LINE: usize = 256;
 
-/// A reader of requests that only finds out where each begins. What hyper refuses need not be
-/// understood: nothing follows it on the connection.
+/// Tracks HTTP/1 message framing to find the start of each request. Input that hyper rejects need
+/// not be parsed, because it ends the connection.
 #[derive(Debug, Default)]
 pub(super) struct Heads {
     place: Place,
-    /// The beginning of a line of which the end has not come.
+    /// Buffered prefix of an incomplete line.
     line: Vec<u8>,
-    /// What the headers have said of the body so far.
+    /// Body framing declared by the headers so far.
     body: Length,
 }
 
-/// What the next byte belongs to.
+/// The part of a request that the next byte belongs to.
 #[derive(Clone, Copy, Debug, Default)]
 enum Place {
-    /// Nothing, or empty lines, before a request.
+    /// Before a request; empty lines are skipped.
     #[default]
     Between,
     Method,
     Target,
-    /// The rest of the first line.
+    /// The rest of the request line.
     Version,
     Headers,
-    /// A body or a chunk, with the number of bytes that are still to come.
+    /// A body or chunk, with the number of bytes remaining.
     Data {
         left: u64,
         chunked: bool,
     },
     ChunkSize,
     Trailers,
-    /// Something that makes no sense. Nobody reads on.
+    /// Framing is invalid or ambiguous; scanning has stopped.
     Lost,
 }
 
@@ -48,13 +48,12 @@ enum Length {
 }
 
 impl Heads {
-    /// Whether a head has begun and not ended.
+    /// Returns `true` while a request head is incomplete.
     pub(super) const fn is_within_head(&self) -> bool {
         matches!(self.place, Place::Method | Place::Target | Place::Version | Place::Headers)
     }
 
-    /// Takes the next bytes. Returns the places of those that belong to a target and must be
-    /// escaped there.
+    /// Consumes `bytes` and returns the offsets of request-target bytes that need escaping.
     pub(super) fn follow(&mut self, bytes: &[u8]) -> Vec<usize> {
         let (mut special, mut at) = (Vec::new(), 0);
         while let Some(rest) = bytes.get(at..).filter(|rest| !rest.is_empty()) {
@@ -95,14 +94,15 @@ impl Heads {
         special
     }
 
-    /// Goes on behind this byte, if it is there. Returns the number of bytes that are done with.
+    /// Skips past `byte` and, if it was found, enters state `next`. Returns the number of bytes
+    /// consumed.
     fn until(&mut self, byte: u8, rest: &[u8], next: Place) -> usize {
         let Some(end) = memchr(byte, rest) else { return rest.len() };
         self.place = next;
         end + 1
     }
 
-    /// Reads one line, or keeps its beginning. Returns the number of bytes that are done with.
+    /// Processes one line, or buffers it if incomplete. Returns the number of bytes consumed.
     fn line(&mut self, rest: &[u8]) -> usize {
         let end = memchr(b'\n', rest);
         let piece = &rest[..end.unwrap_or(rest.len())];
@@ -114,7 +114,7 @@ impl Heads {
             if end.is_some() {
                 let is_cut = piece.len() > room;
                 let line = std::mem::take(&mut self.line);
-                // The rest of such a line may say another length than its beginning.
+                // A truncated line could yield the wrong body length.
                 let is_unclear = is_cut && self.says_length(&line);
                 self.place = if is_unclear { Place::Lost } else { self.after(&line) };
             }
@@ -122,7 +122,7 @@ impl Heads {
         piece.len() + usize::from(end.is_some())
     }
 
-    /// Whether a line that was cut tells where the body ends.
+    /// Returns `true` if a truncated line affects body framing.
     fn says_length(&self, line: &[u8]) -> bool {
         match self.place {
             Place::Headers => [&b"transfer-encoding:"[..], b"content-length:"]
@@ -132,18 +132,18 @@ impl Heads {
         }
     }
 
-    /// What follows a line of the head, the size of a chunk or a trailer.
+    /// Returns the state that follows a header, chunk-size or trailer line.
     fn after(&mut self, line: &[u8]) -> Place {
         let line = match (line.strip_suffix(b"\r"), self.place) {
             (Some(line), _) => line,
-            // hyper takes a line's end without its first half for a part of the trailer.
+            // hyper treats a bare LF as part of the trailer.
             (None, Place::Trailers) => return Place::Lost,
             (None, _) => line,
         };
         match self.place {
             Place::ChunkSize => match chunk_size(line) {
                 Some(0) => Place::Trailers,
-                // With the end of line that follows the chunk.
+                // Includes the CRLF after the chunk.
                 Some(size) => Place::Data { left: size.saturating_add(2), chunked: true },
                 None => Place::Lost,
             },
@@ -171,7 +171,7 @@ impl Heads {
     }
 }
 
-/// Whether hyper refuses a byte in a target or, as the sign of a fragment, cuts the target there.
+/// Returns `true` if hyper rejects this byte in a target or, for `#`, truncates the target there.
 fn is_special(byte: u8) -> bool {
     matches!(byte, b'"' | b'#' | b'<' | b'>' | b'`' | 0x80..)
 }
@@ -181,7 +181,7 @@ fn header_value<'l>(line: &'l [u8], name: &[u8]) -> Option<&'l [u8]> {
     written.eq_ignore_ascii_case(name).then_some(value)
 }
 
-/// The size that begins a chunk; extensions may follow it.
+/// Parses a chunk-size line, ignoring extensions.
 fn chunk_size(line: &[u8]) -> Option<u64> {
     number(line.split(|byte| *byte == b';').next()?, 16)
 }
@@ -194,14 +194,15 @@ fn number(text: &[u8], radix: u32) -> Option<u64> {
 mod tests {
     use super::*;
 
-    /// How many bytes of a second target are escaped behind a first request with these headers.
+    /// Returns the number of bytes to escape in a second request, after one with these headers and
+    /// body.
     fn found_behind(headers: &str, body: &str) -> usize {
         let sent = format!("PUT /a HTTP/1.1\r\n{headers}\r\n\r\n{body}GET /<> HTTP/1.1\r\n\r\n");
         Heads::default().follow(sent.as_bytes()).len()
     }
 
     #[test]
-    fn bodies_end_where_their_headers_say() {
+    fn skips_bodies_according_to_framing_headers() {
         assert_eq!(found_behind("Host: x", ""), 2);
         assert_eq!(found_behind("CONTENT-LENGTH:  3 ", "<<<"), 2);
         assert_eq!(found_behind("Content-Length: 3\r\nTransfer-Encoding: chunked", "0\r\n\r\n"), 2);
@@ -213,14 +214,14 @@ mod tests {
     }
 
     #[test]
-    fn after_a_body_without_an_end_nothing_is_touched() {
+    fn escapes_nothing_after_invalid_or_endless_body() {
         assert_eq!(found_behind("Content-Length: many", ""), 0);
         assert_eq!(found_behind("Transfer-Encoding: chunked", "x\r\n"), 0);
         assert_eq!(found_behind("Content-Length: 18446744073709551615", ""), 0);
     }
 
     #[test]
-    fn a_length_that_comes_in_pieces_counts_whole_or_not_at_all() {
+    fn stops_on_truncated_length_line() {
         let zeros = "0".repeat(2 * MAX_LINE);
         for (headers, body) in [
             (format!("Content-Length: {zeros}17"), "<".repeat(17)),
@@ -236,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_head_begins_with_its_first_letter() {
+    fn head_starts_at_first_non_newline_byte() {
         let mut heads = Heads::default();
         heads.follow(b"\r\n");
         assert!(!heads.is_within_head());
@@ -247,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_never_ends_takes_little_room() {
+    fn line_buffer_is_bounded() {
         let mut heads = Heads::default();
         heads.follow(b"GET / HTTP/1.1\r\n");
         for _ in 0..100 {

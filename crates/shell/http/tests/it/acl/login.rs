@@ -1,4 +1,4 @@
-//! Logging in: callers that stand-ins on this machine vouch for.
+//! Tests ACL login against local mock identity providers.
 
 mod providers;
 
@@ -17,8 +17,8 @@ use tokio::{
 
 use super::Guarded;
 
-/// A server that answers each path with a text, and remembers what it was asked. A text is the
-/// body, unless it is a whole response made by [`response`].
+/// Mock HTTP server that records requests. The handler maps a path to a body, or to a full response
+/// built by [`response`].
 struct StandIn {
     url: String,
     asked: Arc<Mutex<Vec<String>>>,
@@ -57,12 +57,12 @@ impl StandIn {
     }
 }
 
-/// A whole response. `head` is the status, and any header lines.
+/// Builds a raw HTTP response. `head` is the status plus any header lines.
 fn response(head: &str, body: &str) -> String {
     format!("HTTP/1.1 {head}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 
-/// What STS says about a session of the role `shop`.
+/// STS `GetCallerIdentity` response for a session of the role `shop`.
 const CALLER: &str = "<GetCallerIdentityResponse><GetCallerIdentityResult>\
     <Arn>arn:aws:sts::123456789012:assumed-role/shop/s</Arn><UserId>AROA:s</UserId>\
     <Account>123456789012</Account></GetCallerIdentityResult></GetCallerIdentityResponse>";
@@ -90,7 +90,7 @@ fn login(method: &str, bearer: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_signed_token_is_worth_what_binding_rules_say() {
+async fn jwt_login_applies_binding_rules() {
     let guarded = Guarded::start().await;
     let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
     let method = json!({
@@ -154,7 +154,7 @@ async fn a_signed_token_is_worth_what_binding_rules_say() {
 
 /// acl/A-35, acl/A-57
 #[tokio::test(flavor = "multi_thread")]
-async fn a_provider_publishes_its_keys() {
+async fn jwt_login_fetches_keys_by_discovery_or_jwks_url() {
     let guarded = Guarded::start().await;
     let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
     let raw = URL_SAFE_NO_PAD.encode(key.public_key_raw());
@@ -196,7 +196,7 @@ async fn a_provider_publishes_its_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn aws_is_asked_with_what_the_caller_has_signed() {
+async fn aws_iam_login_forwards_signed_request() {
     let guarded = Guarded::start().await;
     let aws = StandIn::start(|_, _| Some(CALLER.to_owned())).await;
     let config = json!({
@@ -231,7 +231,7 @@ async fn aws_is_asked_with_what_the_caller_has_signed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn path_and_tags_of_a_role_choose_the_rights() {
+async fn aws_iam_binding_rules_select_on_role_path_and_tags() {
     let guarded = Guarded::start().await;
     let aws = StandIn::start(|_, path| {
         let answer = match path {
@@ -282,7 +282,7 @@ async fn path_and_tags_of_a_role_choose_the_rights() {
     let identities = token.json()["ServiceIdentities"].clone();
     assert_eq!(identities.as_array().map(Vec::len), Some(1), "{identities}");
     assert_eq!(identities[0]["ServiceName"], "web");
-    // The signatures cover all headers, and the hosts.
+    // The signatures cover all headers including `Host`, so they must be forwarded unchanged.
     let asked = aws.asked.lock().unwrap().clone();
     let has = |request: &str, line: &str| request.to_lowercase().contains(&line.to_lowercase());
     assert!(has(&asked[0], "\r\nhost: sts.amazonaws.com\r\n"), "{asked:?}");
@@ -293,7 +293,7 @@ async fn path_and_tags_of_a_role_choose_the_rights() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_person_logs_in_at_a_provider() {
+async fn oidc_login_completes_authorization_code_flow() {
     let guarded = Guarded::start().await;
     let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
     let nonce = Arc::new(Mutex::new(String::new()));
@@ -362,7 +362,7 @@ async fn a_person_logs_in_at_a_provider() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_provider_is_asked_again_only_for_a_key_that_is_not_known() {
+async fn refetches_provider_keys_only_for_unknown_key() {
     let guarded = Guarded::start().await;
     let [old, new] = [(); 2].map(|()| KeyPair::generate_for(&PKCS_ED25519).unwrap());
     let published = Arc::new(Mutex::new(old.public_key_raw().to_vec()));
@@ -381,7 +381,7 @@ async fn a_provider_is_asked_again_only_for_a_key_that_is_not_known() {
     guarded.put("/v1/acl/auth-method", method.clone()).await;
     let rule = json!({"AuthMethod": "j", "BindType": "service", "BindName": "web"});
     guarded.put("/v1/acl/binding-rule", rule).await;
-    // The status of a login, and how many requests it took.
+    // Returns the login status and the number of provider requests.
     let log_in = async |key: &KeyPair| {
         provider.asked.lock().unwrap().clear();
         let bearer = signed(key, &json!({"iss": provider.url, "iat": now(), "exp": now() + 600}));
@@ -391,8 +391,8 @@ async fn a_provider_is_asked_again_only_for_a_key_that_is_not_known() {
     assert_eq!([log_in(&old).await, log_in(&old).await], [(200, 2), (200, 0)]);
     *published.lock().unwrap() = new.public_key_raw().to_vec();
     assert_eq!([log_in(&new).await, log_in(&new).await], [(200, 2), (200, 0)]);
-    assert_eq!(log_in(&old).await, (500, 2), "it was withdrawn");
+    assert_eq!(log_in(&old).await, (500, 2), "the old key was withdrawn");
     guarded.put("/v1/acl/auth-method/j", method).await;
-    assert_eq!(log_in(&new).await, (200, 2), "writing the method forgets its keys");
+    assert_eq!(log_in(&new).await, (200, 2), "updating the method clears its key cache");
     guarded.cluster.agent.shutdown().await;
 }

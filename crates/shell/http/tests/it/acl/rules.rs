@@ -1,4 +1,4 @@
-//! Mistakes in policies and tokens are rejected or named, and never grant more than was written.
+//! Mistakes in policies and tokens cause an error or a warning, and never grant extra permissions.
 
 use http::Request;
 use http_body_util::{BodyExt, Full};
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::Guarded;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rule_without_a_label_is_rejected_and_a_misspelt_one_is_named() {
+async fn rejects_unlabelled_rule_and_warns_on_misspelled_rule() {
     let guarded = Guarded::start().await;
     let policy = |rules: &str| json!({"Name": "p", "Rules": rules});
     let unlabelled = policy(r#"service_prefix { name = "web" policy = "write" }"#);
@@ -27,7 +27,7 @@ async fn a_rule_without_a_label_is_rejected_and_a_misspelt_one_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_empty_expiration_does_not_make_a_token_that_never_expires() {
+async fn rejects_empty_token_expiration() {
     let guarded = Guarded::start().await;
     for field in ["ExpirationTTL", "ExpirationTime"] {
         let empty = guarded.call("PUT", "/v1/acl/token", json!({field: ""})).await;
@@ -41,7 +41,7 @@ async fn an_empty_expiration_does_not_make_a_token_that_never_expires() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_jwt_requirement_that_an_intention_write_ignores_is_named() {
+async fn warns_when_intention_write_ignores_jwt() {
     let guarded = Guarded::start().await;
     let path = "/v1/connect/intentions/exact?source=web&destination=db";
     let body = json!({"Action": "allow", "JWT": {"Providers": [{"Name": "okta"}]}});
@@ -52,7 +52,7 @@ async fn a_jwt_requirement_that_an_intention_write_ignores_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_empty_peer_does_not_name_a_local_source() {
+async fn rejects_intention_source_with_empty_peer() {
     let guarded = Guarded::start().await;
     let path = "/v1/connect/intentions/exact?source=peer:/web&destination=db";
     assert_eq!(guarded.call("PUT", path, json!({"Action": "allow"})).await.status, 400);
@@ -60,7 +60,7 @@ async fn an_empty_peer_does_not_name_a_local_source() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn namespace_defaults_that_would_be_ignored_are_rejected() {
+async fn rejects_malformed_namespace_defaults() {
     let guarded = Guarded::start().await;
     for acls in [
         json!({"PolicyDefault": [{"Name": "denies"}]}),
@@ -77,7 +77,7 @@ async fn namespace_defaults_that_would_be_ignored_are_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restoring_our_own_snapshot_names_policies_with_mistakes() {
+async fn snapshot_restore_warns_about_invalid_policies() {
     let guarded = Guarded::start().await;
     guarded.put("/v1/acl/policy", json!({"Name": "typo", "Rules": "peerings = \"deny\""})).await;
     let request = |method: &str| {

@@ -1,4 +1,4 @@
-//! The audit log: who has asked for what, and what became of it.
+//! Tests the audit log.
 
 use std::path::Path;
 
@@ -20,7 +20,7 @@ fn sink(path: &Path) -> config::AuditSink {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_request_and_its_outcome_is_a_line_without_secrets() {
+async fn logs_request_and_outcome_without_secrets() {
     let scratch = Scratch::new("audit").unwrap();
     let path = scratch.path("audit.json");
     let closed = Closed::with(|config| config.audit = vec![sink(&path)]).await;
@@ -62,7 +62,7 @@ async fn each_request_and_its_outcome_is_a_line_without_secrets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_shows_or_changes_something_is_written_down_with_what_it_is_about() {
+async fn logs_api_and_ui_requests_with_their_endpoint() {
     let scratch = Scratch::new("audited").unwrap();
     let path = scratch.path("audit.json");
     let closed = Closed::with(|config| config.audit = vec![sink(&path)]).await;
@@ -73,13 +73,13 @@ async fn whatever_shows_or_changes_something_is_written_down_with_what_it_is_abo
         ("PUT", "/api/multicluster/v2/exportedservices/web", export),
         ("GET", "/ui/dc1/kv/a/edit", ""),
         ("GET", "/ui/assets/live.js", ""),
-        // A secret where an accessor belongs, and slashes that nobody needs.
+        // A secret in place of an accessor ID, with redundant slashes.
         ("DELETE", &format!("//v1/acl//token/{secret}"), ""),
         ("DELETE", &own, ""),
     ] {
         closed.call(method, path, body.into(), Some(MANAGEMENT)).await;
     }
-    // A client that does not wait for its answer.
+    // A client that disconnects before the response.
     let waits = closed.call("GET", "/v1/event/list?index=1", String::new(), Some(MANAGEMENT));
     assert!(futures_util::future::FutureExt::now_or_never(waits).is_none());
     closed.agent.shutdown().await;
@@ -96,7 +96,7 @@ async fn whatever_shows_or_changes_something_is_written_down_with_what_it_is_abo
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_holds_up_no_request() {
+async fn full_disk_does_not_block_requests() {
     let audit = "audit { enabled = true sink \"s\" { path = \"/dev/full\" } }";
     let cluster = Cluster::with(audit).await;
     assert_eq!(cluster.put("/v1/kv/a", "1").await.status, 200);

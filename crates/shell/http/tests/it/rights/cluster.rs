@@ -1,4 +1,4 @@
-//! A cluster that is closed to everybody without a token.
+//! Test fixture: a cluster with default-deny ACLs.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,14 +14,14 @@ use tokio::time::{Instant, interval, timeout};
 use super::table::Asked;
 use crate::cluster::Answer;
 
-/// The secret of a token with all rights. Old ones are no UUIDs.
+/// Secret of the management token. Legacy secrets need not be UUIDs.
 pub(super) const MANAGEMENT: &str = "root";
 
-/// One agent with access control on.
+/// A single agent with ACLs enabled.
 pub(super) struct Closed {
     pub(super) agent: Agent,
     api: HttpApi,
-    /// Secrets by the names of the table.
+    /// Token secrets, keyed by their names in the table.
     secrets: BTreeMap<String, Option<String>>,
 }
 
@@ -30,7 +30,7 @@ impl Closed {
         Self::with(|_| ()).await
     }
 
-    /// With other settings.
+    /// Starts the agent after applying `change` to its configuration.
     pub(super) async fn with(change: impl FnOnce(&mut config::AgentConfig)) -> Self {
         let (grpc, grpc_tls) = (ports::one(), ports::one());
         let hcl = format!(
@@ -46,7 +46,7 @@ impl Closed {
         let secrets = [("management", Some(MANAGEMENT)), ("nobody", None), ("unknown", Some("?"))];
         let secrets = secrets.map(|(name, secret)| (name.to_owned(), secret.map(str::to_owned)));
         let closed = Self { api: HttpApi::new(agent.clone()), agent, secrets: secrets.into() };
-        // The first token is the configured one, however early somebody asks for another.
+        // With an initial management token configured, even an immediate bootstrap is rejected.
         let stranger = closed.call("PUT", "/v1/acl/bootstrap", String::new(), None).await;
         assert_eq!(stranger.status, 403, "{stranger:?}");
         closed.eventually("/v1/catalog/nodes", "consul-version").await;
@@ -62,7 +62,7 @@ impl Closed {
         self.secrets[name].as_deref()
     }
 
-    /// Sends a request. `number` makes names that are new each time.
+    /// Sends a table request, replacing `NEW` with a unique name derived from `number`.
     pub(super) async fn ask(&self, asked: &Asked, number: usize, token: Option<&str>) -> Answer {
         let new = |text: &str| text.replace("NEW", &format!("new-{number}"));
         let answer = self.call(asked.method, &new(asked.path), new(asked.body), token).await;
@@ -86,20 +86,20 @@ impl Closed {
         let text = |value: &http::HeaderValue| value.to_str().unwrap().to_owned();
         let headers =
             parts.headers.iter().map(|(name, value)| (name.to_string(), text(value))).collect();
-        // The log has no end.
+        // The monitor endpoint streams forever.
         let bytes = timeout(Duration::from_millis(50), body.collect());
         let bytes = bytes.await.map_or_else(|_| Bytes::new(), |body| body.unwrap().to_bytes());
         let body = String::from_utf8_lossy(&bytes).into_owned();
         Answer { status: parts.status.as_u16(), headers, body }
     }
 
-    /// Asks for something that has no end.
+    /// Opens a streaming response.
     pub(super) async fn open(&self, path: &str, token: &str) -> http::Response<ReplyBody> {
         let request = Request::get(path).header("x-consul-token", token);
         self.api.answer(request.body(Full::<Bytes>::default()).unwrap()).await
     }
 
-    /// The path of the token with this secret.
+    /// Returns the API path of the token with this secret.
     pub(super) async fn own_token(&self, secret: &str) -> String {
         let own = self.call("GET", "/v1/acl/token/self", String::new(), Some(secret)).await;
         format!("/v1/acl/token/{}", own.json()["AccessorID"].as_str().unwrap())
@@ -114,11 +114,11 @@ impl Closed {
             if answer.body.contains(word) {
                 return;
             }
-            assert!(Instant::now() < deadline, "{path} did not become right: {answer:?}");
+            assert!(Instant::now() < deadline, "timed out polling {path}: {answer:?}");
         }
     }
 
-    /// Makes a token with these rules or links, and returns its secret.
+    /// Creates a token with these rules or links and returns its secret.
     pub(super) async fn token(&self, name: &str, rules: &str, links: Value) -> String {
         let mut token = links;
         if !rules.is_empty() {
@@ -133,7 +133,7 @@ impl Closed {
         made.json()["SecretID"].as_str().unwrap().to_owned()
     }
 
-    /// Makes a token for each right, on all names.
+    /// Creates a token for each permission, covering all resource names.
     pub(super) async fn make_tokens(&mut self) {
         let mut tokens: Vec<(String, String, Value)> = Vec::new();
         for level in ["read", "write"] {
@@ -182,13 +182,13 @@ impl Closed {
             let token =
                 self.put(&format!("/v1/acl/token?partition={home}"), links, MANAGEMENT).await;
             let secret = token["SecretID"].as_str().unwrap();
-            // There it has its rights.
+            // The token works in its own partition.
             self.put("/v1/kv/own?partition=other", json!(1), secret).await;
             self.secrets.insert(format!("wrong-partition:{name}"), Some(secret.to_owned()));
         }
     }
 
-    /// Writes something, which must succeed.
+    /// Sends a `PUT` and asserts that it succeeds.
     pub(super) async fn put(&self, path: &str, body: Value, token: &str) -> Value {
         let answer = self.call("PUT", path, body.to_string(), Some(token)).await;
         assert_eq!(answer.status, 200, "{path}: {answer:?}");

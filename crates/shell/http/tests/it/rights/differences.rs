@@ -1,11 +1,11 @@
-//! Where access control answers otherwise than officially: rows of docs/reference/differences.md.
+//! Tests the ACL differences from Consul listed in docs/reference/differences.md.
 
 use serde_json::json;
 
 use super::cluster::{Closed, MANAGEMENT};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_anybody_may_send_again_stays_as_it_is() {
+async fn anonymous_noop_registration_leaves_node_unchanged() {
     let closed = Closed::start().await;
     let mut node = json!({"Node": "n2", "Address": "127.0.0.2"});
     closed.put("/v1/catalog/register", node.clone(), MANAGEMENT).await;
@@ -13,7 +13,7 @@ async fn a_node_that_anybody_may_send_again_stays_as_it_is() {
     let before = read().await.body;
     node["NodeMeta"] = json!({});
     closed.put("/v1/catalog/register", node.clone(), "anonymous").await;
-    assert_eq!(read().await.body, before, "its indexes too");
+    assert_eq!(read().await.body, before, "indexes must be unchanged too");
 
     let empty = node.to_string();
     node["NodeMeta"] = json!({"rack": "7"});
@@ -23,7 +23,7 @@ async fn a_node_that_anybody_may_send_again_stays_as_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_services_of_a_node_are_seen_by_their_names_and_not_by_their_ids() {
+async fn node_services_are_filtered_by_name_not_id() {
     let closed = Closed::start().await;
     let node =
         json!({"Node": "n2", "Address": "127.0.0.2", "Service": {"Service": "api", "ID": "api-1"}});
@@ -39,7 +39,7 @@ async fn the_services_of_a_node_are_seen_by_their_names_and_not_by_their_ids() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn some_refusals_have_words_of_our_own() {
+async fn some_error_messages_differ_from_consul() {
     let closed = Closed::start().await;
     let method = r#"{"Name": "x", "Type": "jwt", "Config": {"Nope": 1}}"#;
     for (verb, path, body, status, text) in [

@@ -1,4 +1,4 @@
-//! What somebody without a right can neither change nor find out by a detour.
+//! Tests that a token cannot indirectly modify or discover resources it has no permission for.
 
 use model::Caller;
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ use state::Command;
 use super::cluster::{Closed, MANAGEMENT};
 use crate::cluster::Answer;
 
-/// Sends a request that must be answered with this status.
+/// Sends a request and asserts the response status.
 async fn expect(
     closed: &Closed,
     status: u16,
@@ -21,7 +21,8 @@ async fn expect(
     answer
 }
 
-/// Services with checks in two namespaces, a key, a peering, and a token that may write "mine".
+/// Starts a cluster with checked services in two namespaces, a key and a peering. Also returns a
+/// token that can write the service `mine`.
 async fn filled() -> (Closed, String) {
     let closed = Closed::start().await;
     let all = Some(MANAGEMENT);
@@ -46,7 +47,7 @@ async fn filled() -> (Closed, String) {
 
 /// acl/A-31
 #[tokio::test(flavor = "multi_thread")]
-async fn what_others_have_is_not_changed_by_a_detour() {
+async fn cannot_modify_foreign_checks_indirectly() {
     let (closed, mine) = filled().await;
     let mine = Some(&*mine);
     for path in ["fail/disk?ns=team", "deregister/disk?ns=team", "fail/disk", "warn/service:mine"] {
@@ -68,7 +69,7 @@ async fn what_others_have_is_not_changed_by_a_detour() {
         expect(&closed, 409, ("PUT", "/v1/txn"), delete, mine).await;
     }
 
-    // Where a called service is, a proxy hears only with the right to see it.
+    // A proxy plan requires `service:read` on its upstreams.
     let proxy = json!({"Name": "mine", "Port": 80, "Connect": {"SidecarService": {
         "Proxy": {"Upstreams": [{"DestinationName": "payments", "LocalBindPort": 9191}]},
     }}});
@@ -81,12 +82,12 @@ async fn what_others_have_is_not_changed_by_a_detour() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hidden_rows_are_answered_as_absent_ones() {
+async fn hidden_rows_are_indistinguishable_from_absent() {
     let (closed, mine) = filled().await;
     let get = async |path: &str, token: Option<&str>| {
         expect(&closed, 200, ("GET", path), Value::Null, token).await
     };
-    // A right in one namespace or partition is none in the others.
+    // A permission in one namespace or partition does not apply to others.
     let reads = closed.token("reads", r#"service "payments" { policy = "read" }"#, json!({})).await;
     let path = "/v1/agent/health/service/name/payments?ns=*";
     let seen = closed.call("GET", path, String::new(), Some(&reads)).await.json();
@@ -114,7 +115,7 @@ async fn hidden_rows_are_answered_as_absent_ones() {
             assert_eq!(hidden, absent, "{name}");
         }
     }
-    // A place in an error is that in the request.
+    // `OpIndex` refers to the position in the original request.
     let both = json!([key("hidden"), service("absent", "mine")]).to_string();
     let errors = closed.call("PUT", "/v1/txn", both, Some(&mine)).await.json();
     assert_eq!(errors["Errors"][0]["OpIndex"], 1, "{errors}");
@@ -135,10 +136,10 @@ async fn hidden_rows_are_answered_as_absent_ones() {
     closed.agent.shutdown().await;
 }
 
-/// Answers and certificates are made once for all who ask. acl/A-14, acl/A-20, acl/A-23, acl/A-25,
-/// acl/A-50
+/// Cached results and certificates are shared between callers. acl/A-14, acl/A-20, acl/A-23,
+/// acl/A-25, acl/A-50
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_agent_has_already_is_shown_by_the_rights_of_whoever_asks() {
+async fn cached_results_are_filtered_per_caller() {
     let (closed, mine) = filled().await;
     let leaf = ("GET", "/v1/agent/connect/ca/leaf/payments");
     expect(&closed, 200, leaf, Value::Null, Some(MANAGEMENT)).await;
@@ -163,13 +164,13 @@ async fn what_the_agent_has_already_is_shown_by_the_rights_of_whoever_asks() {
     let (first, index) = names(path, &one).await;
     let (second, other) = names(path, &two).await;
     assert_eq!((first, second), (json!(["k/1"]), json!(["k/2"])));
-    assert!(index >= whole && other >= whole, "what is hidden counts for the index");
+    assert!(index >= whole && other >= whole, "hidden rows still count toward the index");
     expect(&closed, 404, ("GET", "/v1/kv/k/?recurse"), Value::Null, None).await;
 
-    // Both wait for the same change.
+    // Both queries block on the same change.
     let path = format!("{path}&index={}&wait=10m", index.max(other));
     let change = async {
-        // The readers wait by the time that another request is answered.
+        // A round trip of another request ensures that the blocking queries are registered.
         closed.call("GET", "/v1/status/leader", String::new(), None).await;
         put("k/3").await;
     };
@@ -180,7 +181,7 @@ async fn what_the_agent_has_already_is_shown_by_the_rights_of_whoever_asks() {
 
 /// acl/A-15, acl/A-16, acl/A-18, peering/I-28
 #[tokio::test(flavor = "multi_thread")]
-async fn imported_rows_are_hidden_wherever_there_are_rows() {
+async fn imported_rows_are_filtered_on_all_endpoints() {
     let (closed, _) = filled().await;
     let import: Command = serde_json::from_value(json!({"Register": {
         "scope": {"partition": "default", "peer": "east"},
@@ -214,7 +215,7 @@ async fn imported_rows_are_hidden_wherever_there_are_rows() {
 
 /// acl/A-30
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_have_the_rights_of_the_default_token() {
+async fn ui_pages_use_default_token() {
     let closed = Closed::with(|config| config.acl.key_list_policy = true).await;
     let page = async |path: &str| closed.call("GET", path, String::new(), None).await;
     let services = page("/ui/dc1/services").await;
@@ -235,7 +236,7 @@ async fn pages_have_the_rights_of_the_default_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_for_user_interfaces_tell_nothing_of_hidden_nodes() {
+async fn ui_endpoints_do_not_reveal_hidden_nodes() {
     let (closed, mine) = filled().await;
     for node in ["alpha-node", "absent"] {
         let path = format!("/v1/internal/ui/node/{node}");

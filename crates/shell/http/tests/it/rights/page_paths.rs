@@ -1,4 +1,4 @@
-//! A secret in the path of a page reaches no log.
+//! Tests that secrets in UI page paths are redacted from the audit log.
 
 use product_tests::scratch::Scratch;
 use serde_json::Value;
@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::cluster::{Closed, MANAGEMENT};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_secret_in_the_path_of_a_page_is_hidden_and_an_accessor_is_not() {
+async fn redacts_secret_but_not_accessor_in_page_path() {
     let scratch = Scratch::new("page-paths").unwrap();
     let log = scratch.path("audit.json");
     let hcl = format!("audit {{ enabled = true sink \"s\" {{ path = \"{}\" }} }}", log.display());

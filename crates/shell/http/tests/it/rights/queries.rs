@@ -1,11 +1,11 @@
-//! Whose rights the execution of a prepared query has.
+//! Tests which token a prepared query executes with.
 
 use serde_json::json;
 
 use super::cluster::{Closed, MANAGEMENT};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_query_with_a_token_of_its_own_answers_everybody() {
+async fn query_with_stored_token_serves_any_caller() {
     let closed = Closed::start().await;
     let all = Some(MANAGEMENT);
     let service = json!({"Name": "web", "Port": 80}).to_string();

@@ -1,11 +1,11 @@
-//! A token for one service cannot take the IDs that the agent and the server use.
+//! Tests that a service token cannot register IDs reserved for the agent and the server.
 
 use serde_json::json;
 
 use super::cluster::{Closed, MANAGEMENT};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_token_cannot_take_a_reserved_id() {
+async fn service_token_cannot_register_reserved_id() {
     let closed = Closed::start().await;
     let web = closed.token("web", r#"service "web" { policy = "write" }"#, json!({})).await;
     let (service, check) = ("/v1/agent/service/register", "/v1/agent/check/register");

@@ -1,6 +1,5 @@
-//! The rows of the table; what they mean is written at its beginning.
+//! Parser for the permission table, whose header documents the format.
 
-/// A request.
 #[derive(Clone, Debug)]
 pub(super) struct Asked {
     pub(super) method: &'static str,
@@ -8,11 +7,11 @@ pub(super) struct Asked {
     pub(super) body: &'static str,
 }
 
-/// A request and what becomes of it.
+/// A request and its expected outcomes.
 #[derive(Debug)]
 pub(super) struct Row {
     pub(super) request: Asked,
-    /// What is done before each try.
+    /// Setup request sent before each attempt.
     pub(super) first: Option<Asked>,
     /// Outcomes, each with the tokens that get it.
     pub(super) expected: Vec<(&'static str, Vec<&'static str>)>,
@@ -44,7 +43,7 @@ pub(super) fn rows(text: &'static str) -> Vec<Row> {
 }
 
 impl Row {
-    /// What the holder of a token gets.
+    /// Returns the expected outcome for the named token.
     pub(super) fn outcome_for(&self, name: &str) -> &'static str {
         let base = name.split(':').next().unwrap();
         let named = |known: &str| known == name || known == base && name != "node+service:read";
@@ -58,6 +57,6 @@ impl Row {
             "unknown" => Some("unknown"),
             _ => of(&|one| one == "others"),
         });
-        found.unwrap_or_else(|| panic!("{:?} says nothing of {name}", self.request))
+        found.unwrap_or_else(|| panic!("{:?} has no outcome for {name}", self.request))
     }
 }

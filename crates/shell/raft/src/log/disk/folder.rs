@@ -1,4 +1,4 @@
-//! Where the log's files are: a directory, memory, or what a test puts there.
+//! File system abstraction for the log, backed by a directory, memory or a test double.
 
 use std::{
     collections::BTreeMap,
@@ -13,23 +13,23 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// The name of a file of the log.
+/// Identifier of a log file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Name {
     /// An earlier segment, by its number: `raft.db.7`.
     Older(u64),
-    /// The segment that is written: `raft.db`.
+    /// The active segment: `raft.db`.
     Current,
-    /// A segment that is being made: `raft.db.tmp`.
+    /// A segment under construction: `raft.db.tmp`.
     Unfinished,
-    /// How far the log must reach: `raft.db.watermark`.
+    /// The minimum expected end of the log: `raft.db.watermark`.
     Watermark,
-    /// The bytes that a start last dropped from the end of the log: `raft.db.dropped`.
+    /// The torn tail most recently dropped at startup: `raft.db.dropped`.
     Dropped,
 }
 
 impl Name {
-    /// The path of this file, where `current` is that of [`Self::Current`].
+    /// Returns this file's path, given the path of [`Self::Current`].
     pub(super) fn beside(self, current: &Path) -> PathBuf {
         let suffix = match self {
             Self::Current => return current.into(),
@@ -42,29 +42,29 @@ impl Name {
     }
 }
 
-/// The files of one log. Renaming is atomic, and on disk when it returns.
+/// The files of one log. Renames are atomic and durable on return.
 pub(crate) trait Folder: fmt::Debug + Send + Sync {
-    /// Opens a file; `None` if there is none. An error of kind `ResourceBusy` says that another
-    /// process uses the log.
+    /// Opens a file, or returns `None` if it does not exist. Fails with `ResourceBusy` if another
+    /// process has locked the log.
     fn open(&self, name: Name) -> io::Result<Option<Arc<dyn Bytes>>>;
 
-    /// Makes an empty file, in the place of one that may be there.
+    /// Creates an empty file, replacing any existing one.
     fn create(&self, name: Name) -> io::Result<Arc<dyn Bytes>>;
 
-    /// Gives a file another name, in the place of one that may have it.
+    /// Renames a file, replacing any existing target.
     fn rename(&self, from: Name, to: Name) -> io::Result<()>;
 
-    /// Removes a file. Those who have it open can still read it.
+    /// Unlinks a file. Open handles remain readable.
     fn remove(&self, name: Name) -> io::Result<()>;
 
-    /// The numbers of the earlier segments, in any order.
+    /// Returns the numbers of the older segments, in any order.
     fn older(&self) -> io::Result<Vec<u64>>;
 
-    /// From now on another process may use the log.
+    /// Releases the inter-process lock.
     fn release(&self) {}
 }
 
-/// The bytes of a file.
+/// A random-access file.
 pub(crate) trait Bytes: fmt::Debug + Send + Sync {
     fn len(&self) -> io::Result<u64>;
 
@@ -76,16 +76,16 @@ pub(crate) trait Bytes: fmt::Debug + Send + Sync {
 
     fn sync(&self) -> io::Result<()>;
 
-    /// Lengthens the file by zeros up to the end of `range`, where the system can. Bytes that are
-    /// there stay.
+    /// Extends the file with zeros to the end of `range`, where supported. Existing data is
+    /// preserved.
     fn preallocate(&self, _range: Range<u64>) {}
 
-    /// After a failed sync, the system may show bytes that are not on disk and call them synced.
-    /// From now on a reader sees what is really there.
+    /// Drops cached pages so that reads reflect the disk. After a failed sync, the OS may treat
+    /// unwritten pages as clean.
     fn distrust_cache(&self) {}
 }
 
-/// A directory. No other process can use its log until [`Folder::release`].
+/// A log directory, locked against other processes until [`Folder::release`].
 #[derive(Debug)]
 pub(super) struct Directory {
     /// The path of [`Name::Current`].
@@ -93,8 +93,8 @@ pub(super) struct Directory {
     locks: Mutex<Locks>,
 }
 
-/// The files that are locked. A lock belongs to one of the times that a file was opened, so the
-/// log's other files can be opened again beside it.
+/// The locked file handles. A lock belongs to one open file description, so the files can still be
+/// reopened.
 #[derive(Debug, Default)]
 struct Locks {
     current: Option<Arc<File>>,
@@ -132,7 +132,7 @@ impl Folder for Directory {
         let mut locks = self.locks();
         if name == Name::Current && locks.current.is_none() {
             lock(&file)?;
-            // Whoever had the lock until now may have gone on to another file.
+            // The previous lock holder may have rotated to a new file.
             if fs::metadata(&path)?.ino() != file.metadata()?.ino() {
                 return Err(io::ErrorKind::ResourceBusy.into());
             }
@@ -142,7 +142,7 @@ impl Folder for Directory {
     }
 
     fn create(&self, name: Name) -> io::Result<Arc<dyn Bytes>> {
-        // Only this user may read the files, because they hold secrets.
+        // Owner-only permissions, because the files contain secrets.
         let mut options = File::options();
         options.read(true).write(true).create(true).truncate(false).mode(0o600);
         if name != Name::Unfinished {
@@ -154,15 +154,15 @@ impl Folder for Directory {
             abandoned.unlock()?;
         }
         let path = self.path(name);
-        // Earlier releases made the log under this name and then gave it its own: a crash may have
-        // left both.
+        // Earlier releases created the log under this name and then linked it, so a crash may have
+        // left both names.
         if let (Some(current), Ok(there)) = (&locks.current, fs::metadata(&path))
             && current.metadata()?.ino() == there.ino()
         {
             fs::remove_file(&path)?;
         }
         let file = Arc::new(options.open(path)?);
-        // Emptied only now, because another process may be making it.
+        // Truncate only after locking, because another process may be creating the file.
         lock(&file)?;
         file.set_len(0)?;
         locks.unfinished = Some(file.clone());
@@ -198,8 +198,8 @@ impl Folder for Directory {
     fn release(&self) {
         let Locks { current, unfinished } = std::mem::take(&mut *self.locks());
         for file in [current, unfinished].into_iter().flatten() {
-            // Somebody may still read the file, so closing it is not enough. If this fails, the
-            // lock goes with the last reader.
+            // Readers may still hold the file, so unlock explicitly. On failure, the lock is
+            // released with the last reader.
             let _ = file.unlock();
         }
     }
@@ -233,7 +233,7 @@ impl Bytes for LogFile {
 
     #[cfg(target_os = "linux")]
     fn preallocate(&self, Range { start, end }: Range<u64>) {
-        // Without it writes are only slower. If the disk is full, they say so themselves.
+        // Only an optimization. A full disk is reported by the writes themselves.
         let _ = rustix::fs::fallocate(
             &*self.0,
             rustix::fs::FallocateFlags::empty(),
@@ -243,14 +243,13 @@ impl Bytes for LogFile {
     }
 
     fn distrust_cache(&self) {
-        // Only pages that were written back can be dropped, hence the sync. Errors do not matter
-        // here: the next commit meets them again.
+        // Sync first, as only clean pages can be dropped. Errors will resurface in the next commit.
         let _ = self.0.sync_data();
         let _ = rustix::fs::fadvise(&*self.0, 0, None, rustix::fs::Advice::DontNeed);
     }
 }
 
-/// Files in memory, which are gone when this value and all that it gave are dropped.
+/// An in-memory folder.
 #[derive(Debug, Default)]
 pub(super) struct Memory(Mutex<BTreeMap<Name, Arc<MemoryFile>>>);
 

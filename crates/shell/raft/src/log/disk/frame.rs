@@ -1,8 +1,8 @@
-//! Frames: what one commit appends to a segment, with a number and a checksum. A frame is there as
-//! a whole or not at all.
+//! Frames: the numbered, checksummed record that one commit appends to a segment. A frame is valid
+//! in full or not at all.
 //!
 //! ```text
-//! frame   checksum u32 │ length of the body u32 │ number u64 │ body
+//! frame   checksum u32 │ body length u32 │ number u64 │ body
 //! body    items: kind u8 │ length u32 │ bytes
 //! ```
 
@@ -10,18 +10,18 @@ use std::io;
 
 use super::{About, folder::Bytes};
 
-/// Size of the part before the body, in bytes.
+/// Size of the frame header, in bytes.
 const HEAD: usize = 16;
 
-/// Number of bytes that are read at a time, at least.
+/// Minimum read size, in bytes.
 const BLOCK: u64 = 256 << 10;
 
 /// A part of a frame's body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Item<'a> {
-    /// An entry, which follows the one before it.
+    /// The next log entry.
     Entry(&'a [u8]),
-    /// A row about the log, which replaces an earlier one.
+    /// A metadata record, replacing any earlier one with the same key.
     About(About, &'a [u8]),
 }
 
@@ -29,8 +29,8 @@ const ENTRY: u8 = 0;
 const ABOUT: [(u8, About); 4] =
     [(1, About::Server), (2, About::Vote), (3, About::Committed), (4, About::Purged)];
 
-/// Adds a frame to `bytes`. `salt` is the segment's: nobody who has entries written can know it, so
-/// no part of an entry can be taken for a frame.
+/// Appends a frame to `bytes`. Clients cannot know the segment's `salt`, so entry data cannot be
+/// mistaken for a frame.
 pub(super) fn write<'a>(
     bytes: &mut Vec<u8>,
     salt: u64,
@@ -70,15 +70,15 @@ fn checksum(salt: u64, bytes: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Reads the frames of a segment one after the other.
+/// Sequential reader of a segment's frames.
 #[derive(Debug)]
 pub(super) struct Frames<'f> {
     file: &'f dyn Bytes,
     salt: u64,
-    /// Where the next frame begins, and its number.
+    /// Offset of the next frame.
     pub(super) at: u64,
     pub(super) number: u64,
-    /// Where the file, or the part of it that counts, ends.
+    /// Offset at which reading stops.
     end: u64,
     block: Vec<u8>,
     block_at: u64,
@@ -94,7 +94,8 @@ impl<'f> Frames<'f> {
         Self { file, salt, at, number, end, block: Vec::new(), block_at: 0 }
     }
 
-    /// The items of the next frame. `None` where no whole frame with the next number follows.
+    /// Returns the next frame's items, or `None` if no valid frame with the expected number
+    /// follows.
     pub(super) fn next(&mut self) -> io::Result<Option<Items<'_>>> {
         let (at, number) = (self.at, self.number);
         let Some(length) = self.length_at(at, |found| found == number)? else { return Ok(None) };
@@ -104,8 +105,8 @@ impl<'f> Frames<'f> {
         Ok(Some(Items(&body[HEAD..])))
     }
 
-    /// Whether a whole frame that was written later follows somewhere. Then the frame that is
-    /// missing here was on disk once, because each is synced before the next is written.
+    /// Returns `true` if a valid later frame exists further on. The missing frame was then once
+    /// durable, because each frame is synced before the next is written.
     pub(super) fn is_followed(&mut self) -> io::Result<bool> {
         let (number, end) = (self.number, self.end);
         if self.has_only_zeros_left()? {
@@ -121,7 +122,7 @@ impl<'f> Frames<'f> {
         Ok(false)
     }
 
-    /// Whether the rest of the file is room that was allocated ahead and never written.
+    /// Returns `true` if the rest of the file is unused preallocated space.
     fn has_only_zeros_left(&mut self) -> io::Result<bool> {
         let left = self.end.saturating_sub(self.at);
         if left > BLOCK {
@@ -130,7 +131,7 @@ impl<'f> Frames<'f> {
         Ok(self.bytes(self.at, left)?.is_some_and(|rest| rest == vec![0; rest.len()]))
     }
 
-    /// The length of the whole frame at `at`, if there is one whose number is `expected`.
+    /// Returns the length of the frame at `at`, if it is valid and its number satisfies `expected`.
     fn length_at(&mut self, at: u64, expected: impl Fn(u64) -> bool) -> io::Result<Option<u64>> {
         let salt = self.salt;
         let Some(head) = self.bytes(at, HEAD as u64)? else { return Ok(None) };
@@ -147,7 +148,7 @@ impl<'f> Frames<'f> {
         Ok(is_whole.then_some(length))
     }
 
-    /// The bytes from `at` on; `None` if there are not so many.
+    /// Reads `length` bytes at `at`, or returns `None` if out of bounds.
     fn bytes(&mut self, at: u64, length: u64) -> io::Result<Option<&[u8]>> {
         if at.checked_add(length).is_none_or(|end| end > self.end) {
             return Ok(None);

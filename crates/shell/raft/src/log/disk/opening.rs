@@ -1,4 +1,4 @@
-//! Making, opening and checking the log's files.
+//! Creation, loading and validation of the log files.
 
 use std::{io, path::Path, sync::Arc};
 
@@ -10,19 +10,19 @@ use super::{
 };
 use crate::{error::OpenError, rt, stored};
 
-/// How to mend a damaged log, for error messages.
+/// Recovery hint appended to corruption errors.
 pub(super) const RESTORE: &str =
     "restore the data directory from a backup, or move its directory raft away to start afresh";
 
-/// Size of the room that a new log must find, in bytes.
+/// Free disk space required to create a log, in bytes.
 const FIRST_BYTES: usize = 256 << 10;
 
-/// Makes a log. A crash leaves a complete one or none.
+/// Creates a log atomically with respect to crashes.
 pub(super) fn make(folder: Arc<dyn Folder>) -> io::Result<Log> {
     let server = stored::encode(&rt::random());
     let rows = Rows::from([(About::Server, server.into())]);
     let file = folder.create(Name::Unfinished)?;
-    // A disk without room for the first entries is better named now than after the start.
+    // Detect a full disk now rather than after startup.
     file.write(0, &vec![0; FIRST_BYTES])?;
     file.set_len(0)?;
     let current = Segment::begin(file, (1, rt::random()), (0, 1), &rows)?;
@@ -30,12 +30,12 @@ pub(super) fn make(folder: Arc<dyn Folder>) -> io::Result<Log> {
     Ok(Log { folder, older: Vec::new(), current, rows, has_rest: false })
 }
 
-/// Reads a log; `None` if there is none. `name` is its name in errors.
+/// Loads the log, or returns `None` if there is none. `name` is used in error messages.
 pub(super) fn load(folder: &Arc<dyn Folder>, name: &Path) -> Result<Option<Log>, OpenError> {
     let failed = |source| refused("open", name, source);
     let mut older = folder.older().map_err(failed)?;
     let Some(file) = folder.open(Name::Current).map_err(failed)? else {
-        // A crash may have come before the last file got its name.
+        // A crash may have preceded the rename of the newest segment.
         let unfinished = folder.open(Name::Unfinished).map_err(failed)?;
         let is_whole =
             unfinished.is_some_and(|file| Segment::read(file, None, &mut Rows::new()).is_ok());
@@ -50,8 +50,8 @@ pub(super) fn load(folder: &Arc<dyn Folder>, name: &Path) -> Result<Option<Log>,
             }
         };
     };
-    // What a process wrote that was killed, or whose sync failed, can be read and may not be on
-    // disk. Nothing may follow it before it is.
+    // After a kill or a failed sync, readable data may not be durable. Sync it before appending
+    // anything.
     file.sync().map_err(|error| refused("write", name, error))?;
     file.distrust_cache();
     let length = file.len().map_err(|error| refused("read", name, error))?;
@@ -82,8 +82,8 @@ pub(super) fn load(folder: &Arc<dyn Folder>, name: &Path) -> Result<Option<Log>,
     Ok(Some(log))
 }
 
-/// The number of a missing segment that had entries which are not purged, and the index of the
-/// first entry that is there.
+/// Returns the number of a missing segment that held unpurged entries, and the first index still
+/// present.
 pub(super) fn missing_segment(log: &Log) -> Option<(u64, u64)> {
     let oldest = log.older.first().map_or(log.current.number, |oldest| oldest.number);
     let starts = log.older.iter().map(|segment| segment.entries.start);
@@ -92,8 +92,8 @@ pub(super) fn missing_segment(log: &Log) -> Option<(u64, u64)> {
     (oldest > 1 && first > needed).then(|| (oldest - 1, first))
 }
 
-/// Reads the earlier segments up to the first that is missing. Those before it were removed; a
-/// crash may bring some of them back.
+/// Reads older segments, newest first, until one is missing. Segments before the gap were deleted,
+/// though a crash may resurrect them.
 fn read_older(log: &mut Log, numbers: &[u64], name: &Path) -> Result<(), OpenError> {
     let mut segments: Vec<Arc<Segment>> = Vec::new();
     let (mut next, mut until) = (log.current.number, log.current.first_frame());
@@ -124,7 +124,7 @@ fn read_older(log: &mut Log, numbers: &[u64], name: &Path) -> Result<(), OpenErr
     Ok(())
 }
 
-/// The error for something that the system refused.
+/// Converts an I/O error to an [`OpenError`].
 pub(super) fn refused(action: &'static str, path: &Path, source: io::Error) -> OpenError {
     match source.kind() {
         // `path` is `<data directory>/raft/raft.db`.

@@ -1,21 +1,22 @@
-//! What a commit writes: the changes of one batch, without what they take back themselves.
+//! Reduces a batch of changes to what a commit must write, omitting entries truncated within the
+//! batch.
 
 use std::collections::BTreeMap;
 
 use super::{About, Change, frame::Item};
 
-/// The outcome of a batch of changes.
+/// The net effect of a batch of changes.
 #[derive(Debug, Default)]
 pub(super) struct Plan<'c> {
-    /// The index at which a new segment has to begin, if entries are taken back or passed over.
+    /// Index at which a new segment must start, after a truncation or an index gap.
     pub(super) begins: Option<u64>,
-    /// The stored bytes of consecutive entries.
+    /// Encoded consecutive entries.
     pub(super) entries: Vec<&'c [u8]>,
     pub(super) rows: BTreeMap<About, &'c [u8]>,
 }
 
 impl<'c> Plan<'c> {
-    /// `end` is the index after the last entry of the log.
+    /// Builds the plan for a log whose next index is `end`.
     pub(super) fn of(changes: &'c [Change], end: u64) -> Self {
         let mut plan = Self::default();
         for change in changes {
@@ -44,7 +45,7 @@ impl<'c> Plan<'c> {
         plan
     }
 
-    /// The next entry gets this index. `first` is that of the first entry of this plan.
+    /// Makes `index` the next entry's index. `first` is the index of the plan's first entry.
     fn go_on_at(&mut self, index: u64, first: u64) {
         match index.checked_sub(first).and_then(|kept| usize::try_from(kept).ok()) {
             Some(kept) if kept <= self.entries.len() => self.entries.truncate(kept),
@@ -55,7 +56,7 @@ impl<'c> Plan<'c> {
         }
     }
 
-    /// What the frame holds.
+    /// Returns the items of the frame to write.
     pub(super) fn items(&self) -> impl Iterator<Item = Item<'c>> {
         let rows = self.rows.iter().map(|(row, bytes)| Item::About(*row, bytes));
         rows.chain(self.entries.iter().map(|bytes| Item::Entry(bytes)))
@@ -76,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_batch_takes_back_itself_is_not_written() {
+    fn omits_entries_truncated_within_batch() {
         let changes: Vec<Change> = append(10..15).chain([Change::RemoveFrom(12)]).collect();
         assert_eq!(outcome(&changes), (None, vec![10, 11]));
         let changes: Vec<Change> =
@@ -85,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_are_written_again_or_after_a_gap_begin_a_segment() {
+    fn overwrite_or_gap_starts_new_segment() {
         assert_eq!(outcome(&append(10..12).collect::<Vec<_>>()), (None, vec![10, 11]));
         assert_eq!(outcome(&append(8..10).collect::<Vec<_>>()), (Some(8), vec![8, 9]));
         let changes: Vec<Change> =

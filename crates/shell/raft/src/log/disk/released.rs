@@ -1,5 +1,5 @@
-//! The log of earlier releases: a redb database. It is read once, and today's format takes its
-//! place at one moment, so that a crash leaves the one or the other. Only this module names redb.
+//! Migration from the redb-based log of earlier releases. The new log replaces it atomically, so a
+//! crash leaves one or the other. Only this module uses redb.
 
 use std::{io, path::Path, sync::Arc};
 
@@ -19,9 +19,9 @@ use crate::{error::OpenError, rt};
 
 /// Table of entries, by index.
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
-/// Table of facts about the log, by name.
+/// Table of log metadata, by name.
 const ABOUT: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("about");
-/// The names of these facts.
+/// Legacy names of the metadata keys.
 const ROWS: [(&str, About); 4] = [
     ("server", About::Server),
     ("vote", About::Vote),
@@ -32,11 +32,10 @@ const ROWS: [(&str, About); 4] = [
 /// Size of the database's page cache, in bytes.
 const CACHE_BYTES: usize = 8 << 20;
 
-/// Size of the entries after which a frame is written, in bytes.
+/// Target size of a migrated frame, in bytes.
 const FRAME_BYTES: usize = 1 << 20;
 
-/// Puts a log of today's format in the place of `file`, with the same entries. `name` is its name
-/// in errors.
+/// Replaces `file` with an equivalent log in the current format. `name` is used in error messages.
 pub(super) fn take_over(
     folder: &dyn Folder,
     file: &Arc<dyn Bytes>,
@@ -69,7 +68,7 @@ pub(super) fn take_over(
     drop(database);
     let renamed = folder.rename(Name::Unfinished, Name::Current);
     renamed.map_err(|source| OpenError::Io { action: "write", path: name.into(), source })?;
-    tracing::info!("the raft log of an earlier release has been brought into today's format");
+    tracing::info!("migrated the raft log from an earlier release to the current format");
     Ok(())
 }
 
@@ -94,7 +93,7 @@ impl<E: Into<redb::Error>> From<E> for Copying {
     }
 }
 
-/// Writes everything into an unfinished segment, and syncs it.
+/// Copies all data into a temporary segment and syncs it.
 fn copy(transaction: &ReadTransaction, folder: &dyn Folder) -> Result<(), Copying> {
     let about = transaction.open_table(ABOUT)?;
     let mut rows = Rows::new();
@@ -164,7 +163,7 @@ impl StorageBackend for Backend {
 pub(super) mod tests {
     use super::*;
 
-    /// Writes a log of an earlier release.
+    /// Writes a log in the legacy format.
     pub(in super::super) fn write(
         file: Arc<dyn Bytes>,
         rows: &[(&str, Vec<u8>)],

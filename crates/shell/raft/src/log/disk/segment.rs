@@ -1,8 +1,8 @@
-//! A segment: one file of the log, which is only appended to. It holds entries without a gap, and
-//! begins with all rows about the log, so that earlier segments can go.
+//! A segment: one append-only log file. It holds consecutive entries and starts with a copy of all
+//! metadata, so older segments can be deleted.
 //!
-//! Entries are taken back by beginning a segment at an earlier index: what earlier segments hold
-//! from there on does not count any more.
+//! The log is truncated by starting a new segment at a lower index, which supersedes the
+//! overlapping entries of older segments.
 
 use std::{collections::BTreeMap, io, ops::Range, sync::Arc};
 
@@ -13,47 +13,47 @@ use super::{
 };
 
 const MAGIC: [u8; 8] = *b"PCNSLOG\n";
-/// Version of the format. It rises when older releases could not read the file.
+/// Format version. Incremented when older releases cannot read the file.
 const FORMAT: u32 = 1;
-/// Size of what is before the frames, in bytes: magic, format, its checksum, and four numbers.
+/// Header size in bytes: magic, format version, checksum and four `u64` fields.
 const HEADER: usize = 48;
 
-/// Number of bytes between two places of which the index is remembered.
+/// Minimum distance between seek points, in bytes.
 const STRIDE: u64 = 64 << 10;
 
-/// Number of bytes by which a file is lengthened ahead of its frames. A sync takes longer when it
-/// has to record a new length too. A start after a crash reads through these bytes.
+/// Preallocation step, in bytes. A sync is slower when the file length changes. Crash recovery
+/// scans these bytes.
 const PREALLOCATED: u64 = 64 << 10;
 
-/// The rows about the log.
+/// The log's metadata records.
 pub(super) type Rows = BTreeMap<About, Arc<[u8]>>;
 
-/// A segment whose frames are known.
+/// An open, indexed segment.
 #[derive(Clone, Debug)]
 pub(super) struct Segment {
     pub(super) file: Arc<dyn Bytes>,
-    /// Segments have consecutive numbers.
+    /// Sequence number, consecutive across segments.
     pub(super) number: u64,
     salt: u64,
-    /// The indexes of the entries that count.
+    /// Indexes of the entries that are not superseded.
     pub(super) entries: Range<u64>,
-    /// Where the last frame ends, and the number that the next one gets.
+    /// Offset of the end of the last frame.
     pub(super) end: u64,
     pub(super) next_frame: u64,
-    /// Up to where the file was lengthened by zeros.
+    /// End offset of the preallocated space.
     allocated: u64,
-    /// Where to begin reading: the index of the next entry, the offset and the frame's number.
+    /// Sparse index of `(entry index, offset, frame number)`.
     places: Vec<(u64, u64, u64)>,
 }
 
-/// Why a file is no segment that can be used.
+/// Failure to read a file as a segment.
 #[derive(Debug)]
 pub(super) enum Unusable {
-    /// It does not begin like a segment.
+    /// The magic number does not match.
     Foreign,
-    /// It has this later format.
+    /// The format version is newer than this release supports.
     Newer(u32),
-    /// Its beginning, or something before its end, is damaged.
+    /// The header or a frame before the tail is corrupt.
     Damaged,
     Io(io::Error),
 }
@@ -65,7 +65,7 @@ impl From<io::Error> for Unusable {
 }
 
 impl Segment {
-    /// Writes the beginning of a segment into an empty file, and the rows about the log.
+    /// Writes the header and the metadata to an empty file.
     pub(super) fn begin(
         file: Arc<dyn Bytes>,
         (number, salt): (u64, u64),
@@ -101,8 +101,8 @@ impl Segment {
         })
     }
 
-    /// Reads a segment, and the rows that it says of the log into `rows`. Whole frames before
-    /// `until` must be there, if it is given; otherwise the last one may be incomplete.
+    /// Reads a segment and collects its metadata in `rows`. If `until` is given, all frames before
+    /// it must be intact; otherwise the last frame may be torn.
     pub(super) fn read(
         file: Arc<dyn Bytes>,
         until: Option<u64>,
@@ -147,7 +147,7 @@ impl Segment {
             }
             segment.appended(count, (frames.at, frames.number));
         }
-        // The first frame is synced before the file gets its name.
+        // The first frame is synced before the file is renamed, so it must exist.
         let is_cut = segment.next_frame == first_frame
             || until.is_some_and(|until| segment.next_frame != until);
         if is_cut || (until.is_none() && frames.is_followed()?) {
@@ -156,12 +156,12 @@ impl Segment {
         Ok(segment)
     }
 
-    /// The number of the first frame.
+    /// Returns the number of the first frame.
     pub(super) fn first_frame(&self) -> Option<u64> {
         self.places.first().map(|(.., frame)| *frame)
     }
 
-    /// Makes a frame that follows the last one.
+    /// Encodes the next frame.
     pub(super) fn frame<'a>(
         &self,
         items: impl IntoIterator<Item = Item<'a>>,
@@ -174,7 +174,7 @@ impl Segment {
     /// Writes a frame after the last one, and syncs it.
     pub(super) fn write(&mut self, frame: &[u8]) -> io::Result<()> {
         let length = frame.len() as u64;
-        // Long frames would use the room up at once.
+        // Large frames would exhaust the preallocated space immediately.
         if self.end + length > self.allocated && length < PREALLOCATED / 8 {
             self.allocated = self.end + PREALLOCATED;
             self.file.preallocate(self.end..self.allocated);
@@ -183,14 +183,14 @@ impl Segment {
         self.file.sync()
     }
 
-    /// Gives back the room that was not used. Nothing depends on it: zeros are no frame.
+    /// Releases unused preallocated space. Best effort, since zeros never parse as a frame.
     pub(super) fn trim(&self) {
         if self.allocated > self.end {
             let _ = self.file.set_len(self.end);
         }
     }
 
-    /// Remembers a frame with so many entries, which ends at `end`, and the number after it.
+    /// Records an appended frame with `entries` entries that ends at offset `end`.
     pub(super) fn appended(&mut self, entries: u64, (end, next_frame): (u64, u64)) {
         if self.places.last().is_none_or(|(_, at, _)| self.end - at >= STRIDE) {
             self.places.push((self.entries.end, self.end, self.next_frame));
@@ -199,8 +199,7 @@ impl Segment {
         (self.end, self.next_frame) = (end, next_frame);
     }
 
-    /// The entries from `start` on, in order, until `each` returns false. Its arguments are an
-    /// index and the stored bytes.
+    /// Calls `each` with the index and bytes of every entry from `start`, until it returns `false`.
     pub(super) fn visit(
         &self,
         start: u64,

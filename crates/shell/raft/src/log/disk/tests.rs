@@ -1,5 +1,4 @@
-//! Segments and crashes: whatever is written, taken back and purged, a log that is opened again has
-//! the entries from before or after what was under way. And the logs of earlier releases.
+//! Crash atomicity of appends, truncations and purges, and migration of legacy logs.
 
 mod lost_end;
 
@@ -50,8 +49,7 @@ fn content(disk: &Disk) -> Content {
     (terms.collect(), disk.end().unwrap())
 }
 
-/// One step of a test: the number of entries, with how many it takes back first, and up to which
-/// part of the log it purges.
+/// One commit: entries to truncate, entries to append, and an optional purge.
 #[derive(Clone, Debug)]
 struct Step {
     appended: u64,
@@ -79,7 +77,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn after_a_crash_a_log_is_as_it_was_before_or_after_the_commit(
+    fn commits_are_atomic_across_crashes(
         steps in proptest::collection::vec(step(), 1..25),
         seed in any::<u64>(),
     ) {
@@ -104,7 +102,7 @@ proptest! {
             }
             end += step.appended;
             if let Some(kept) = step.purged {
-                // Sometimes beyond the last entry, as after another server's snapshot.
+                // Sometimes past the last entry, as after installing a snapshot.
                 let upto = (end + 5).saturating_sub(kept).max(first);
                 changes.extend(purge(upto));
                 terms = terms.split_off(&(upto + 1));
@@ -134,7 +132,7 @@ proptest! {
                 prop_assert_eq!(&content(&disk), &after);
             }
         }
-        // Once everything is purged, its segments go, those of entries that were taken back too.
+        // A full purge removes all old segments, including those with truncated entries.
         disk.commit(&purge(end)).unwrap();
         for _ in 0..30 {
             disk.commit(&[]).unwrap();
@@ -145,7 +143,7 @@ proptest! {
 }
 
 #[test]
-fn a_log_without_one_of_its_files_is_refused_by_name() {
+fn missing_segment_error_names_the_file() {
     let simulated = SimulatedDisk::default();
     let disk = open(&simulated);
     for index in 0..40 {
@@ -164,7 +162,7 @@ fn a_log_without_one_of_its_files_is_refused_by_name() {
     let said = refused(&|image| drop(image.remove(&newest)));
     let missing = format!("{:?} cannot be used: it is missing", newest.beside("raft.db".as_ref()));
     assert!(said.starts_with(&missing), "{said}");
-    // Also where a snapshot holds its entries: Raft reads the log from its first entry.
+    // Rejected even if a snapshot covers the entries: Raft reads the log from its first entry.
     let mut image = whole.clone();
     image.remove(&Name::Older(1));
     let said = open(&SimulatedDisk::with(image)).recover(Some(39)).unwrap_err().to_string();
@@ -181,7 +179,7 @@ fn a_log_without_one_of_its_files_is_refused_by_name() {
 }
 
 #[test]
-fn the_number_of_files_that_go_at_once_is_bounded() {
+fn segment_removals_per_commit_are_bounded() {
     let simulated = SimulatedDisk::default();
     let disk = open(&simulated);
     for index in 0..200 {
@@ -197,7 +195,7 @@ fn the_number_of_files_that_go_at_once_is_bounded() {
     assert!(simulated.image().len() <= 3);
 }
 
-/// A log as releases up to 3a3cf76 wrote it, with entries from 5 on.
+/// Builds a legacy log (releases up to 3a3cf76) with entries from index 5.
 fn released() -> Image {
     let simulated = SimulatedDisk::default();
     let file = simulated.create(Name::Current).unwrap();
@@ -212,7 +210,7 @@ fn released() -> Image {
 }
 
 #[test]
-fn the_log_of_an_earlier_release_is_taken_over_whole_whenever_it_is_killed() {
+fn legacy_migration_survives_crash_at_any_point() {
     let image = released();
     let simulated = SimulatedDisk::with(image);
     simulated.crash(7, Arc::new(AtomicU64::new(0)));
@@ -228,7 +226,7 @@ fn the_log_of_an_earlier_release_is_taken_over_whole_whenever_it_is_killed() {
         assert_eq!(disk.recover(Some(4)).unwrap().server, 77);
         disk.commit(&[append(900, 2)]).unwrap();
     }
-    // A full disk leaves the old log as it is.
+    // A full disk leaves the legacy log intact.
     let simulated = SimulatedDisk::with(released());
     simulated.fill();
     let refused = Disk::over("raft.db".into(), Arc::new(simulated.clone())).unwrap_err();
@@ -238,7 +236,7 @@ fn the_log_of_an_earlier_release_is_taken_over_whole_whenever_it_is_killed() {
 }
 
 #[test]
-fn a_lone_commit_writes_little_more_than_its_entry() {
+fn single_commit_has_small_overhead() {
     let simulated = SimulatedDisk::default();
     let disk = Disk::over("raft.db".into(), Arc::new(simulated.clone())).unwrap();
     let length = || simulated.image()[&Name::Current].len();
@@ -252,7 +250,7 @@ fn a_lone_commit_writes_little_more_than_its_entry() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn short_commits_leave_the_length_of_the_file_as_it_is_and_survive_a_crash() {
+fn small_commits_use_preallocated_space_and_survive_crash() {
     let directory = tempfile::tempdir().unwrap();
     let (path, copy) = (directory.path().join("raft.db"), directory.path().join("crashed.db"));
     let disk = Disk::open(&path).unwrap();

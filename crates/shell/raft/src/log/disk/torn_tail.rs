@@ -1,12 +1,12 @@
-//! Bytes after the log's last whole frame. Usually a crash interrupted a write that was never
-//! acknowledged, but damage looks the same: they are reported, and copied before the next commit
-//! overwrites them.
+//! Handling of bytes after the last complete frame. They usually come from an unacknowledged write
+//! interrupted by a crash, but corruption looks the same, so they are logged and copied before the
+//! next commit overwrites them.
 
 use std::{io, ops::Range, path::Path};
 
 use super::{Log, folder::Name};
 
-/// Number of bytes that are read at a time.
+/// Read size, in bytes.
 const BLOCK: usize = 256 << 10;
 
 /// Logs a warning and keeps a copy, unless only preallocated zeros follow the last frame. `name` is
@@ -45,7 +45,7 @@ fn copy(log: &Log, range: Range<u64>) -> io::Result<()> {
     file.sync()
 }
 
-/// Reads a part of the current segment; `each` gets the offset and the bytes.
+/// Reads `range` of the active segment, passing each block and its offset to `each`.
 fn each_block(
     log: &Log,
     range: Range<u64>,

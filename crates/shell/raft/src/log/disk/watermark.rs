@@ -1,12 +1,12 @@
-//! `raft.db.watermark`: how far the log reached at its last commit. The log alone cannot tell a
-//! lost end from a write that a crash interrupted, nor a removed file from a first start.
+//! `raft.db.watermark` records the end of the log at its last commit. The log alone cannot
+//! distinguish lost entries from a torn write, or a deleted file from a first start.
 //!
 //! The watermark is written after the commit's sync and before its acknowledgement, and is never
-//! synced itself. So it is never ahead of the disk. It is exact after the process was killed, and
-//! may lag or be torn after a power failure.
+//! synced itself, so it is never ahead of the disk. It is exact after a process kill, and may lag
+//! or be torn after a power failure.
 //!
 //! ```text
-//! checksum u32 │ number of the next frame u64 │ index of the next entry u64
+//! checksum u32 │ next frame number u64 │ next entry index u64
 //! ```
 
 use std::{
@@ -29,16 +29,16 @@ use crate::error::OpenError;
 /// Size of the file, in bytes.
 const LENGTH: usize = 20;
 
-/// Writes the watermark. The file is created by the first commit.
+/// Writer of the watermark file, which the first commit creates.
 #[derive(Debug, Default)]
 pub(super) struct Watermark {
     file: OnceLock<Arc<dyn Bytes>>,
-    /// Whether the last write failed.
+    /// `true` if the last write failed.
     is_failing: AtomicBool,
 }
 
 impl Watermark {
-    /// Records a commit that is on disk. A failure leaves a lower watermark, which is still true.
+    /// Records a durable commit. A failure leaves a lower watermark, which is still valid.
     pub(super) fn advance(&self, log: &Log) {
         let written = self.write(&*log.folder, &encode(log.current.next_frame, log.end()));
         let was_failing = self.is_failing.swap(written.is_err(), Ordering::Relaxed);
@@ -57,7 +57,7 @@ impl Watermark {
     }
 }
 
-/// Refuses a log that is missing or ends before the watermark. `name` is the path of `raft.db`.
+/// Rejects a log that is missing or ends before the watermark. `name` is the path of `raft.db`.
 pub(super) fn check(folder: &dyn Folder, log: Option<&Log>, name: &Path) -> Result<(), OpenError> {
     let path = Name::Watermark.beside(name);
     let failed = |error| refused("read", &path, error);

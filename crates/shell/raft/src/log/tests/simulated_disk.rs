@@ -1,4 +1,4 @@
-//! A disk in memory that can be full or slow, and can lose unsynced data.
+//! An in-memory disk that can be full or slow, and can lose unsynced data.
 
 use std::{
     collections::BTreeMap,
@@ -14,7 +14,7 @@ use super::super::disk::folder::{Bytes, Folder, Name};
 /// All files of a disk.
 pub(crate) type Image = BTreeMap<Name, Vec<u8>>;
 
-/// The disk. Clones share it.
+/// Shared handle to the simulated disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SimulatedDisk {
     state: Arc<Mutex<State>>,
@@ -23,9 +23,9 @@ pub(crate) struct SimulatedDisk {
 
 #[derive(Debug, Default)]
 struct State {
-    /// What a reader sees.
+    /// Contents visible to readers.
     seen: Files,
-    /// What would be left after a crash if nothing else had reached the disk.
+    /// Contents guaranteed to survive a crash.
     synced: Files,
     /// The writes that are not synced.
     unsynced: Vec<Step>,
@@ -36,7 +36,7 @@ struct State {
     crashing: Option<Crashing>,
 }
 
-/// Files have numbers, so that they can get other names and be read after they were removed.
+/// Files addressed by number, like inodes, so they can be renamed and read after removal.
 #[derive(Clone, Debug, Default)]
 struct Files {
     names: BTreeMap<Name, usize>,
@@ -93,7 +93,7 @@ struct Crashing {
 #[derive(Debug)]
 pub(crate) struct Crash {
     pub(crate) image: Image,
-    /// What was acknowledged when the crash came.
+    /// Value of the acknowledgement counter at the crash.
     pub(crate) acknowledged: u64,
 }
 
@@ -104,7 +104,7 @@ impl SimulatedDisk {
         disk
     }
 
-    /// From now on, records the disk that crashes at many moments would leave.
+    /// Starts recording the images that crashes at random points would leave.
     pub(crate) fn crash(&self, seed: u64, acknowledged: Arc<AtomicU64>) {
         self.state().crashing = Some(Crashing { chance: seed, acknowledged, crashes: Vec::new() });
     }
@@ -133,7 +133,7 @@ impl SimulatedDisk {
         state.seen = state.synced.clone();
     }
 
-    /// From now on every sync fails, as when sectors cannot be written.
+    /// Makes all later syncs fail, as with bad sectors.
     pub(crate) fn fail_syncs(&self) {
         self.state().fails_syncs = true;
     }
@@ -169,8 +169,8 @@ impl State {
         self.maybe_crash();
     }
 
-    /// Sometimes records a crash. A random part of the unsynced writes reaches the disk, and of one
-    /// write perhaps only some sectors.
+    /// Records a crash at random. A random subset of unsynced writes, some of them torn by sector,
+    /// reaches the disk.
     fn maybe_crash(&mut self) {
         const SECTOR: usize = 512;
         let Some(crashing) = &mut self.crashing else { return };
@@ -199,7 +199,8 @@ impl State {
         crashing.crashes.push(Crash { image: image.image(), acknowledged });
     }
 
-    /// Changes names, which is on disk at once. A crash may come before and after.
+    /// Applies a directory change, which is durable immediately. A crash may occur before or after
+    /// it.
     fn name(&mut self, change: impl Fn(&mut BTreeMap<Name, usize>)) {
         self.maybe_crash();
         change(&mut self.seen.names);
@@ -208,7 +209,7 @@ impl State {
     }
 }
 
-/// The next random number (SplitMix64).
+/// Returns the next SplitMix64 value.
 fn random(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut z = *state;

@@ -1,4 +1,4 @@
-//! A writing process, seen from another one: killed, or stopped and copied, at any moment.
+//! Crash tests that kill, or suspend and copy, a writing child process at arbitrary points.
 
 use std::{
     env,
@@ -13,8 +13,8 @@ use super::*;
 const DIRECTORY: &str = "CONSENSUS_TEST_DIRECTORY";
 const WRITERS: u32 = 4;
 
-/// No test in itself, but the process that the tests below start, kill and copy. Prints a line for
-/// every acknowledged write.
+/// Entry point of the child process for the tests below. Prints a line for every acknowledged
+/// write.
 #[test]
 fn writing_process() {
     let Ok(directory) = env::var(DIRECTORY) else { return };
@@ -50,7 +50,7 @@ fn say(line: &str) {
     writeln!(io::stdout().lock(), "\n{line}").unwrap();
 }
 
-/// The writing process.
+/// Handle to the writing child process.
 pub(super) struct Writer {
     child: Child,
     lines: io::Lines<BufReader<ChildStdout>>,
@@ -99,7 +99,7 @@ impl Writer {
         Pid::from_child(&self.child)
     }
 
-    /// Stops the process, and returns when it has stopped.
+    /// Suspends the process and waits until it has stopped.
     fn stop(&self) {
         self.signal(Signal::STOP);
         let (_, status) = waitpid(Some(self.pid()), WaitOptions::UNTRACED).unwrap().unwrap();
@@ -111,7 +111,7 @@ impl Writer {
         self.end()
     }
 
-    /// Waits for the end of the process. Returns everything that was acknowledged before.
+    /// Waits for the process to exit and returns all acknowledged keys.
     pub(super) fn end(&mut self) -> Vec<String> {
         self.read(usize::MAX - self.acknowledged.len());
         self.child.wait().unwrap();
@@ -120,7 +120,7 @@ impl Writer {
 }
 
 #[tokio::test]
-async fn killing_the_process_at_any_moment_loses_nothing_that_was_acknowledged() {
+async fn acknowledged_writes_survive_kill() {
     let directory = tempfile::tempdir().unwrap();
     let mut acknowledged = Vec::new();
     for round in 0..8 {
@@ -138,14 +138,13 @@ async fn killing_the_process_at_any_moment_loses_nothing_that_was_acknowledged()
 }
 
 #[tokio::test]
-async fn a_copy_taken_at_any_moment_has_all_that_was_acknowledged_before() {
+async fn point_in_time_copy_contains_acknowledged_writes() {
     let directory = tempfile::tempdir().unwrap();
     let mut writer = Writer::start(directory.path(), "");
     for round in 0..25 {
         writer.read(20 + 13 * round);
         let before = writer.acknowledged.clone();
-        // The process is stopped, so that all files are copied as of one moment, as by a snapshot
-        // of the volume.
+        // Suspend the process so that the copy is consistent, like a volume snapshot.
         writer.stop();
         let copied = tempfile::tempdir().unwrap();
         copy(directory.path(), copied.path());

@@ -1,11 +1,11 @@
-//! Acknowledged writes are there after a restart.
+//! Durability of acknowledged writes across restarts.
 
 use std::collections::BTreeMap;
 
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_acknowledged_write_is_there_after_a_restart() {
+async fn acknowledged_writes_survive_restart() {
     let directory = tempfile::tempdir().unwrap();
     let consensus = started(directory.path()).await;
     let writers: Vec<_> = (0..20)
@@ -27,7 +27,7 @@ async fn every_acknowledged_write_is_there_after_a_restart() {
     consensus.shutdown().await;
 
     let consensus = started(directory.path()).await;
-    // Even the first answer after the start has everything.
+    // Even the first read after startup sees every write.
     assert_eq!(keys(&consensus.store(), ""), before);
     assert_eq!(consensus.store().index(), index);
     assert!(consensus.leadership().borrow().term > term, "every start has a term of its own");
@@ -37,7 +37,7 @@ async fn every_acknowledged_write_is_there_after_a_restart() {
 }
 
 #[tokio::test]
-async fn a_reply_means_that_the_store_has_it() {
+async fn write_is_visible_once_acknowledged() {
     let consensus = opened(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
     for number in 0..200 {
         let key = number.to_string();
@@ -74,7 +74,7 @@ async fn many_writers_share_commits() {
 }
 
 #[tokio::test]
-async fn time_never_falls_from_one_command_to_the_next() {
+async fn log_time_is_monotonic() {
     let directory = tempfile::tempdir().unwrap();
     let mut last = 0;
     for _ in 0..2 {
@@ -90,12 +90,12 @@ async fn time_never_falls_from_one_command_to_the_next() {
 }
 
 #[tokio::test]
-async fn a_caller_that_gives_up_does_not_undo_its_write() {
+async fn cancelled_caller_does_not_undo_its_write() {
     let consensus = opened(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
     let mut subscription = consensus.subscribe();
     let given_up = consensus.clone();
     let write = tokio::spawn(async move { try_put(&given_up, "key", b"value").await });
-    // The writes have begun, and some may be decided. Then their callers go away.
+    // Let the write start, then cancel its caller.
     tokio::task::yield_now().await;
     write.abort();
     let _ = write.await;
@@ -113,7 +113,7 @@ async fn a_caller_that_gives_up_does_not_undo_its_write() {
 }
 
 #[tokio::test]
-async fn a_handle_that_is_just_dropped_lets_go_of_the_directory() {
+async fn dropping_handle_unlocks_data_directory() {
     let directory = tempfile::tempdir().unwrap();
     let consensus = started(directory.path()).await;
     put(&consensus, "key", b"").await;

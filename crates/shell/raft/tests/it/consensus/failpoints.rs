@@ -1,5 +1,5 @@
-//! Failures on purpose, just before and just after a commit. Each runs in a process of its own,
-//! because failpoints are global.
+//! Faults injected just before and after a commit. Each runs in a separate process, because
+//! failpoints are global.
 
 use super::{crash::Writer, *};
 
@@ -9,13 +9,13 @@ async fn assert_there(directory: &Path, acknowledged: &[String]) {
     for key in acknowledged {
         assert!(there.contains_key(key), "{key} of {} was acknowledged", acknowledged.len());
     }
-    // Each of the four writers may have begun one more write.
+    // Each of the four writers may have had one more write in flight.
     assert!(there.len() <= acknowledged.len() + 4, "{} {}", there.len(), acknowledged.len());
     consensus.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_commit_that_fails_is_never_acknowledged_and_the_agent_says_why() {
+async fn failed_commit_is_not_acknowledged_and_reports_cause() {
     for point in ["raft-before-commit", "raft-after-commit"] {
         let directory = tempfile::tempdir().unwrap();
         // The hundredth call and all after it fail.
@@ -25,14 +25,14 @@ async fn a_commit_that_fails_is_never_acknowledged_and_the_agent_says_why() {
         assert_eq!(writer.refusals.len(), 4);
         for refusal in &writer.refusals {
             assert!(refusal.contains(": cannot write \""), "{refusal}");
-            assert!(refusal.ends_with("then writes go on by themselves"), "{refusal}");
+            assert!(refusal.ends_with("and writes will resume automatically"), "{refusal}");
         }
         assert_there(directory.path(), &acknowledged).await;
     }
 }
 
 #[tokio::test]
-async fn a_panic_at_a_commit_loses_nothing_that_was_acknowledged() {
+async fn acknowledged_writes_survive_panic_at_commit() {
     for point in ["raft-before-commit", "raft-after-commit"] {
         let directory = tempfile::tempdir().unwrap();
         let mut writer = Writer::start(directory.path(), &format!("{point}=60*off->panic"));
@@ -43,7 +43,7 @@ async fn a_panic_at_a_commit_loses_nothing_that_was_acknowledged() {
 }
 
 #[tokio::test]
-async fn a_file_that_refuses_writes_or_syncs_is_named_and_loses_nothing_that_was_acknowledged() {
+async fn write_and_sync_errors_name_file_and_lose_nothing() {
     for (point, after) in [("raft-file-write", 100), ("raft-file-sync", 100)] {
         let directory = tempfile::tempdir().unwrap();
         let mut writer = Writer::start(directory.path(), &format!("{point}={after}*off->return"));

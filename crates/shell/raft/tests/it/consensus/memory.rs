@@ -1,4 +1,4 @@
-//! Consensus in memory works the same, with nothing on disk.
+//! In-memory Raft behaves the same and writes nothing to disk.
 
 use std::{env, fs, process::Command as Process};
 
@@ -6,8 +6,7 @@ use super::*;
 
 const DIRECTORY: &str = "CONSENSUS_TEST_MEMORY";
 
-/// No test in itself, but a process that writes in memory and then looks for files that it has
-/// open.
+/// Entry point of a child process that writes in memory and then checks for open files.
 #[test]
 fn memory_process() {
     if env::var_os(DIRECTORY).is_none() {
@@ -50,7 +49,7 @@ fn nothing_is_written_to_disk() {
 }
 
 #[tokio::test]
-async fn two_in_memory_do_not_meet() {
+async fn in_memory_instances_are_isolated() {
     let first = opened(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
     let second = opened(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
     put(&first, "key", b"").await;

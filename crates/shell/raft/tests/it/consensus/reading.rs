@@ -1,4 +1,4 @@
-//! Readers wake only for their rows, hear of every batch, and never wait for a lock.
+//! Readers wake only for their rows, receive every batch, and never wait for a lock.
 
 use raft::Change;
 use state::{Key, TableId};
@@ -22,7 +22,7 @@ async fn a_blocked_reader_wakes_for_its_rows_only() {
     consensus.shutdown().await;
 }
 
-/// A blocking query's loop beside a writer: it misses no change.
+/// Runs blocking query loops concurrently with a writer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_change_is_missed_by_a_blocking_query() {
     const LAST: u32 = 300;
@@ -60,7 +60,7 @@ async fn no_change_is_missed_by_a_blocking_query() {
 }
 
 #[tokio::test]
-async fn a_subscriber_is_told_of_every_batch() {
+async fn subscriber_receives_every_batch() {
     let consensus = opened(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
     let mut subscription = consensus.subscribe();
     put(&consensus, "a", b"").await;
@@ -78,7 +78,7 @@ async fn a_subscriber_is_told_of_every_batch() {
 }
 
 #[tokio::test]
-async fn reads_go_on_after_the_end() {
+async fn reads_work_after_shutdown() {
     let consensus = opened(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
     put(&consensus, "a", b"").await;
     consensus.shutdown().await;

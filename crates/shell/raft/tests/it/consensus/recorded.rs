@@ -1,8 +1,7 @@
-//! Data directories as each release wrote them, in `tests/data/release-<version>/`. Today's code
-//! must open them.
+//! Compatibility with the data directories of each release, in `tests/data/release-<version>/`.
 //!
-//! Before a release, `cargo test -p raft --test it record -- --ignored` writes the one for its
-//! version. Those of earlier releases are never written again.
+//! Before a release, `cargo test -p raft --test it record -- --ignored` records its fixture.
+//! Fixtures of earlier releases are never regenerated.
 
 use std::{fs, path::PathBuf};
 
@@ -12,7 +11,7 @@ fn data() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data")
 }
 
-/// The expected keys and values. Some are in a snapshot, the others only in the log.
+/// Returns the expected keys and values. Some are in a snapshot, the rest only in the log.
 fn expected() -> BTreeMap<String, Vec<u8>> {
     (0..8_u8).map(|number| (format!("key/{number}"), vec![number; 40])).collect()
 }
@@ -43,7 +42,7 @@ async fn record() {
 }
 
 #[tokio::test]
-async fn every_releases_data_directory_opens_with_all_that_was_in_it() {
+async fn opens_data_directory_of_every_release() {
     let releases: Vec<PathBuf> =
         data().read_dir().unwrap().map(|release| release.unwrap().path()).collect();
     assert!(releases.contains(&data().join("release-0.1")));

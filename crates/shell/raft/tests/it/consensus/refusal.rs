@@ -1,4 +1,4 @@
-//! Which writes are refused, and the texts of the refusals.
+//! Rejected startups and writes, and their error messages.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use raft::MAX_COMMAND_BYTES;
 use super::*;
 
 #[tokio::test]
-async fn a_second_agent_on_the_same_directory_is_refused() {
+async fn rejects_second_agent_on_same_data_dir() {
     let directory = tempfile::tempdir().unwrap();
     let consensus = started(directory.path()).await;
     let error = Consensus::open(options(directory.path())).await.unwrap_err();
@@ -24,7 +24,7 @@ async fn a_second_agent_on_the_same_directory_is_refused() {
 }
 
 #[tokio::test]
-async fn garbage_in_place_of_the_log_is_refused_by_name() {
+async fn corrupt_log_error_names_the_file() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("raft/raft.db");
     fs::create_dir(directory.path().join("raft")).unwrap();
@@ -35,16 +35,16 @@ async fn garbage_in_place_of_the_log_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn the_data_of_an_official_server_are_left_alone_and_the_way_in_is_said() {
+async fn rejects_consul_data_dir_with_migration_hint() {
     let directory = tempfile::tempdir().unwrap();
     let raft = directory.path().join("raft");
     fs::create_dir(&raft).unwrap();
-    // So it is where the official log is kept in BoltDB.
+    // The layout of a Consul server that uses BoltDB.
     for file in ["raft.db", "peers.info"] {
         fs::write(raft.join(file), "theirs").unwrap();
     }
     let error = Consensus::open(options(directory.path())).await.unwrap_err().to_string();
-    assert!(error.contains("the data of an official server; move them away"), "{error}");
+    assert!(error.contains("the data of a HashiCorp Consul server; move it away"), "{error}");
     assert_eq!(fs::read(raft.join("raft.db")).unwrap(), b"theirs");
 }
 
@@ -56,7 +56,7 @@ async fn the_raft_directory_may_be_a_mount_point() {
 }
 
 #[tokio::test]
-async fn a_data_directory_that_cannot_be_made_is_named() {
+async fn uncreatable_data_dir_error_names_the_path() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("file");
     fs::write(&file, "").unwrap();
@@ -66,7 +66,7 @@ async fn a_data_directory_that_cannot_be_made_is_named() {
 }
 
 #[tokio::test]
-async fn the_largest_value_of_a_key_fits_and_more_does_not() {
+async fn accepts_max_kv_value_and_rejects_larger_command() {
     let consensus = opened(Options::new(Storage::Memory, ADDRESS)).await.unwrap();
     put(&consensus, &"k".repeat(500), &vec![0xff; 512 << 10]).await;
     let error = try_put(&consensus, "key", &vec![0xff; MAX_COMMAND_BYTES]).await.unwrap_err();
@@ -88,7 +88,7 @@ async fn a_server_that_was_not_bootstrapped_waits_to_be_joined() {
 }
 
 #[tokio::test]
-async fn the_leader_knows_its_address_and_a_new_one_holds() {
+async fn leader_address_follows_configuration() {
     let directory = tempfile::tempdir().unwrap();
     let consensus = started(directory.path()).await;
     assert_eq!(consensus.leader_address().as_deref(), Some(ADDRESS));
@@ -103,7 +103,7 @@ async fn the_leader_knows_its_address_and_a_new_one_holds() {
 async fn writes_in_flight_are_bounded_in_bytes() {
     let options = Options { in_flight_bytes: 100_000, ..Options::new(Storage::Memory, ADDRESS) };
     let consensus = opened(options).await.unwrap();
-    // Ten times as much as may be under way, and one write that alone is larger than that.
+    // Ten times the in-flight limit, plus one write that exceeds it alone.
     let sizes = (0..40).map(|_| 25_000).chain([300_000]);
     let writers: Vec<_> = sizes
         .enumerate()
@@ -120,7 +120,7 @@ async fn writes_in_flight_are_bounded_in_bytes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writes_that_wait_are_bounded_in_bytes_too_and_the_rest_is_refused() {
+async fn queued_writes_are_bounded_in_bytes() {
     let options = Options {
         in_flight_bytes: 60_000,
         waiting_bytes: 120_000,
@@ -140,7 +140,7 @@ async fn writes_that_wait_are_bounded_in_bytes_too_and_the_rest_is_refused() {
         match writer.await.unwrap() {
             Ok(()) => done += 1,
             Err(error @ ProposeError::Busy { limit: 120_000 }) => {
-                let expected = "too many writes wait for the disk (120000 bytes are possible); try again a little later";
+                let expected = "too many pending writes (limit is 120000 bytes); try again later";
                 assert_eq!(error.to_string(), expected);
                 refused += 1;
             }
@@ -154,16 +154,16 @@ async fn writes_that_wait_are_bounded_in_bytes_too_and_the_rest_is_refused() {
 }
 
 #[tokio::test]
-async fn writes_that_wait_are_bounded_in_number_too() {
+async fn queued_writes_are_bounded_in_count() {
     let options = Options {
         in_flight_bytes: 1,
         waiting_bytes: 8 * 1_024,
         ..Options::new(Storage::Memory, ADDRESS)
     };
     let consensus = opened(options).await.unwrap();
-    // By then, the leader's own first writes have freed their room.
+    // After this write, the leader's initial writes have released their permits.
     put(&consensus, "first", b"").await;
-    // All writes begin before the first one ends, because no other task runs on this thread
+    // All writes start before the first completes, because no other task runs on this thread
     // meanwhile.
     let writers = (0..100).map(|number: u32| {
         let consensus = &consensus;

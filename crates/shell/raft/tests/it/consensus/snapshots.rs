@@ -1,4 +1,4 @@
-//! Snapshots replace the log after a certain number of bytes.
+//! Size-triggered snapshots and log compaction.
 
 use std::fs;
 
@@ -28,7 +28,7 @@ fn snapshots(directory: &Path) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_start_is_the_newest_snapshot_and_the_log_after_it() {
+async fn startup_restores_latest_snapshot_and_replays_log() {
     let directory = tempfile::tempdir().unwrap();
     let consensus = opened(small(directory.path())).await.unwrap();
     let written = write_until_snapshots(&consensus, 8).await;
@@ -37,7 +37,7 @@ async fn a_start_is_the_newest_snapshot_and_the_log_after_it() {
     consensus.shutdown().await;
     assert_eq!(snapshots(directory.path()).len(), 2, "the newest two");
     let log = log_bytes(directory.path());
-    // An entry has some 600 bytes, and eight times 50,000 bytes were needed.
+    // An entry is about 600 bytes, and eight snapshots need 50,000 bytes each.
     assert!((600..1500).contains(&written), "by bytes: {written} writes");
     assert!(log < 2_000_000, "the log is purged: {log} bytes");
 
@@ -49,7 +49,7 @@ async fn a_start_is_the_newest_snapshot_and_the_log_after_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_snapshot_is_refused_and_moving_it_away_loses_nothing() {
+async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
     let directory = tempfile::tempdir().unwrap();
     let consensus = opened(small(directory.path())).await.unwrap();
     write_until_snapshots(&consensus, 5).await;
@@ -80,7 +80,7 @@ async fn a_damaged_snapshot_is_refused_and_moving_it_away_loses_nothing() {
     assert_eq!(keys(&consensus.store(), ""), before);
     consensus.shutdown().await;
 
-    // Without both snapshots the log is not enough, and the error says so.
+    // Without either snapshot, the log alone is insufficient.
     for name in snapshots(directory.path()) {
         fs::remove_file(directory.path().join("raft").join(name)).unwrap();
     }
@@ -89,7 +89,7 @@ async fn a_damaged_snapshot_is_refused_and_moving_it_away_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_file_that_vanished_is_not_made_anew_beside_snapshots() {
+async fn missing_log_is_not_recreated_beside_snapshots() {
     let directory = tempfile::tempdir().unwrap();
     let consensus = opened(small(directory.path())).await.unwrap();
     write_until_snapshots(&consensus, 1).await;
@@ -106,10 +106,9 @@ async fn a_log_file_that_vanished_is_not_made_anew_beside_snapshots() {
     assert!(error.contains("it is empty, but there is a snapshot"), "{error}");
 }
 
-/// However much is written, the log's file holds only the entries since the older of the two
-/// snapshots.
+/// The log holds only the entries since the older of the two snapshots.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_on_disk_is_bounded_in_bytes_however_much_is_written() {
+async fn log_size_on_disk_is_bounded() {
     let directory = tempfile::tempdir().unwrap();
     let options = Options { snapshot_after_bytes: 1 << 20, ..options(directory.path()) };
     let consensus = opened(options).await.unwrap();
@@ -122,7 +121,7 @@ async fn the_log_on_disk_is_bounded_in_bytes_however_much_is_written() {
     consensus.shutdown().await;
 }
 
-/// The size of all files of the log.
+/// Returns the total size of the log files, in bytes.
 fn log_bytes(directory: &Path) -> u64 {
     let files = fs::read_dir(directory.join("raft")).unwrap().map(|file| file.unwrap());
     let log = files.filter(|file| file.file_name().to_string_lossy().starts_with("raft.db"));

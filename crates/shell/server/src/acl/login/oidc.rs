@@ -1,4 +1,4 @@
-//! Logging in at an OpenID provider with a browser.
+//! OIDC login with the authorization code flow.
 
 use std::collections::BTreeMap;
 
@@ -17,18 +17,17 @@ use crate::{
     fetch::{Fetch, Retry, shown_url},
 };
 
-/// A wish to log in with a browser.
+/// A request to start an OIDC login.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BeginOidc {
-    /// Where the method is.
     pub tenancy: Tenancy,
-    /// Its name.
+    /// Name of the auth method.
     pub method: Str,
-    /// Where the provider sends the browser to.
+    /// Redirect URI to which the provider returns the browser.
     pub redirect: Str,
-    /// Random: whoever ends the login must know it.
+    /// Random client nonce, which must be presented again to complete the login.
     pub nonce: Secret<String>,
-    /// For people: what the token is for.
+    /// Metadata appended to the token's description.
     pub meta: BTreeMap<Str, Str>,
 }
 
@@ -65,7 +64,7 @@ pub(super) fn unknown_state() -> RpcError {
     RpcError::InvalidRequest("Provider login failed: Expired or missing OAuth state.".to_owned())
 }
 
-/// Finds out who has logged in, with the provider's code.
+/// Exchanges the authorization code and returns the user's verified attributes.
 pub(super) async fn redeem(
     settings: &OidcSettings,
     kept: &ProviderKeys,
@@ -96,7 +95,7 @@ pub(super) async fn redeem(
     settings.identify(jwt.claims, more).map_err(|error| unverified(error.to_string()))
 }
 
-/// The ways to authenticate the token request, in the order in which they are tried.
+/// Returns the client authentication methods for the token request, in the order to try them.
 fn client_auths(settings: &OidcSettings) -> Result<Vec<ClientAuth>, String> {
     let Some(assertion) = &settings.assertion else {
         return Ok(vec![ClientAuth::Basic, ClientAuth::Form]);
@@ -142,7 +141,7 @@ async fn exchange(
     Err(format!("{shown} answered {}", reasons.join(", then ")))
 }
 
-/// The claims from the provider's userinfo endpoint; null if it has none.
+/// Fetches the claims from the provider's userinfo endpoint; null if it has none.
 async fn userinfo(
     settings: &OidcSettings,
     kept: &ProviderKeys,

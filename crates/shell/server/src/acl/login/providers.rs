@@ -1,4 +1,4 @@
-//! Asking those who vouch for callers: whoever signed their token, Kubernetes, or AWS.
+//! Credential verification against identity providers: JWT issuers, Kubernetes and AWS IAM.
 
 use auth::{
     Attributes, AwsIamSettings, Jwt, JwtSettings, KeySet, KeySource, KubernetesSettings, Method,
@@ -13,13 +13,13 @@ use crate::{
     fetch::{Fetch, Fetched, Retry, shown_url},
 };
 
-/// Where OpenID providers say what they offer.
+/// Path of the OIDC discovery document.
 const DISCOVERY: &str = "/.well-known/openid-configuration";
 
-/// Finds out who shows a bearer token.
+/// Verifies a bearer token and returns the caller's attributes.
 ///
 /// # Errors
-/// Why nobody vouches for them. The token is never in it.
+/// The reason for the rejection, which never contains the token.
 pub(super) async fn identify(
     method: &Method,
     kept: &ProviderKeys,
@@ -30,13 +30,13 @@ pub(super) async fn identify(
         Method::Kubernetes(settings) => service_account(settings, bearer).await,
         Method::AwsIam(settings) => aws_identity(settings, bearer).await,
         Method::Oidc(_) => {
-            Err("the method is of type \"oidc\": log in there with a browser".to_owned())
+            Err("the auth method is of type \"oidc\": log in with a browser".to_owned())
         }
     }
 }
 
-/// Checks that a method's keys can be read and its URLs answer, as far as this can be known
-/// without a caller.
+/// Checks that an auth method's keys parse and its URLs respond, as far as is possible without a
+/// credential.
 pub(super) async fn try_provider(method: &Method, kept: &ProviderKeys) -> Result<(), String> {
     let settings = match method {
         Method::Jwt(settings) => settings,
@@ -52,7 +52,7 @@ pub(super) async fn try_provider(method: &Method, kept: &ProviderKeys) -> Result
         Method::Kubernetes(settings) => return check_ca("CACert", &settings.ca),
         Method::AwsIam(_) => return Ok(()),
     };
-    // Writing a method again is how an operator gets rid of a withdrawn key at once.
+    // Rewriting an auth method lets an operator evict a revoked key immediately.
     kept.forget(&settings.source, rt::now());
     match &settings.source {
         KeySource::Static(keys) => {
@@ -97,12 +97,12 @@ async fn signed_by_others(
     settings.identify(&jwt, now()).map_err(|error| error.to_string())
 }
 
-/// Seconds since the Unix epoch.
+/// Returns the current Unix time, in seconds.
 pub(super) fn now() -> i64 {
     i64::try_from(rt::unix_millis() / 1_000).unwrap_or(i64::MAX)
 }
 
-/// Checks that a token was signed by whom the method trusts.
+/// Checks that a JWT is signed by a key that the auth method trusts.
 pub(super) async fn check_signature(
     settings: &JwtSettings,
     kept: &ProviderKeys,
@@ -132,13 +132,13 @@ pub(super) async fn check_signature(
     }
 }
 
-/// The URL called `name` in a discovery document.
+/// Returns the URL in the field `name` of a discovery document.
 pub(super) fn endpoint(discovery: &Value, name: &str) -> Result<String, String> {
     let url = discovery[name].as_str().map(str::to_owned);
-    url.ok_or_else(|| format!("the provider names no {name}"))
+    url.ok_or_else(|| format!("the discovery document has no {name}"))
 }
 
-/// What an OpenID provider says of itself.
+/// Fetches an OIDC discovery document and checks that its issuer is `url`.
 pub(super) async fn facts(url: &str, ca: &str) -> Result<Value, String> {
     let page = format!("{}{DISCOVERY}", url.trim_end_matches('/'));
     let facts = fetch_json(Fetch::get(&page, ca), Retry::Never).await?;
@@ -249,7 +249,7 @@ async fn fetch_json(fetch: Fetch<'_>, retry: Retry) -> Result<Value, String> {
     json_of(&fetch_ok(&fetch, retry).await?, fetch.url)
 }
 
-/// The body of a response from `url`.
+/// Parses a response body as JSON. `url` is used in the error.
 pub(super) fn json_of(response: &Fetched, url: &str) -> Result<Value, String> {
     serde_json::from_slice(&response.body)
         .map_err(|_| format!("{} did not answer with JSON", shown_url(url)))

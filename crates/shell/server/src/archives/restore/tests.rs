@@ -5,7 +5,7 @@ use state::{Envelope, FORMAT, RequestId};
 
 use super::*;
 
-/// Seconds since 1970 at which the roots are created.
+/// Creation time of the roots, in Unix seconds.
 const CREATED: u64 = 1_700_000_000;
 
 fn root() -> pki::NewRoot {
@@ -27,7 +27,7 @@ fn store(root: pki::NewRoot) -> Store {
 }
 
 #[test]
-fn a_ca_that_can_sign_is_kept_and_an_expired_root_is_reported() {
+fn keeps_usable_ca_and_warns_of_expired_root() {
     let mut store = store(root());
     assert_eq!(check_ca(&mut store, Timestamp::from_millis(CREATED * 1_000)), None);
     let warning = check_ca(&mut store, Timestamp::from_millis(2 * CREATED * 1_000)).unwrap();
@@ -36,7 +36,7 @@ fn a_ca_that_can_sign_is_kept_and_an_expired_root_is_reported() {
 }
 
 #[test]
-fn a_ca_with_the_key_of_another_certificate_is_discarded() {
+fn discards_ca_with_mismatched_key() {
     let mut store = store(pki::NewRoot { private_key: root().private_key, ..root() });
     let warning = check_ca(&mut store, Timestamp(0)).unwrap();
     assert!(warning.ends_with("this cluster has a new CA, and peers need new tokens"), "{warning}");

@@ -1,4 +1,4 @@
-//! Delete a peering, and wait until it is gone: whoever asked does not expect to find it again.
+//! Deletes a peering and waits for its removal, so that a subsequent read does not find it.
 
 use std::time::Duration;
 
@@ -9,22 +9,21 @@ use state::{Command, RequestId, query};
 
 use crate::{RpcError, peers::PeeringManager};
 
-/// How long the removal is waited for. A large one goes on by itself, and shows as `DELETING`.
+/// Maximum wait for the removal. A large one continues in the background, in state `DELETING`.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A request to delete a peering.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DeletePeering {
-    /// Our partition.
     pub partition: Str,
-    /// Our name for the peer.
+    /// Local name of the peer.
     pub name: Str,
 }
 
-/// Deletes a peering; deleting one that is not there succeeds.
+/// Deletes a peering. Succeeds if it does not exist.
 ///
 /// # Errors
-/// When the deletion cannot be written.
+/// Fails if peering is disabled or the commit fails.
 pub(crate) async fn delete_peering(
     peerings: &PeeringManager,
     request: RequestId,
@@ -47,7 +46,7 @@ pub(crate) async fn delete_peering(
     while is_there() {
         match rt::timeout_at(deadline, changes.next()).await {
             Ok(Some(_)) => {}
-            // Out of patience, or the server stops.
+            // The wait timed out, or the server is stopping.
             Ok(None) | Err(_) => break,
         }
     }

@@ -1,5 +1,5 @@
-//! Use a token: exchange its secret, then write the dialer's row. It is written once, after the
-//! exchange, so a failed establish leaves nothing behind.
+//! Establishes a peering: exchanges the token's secret, then writes the dialer's row. The row is
+//! written only after the exchange, so a failure leaves nothing behind.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -17,24 +17,23 @@ use crate::{
     peers::{PeeringManager, streams::Control},
 };
 
-/// A request to peer with the cluster that made a token.
+/// A request to peer with the cluster that generated a token.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Establish {
-    /// Our name for the cluster that made the token.
+    /// Local name of the peer.
     pub peer_name: Str,
-    /// Our partition.
     pub partition: Str,
-    /// The text of the token.
+    /// The encoded peering token.
     pub peering_token: Secret<String>,
-    /// Free pairs.
+    /// User-defined metadata.
     pub meta: BTreeMap<Str, Str>,
 }
 
-/// Establishes a peering. The stream to the peer is opened soon after this returns.
+/// Establishes a peering. The stream opens shortly after this returns.
 ///
 /// # Errors
-/// The first problem, looked for in the official order: the request, the token, this cluster's
-/// state, and the exchange with the peer.
+/// The first error in Consul's order of checks: the request, the token, local state, and the secret
+/// exchange.
 pub(crate) async fn establish(
     peerings: &PeeringManager,
     request: RequestId,
@@ -49,7 +48,7 @@ pub(crate) async fn establish(
     }
     refuse_own_token(peerings, &token).await?;
     refuse_name(peerings, &partition, &peer_name)?;
-    // The exchange uses up the token, which would be wasted if the row cannot be written.
+    // The exchange consumes the token, so fail early if the log cannot accept writes.
     if let Some(reason) = peerings.replica.consensus().health().borrow().refusal() {
         return Err(RpcError::Unavailable(reason.to_string()));
     }
@@ -63,8 +62,8 @@ pub(crate) async fn establish(
     tracing::info!("the peering with {name} was established with its token");
     if let Some(before) = before.filter(|before| before.peering.peer_id != peer_id) {
         peerings.streams.forget_proof(&before.peering.id);
-        // The old stream may stay open for its peer's last message. That message would end the
-        // new peering, which would not be dialed until then.
+        // The old stream may stay open for its peer's last message, which would terminate the new
+        // peering and delay its dial.
         peerings.streams.tell(&before.peering.id, Control::Replaced);
     }
     Ok(())
@@ -86,8 +85,7 @@ fn stored(peerings: &PeeringManager, partition: &Str, name: &Str) -> Option<Arc<
     peerings.replica.store().query(&query)
 }
 
-/// Refuses a name that the store would refuse after the exchange, because the exchange uses up
-/// the token.
+/// Rejects a name that the store would reject, before the exchange consumes the token.
 fn refuse_name(peerings: &PeeringManager, partition: &Str, name: &Str) -> Result<(), RpcError> {
     let store = peerings.replica.store();
     let refusal = match state::peering::may_establish(&store, partition, name) {
@@ -108,8 +106,7 @@ fn refuse_name(peerings: &PeeringManager, partition: &Str, name: &Str) -> Result
     }
 }
 
-/// Removes what a peering that the peer has ended left under this name, before another one
-/// takes the name.
+/// Removes the data of a terminated peering with this name, before the name is reused.
 pub(super) async fn clear_ended(
     peerings: &PeeringManager,
     partition: &Str,

@@ -1,5 +1,5 @@
-//! Find out why peerings are not well: dial those that have no stream, ask those that have one, and
-//! examine what was found.
+//! Diagnoses peerings: dials those without a stream, probes those with one, and evaluates the
+//! results.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -22,24 +22,24 @@ use crate::{
     },
 };
 
-/// Number of peerings that are looked at together.
+/// Maximum number of peerings diagnosed concurrently.
 const AT_ONCE: usize = 32;
 
-/// A request to examine peerings.
+/// A request to diagnose peerings.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExaminePeerings {
-    /// Our partition.
     pub partition: Str,
-    /// Our name for one of them; empty for all.
+    /// Local name of one peering; empty for all.
     pub name: Str,
-    /// The domain of DNS at the agent that asks, without a dot at its end.
+    /// DNS domain of the requesting agent, without a trailing dot.
     pub domain: Str,
-    /// Whether calls are allowed there that no intention speaks of.
+    /// Set if that agent allows connections that match no intention.
     pub calls_are_open: bool,
 }
 
 impl ExaminePeerings {
-    /// The answer tells of exports, intentions and the health of services too.
+    /// Requires broad read access, because a diagnosis also reveals exports, intentions and service
+    /// health.
     pub(crate) fn requires(&self) -> Required {
         let tenancy = Tenancy::of_partition(&self.partition);
         let all = |resource| Right::below(resource, Read, &tenancy, &Str::default());
@@ -52,11 +52,11 @@ impl ExaminePeerings {
     }
 }
 
-/// Examines peerings, and names that services are exported to though no peering has them. Of
-/// one that is asked for by its name there is always an answer.
+/// Diagnoses peerings, and export consumers that match no peering. A request for a specific name
+/// always gets a diagnosis.
 ///
 /// # Errors
-/// When peering is off, or there is no leader.
+/// Fails if peering is disabled or there is no leader.
 pub(crate) async fn examine_peerings(
     peerings: &PeeringManager,
     wanted: ExaminePeerings,
@@ -80,7 +80,7 @@ pub(crate) async fn examine_peerings(
     Ok(all)
 }
 
-/// Names that services are exported to, though no peering has them.
+/// Returns the peer names that services are exported to but that match no peering.
 fn unused_names(peerings: &PeeringManager, partition: &Str, names: &[Str]) -> BTreeSet<Str> {
     let query = query::ExportedServices { partition: partition.clone() };
     let rows = peerings.replica.store().query(&query);
@@ -95,7 +95,7 @@ async fn examined(
 ) -> Diagnosis {
     let line = look_at_line(peerings, row).await;
     let store = peerings.replica.store();
-    // Dialing may have changed it: the peer may have said that it is over.
+    // Reload the row: the probe may have revealed that the peer terminated the peering.
     let newest = store.peering_with_id(&row.peering.id);
     let row = peerings.overlay().with_live_stream(newest.as_ref().unwrap_or(row));
     let options = peerings.replica.options();
@@ -112,7 +112,7 @@ async fn examined(
     })
 }
 
-/// Whether the peer answers now; if not, what stops the connection.
+/// Checks that the peer responds, and otherwise determines why the connection fails.
 async fn look_at_line(peerings: &PeeringManager, row: &StoredPeering) -> Line {
     let id = &row.peering.id;
     if !row.peering.state.is_live() {

@@ -16,15 +16,15 @@ use crate::{
     },
 };
 
-/// How long addresses are tried, all together.
+/// Total time for trying all addresses.
 const TOTAL: Duration = Duration::from_secs(3);
-/// Number of characters of an address that an error repeats.
+/// Maximum number of characters of an address quoted in an error.
 const MAX_ADDRESS: usize = 255;
-/// How long a peer may take to answer once it is connected.
+/// Timeout for the peer's response once connected.
 const ANSWER: Duration = Duration::from_secs(2);
-/// What an address is that leads back here.
+/// Error for an address that points back to this server.
 const OWN: &str = "that is this very server, not the other cluster; generate a token there that names an address of its own, with -bind or -server-external-addresses";
-/// What follows where a machine answers and the port does not.
+/// Hint appended when the connection is refused.
 const NOBODY: &str =
     "; see whether that server runs, and what addresses.grpc_tls is in its configuration";
 /// Appended when an address does not answer: tutorials open only 8502, which is off by default.
@@ -63,14 +63,14 @@ impl From<Status> for ExchangeError {
     }
 }
 
-/// Trades the token's secret for a stream secret at the first address that answers.
+/// Exchanges the token's establishment secret for a stream secret at the first address that
+/// responds.
 pub(super) async fn exchange_secret(
     peerings: &PeeringManager,
     token: &PeeringToken,
 ) -> Result<Secret<String>, RpcError> {
     let deadline = rt::now() + TOTAL;
-    // Each address gets its share of the time, so that one that never answers leaves time for
-    // the others.
+    // Split the time between addresses, so that an unresponsive one does not starve the others.
     let share = TOTAL / u32::try_from(token.dial_addresses().len().max(1)).unwrap_or(u32::MAX);
     let mut failures: Vec<(&str, ExchangeError)> = Vec::new();
     loop {
@@ -108,9 +108,8 @@ pub(super) async fn exchange_secret(
     }
 }
 
-/// Exchanges the secret at one address. Connecting may take until `until`. The request has a time
-/// limit of its own, because it uses up the token: if the answer is not awaited, the secret is
-/// lost.
+/// Exchanges the secret at one address, connecting by `until`. The request has its own timeout
+/// because it consumes the token: abandoning it would lose the stream secret.
 async fn exchange(
     target: &Target,
     token: &PeeringToken,
@@ -130,7 +129,7 @@ async fn exchange(
     Ok(Secret::new(reply.stream_secret))
 }
 
-/// Lists several failures in the official build's format.
+/// Formats the failures in Consul's multi-error format.
 fn list(failures: &[(&str, ExchangeError)]) -> String {
     let plural = if failures.len() == 1 { "error" } else { "errors" };
     let mut text = format!("{} {plural} occurred:", failures.len());

@@ -1,4 +1,4 @@
-//! Generate a peering token.
+//! Peering token generation.
 
 use std::collections::BTreeMap;
 
@@ -22,34 +22,33 @@ use crate::{
     },
 };
 
-/// A request for a token.
+/// A request to generate a peering token.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GenerateToken {
-    /// Our name for the cluster that will use the token.
+    /// Local name of the peer that will use the token.
     pub peer_name: Str,
-    /// Our partition.
     pub partition: Str,
-    /// Free pairs; used only when the peering is new.
+    /// User-defined metadata; ignored if the peering exists.
     pub meta: BTreeMap<Str, Str>,
-    /// Addresses that the other cluster shall dial, instead of those that this server finds.
+    /// Addresses for the peer to dial instead of the servers' catalog addresses.
     pub server_external_addresses: Vec<String>,
 }
 
-/// A token, and warnings for the operator who asked for it.
+/// A peering token, with warnings for the operator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GeneratedToken {
-    /// The text for the other cluster. It is a secret.
+    /// The encoded token.
     pub token: Secret<String>,
     /// Reasons why the token may not work at the other cluster, one line each.
     pub warnings: Vec<String>,
 }
 
-/// Makes a token. Its secret replaces that of an earlier token. Nothing is written unless there
-/// is a token in the end (T-23).
+/// Generates a token whose secret replaces that of any earlier token. Nothing is written if
+/// validation fails (T-23).
 ///
 /// # Errors
-/// The first problem, looked for in the official order: the request, the configuration, the CA,
-/// and the addresses.
+/// The first error in Consul's order of checks: the request, the configuration, the CA, and the
+/// addresses.
 pub(crate) async fn generate_token(
     peerings: &PeeringManager,
     request: RequestId,
@@ -57,7 +56,7 @@ pub(crate) async fn generate_token(
 ) -> Result<GeneratedToken, RpcError> {
     let GenerateToken { peer_name, partition, meta, server_external_addresses } = wanted;
     peerings.check_peering_request(&partition, &peer_name, &meta)?;
-    // Refused here, where it was typed: the other cluster could only say that it is wrong.
+    // Validate here, where the operator can fix it, rather than in the dialing cluster.
     if let Some(wrong) = server_external_addresses.iter().find(|a| !is_server_address(a)) {
         let text = format!(
             "{wrong:?} in ServerExternalAddresses is no host:port; the port is that of ports.grpc_tls, such as 8503, or of what leads there"
@@ -86,8 +85,7 @@ pub(crate) async fn generate_token(
         ));
     }
 
-    // No warnings about addresses that the operator names: there may be a proxy that leads
-    // here.
+    // Operator-supplied addresses are not checked, because they may belong to a proxy.
     let warnings = match server_external_addresses.is_empty() {
         true => unreachable_addresses(options, &server_addresses),
         false => Vec::new(),
@@ -104,8 +102,8 @@ pub(crate) async fn generate_token(
     let Some(stored) = peerings.replica.store().query(&stored) else {
         return Err(RpcError::Conflict("the peering was deleted meanwhile; try again".into()));
     };
-    // The stored secret is the one that holds: that of a request's first attempt, if its answer
-    // got lost, or that of somebody who asked for a token at the same moment.
+    // The stored secret is authoritative. It may come from an earlier attempt of this request or
+    // from a concurrent one.
     let secrets = peerings.replica.store().peering_secrets(&stored.peering.id);
     let secret = secrets.and_then(|secrets| secrets.establishment.clone());
     let secret = secret.ok_or_else(|| {
@@ -119,7 +117,7 @@ pub(crate) async fn generate_token(
         peer_id: stored.peering.id.to_string(),
         establishment_secret: secret,
         remote: Some(Remote {
-            // The default partition is sent without a name, as by official builds without
+            // The default partition is sent as an empty name, as in Consul builds without
             // partitions.
             partition: sent_name(&partition),
             datacenter: options.datacenter.to_string(),

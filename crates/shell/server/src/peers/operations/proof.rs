@@ -1,21 +1,20 @@
-//! Ask a peer to prove that the data imported from it is current.
+//! Requests a proof from a peer that the data imported from it is current.
 
 use model::Str;
 use serde::{Deserialize, Serialize};
 
 use crate::peers::PeeringManager;
 
-/// A request for such a proof.
+/// A request for a freshness proof.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AskForProof {
-    /// Our partition.
     pub partition: Str,
-    /// Our UUID for the peering.
+    /// Local ID of the peering.
     pub peering_id: Str,
 }
 
-/// Asks the peer, if there is a stream. Returns the question's number, which
-/// [`model::peering::Live::answered`] reaches when the answer comes.
+/// Requests a proof if a stream is running. Returns a sequence number, which
+/// [`model::peering::Live::answered`] reaches when the proof arrives.
 pub(crate) fn ask_for_proof(peerings: &PeeringManager, request: &AskForProof) -> u64 {
     peerings.streams.ask(&request.peering_id)
 }

@@ -1,4 +1,4 @@
-//! Dial a peer now, not when the pause after the last failure is over.
+//! Dials a peer immediately, skipping the backoff.
 
 use std::time::Duration;
 
@@ -16,23 +16,22 @@ use crate::{
     },
 };
 
-/// How long a stream on which nothing comes may take to end.
+/// Maximum wait for an unresponsive stream to close.
 const LETTING_GO: Duration = Duration::from_secs(5);
 
 /// A request to dial a peer now.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RetryPeering {
-    /// Our partition.
     pub partition: Str,
-    /// Our name for the peer.
+    /// Local name of the peer.
     pub name: Str,
 }
 
-/// Dials a peer at once, unless it answers on the stream that there is. False if there is no
-/// such peering.
+/// Dials a peer immediately, unless it responds on the existing stream. Returns `false` if the
+/// peering does not exist.
 ///
 /// # Errors
-/// Why there is no stream.
+/// The reason why no stream could be opened.
 pub(crate) async fn retry_peering(
     peerings: &PeeringManager,
     wanted: RetryPeering,
@@ -61,7 +60,7 @@ pub(crate) async fn retry_peering(
             "{name} dials this cluster, which cannot dial it: run consul peering retry there"
         )));
     }
-    // A stream on which nothing comes is in the way of a new one.
+    // An unresponsive stream must be closed before a new one can open.
     peerings.streams.tell(id, Control::Replaced);
     let deadline = rt::now() + LETTING_GO;
     loop {

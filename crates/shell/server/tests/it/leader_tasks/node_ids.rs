@@ -43,7 +43,7 @@ async fn write_old_data(directory: &Path, nodes: &[(&str, &str)]) {
 }
 
 #[tokio::test]
-async fn a_server_that_restarts_under_a_new_name_leaves_no_old_node() {
+async fn restart_under_new_name_removes_old_node() {
     let directory = tempfile::tempdir().unwrap();
     for name in ["old", "new"] {
         let options = options(directory.path(), FIRST, AclSettings::default());
@@ -56,7 +56,7 @@ async fn a_server_that_restarts_under_a_new_name_leaves_no_old_node() {
 }
 
 #[tokio::test]
-async fn stored_former_names_of_the_server_are_removed_and_other_duplicates_are_reported() {
+async fn removes_former_server_names_and_logs_other_duplicates() {
     let directory = tempfile::tempdir().unwrap();
     // The current name has the ID already, so registering it again is not a rename.
     let nodes = [("former", FIRST), ("n", FIRST), ("x", SECOND), ("y", SECOND)];

@@ -1,13 +1,16 @@
-//! Identities and templates that a token has several times, with different datacenters.
+//! Merges identities and templated policies that a token holds several times with different
+//! datacenters.
 //!
-//! Here each of them applies. Consul first merges them, which can lose datacenters: of equal
-//! templates it keeps the first, and a service identity without a list takes the list of its twin.
+//! Proconsul applies each of them. Consul merges them first, which can lose datacenters: it keeps
+//! the first of equal templates, and a service identity without a datacenter list takes the list of
+//! its duplicate.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 
 use model::acl::Grants;
 
-/// The grants of a token and of its roles as Consul merges them; `None` if that loses nothing.
+/// Merges the grants of a token and its roles as Consul does. Returns `None` if merging loses
+/// nothing.
 pub(super) fn flattened(own: &Grants, of_roles: Vec<&Grants>) -> Option<Grants> {
     if of_roles.is_empty() {
         return None;

@@ -1,4 +1,5 @@
-//! A restored Consul snapshot widens no token, and names what fails or changes.
+//! Restoring a Consul snapshot never widens a token's permissions, and reports failures and
+//! changes.
 
 use model::{
     Tenancy, Timestamp,
@@ -26,7 +27,7 @@ fn token(mut fields: Value) -> (u8, Value) {
     (kinds::ACL_TOKEN, fields)
 }
 
-/// Whether the token may write something in `dc1`.
+/// Returns `true` if the token may write the named resource in `dc1`.
 fn may_write(restored: &Restored, resource: Resource, name: &str) -> bool {
     let query =
         query::TokenGetExpanded { tenancy: Tenancy::default(), accessor: "accessor".into() };
@@ -46,7 +47,7 @@ fn assert_named(restored: &Restored, expected: &[&str]) {
 }
 
 #[test]
-fn policies_keep_the_meaning_that_they_had_in_consul() {
+fn policies_keep_consul_semantics() {
     let blocks = r#"key "own" { policy = "write" }
         namespace_prefix "" { key_prefix "" { policy = "write" } }"#;
     let restored = restored(&[
@@ -63,7 +64,7 @@ fn policies_keep_the_meaning_that_they_had_in_consul() {
 }
 
 #[test]
-fn whatever_fails_here_is_named() {
+fn warns_about_unusable_objects() {
     let method = |name: &str, kind: &str| {
         let config = json!({"BoundIAMPrincipalARNs": ["arn:aws:iam::1234567890:role/a"]});
         (kinds::ACL_AUTH_METHOD, json!({"Name": name, "Type": kind, "Config": config}))
@@ -97,7 +98,7 @@ fn whatever_fails_here_is_named() {
 }
 
 #[test]
-fn a_repeated_identity_or_template_gains_no_datacenter() {
+fn duplicate_identity_or_template_gains_no_datacenter() {
     let identity = |datacenters: &[&str]| json!({"ServiceIdentities": [{"ServiceName": "web", "Datacenters": datacenters}]});
     let template = |datacenters: &[&str]| {
         json!({"TemplatedPolicies": [{
@@ -120,7 +121,7 @@ fn a_repeated_identity_or_template_gains_no_datacenter() {
 }
 
 #[test]
-fn a_token_of_another_namespace_does_not_move_into_the_default_one() {
+fn skips_token_of_non_default_namespace() {
     let restored = restored(&[token(json!({"Namespace": "team"}))]);
     assert!(restored.store.acl_token("secret", Timestamp(0)).is_none());
     assert_named(&restored, &["1 tokens of other namespaces"]);

@@ -1,4 +1,4 @@
-//! What a restore of a Consul archive leaves out or changes is reported, and the rest is kept.
+//! Restoring a Consul archive reports skipped and changed rows, and keeps the rest.
 
 use rmpv::Value as Packed;
 use serde_json::{Value as Json, json};
@@ -6,7 +6,7 @@ use serde_json::{Value as Json, json};
 use super::adopt;
 use crate::{Archive, Restored, official::kinds};
 
-/// As msgpack. `¤` in a string stands for the byte 0xE9, which is not UTF-8.
+/// Converts JSON to msgpack. `¤` in a string becomes the byte 0xE9, which is invalid UTF-8.
 fn packed(value: &Json) -> Packed {
     match value {
         Json::Null => Packed::Nil,
@@ -48,7 +48,7 @@ fn restored(rows: &[(u8, Json)]) -> Restored {
 }
 
 #[test]
-fn a_key_that_is_not_utf8_is_left_out_and_named() {
+fn skips_and_reports_non_utf8_key() {
     let Restored { store, remarks } = restored(&[
         (kinds::KEY, json!({"Key": "menu/caf¤ 100%", "Value": "x"})),
         (kinds::KEY, json!({"Key": "menu/tea", "Value": "th¤"})),
@@ -64,7 +64,7 @@ fn a_key_that_is_not_utf8_is_left_out_and_named() {
 }
 
 #[test]
-fn catalog_rows_are_left_out_for_an_invalid_name_and_repaired_for_other_text() {
+fn skips_non_utf8_catalog_names_and_repairs_other_text() {
     let on_node = |field: &str, row| (kinds::REGISTER, json!({"Node": "n", field: row}));
     let check = |id: &str, service: &str, output: &str| {
         let check = json!({
@@ -91,7 +91,7 @@ fn catalog_rows_are_left_out_for_an_invalid_name_and_repaired_for_other_text() {
 }
 
 #[test]
-fn empty_values_of_users_are_kept() {
+fn keeps_empty_strings_in_user_maps() {
     let empty = json!({"a": "", "b": "x"});
     let headers = json!({"Add": empty, "Set": empty});
     let config = json!({"prefix": "", "nested": empty});
@@ -131,7 +131,7 @@ fn ca(intermediate: &str, config: &Json) -> Vec<(u8, Json)> {
 }
 
 #[test]
-fn the_ca_of_a_secondary_datacenter_is_left_out_and_that_is_reported() {
+fn skips_and_reports_secondary_datacenter_ca() {
     let primary = restored(&ca("", &json!({})));
     assert_eq!(primary.store.ca_state().unwrap().private_key.expose(), "KEY");
     assert_eq!(primary.remarks, [""; 0]);
@@ -146,7 +146,7 @@ fn the_ca_of_a_secondary_datacenter_is_left_out_and_that_is_reported() {
 }
 
 #[test]
-fn ca_roots_and_settings_that_cannot_be_read_are_reported() {
+fn reports_unreadable_ca_roots_and_config() {
     let mut rows = ca("", &json!({"LeafCertTTL": "soon"}));
     rows.push((kinds::CA_ROOT, json!({"ID": "cc"})));
     let Restored { store, remarks } = restored(&rows);
@@ -156,7 +156,7 @@ fn ca_roots_and_settings_that_cannot_be_read_are_reported() {
 }
 
 #[test]
-fn the_ca_configuration_is_not_shown_because_it_may_hold_a_key() {
+fn inspection_redacts_ca_config() {
     let state = state(&ca("", &json!({"PrivateKey": "hunter2"})));
     let meta = json!({"Version": 1, "Size": state.len()}).to_string();
     let mut shown = Vec::new();

@@ -1,4 +1,4 @@
-//! The JSON names of a struct, those included that are left out while they are empty.
+//! Lists the JSON field names of a struct, including fields that are skipped when empty.
 
 use serde::{
     Serialize, Serializer,
@@ -6,7 +6,7 @@ use serde::{
 };
 use serde_json::Error;
 
-/// Every name under which a field of `row` is printed.
+/// Returns the serialized names of all fields of `row`.
 pub(super) fn json_names(row: &impl Serialize) -> Vec<&'static str> {
     row.serialize(Names).expect("the row is a struct")
 }
@@ -39,10 +39,10 @@ impl SerializeStruct for Found {
 }
 
 fn no_struct<T>() -> Result<T, Error> {
-    Err(Error::custom("no struct"))
+    Err(Error::custom("not a struct"))
 }
 
-/// Whatever is no struct is refused.
+/// Implements serializer methods that fail for non-struct types.
 macro_rules! refuse {
     ($($method:ident($($argument:ty),*) -> $ok:ty;)*) => {
         $(fn $method(self $(, _: $argument)*) -> Result<$ok, Error> { no_struct() })*

@@ -1,4 +1,5 @@
-//! Logins against mock providers that fail, respond in other formats, or demand more of a client.
+//! Tests login against mock providers that fail, use other response formats, or require extra
+//! client authentication.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -15,14 +16,14 @@ async fn create(guarded: &Guarded, kind: &str, config: Value, name: &str) {
     guarded.put("/v1/acl/binding-rule", rule).await;
 }
 
-/// A server that sends these responses in turn, and then 404.
+/// Starts a server that sends these responses in order, then 404.
 async fn scripted(responses: Vec<String>) -> StandIn {
     let next = AtomicUsize::new(0);
     StandIn::start(move |_, _| responses.get(next.fetch_add(1, Ordering::SeqCst)).cloned()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sts_is_retried_and_believed_only_as_xml() {
+async fn retries_sts_and_accepts_only_xml() {
     let guarded = Guarded::start().await;
     let busy = response("503 x\r\nretry-after: 0", "");
     let expired = "<ErrorResponse><Error><Code>ExpiredToken</Code></Error></ErrorResponse>";
@@ -64,7 +65,7 @@ async fn sts_is_retried_and_believed_only_as_xml() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kubernetes_is_retried_when_it_asks_and_needs_a_real_ca() {
+async fn kubernetes_login_retries_on_429_and_requires_valid_ca() {
     let guarded = Guarded::start().await;
     let user = json!({"username": "system:serviceaccount:shop:web", "uid": "u"});
     let api = scripted(vec![
@@ -99,7 +100,7 @@ fn parameter(text: &str, name: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_oidc_client_uses_pkce_an_assertion_and_signed_userinfo() {
+async fn oidc_login_uses_pkce_client_assertion_and_signed_userinfo() {
     let guarded = Guarded::start().await;
     let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
     let nonce = Arc::new(Mutex::new(None::<String>));
@@ -170,7 +171,7 @@ async fn an_oidc_client_uses_pkce_an_assertion_and_signed_userinfo() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tokens_have_names_given_by_hand_or_by_the_method() {
+async fn token_name_is_explicit_or_from_auth_method_format() {
     let guarded = Guarded::start().await;
     let token = guarded.put("/v1/acl/token", json!({"Name": "deploy"})).await;
     let path = format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap());

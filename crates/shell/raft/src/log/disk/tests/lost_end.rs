@@ -1,9 +1,9 @@
-//! A log that lost acknowledged entries is refused; one that a crash interrupted opens.
+//! A log that lost acknowledged entries is rejected, while one with a torn tail opens.
 
 use super::*;
 
-/// The files of a server that was killed after `count` commits, and where the last frame begins and
-/// ends.
+/// Returns the disk image after `count` commits and a kill, with the last frame's start and end
+/// offsets.
 fn killed(count: u64) -> (Image, usize, usize) {
     let simulated = SimulatedDisk::default();
     let disk = Disk::over("raft.db".into(), Arc::new(simulated.clone())).unwrap();
@@ -28,7 +28,7 @@ fn current(image: &mut Image) -> &mut Vec<u8> {
 }
 
 #[test]
-fn a_log_that_lost_acknowledged_entries_is_refused() {
+fn rejects_log_missing_acknowledged_entries() {
     let (whole, last, end) = killed(40);
     let (mut cut, mut zeroed, mut flipped) = (whole.clone(), whole.clone(), whole);
     current(&mut cut).truncate(last);
@@ -44,7 +44,7 @@ fn a_log_that_lost_acknowledged_entries_is_refused() {
 }
 
 #[test]
-fn a_removed_log_is_not_created_again() {
+fn deleted_log_is_not_recreated() {
     let (mut image, ..) = killed(1);
     image.remove(&Name::Current);
     let error = refusal(image);
@@ -70,7 +70,7 @@ fn dropped_bytes_are_copied_and_preallocated_zeros_are_not() {
 }
 
 #[test]
-fn a_crash_at_any_moment_of_the_first_start_leaves_a_log_that_opens() {
+fn log_opens_after_crash_during_first_start() {
     for seed in 0..50 {
         let simulated = SimulatedDisk::default();
         simulated.crash(seed, Arc::new(AtomicU64::new(0)));
@@ -98,7 +98,7 @@ proptest! {
     }
 
     #[test]
-    fn damage_at_any_offset_is_refused_or_loses_nothing(
+    fn corruption_at_any_offset_is_rejected_or_lossless(
         at in any::<prop::sample::Index>(),
         cut in any::<bool>(),
     ) {
